@@ -24,6 +24,7 @@ from console.faults.guard import describe_disarmed
 from console.faults.scratch.lifecycle import ScratchRequest
 from console.faults.scratch.record import find_running_record
 from console.model.exit_codes import ExitCode
+from console.model.run_values import RunEvent
 from console.model.scratch import ScratchSpec
 from console.model.view import View
 from console.reports.results import Results
@@ -177,7 +178,7 @@ async def _run_test(
 
         def print_step(step: str, detail: str) -> None:
             minutes, seconds = divmod(int(session.now()), 60)
-            click.echo(f"{minutes:3}:{seconds:02}  {step:<12} {clean_line(detail, 500)}", err=True)
+            click.echo(f"{minutes:3}:{seconds:02}  {RunEvent.find_label(step):<12} {clean_line(detail, 500)}", err=True)
 
         test = ApplicationTest(session, options.home, print_step)
         trials = list[FaultTrial]()
@@ -185,7 +186,7 @@ async def _run_test(
             print_step("waiting", f"for the application, on the {session.resources.mode.value} cluster")
             await test.prepare()
             async for trial in test.play_faults(faults, is_chosen=is_chosen):
-                print_step("verdict", f"{trial.verdict.value}: {trial.reason}")
+                print_step("verdict", f"{trial.verdict.label}: {trial.reason}")
                 trials.append(trial)
                 if trial.run and (stored_run := await find_run(session.resources.database, trial.run)):
                     results.add_run(stored_run, trial.fault)
@@ -234,7 +235,7 @@ def _print_result(result: _TestResult) -> None:
 
 
 def _build_row(trial: FaultTrial) -> tuple[str, ...]:
-    verdict = trial.verdict.value + (", with a panic" if trial.panics and trial.verdict is Survival.SURVIVED else "")
+    verdict = trial.verdict.label + (", with a panic" if trial.panics and trial.verdict is Survival.SURVIVED else "")
     if trial.reverted_s is None:
         return trial.fault, "-", "-", "-", verdict
     stall = f"{trial.longest_stall_s:.0f} s" if trial.stalls else "none"

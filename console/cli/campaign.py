@@ -15,7 +15,8 @@ from console.experiments.budget import calculate_max_seconds, calculate_max_targ
 from console.experiments.campaign_file import load_campaign
 from console.model.campaign import Campaign, CampaignState, ItemState, format_item_name
 from console.model.exit_codes import ExitCode
-from console.model.experiment import Run, shorten_status
+from console.model.experiment import Run, Status, shorten_status
+from console.model.run_values import RunEvent
 from console.reports.campaign_report import (
     CampaignRecord,
     build_report,
@@ -69,7 +70,7 @@ def carry_out_campaign(
         emit_json(to_data(record))
     else:
         print_summary(record)
-    title = f"campaign {record.campaign.state.value}: {record.campaign.title}"
+    title = f"campaign {record.campaign.state.label}: {record.campaign.title}"
     for message in send_to_run_routes(options, title, build_report(record)):
         click.echo(message, err=True)
     return choose_exit_code(record)
@@ -135,7 +136,8 @@ def _build_listener(session: Session, quiet: bool) -> CampaignListener:
         click.echo(f"== {item.seq + 1} of {total}: {clean_line(item.label, 200)}{attempt}")
 
     def print_step(what: str, detail: str) -> None:
-        click.echo(f"{session.now():8.1f}  {what:<14} {clean_line(detail, 500)}")
+        label = RunEvent.find_label(what)
+        click.echo(f"{session.now():8.1f}  {label:<14} {clean_line(detail, 500)}")
 
     def print_result(run: Run) -> None:
         click.echo(f"          {run.status.value}, rollback {run.rollback.value}: {clean_line(run.why, 400)}")
@@ -147,13 +149,13 @@ def _build_listener(session: Session, quiet: bool) -> CampaignListener:
 
 def print_summary(record: CampaignRecord) -> None:
     """Print the campaign's state, its costs and the command for its report."""
-    state = record.campaign.state.value
+    state = record.campaign.state.label
     click.echo(f"{state}: {clean_line(record.campaign.reason, 400)}" if record.campaign.reason else state)
     if record.outage:
         click.echo(f"{clean_line(record.outage, 400)}.")
     for s in list_spending(record):
         limit = "no limit" if s.allowed is None else f"{s.allowed:g} {s.unit} allowed, {s.share}"
-        click.echo(f"  {s.what:<13} {s.spent:g} {s.unit}, {limit}")
+        click.echo(f"  {s.what.label:<13} {s.spent:g} {s.unit}, {limit}")
     click.echo(f"report: chaos-console experiment campaign report {record.campaign.id}")
 
 
@@ -332,7 +334,7 @@ def _continue_campaign(
         raise CommandError(f"campaign {stored_campaign.id} is being run by another process", ExitCode.REFUSED)
     if not stored_campaign.state.resumable:
         raise CommandError(
-            f"campaign {stored_campaign.id} is {stored_campaign.state.value}: there is nothing left to run",
+            f"campaign {stored_campaign.id} is {stored_campaign.state.label}: there is nothing left to run",
             ExitCode.REFUSED,
         )
     option_values = dict(stored_campaign.options)
@@ -372,7 +374,7 @@ def list_campaigns(as_json: bool) -> int:
         [
             (
                 t.campaign.id,
-                t.campaign.state.value,
+                t.campaign.state.label,
                 _format_progress(t),
                 t.campaign.mode,
                 clean_line(t.campaign.title, 60),
@@ -417,15 +419,15 @@ def _build_row(record: CampaignRecord, i: StoredItem) -> Sequence[object]:
     result = record.find_run(i)
     status = shorten_status(result.status) if result else "-"
     took = f"{i.spent.time_s:.0f} s" if i.began_wall else "-"
-    if status == "CONFIRMED":
+    if result and result.status == Status.CONFIRMED:
         reason = ""
     elif result:
-        reason = i.reason.partition(": ")[2]
+        reason = result.why
     else:
         reason = i.reason
     number = f"{i.seq + 1}" if not i.attempt else f"{i.seq + 1}.{i.attempt + 1}"
     rollback = result.rollback if result else "-"
-    return number, i.label, i.state.value, status, rollback, took, i.run or "-", clean_line(reason, 80) or "-"
+    return number, i.label, i.state.label, status, rollback, took, i.run or "-", clean_line(reason, 80) or "-"
 
 
 @campaign.command("report")

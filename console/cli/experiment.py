@@ -25,6 +25,8 @@ from console.faults.scratch.lifecycle import ScratchRequest
 from console.model.exit_codes import ExitCode
 from console.model.experiment import EXPERIMENT_SCOPES, EXPERIMENT_TYPES, Experiment, Run, Status
 from console.model.fault import Refusal
+from console.model.refusal_code import RefusalCode
+from console.model.run_values import RunEvent
 from console.reports.finding_archive import ARCHIVE_NAME
 from console.reports.results import Results
 from console.session.options import Options
@@ -295,11 +297,12 @@ async def _execute_runs(
         """Print a step with the time that the report will give it, which counts from the run's first mark."""
         marks = states[0].marks if states else []
         if not quiet:
-            click.echo(f"{marks[-1].t - marks[0].t if marks else 0.0:8.1f}  {what:<14} {clean_line(detail, 500)}")
+            label = RunEvent.find_label(what)
+            click.echo(f"{marks[-1].t - marks[0].t if marks else 0.0:8.1f}  {label:<14} {clean_line(detail, 500)}")
 
     try:
         if session.resources.read_only:
-            await audit_refusal(session, chosen_experiment, Refusal("READ_ONLY", session.resources.read_only))
+            await audit_refusal(session, chosen_experiment, Refusal(RefusalCode.READ_ONLY, session.resources.read_only))
             raise CommandError(f"READ_ONLY: {session.resources.read_only}", ExitCode.REFUSED)
         db = session.resources.database
         await require_ready(session)

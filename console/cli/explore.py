@@ -16,6 +16,7 @@ from console.model.campaign import Budget
 from console.model.exit_codes import ExitCode
 from console.model.experiment import Run, Status, shorten_status
 from console.model.oracles import Oracle
+from console.model.run_values import RunEvent
 from console.reports.finding_archive import ARCHIVE_NAME
 from console.session.options import Options
 from console.storage import StorageError
@@ -167,7 +168,8 @@ async def _play_rounds(options: Options, plan: ExplorationPlan, quiet: bool) -> 
 
         def print_step(what: str, detail: str) -> None:
             if not quiet:
-                click.echo(f"{session.now():8.1f}  {what:<14} {clean_line(detail, 500)}")
+                label = RunEvent.find_label(what)
+                click.echo(f"{session.now():8.1f}  {label:<14} {clean_line(detail, 500)}")
 
         def print_run(run: Run) -> None:
             print_step(

@@ -12,7 +12,7 @@ from console.boundary.json_text import decode_json
 from console.consistency.checker import describe_act
 from console.consistency.history import History
 from console.consistency.history_text import HistoryError, find_history_file
-from console.model.consistency import Model, Operation, format_counts
+from console.model.consistency import Model, Operation, format_operation_counts
 from console.model.exit_codes import ExitCode
 from console.util.own_process import pause_garbage_collection
 from console.util.safe_output import clean_line
@@ -81,7 +81,7 @@ def check_file(file: Path, model: str, initial: Any, may_overdraw: bool, as_json
         evidence = [_to_data(each, history_source) for each in analysis.evidence]
         emit_json({"verdict": analysis.verdict.value, "reason": analysis.reason, **counts, "evidence": evidence})
     else:
-        click.echo(f"{analysis.verdict}: {format_counts(analysis).rpartition(', ')[0]}")
+        click.echo(f"{analysis.verdict.label}: {format_operation_counts(analysis)}")
         if analysis.reason:
             click.echo(analysis.reason)
         if analysis.evidence:
@@ -97,7 +97,7 @@ def _to_row(operation: Operation, recorded: History) -> tuple[object, ...]:
         seconds = recorded.locate(moment)[1]
         moments.append(recorded.name_place(moment) + ("" if seconds is None else f", {seconds:.3f} s"))
     key = "-" if operation.key is None else operation.key
-    return operation.client, key, describe_act(operation), operation.outcome, *moments
+    return operation.client, key, describe_act(operation), operation.outcome.label, *moments
 
 
 def _to_data(operation: Operation, recorded: History) -> dict[str, Any]:

@@ -16,6 +16,7 @@ from console.model.exit_codes import ExitCode
 from console.model.fault import Fault, Injection, InjectionRequest, Outcome, Preview, Refusal, Revert
 from console.model.fault_catalogue import FAULTS
 from console.model.platform import OpenError, PlatformError
+from console.model.refusal_code import RefusalCode
 from console.session.options import Options
 from console.util.formatting import describe_not_found
 from console.util.own_process import pause_garbage_collection
@@ -53,7 +54,14 @@ BASELINE_TIMEOUT_S = 30.0  # a client may print a line every ten seconds, and a 
 RATES_TIMEOUT_S = 8.0
 DURATION_PREFIX = "duration="  # `:inject` takes it before the time
 REVERT_RESULT_S = 2.0  # an injection has ended a moment before its result is known; some end without one
-_USAGE_REFUSALS = ("UNKNOWN_KIND", "BAD_PARAMETER", "BAD_DURATION", "BAD_SELECTOR", "BAD_ABORT", "NO_TARGET")
+_USAGE_REFUSALS = (
+    RefusalCode.UNKNOWN_KIND,
+    RefusalCode.BAD_PARAMETER,
+    RefusalCode.BAD_DURATION,
+    RefusalCode.BAD_SELECTOR,
+    RefusalCode.BAD_ABORT,
+    RefusalCode.NO_TARGET,
+)
 
 
 @click.command()
@@ -305,14 +313,14 @@ def _find_fault(kind: str, target: str) -> Fault:
 def _find_mistake(fault: Fault, request: InjectionRequest) -> Refusal | None:
     """Return the refusal of a request that is wrong on every cluster, so that no engine has to be asked."""
     if reason := guard.describe_wrong_parameter(fault, request.params):
-        return Refusal("BAD_PARAMETER", reason)
+        return Refusal(RefusalCode.BAD_PARAMETER, reason)
     if request.duration_s is not None and (reason := guard.describe_wrong_duration(request.duration_s)):
-        return Refusal("BAD_DURATION", reason)
+        return Refusal(RefusalCode.BAD_DURATION, reason)
     try:
         for condition in request.abort_if:
             parse_condition(condition)
     except AbortError as error:
-        return Refusal("BAD_ABORT", str(error))
+        return Refusal(RefusalCode.BAD_ABORT, str(error))
     return None
 
 
@@ -449,7 +457,7 @@ def _print_outcome(session: Session, ids: Sequence[str], as_json: bool) -> int:
     else:
         for i in own_injections:
             note = clean_line(i.note)
-            state = i.state.value
+            state = i.state.label
             click.echo(f"{i.id}: {i.kind} on {i.component}: {note if note.startswith(state) else f'{state}, {note}'}")
         for reason in tripped_conditions.values():
             click.echo(f"aborted: {reason}", err=True)

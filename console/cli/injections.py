@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from console.model.exit_codes import ExitCode
-from console.model.fault import Injection, Outcome, Refusal, Revert
+from console.model.fault import Injection, InjectionState, Outcome, Refusal, Revert
 from console.storage import StorageError
 from console.util.own_process import pause_garbage_collection
 from console.util.safe_output import clean_line
@@ -134,7 +134,7 @@ def injections(everything: bool, as_json: bool) -> int:
         emit_json(rows)
     elif rows:
         print_table(
-            [(r["id"], r["kind"], r["target"], r["state"], r["note"]) for r in rows],
+            [(r["id"], r["kind"], r["target"], InjectionState.find_label(r["state"]), r["note"]) for r in rows],
             ("id", "kind", "target", "state", "note"),
         )
     elif not damages:

@@ -91,6 +91,6 @@ def _to_data(health: RegionHealth) -> dict[str, Any]:
 
 def _build_row(health: RegionHealth) -> tuple[object, ...]:
     region = health.region
-    state = health.state.value + (", hot" if region.is_hot else "")
+    state = health.state.label + (", hot" if region.is_hot else "")
     peers = describe_other_peers(health)
     return region.id, state, health.leader or "-", peers, format_key(region.start) or "-", region.operator

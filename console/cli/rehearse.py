@@ -9,6 +9,7 @@ import click
 from console.model.exit_codes import ExitCode
 from console.model.experiment import Experiment
 from console.model.platform import PlatformError
+from console.model.run_values import RunEvent
 from console.session.options import Options
 from console.storage import Database, StorageError
 from console.util.safe_output import clean_line
@@ -95,7 +96,8 @@ async def _rehearse_experiment(
 
     def print_step(what: str, detail: str) -> None:
         if not quiet:
-            click.echo(f"{session.now():8.1f}  {what:<14} {clean_line(detail, 300)}")
+            label = RunEvent.find_label(what)
+            click.echo(f"{session.now():8.1f}  {label:<14} {clean_line(detail, 300)}")
 
     try:
         actor = session.resources.actor

@@ -65,7 +65,8 @@ def search(words: tuple[str, ...], logs: bool, as_json: bool, cluster_args: Clus
         emit_json([to_builtins(f) for f in results])
     elif results:
         rows = [
-            (f.where, f.name, format_utc_minute(f.at_wall) if f.at_wall else "", f.title, f.snippet) for f in results
+            (f.where.label, f.name, format_utc_minute(f.at_wall) if f.at_wall else "", f.title, f.snippet)
+            for f in results
         ]
         print_table(rows, ("in", "name", "at (utc)", "title", "text"))
     else:

@@ -14,6 +14,7 @@ from console.experiments.criteria import take_sample
 from console.model.cluster import Store
 from console.model.component import PLAIN_ROLES, Role, natural_sort_key
 from console.model.exit_codes import ExitCode
+from console.model.fault import InjectionState
 from console.model.health.cluster_level import Level, describe_console_delay, list_open, list_reasons
 from console.model.health.cluster_status import build_cluster_status
 from console.model.health.component_health import (
@@ -25,7 +26,7 @@ from console.model.health.component_health import (
 )
 from console.model.health.health_problems import list_notes
 from console.model.listed_rows import ServiceState
-from console.model.observation import name_engine_source
+from console.model.observation import Reach, name_engine_source
 from console.model.view import View
 from console.session.service_checks import ServiceChecks
 
@@ -64,7 +65,7 @@ def services(as_json: bool) -> int:
     if as_json:
         emit_json([to_builtins(s) for s in found])
     else:
-        rows = [(s.name, s.standing.value, "" if s.for_s is None else f"{s.for_s:.0f} s", s.detail) for s in found]
+        rows = [(s.name, s.standing.label, "" if s.for_s is None else f"{s.for_s:.0f} s", s.detail) for s in found]
         print_table(rows, ("service", "state", "for", "details"))
     return ExitCode.CHECK_FAILED if any(s.standing is ServiceState.DOWN for s in found) else ExitCode.OK
 
@@ -123,7 +124,7 @@ def to_data(view: View) -> dict[str, Any]:
         "mode": view.mode.value,
         "why_simulated": view.why_simulated or None,
         "level": view.level.value,
-        "state": build_cluster_status(view).state.summary,
+        "state": build_cluster_status(view).state.value,
         "pd": {
             "leader": cluster.leader,
             "members": {n: _describe_member(view, n) for n in sorted(cluster.members, key=natural_sort_key)},
@@ -233,7 +234,14 @@ def _print_status(view: View) -> None:
     several = any(c.host for c in view.cluster.instances.values())
     _print_components(
         [
-            (n, _format_place(m), _format_instance(m), m["answers"] or "-", m["term"] or "-", _format_health(m))
+            (
+                n,
+                _format_place(m),
+                _format_instance(m),
+                Reach.find_label(m["answers"] or "-"),
+                m["term"] or "-",
+                _format_health(m),
+            )
             for n, m in members.items()
         ],
         ("pd", "host", noun, "answers", "term", "health"),
@@ -247,7 +255,7 @@ def _print_status(view: View) -> None:
                 _format_place(s),
                 s["id"] or "-",
                 _format_instance(s),
-                s["probe"],
+                Reach.find_label(s["probe"]),
                 s["pd"] or "-",
                 _format_optional(s["heartbeat_age_s"]),
                 _format_optional(s["leaders"]),
@@ -263,7 +271,7 @@ def _print_status(view: View) -> None:
         click.echo()
         _print_components(
             [
-                (n, _format_place(s), s["role"], _format_instance(s), s["probe"], _format_health(s))
+                (n, _format_place(s), s["role"], _format_instance(s), Reach.find_label(s["probe"]), _format_health(s))
                 for n, s in servers.items()
             ],
             ("server", "host", "role", noun, "probe", "health"),
@@ -283,7 +291,8 @@ def _print_status(view: View) -> None:
     if data["machine"]:
         click.echo(data["machine"])
     for injection in data["injections"]:
-        click.echo(f"injected: {injection['kind']} on {injection['target']} ({injection['id']}, {injection['state']})")
+        state = InjectionState.find_label(injection["state"])
+        click.echo(f"injected: {injection['kind']} on {injection['target']} ({injection['id']}, {state})")
     if data["disarmed"]:
         click.echo(f"disarmed: {data['disarmed']}")
 
@@ -299,7 +308,7 @@ def _format_health(row: dict[str, Any]) -> str:
     kind = f"{row['engine']}, " if row.get("engine") else ""
     if row["health"] == Condition.WELL:
         return f"{kind}healthy"
-    word = "unhealthy" if row["health"] == Condition.ILL else row["health"]
+    word = "unhealthy" if row["health"] == Condition.ILL else Condition.find_label(row["health"])
     return f"{kind}{word}: {row['why']}"
 
 

@@ -61,7 +61,7 @@ def print_tickets(everything: bool, project: str | None, as_json: bool) -> int:
             [
                 (
                     t.id,
-                    t.state,
+                    t.state.label,
                     t.severity,
                     t.component,
                     t.symptom,
@@ -101,7 +101,7 @@ def show_ticket(ticket: str, as_json: bool) -> int:
         emit_json({**_to_data([found])[0], "history": [to_builtins(e) for e in entries]})
         return ExitCode.OK
     state = "ongoing" if found.over_wall is None else f"ended {format_utc_second(found.over_wall)}"
-    click.echo(f"{found.id}  {found.component}: {found.symptom}  {found.severity}, {found.state}, {state}")
+    click.echo(f"{found.id}  {found.component}: {found.symptom}  {found.severity}, {found.state.label}, {state}")
     facts = (
         ("cluster", f"{found.project} ({found.mode})"),
         ("seen", f"{pluralize(found.count, 'time')}, first {format_utc_second(found.first_wall)}"),
@@ -117,7 +117,7 @@ def show_ticket(ticket: str, as_json: bool) -> int:
         if text:
             click.echo(f"  {name:<10} {text}")
     for entry in entries:
-        click.echo(f"  {format_utc_second(entry.at_wall)}  {entry.what:<12} {entry.text}  ({entry.who})")
+        click.echo(f"  {format_utc_second(entry.at_wall)}  {entry.label:<12} {entry.text}  ({entry.who})")
     return ExitCode.OK
 
 
@@ -244,7 +244,7 @@ def _apply_act(ticket: str, what: TicketAct, words: tuple[str, ...], as_json: bo
         click.echo(
             f"note added to {updated_ticket.id}"
             if what is TicketAct.NOTE
-            else f"{updated_ticket.id} is {updated_ticket.state}"
+            else f"{updated_ticket.id} is {updated_ticket.state.label}"
         )
     return ExitCode.OK
 

@@ -22,6 +22,7 @@ from console.model.client_stats import measure_read_stall
 from console.model.experiment import CriterionVerdict, Experiment, Run, RunMark, Sample, Status
 from console.model.fault import Revert
 from console.model.listed_rows import DEMO_TITLE_PREFIX
+from console.model.run_values import RunEvent
 from console.model.view import Timer, View
 from console.session.live import Session
 from console.storage import Database, runs
@@ -61,9 +62,9 @@ def _build_marks(demo: DemoRun, timer: Timer | None) -> tuple[RunMark, ...]:
     """Return the demo's lines, with the two marks from which a report measures the fault's duration."""
     marks = [*demo.marks]
     if timer is not None:
-        marks.append(RunMark(timer.zero, "injected", timer.title))
+        marks.append(RunMark(timer.zero, RunEvent.INJECTED, timer.title))
         if timer.reverted is not None:
-            marks.append(RunMark(timer.reverted, "putting back", timer.title))
+            marks.append(RunMark(timer.reverted, RunEvent.REVERT_STARTED, timer.title))
     return tuple(sorted(marks, key=lambda m: m.t))
 
 

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 from console.model.cluster import Cluster
-from console.model.crash import CRASH_SIGNALS, Crash, CrashLog
+from console.model.crash import CRASH_SIGNALS, Crash, CrashLog, EndReason
 from console.model.fault import Injection
 from console.model.fault_catalogue import FAULTS
 from console.model.incident import Finding, Incident
@@ -94,7 +94,7 @@ def _is_ordered(component: str, t: float, ordered_ends: Sequence[OrderedEnd], cl
 def _describe_exit_without_log(end: Finding) -> str:
     if end.fault is FaultWord.MEMORY:
         return "the kernel killed it for lack of memory"
-    return f"it {end.other}, and no fault ordered that"
+    return f"it {EndReason.find_label(end.other)}, and no fault ordered that"
 
 
 def list_incident_crashes(incident: Incident, cluster: Cluster) -> list[Crash]:

@@ -9,7 +9,7 @@ from functools import partial
 
 from msgspec import Struct
 
-from console.model.crash import CRASH_SIGNALS, SIGNAL_BASE
+from console.model.crash import CRASH_SIGNALS, SIGNAL_BASE, EndReason
 from console.model.incident import Finding, Vantage
 from console.model.vocabulary import FaultWord, Symptom
 from console.util.structs import replace
@@ -334,4 +334,4 @@ def describe_finding(finding: Finding, *, is_past: bool, by_pronoun: bool = Fals
     it, its, instance = ("it", "its", f"its {noun}") if by_pronoun else (f"{name}", f"{name}'s", f"{noun} {name}")
     figures = {"value": format_figure(finding.value), "baseline": format_figure(finding.baseline)}
     template = _TENSES_PATTERN.sub(r"\2" if is_past else r"\1", SYMPTOMS[finding.symptom].template)
-    return template.format(it=it, its=its, container=instance, other=finding.other, **figures)
+    return template.format(it=it, its=its, container=instance, other=EndReason.find_label(finding.other), **figures)

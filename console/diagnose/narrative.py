@@ -11,7 +11,6 @@ from console.detect.symptoms import MOMENT_S, SYMPTOMS, EvidenceStrength, descri
 from console.model.client_stats import ClientStats, build_client_stats
 from console.model.cluster import Cluster
 from console.model.component import SERVER_ROLES, Role, natural_sort_key
-from console.model.crash import SILENT_END
 from console.model.diagnosis import LASTED_BLANK, Ambiguity, Diagnosis, Hypothesis
 from console.model.fault_catalogue import LOAD_FAULTS
 from console.model.health.cluster_level import CLIENT_SYMPTOMS, STALL_SYMPTOMS, find_lost_majority, is_host_busy
@@ -26,7 +25,7 @@ from .client_words import describe_client_stats
 from .commands import fill_commands, find_component
 from .evidence import UNKNOWN_COMPONENT, list_findings, read_findings
 from .rules import is_stop_unsettled
-from .signatures import load_signatures
+from .signatures import Signature, load_signatures
 
 UNKNOWN_FAULT = FaultWord.UNKNOWN
 FELT_ELSEWHERE = "What clients felt meanwhile is told with another incident."
@@ -111,12 +110,12 @@ def diagnose(
     is_over = incident.cause_ended is not None
     headline = (signature.after if is_over else signature.during).format(**words)
     if best.confidence < MIN_CERTAIN_CONFIDENCE and fault != FaultWord.UNKNOWN:
-        headline = "Most likely " + (headline if signature.during.startswith(("{", "PD")) else _lower_first(headline))
+        headline = "Most likely " + (headline if signature.during.startswith("{") else _lower_first(headline))
     stats = build_client_stats(cluster, incident.began, incident.ended)
     clients = FELT_ELSEWHERE if is_felt_elsewhere else _describe_clients(incident, stats, cluster.t)
     sentences = (
         headline,
-        *_describe_reasons(best, names, incident, cluster.traits.noun, signature.during),
+        *_describe_reasons(best, names, incident, cluster.traits.noun, signature),
         # The speed of clients says nothing about wrong data.
         "" if fault == FaultWord.INCONSISTENCY else clients,
         *_describe_response(best, names, incident, cluster),
@@ -204,16 +203,18 @@ def _quote_crash_log(name: str, incident: Incident) -> str:
 
 
 def _lower_first(text: str) -> str:
-    return text[:1].lower() + text[1:]
+    """Lowercase the first letter, unless the first word is a name such as PD or TiKV."""
+    is_name = any(letter.isupper() for letter in text.partition(" ")[0][1:])
+    return text if is_name else text[:1].lower() + text[1:]
 
 
 def _describe_reasons(
-    best_hypothesis: Hypothesis, names: list[str], incident: Incident, noun: str, headline: str
+    best_hypothesis: Hypothesis, names: list[str], incident: Incident, noun: str, adapted: Signature
 ) -> Iterator[str]:
     """Yield how we know: the strongest findings, one of each signal; of several components one each.
 
     Args:
-        headline: The template of the first sentence, whose words are not repeated.
+        adapted: The signature that provides the headline, whose facts are not repeated.
     """
     signature = load_signatures()[best_hypothesis.fault]
     is_recurring = best_hypothesis.fault in _RECURRING_FAULTS
@@ -222,8 +223,8 @@ def _describe_reasons(
             f
             for f in list_findings(incident, name)
             if f.symptom not in _DESCRIBED_APART
-            and not (f.symptom is Symptom.CRASHED and name == names[0] and "{crash_log}" in headline)
-            and not (is_silent_end(f) and SILENT_END in headline)
+            and not (f.symptom is Symptom.CRASHED and name == names[0] and "{crash_log}" in adapted.during)
+            and not (is_silent_end(f) and adapted.states_silent_end)
             and (f.fault or (f.alone and incident.facts) or signature.weights.get(f.symptom, f.alone) > 0)
         ]
         if is_recurring:  # the stated turns tell the whole loop

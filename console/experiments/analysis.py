@@ -10,6 +10,7 @@ from msgspec import Struct
 from console.model.consistency import Verdict
 from console.model.correct_diagnosis import format_answer_word
 from console.model.experiment import CriterionVerdict, Experiment, GateResult, Run, Status
+from console.model.refusal_code import RefusalCode
 
 from . import criteria
 from .gates import RunEnding, evaluate_all_gates, find_blast_radius
@@ -174,9 +175,9 @@ def _find_refusal_code(state: RunState) -> str:
         return ""
     if state.began is not None and state.check is not None and any(result.violations for result in state.check.oracles):
         return ""
-    if state.refusal is not None and state.refusal.code != "NOT_APPLIED":
+    if state.refusal is not None and state.refusal.code != RefusalCode.NOT_APPLIED:
         return state.refusal.code
-    return "NOT_STEADY" if state.steady_before is False else ""
+    return RefusalCode.NOT_STEADY if state.steady_before is False else ""
 
 
 def _evaluate_status(

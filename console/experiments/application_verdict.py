@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from enum import StrEnum
 
 from msgspec import Struct
 
@@ -21,6 +20,7 @@ from console.model.application_stats import (
 from console.model.cluster import Cluster
 from console.model.exit_codes import ExitCode
 from console.model.fault import Outcome
+from console.model.labeled_enum import LabeledEnum
 from console.model.vocabulary import FaultWord
 from console.util.formatting import format_duration, join_words
 
@@ -61,7 +61,7 @@ APPLICATION_FAULTS = (
 )
 
 
-class Survival(StrEnum):
+class Survival(LabeledEnum):
     """The verdict on the application under one fault."""
 
     SURVIVED = "survived"

@@ -9,6 +9,7 @@ from typing import NamedTuple
 from console.boundary.shapes import read_list, read_mapping
 from console.model.experiment import CONTEXT_LABELS, Experiment, Step
 from console.model.run_behaviour import format_number
+from console.model.run_values import MeasureKey
 from console.model.view import Mode
 from console.storage import Database, runs, tickets, watch_news
 from console.storage.runs import StoredRun
@@ -23,7 +24,7 @@ NOTHING_KNOWN = "none known"
 RECENT_CHANGES_S = 7 * 86_400.0
 MAX_ISSUES = 8
 MAX_RUNS_SEARCHED = 50
-_BASELINE_MEASURES = ("throughput", "latency", "errors", "coverage", "CPU of the busiest store")
+_BASELINE_MEASURES = (MeasureKey.THROUGHPUT, MeasureKey.LATENCY, MeasureKey.ERRORS, MeasureKey.COVERAGE, MeasureKey.CPU)
 
 
 class KnownState(NamedTuple):

@@ -13,6 +13,7 @@ from console.model.experiment import HypothesisState, PlayedActivity, Run, RunMa
 from console.model.fault import Outcome
 from console.model.run_behaviour import summarize_behaviour
 from console.model.run_facts import RunFacts
+from console.model.run_values import RunEvent
 from console.reports.run_report import summarize_check
 
 from .chaoslib_secrets import remove_inline_secrets
@@ -44,7 +45,11 @@ def build_journal(run: Run) -> dict[str, Any]:
         },
         "run": [_build_entry(run, p, zero) for p in run.played if p.part == "method"],
         "rollbacks": [
-            *(_build_entry(run, _build_revert_activity(m), zero) for m in run.marks if m.what == "put back"),
+            *(
+                _build_entry(run, _build_revert_activity(m), zero)
+                for m in run.marks
+                if m.what == RunEvent.REVERT_FINISHED
+            ),
             *(_build_entry(run, p, zero) for p in run.played if p.part == "rollbacks"),
         ],
         "chaos-console": _build_facts(run),
@@ -65,7 +70,7 @@ def _build_facts(run: Run) -> RunFacts:
         "gates": [{"gate": g.name, "mandatory": g.mandatory, "passed": g.passed, "said": g.message} for g in run.gates],
         "behaviour": [
             {
-                "measure": b.measure.label,
+                "measure": b.measure.key,
                 "unit": b.measure.unit,
                 "baseline": b.baseline,
                 "fault": b.fault,

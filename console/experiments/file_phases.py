@@ -9,6 +9,7 @@ from collections.abc import Callable
 
 from console.model.experiment import PlayedActivity, Step
 from console.model.fault import Outcome, Revert
+from console.model.run_values import RunEvent
 
 from .run_state import RunContext, RunInterruptedError, RunState
 from .runtime_block import get_pauses
@@ -118,7 +119,7 @@ class FileRollbacks:
         if not must_play(strategy, state.toolkit_status, bool(state.deviated)):
             if steps or strategy != "default":
                 reason = f"the file's own rollbacks are not played: strategy {strategy}, {state.toolkit_status}"
-                self._mark("rollbacks", f"{reason}{'' if state.deviated else ', not deviated'}{always}")
+                self._mark(RunEvent.ROLLBACKS, f"{reason}{'' if state.deviated else ', not deviated'}{always}")
             return
         await self._apply_controls("before")
         for step in steps:
@@ -147,5 +148,5 @@ class FileRollbacks:
             "rollbacks", activity=step.raw, succeeded=complete, message=result, began=began, ended=self._context.now()
         )
         await self._context.sleep(after)
-        self._mark("rollback", f"{step.name}: {outcome.value}{f', {result}' if result else ''}")
+        self._mark(RunEvent.ROLLBACK, f"{step.name}: {outcome.value}{f', {result}' if result else ''}")
         return Revert("", "rollback", step.name, outcome, result or "done")

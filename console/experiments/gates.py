@@ -13,6 +13,7 @@ from msgspec import Struct
 from console.model.consistency import Verdict, format_analysis
 from console.model.experiment import CriterionVerdict, GateResult
 from console.model.fault import Outcome
+from console.model.run_values import Gate
 
 from .run_state import RunState
 
@@ -33,11 +34,11 @@ def evaluate_mandatory_gates(
 ) -> tuple[GateResult, ...]:
     """Return the five gates that decide whether a run counts."""
     results = {
-        "Rollback Complete": _evaluate_rollback(state, run_ending),
-        "No Data Corruption": _evaluate_data(state, run_ending),
-        "Hypothesis Tested": _evaluate_hypothesis(state, verdicts, run_ending),
-        "Blast Radius Measured": _evaluate_measurement(state, run_ending),
-        "Safety Observed": _evaluate_safety(run_ending),
+        Gate.ROLLBACK_COMPLETE: _evaluate_rollback(state, run_ending),
+        Gate.NO_DATA_CORRUPTION: _evaluate_data(state, run_ending),
+        Gate.HYPOTHESIS_TESTED: _evaluate_hypothesis(state, verdicts, run_ending),
+        Gate.BLAST_RADIUS_MEASURED: _evaluate_measurement(state, run_ending),
+        Gate.SAFETY_OBSERVED: _evaluate_safety(run_ending),
     }
     return tuple(
         GateResult(name, mandatory=True, passed=passed, message=message) for name, (passed, message) in results.items()
@@ -52,14 +53,14 @@ def evaluate_all_gates(
     return (
         *evaluate_mandatory_gates(state, verdicts, run_ending),
         GateResult(
-            "Repeatability",
+            Gate.REPEATABILITY,
             mandatory=False,
             passed=bool(experiment.source),
             message=run_ending.rerun_command or experiment.source,
         ),
-        GateResult("Automation Ready", mandatory=False, passed=True, message="headless, with an exit code"),
+        GateResult(Gate.AUTOMATION_READY, mandatory=False, passed=True, message="headless, with an exit code"),
         GateResult(
-            "Monitoring Captured",
+            Gate.MONITORING_CAPTURED,
             mandatory=False,
             passed=bool(run_ending.record),
             message=run_ending.record or "no flight record was kept",

@@ -16,6 +16,8 @@ from console.model.experiment import Experiment, PlayedActivity, RunMark, Step
 from console.model.fault import InjectionRequest, Outcome, Refusal
 from console.model.measures import describe_load
 from console.model.oracles import Oracle
+from console.model.refusal_code import RefusalCode
+from console.model.run_values import RunEvent
 from console.observe.supervised_source import run_meanwhile
 from console.util.formatting import pluralize
 
@@ -85,7 +87,7 @@ class Execution:
             await self._file.evaluate_after()
         await self._rollbacks.play_all()
         if has_reverted:
-            self._add_mark("put back", state.rollback.value)
+            self._add_mark(RunEvent.REVERT_FINISHED, state.rollback.value)
         if completed and state.began is not None and not state.has_destroyed_lab:
             await self._recover()
         if completed and state.check is not None:  # otherwise it ends with the session
@@ -101,11 +103,11 @@ class Execution:
     async def _stop_check(self, check_state: CheckState) -> None:
         state = self.state
         if state.began is not None and Oracle.SETTLED in criteria.list_oracles(state.experiment.criteria):
-            self._add_mark("waiting", f"the cluster has {state.experiment.recovery_s:g} s to settle")
+            self._add_mark(RunEvent.WAITING, f"the cluster has {state.experiment.recovery_s:g} s to settle")
         state.check = await self._context.stop_check() or check_state
-        self._add_mark("checked", format_counts((state.evaluate_check() or state.check).analysis))
+        self._add_mark(RunEvent.CHECKED, format_counts((state.evaluate_check() or state.check).analysis))
         for result in state.check.oracles:
-            self._add_mark("not checked" if result.violations is None else "checked", result.message)
+            self._add_mark(RunEvent.NOT_CHECKED if result.violations is None else RunEvent.CHECKED, result.message)
 
     async def _note_crashes(self) -> None:
         """Note the servers that have crashed.
@@ -115,11 +117,11 @@ class Execution:
         state = self.state
         steps = (*state.experiment.method, *state.experiment.rollbacks)
         has_own_actions = any(step.acts and not step.injects and not step.reverts for step in steps)
-        is_partly_applied = state.refusal is not None and state.refusal.code == "NOT_APPLIED"
+        is_partly_applied = state.refusal is not None and state.refusal.code == RefusalCode.NOT_APPLIED
         allows_kills = has_own_actions or is_partly_applied
         state.crashes = await self._context.list_crashes(state.list_ordered_ends(), allows_kills=allows_kills)
         for crash in state.crashes[:1]:
-            self._add_mark("crashed", crash.summary)
+            self._add_mark(RunEvent.CRASHED, crash.summary)
 
     async def _apply_controls(self, level: str, scope: str, step: Step | None = None, message: str = "") -> bool:
         """Apply the file's controls; return False if they ended the run or failed.
@@ -141,7 +143,7 @@ class Execution:
 
     def _stop_method(self) -> None:
         """End the method, because the file's hypothesis failed."""
-        self._add_mark("stopped", self.state.failed_fast or self.state.broken)
+        self._add_mark(RunEvent.STOPPED, self.state.failed_fast or self.state.broken)
         self._stop.set()
 
     def _add_mark(self, event: str, detail: str = "") -> None:
@@ -187,7 +189,7 @@ class Execution:
         if reason:
             state.aborted = state.aborted or reason
             state.limit = tripped is not None and tripped.condition.metric != MONITORING_METRIC
-            self._add_mark("aborted", reason)
+            self._add_mark(RunEvent.ABORTED, reason)
             self._stop.set()
 
     def _find_abort_reason(self, tripped_condition: abort_conditions.TrippedCondition | None) -> str:
@@ -217,17 +219,17 @@ class Execution:
         started = await self._context.start_check()
         if isinstance(started, Refusal):
             state.refusal = started
-            self._add_mark("refused", started.reason)
+            self._add_mark(RunEvent.REFUSED, started.reason)
             return False
         state.check = started
-        self._add_mark("checking", "clients of the consistency check read and write")
+        self._add_mark(RunEvent.CHECKING, "clients of the consistency check read and write")
         return True
 
     async def _measure_baseline(self) -> bool:
         """Measure the baseline. Nothing is injected unless the cluster is steady all that time."""
         state = self.state
         experiment = self.state.experiment
-        self._add_mark("steady state", f"measured for {experiment.baseline_s:g} s")
+        self._add_mark(RunEvent.STEADY_STATE, f"measured for {experiment.baseline_s:g} s")
         warm = self._context.now() + MAX_WARM_UP_S
         while not self._context.cluster().workload.intervals and self._context.now() < warm:
             await self._context.sleep(POLL_S / 2)
@@ -247,7 +249,7 @@ class Execution:
         state.steady_before = not state.unsteady
         del state.samples[:first]
         if state.unsteady:
-            self._add_mark("refused", "not steady: " + "; ".join(state.unsteady))
+            self._add_mark(RunEvent.REFUSED, "not steady: " + "; ".join(state.unsteady))
             return False
         return not (experiment.canary and experiment.breaks) or await self._write_canary()
 
@@ -271,7 +273,7 @@ class Execution:
             if reason is None:
                 break
             if not has_reported:
-                self._add_mark("settling", f"{reason}; the baseline waits for a steady rate")
+                self._add_mark(RunEvent.SETTLING, f"{reason}; the baseline waits for a steady rate")
                 has_reported = True
             await self._context.sleep(POLL_S)
             first_index = len(samples) - length
@@ -288,12 +290,12 @@ class Execution:
             return True
         if written is None and not state.experiment.needs_canary:
             state.unchecked = missing
-            self._add_mark("not checked", f"whether data is damaged: {missing}")
+            self._add_mark(RunEvent.NOT_CHECKED, f"whether data is damaged: {missing}")
             return True
         state.canary = None, missing
         remedy = "`--no-canary`, or `canary: false` in the file, runs it without this check"
-        state.refusal = Refusal("NO_CANARY", f"{missing}; {remedy}")
-        self._add_mark("refused", state.refusal.reason)
+        state.refusal = Refusal(RefusalCode.NO_CANARY, f"{missing}; {remedy}")
+        self._add_mark(RunEvent.REFUSED, state.refusal.reason)
         return False
 
     async def _run_fault_phase(self) -> None:
@@ -369,10 +371,10 @@ class Execution:
             if step.acts:
                 return self._report_failure(step.name, str(error))
             state.minor_failures.append(f"probe {step.name} failed: {error}")
-            self._add_mark("failed", f"{step.name}: {error}")
+            self._add_mark(RunEvent.FAILED, f"{step.name}: {error}")
             return True
         self._record_activity(step, begun, message)
-        self._add_mark("activity", f"{step.name}: {'left out of this dry run' if dry else message}")
+        self._add_mark(RunEvent.ACTIVITY, f"{step.name}: {'left out of this dry run' if dry else message}")
         return True
 
     def _record_activity(self, step: Step, start: tuple[int, float], message: str, succeeded: bool = True) -> None:
@@ -394,7 +396,7 @@ class Execution:
 
     async def _run_own_step(self, step: Step) -> bool:
         if is_dry(step.raw, self._dry):
-            self._add_mark("activity", f"{step.name}: left out of this dry run")
+            self._add_mark(RunEvent.ACTIVITY, f"{step.name}: left out of this dry run")
             return True
         if step.injects:
             return await self._inject(step)
@@ -402,7 +404,7 @@ class Execution:
 
     def _report_failure(self, name: str, reason: str) -> bool:
         self.state.broken = f"{name}: {reason}"
-        self._add_mark("failed", self.state.broken)
+        self._add_mark(RunEvent.FAILED, self.state.broken)
         return False
 
     async def _calibrate(self) -> bool:
@@ -418,7 +420,7 @@ class Execution:
         for revert in self.state.reverts:
             self.state.reverted_at.setdefault(revert.injection, self._context.now())
         name = f"{step.name} ({step.reverted_kind})" if step.reverted_kind else step.name
-        self._add_mark("reverted", f"{name}: {self.state.rollback.value}")
+        self._add_mark(RunEvent.STEP_REVERTED, f"{name}: {self.state.rollback.value}")
         is_reverted = self.state.rollback is Outcome.COMPLETE
         return is_reverted or self._report_failure(step.name, f"rollback {self.state.rollback.value}")
 
@@ -433,7 +435,7 @@ class Execution:
         if not self._context.is_still_injected(self.state.injections[-1:]):
             return self._report_failure(step.name, "could not be measured: its load ended before its time")
         if load is not None:
-            self._add_mark("measured", f"{step.name}: {load.reached:.0f} ops/s")
+            self._add_mark(RunEvent.MEASURED, f"{step.name}: {load.reached:.0f} ops/s")
         return load is not None
 
     async def _inject(self, step: Step) -> bool:
@@ -448,7 +450,7 @@ class Execution:
         result = await self._context.inject(request)
         if isinstance(result, Refusal):
             state.refusal = result
-            self._add_mark("refused", f"{step.name}: {result.code}: {result.reason}")
+            self._add_mark(RunEvent.REFUSED, f"{step.name}: {result.code}: {result.reason}")
             return False
         state.injections += result
         called_at = min((i.called for i in result if i.called is not None), default=began)
@@ -458,20 +460,20 @@ class Execution:
             self._context.set_stale_reads(on=True)
         weight = describe_load(before, (i.component for i in result))
         until_then = f"; until then {weight}" if weight else ""
-        self._add_mark("injected", f"{step.kind} on {', '.join(i.component for i in result)}{until_then}")
+        self._add_mark(RunEvent.INJECTED, f"{step.kind} on {', '.join(i.component for i in result)}{until_then}")
         return True
 
     async def _revert(self) -> bool:
         """Revert the injections of this run; return False if there was nothing to revert."""
         state = self.state
         partly_applied = (
-            state.refusal is not None and state.refusal.code == "NOT_APPLIED"
+            state.refusal is not None and state.refusal.code == RefusalCode.NOT_APPLIED
         )  # the fault may be partly applied
         if not state.injections and state.began is None and not partly_applied:
             return False
         reason = state.describe_end()
         if state.revert_began is None:
-            self._add_mark("putting back", f"{pluralize(len(state.injections), 'injection')}: {reason}")
+            self._add_mark(RunEvent.REVERT_STARTED, f"{pluralize(len(state.injections), 'injection')}: {reason}")
             explanations = (self._context.find_diagnosis(i.id) for i in state.incidents.values())
             state.explanations = [e for e in explanations if e is not None]
             state.revert_began = self._context.now()
@@ -512,6 +514,6 @@ class Execution:
         if state.unsteady_after:
             state.unsteady_after += self._describe_open_incidents()
         message = "; ".join(state.unsteady_after) or "steady state is back"
-        self._add_mark("recovered" if state.steady_after else "not recovered", message)
+        self._add_mark(RunEvent.RECOVERED if state.steady_after else RunEvent.NOT_RECOVERED, message)
         if experiment.canary and experiment.breaks and not state.unchecked:
             state.canary = await self._context.read_canary()

@@ -33,6 +33,7 @@ from console.model.health.component_health import Condition, evaluate_components
 from console.model.health.health_problems import find_health_problems, is_leaving
 from console.model.incident import Incident
 from console.model.measures import measure_store_cpu
+from console.model.run_values import RunEvent
 from console.model.vocabulary import ClientErrorKind
 from console.util.quantity import parse_size
 from console.util.structs import replace
@@ -253,7 +254,7 @@ class RunState:
 
     def list_ordered_ends(self) -> list[OrderedEnd]:
         """Return when the faults of this run may end processes: each from its call until its revert is verified."""
-        put_back = next((mark.t for mark in self.marks if mark.what == "put back"), math.inf)
+        put_back = next((mark.t for mark in self.marks if mark.what == RunEvent.REVERT_FINISHED), math.inf)
         ordered_ends = []
         for injection in self.injections:
             called_at = injection.called or self.began or 0.0

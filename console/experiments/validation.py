@@ -67,8 +67,14 @@ class _Validator:
             self.add_problem(path, message)
 
     def add_problem(self, path: str, message: str, exit_code: ExitCode = ExitCode.USAGE, code: str = "INVALID") -> None:
-        if self.own_block.get(path) == FILL_IN and not message.startswith("missing"):
-            return
+        """Report a problem, unless the field is a placeholder, which is only reported as missing."""
+        if self.own_block.get(path) != FILL_IN:
+            self._append_problem(path, message, exit_code, code)
+
+    def _add_missing(self, path: str, expected: str) -> None:
+        self._append_problem(path, f"missing: {expected}", ExitCode.USAGE, "INVALID")
+
+    def _append_problem(self, path: str, message: str, exit_code: ExitCode, code: str) -> None:
         is_in_own_block = self.own_path and path.partition("/")[0] in self.own_block
         location = self.document.locate_field(f"{self.own_path}/{path}" if is_in_own_block else path or self.own_path)
         self.problems.append(FileProblem(location, path or "extensions", message, exit_code, code))
@@ -83,16 +89,16 @@ class _Validator:
     def check_file(self) -> Experiment | None:
         for name in ("title", "description"):
             if not isinstance(self.data.get(name), str) or not self.data[name].strip():
-                self.add_problem(name, "missing: a sentence")
+                self._add_missing(name, "a sentence")
         if not isinstance(self.data.get("method"), list):
-            self.add_problem("method", "missing: a list of activities")
+            self._add_missing("method", "a list of activities")
         if not self.own_path:
             self.add_problem("", f"no block named {EXTENSION_NAME}; it holds {', '.join(REQUIRED_FIELDS)}")
             return None
         for name, description in REQUIRED_FIELDS.items():
             value = self.own_block.get(name)
             if value in (None, "", [], {}) or value == FILL_IN:
-                self.add_problem(name, f"missing: {description}")
+                self._add_missing(name, description)
         self._check_required()
         self._check_known("", self.own_block, KNOWN_FIELDS)
         reader = StepReader(

@@ -17,6 +17,7 @@ from console.model.fault import (
     Refusal,
     Revert,
 )
+from console.model.refusal_code import RefusalCode
 from console.storage import Database, StorageError
 from console.storage.labs import remember_lab
 
@@ -109,7 +110,7 @@ class Actor(LabControl):
                 await asyncio.sleep(FRESH_DATA_POLL_S)
                 plan = await self._planner.plan(request, read_cluster)
             if not isinstance(plan, Refusal) and is_halted():
-                plan = Refusal("DISARMED", "the kill switch was pressed in the meantime")
+                plan = Refusal(RefusalCode.DISARMED, "the kill switch was pressed in the meantime")
             if isinstance(plan, Refusal):
                 await self.record_action("refused", **audit_fields, code=plan.code, why=plan.reason)
                 return plan
@@ -124,7 +125,7 @@ class Actor(LabControl):
             errors = await self._applier.apply_all(kind, plan, is_halted)
             if errors:
                 results = await self.revert_injections(ids, "it could not be applied")
-                return Refusal("NOT_APPLIED", f"{errors[0]}; {_describe_failed_start(results)}")
+                return Refusal(RefusalCode.NOT_APPLIED, f"{errors[0]}; {_describe_failed_start(results)}")
             return tuple(self.registry[i] for i in ids)
 
     async def _write_intents(self, planned: Sequence[Injection]) -> Refusal | None:
@@ -146,7 +147,8 @@ class Actor(LabControl):
                     await self.journal.move(injection, InjectionEvent.WITHDRAWN, "never begun")
                 self.registry.forget(injection.id)
             return Refusal(
-                "NO_JOURNAL", f"nothing was injected, because a revert after a crash could not be guaranteed: {error}"
+                RefusalCode.NO_JOURNAL,
+                f"nothing was injected, because a revert after a crash could not be guaranteed: {error}",
             )
         return None
 
@@ -227,7 +229,7 @@ class Actor(LabControl):
 
 
 def _is_stale(planned: Sequence[Injection] | Refusal) -> bool:
-    return isinstance(planned, Refusal) and planned.code == "STALE_MONITORING"
+    return isinstance(planned, Refusal) and planned.code == RefusalCode.STALE_MONITORING
 
 
 def _describe_failed_start(results: Sequence[Revert]) -> str:

@@ -16,6 +16,7 @@ from console.model.fault import Availability, Fault, Injection, Refusal
 from console.model.fault_catalogue import BACKGROUND_KINDS
 from console.model.health.component_health import Condition, evaluate_component, is_stranger
 from console.model.health.health_problems import describe_unlisted, list_unlisted
+from console.model.refusal_code import RefusalCode
 from console.observe.instance_facts import ALLOW_LABEL, ENVIRONMENT_LABEL, MISSING_PERMISSION, InstanceFacts
 from console.tikv.placement_rules import Placement, VoterLayout, VoterRule
 from console.util.formatting import pluralize
@@ -345,26 +346,26 @@ def _is_unhealthy(cluster: Cluster, instance: InstanceFacts) -> bool:
     return health.failing or health.condition is Condition.LEAVING  # its replicas are on their way to other stores
 
 
-GUARD_RULES: tuple[tuple[str, Callable[[GuardInput], str | None]], ...] = (
-    ("READ_ONLY", _check_read_only),
-    ("DISARMED", _check_armed),
-    ("NO_JOURNAL", _check_journal_writable),
-    ("NO_TARGET", _check_any_target),
-    ("ENV_PRODUCTION", _check_environment),
-    ("NOT_ALLOWED", _check_allow_label),
-    ("WRONG_TARGET", _check_target_role),
-    ("UNAVAILABLE", _check_availability),
-    ("BAD_PARAMETER", _check_parameters),
-    ("BAD_DURATION", _check_duration),
-    ("STUCK", _check_stuck_injections),
-    ("CONFLICT", _check_conflict),
-    ("NOT_RUNNING", _check_running),
-    ("SHARED_NETWORK", _check_network_owner),
-    ("BLAST_RADIUS", _check_blast_radius),
-    ("STALE_MONITORING", _check_monitoring),
-    ("QUORUM", _check_quorum),
+GUARD_RULES: tuple[tuple[RefusalCode, Callable[[GuardInput], str | None]], ...] = (
+    (RefusalCode.READ_ONLY, _check_read_only),
+    (RefusalCode.DISARMED, _check_armed),
+    (RefusalCode.NO_JOURNAL, _check_journal_writable),
+    (RefusalCode.NO_TARGET, _check_any_target),
+    (RefusalCode.ENV_PRODUCTION, _check_environment),
+    (RefusalCode.NOT_ALLOWED, _check_allow_label),
+    (RefusalCode.WRONG_TARGET, _check_target_role),
+    (RefusalCode.UNAVAILABLE, _check_availability),
+    (RefusalCode.BAD_PARAMETER, _check_parameters),
+    (RefusalCode.BAD_DURATION, _check_duration),
+    (RefusalCode.STUCK, _check_stuck_injections),
+    (RefusalCode.CONFLICT, _check_conflict),
+    (RefusalCode.NOT_RUNNING, _check_running),
+    (RefusalCode.SHARED_NETWORK, _check_network_owner),
+    (RefusalCode.BLAST_RADIUS, _check_blast_radius),
+    (RefusalCode.STALE_MONITORING, _check_monitoring),
+    (RefusalCode.QUORUM, _check_quorum),
 )
-REFUSAL_CODES = tuple(code for code, _ in GUARD_RULES)
+REFUSAL_CODES = tuple(code.value for code, _ in GUARD_RULES)
 
 
 def describe_quorum_effect(situation: GuardInput) -> str:

@@ -15,6 +15,7 @@ from console.model.fault_catalogue import FAULTS
 from console.model.measures import describe_load
 from console.model.own_load import LOAD_COMPONENT
 from console.model.platform import PlatformError
+from console.model.refusal_code import RefusalCode
 from console.model.vocabulary import FaultWord
 from console.observe.instance_facts import InstanceFacts
 from console.storage import StorageError
@@ -70,7 +71,7 @@ class InjectionPlanner:
         try:
             situation = await self._wait_for_replicas(kind, request, read_cluster)
         except SelectorError as error:
-            refusal = Refusal("BAD_SELECTOR", str(error))
+            refusal = Refusal(RefusalCode.BAD_SELECTOR, str(error))
             return Preview(
                 kind=request.kind,
                 targets=(),
@@ -91,7 +92,7 @@ class InjectionPlanner:
                 settings = await self._plan_settings(situation)
                 undos = [await kind.plan(self._lab.at_host(t.host), t, spec) | settings for t in situation.targets]
             except PlatformError as error:
-                refused = Refusal("NOT_HERE", str(error))
+                refused = Refusal(RefusalCode.NOT_HERE, str(error))
         revert_steps = []
         for undo in undos:
             revert_steps += [kind.describe_revert(undo), *describe_down_time(undo), *describe_log_limit(undo)]
@@ -157,10 +158,11 @@ class InjectionPlanner:
             await self._close_removed()
             situation = await self._wait_for_replicas(kind, request, read_cluster)
         except SelectorError as error:
-            return Refusal("BAD_SELECTOR", str(error))
+            return Refusal(RefusalCode.BAD_SELECTOR, str(error))
         except (PlatformError, StorageError) as error:
             return Refusal(
-                "CANNOT_CHECK", f"the state of the cluster could not be read, so nothing was injected: {error}"
+                RefusalCode.CANNOT_CHECK,
+                f"the state of the cluster could not be read, so nothing was injected: {error}",
             )
         refusal = guard.find_refusal(situation)
         if refusal is not None:
@@ -169,7 +171,7 @@ class InjectionPlanner:
             settings = await self._plan_settings(situation)
             return [await self._plan_injection(kind, situation, target, settings) for target in situation.targets]
         except PlatformError as error:
-            return Refusal("NOT_HERE", str(error))
+            return Refusal(RefusalCode.NOT_HERE, str(error))
 
     async def _plan_settings(self, situation: GuardInput) -> SettingsUndo:
         targets = situation.targets
@@ -180,8 +182,10 @@ class InjectionPlanner:
     def _refuse_unknown_kind(self, kind: str) -> Refusal:
         if kind in FAULTS:
             reason = self._platform.missing[kind]
-            return Refusal("UNAVAILABLE", f"{kind} cannot be had here: {reason}")
-        return Refusal("UNKNOWN_KIND", f"there is no fault kind {kind!r}; there are: {', '.join(sorted(self._kinds))}")
+            return Refusal(RefusalCode.UNAVAILABLE, f"{kind} cannot be had here: {reason}")
+        return Refusal(
+            RefusalCode.UNKNOWN_KIND, f"there is no fault kind {kind!r}; there are: {', '.join(sorted(self._kinds))}"
+        )
 
     async def _close_removed(self) -> None:
         """Close stuck injections whose instance was removed: they would block every new one."""

@@ -14,6 +14,7 @@ from typing import Any
 from console.model.fault import DETACHED_OWNER, Availability, Fault, Injection, Refusal
 from console.model.fault_catalogue import FAULTS
 from console.model.platform import PlatformError
+from console.model.refusal_code import RefusalCode
 from console.storage import Database, StorageError
 from console.storage.audit import AuditTrail
 from console.storage.journal import Journal, acknowledge_damages, list_unacknowledged_damages
@@ -28,7 +29,10 @@ from .platform import get_platform
 from .registry import ElsewhereListener, Registry
 
 PREFLIGHT_TIMEOUT_S = 20.0
-_FAILURE_PREFIX = "preflight failed"
+
+
+class _FailedPreflight(Availability, frozen=True):
+    """The result of a preflight that could not run. It is not cached."""
 
 
 class Preflights:
@@ -56,7 +60,7 @@ class Preflights:
         """Return whether one kind works on a host. If the check failed, the next call repeats it."""
         question = f"does {kind} work here {host}"
         response = await self._lab.request_once(question, lambda: self._check_kind(self._kinds[kind], host))
-        if response.reason.startswith(_FAILURE_PREFIX):
+        if isinstance(response, _FailedPreflight):
             self._lab.forget(question)
         return response if response.ok or not host else replace(response, reason=f"on {host}: {response.reason}")
 
@@ -68,7 +72,7 @@ class Preflights:
                 return await kind.check_availability(self._lab.at_host(host))
         except (PlatformError, TimeoutError) as error:
             reason = str(error) or f"{self._lab.controller} did not answer in time"
-            return Availability(ok=False, reason=f"{_FAILURE_PREFIX}: {reason}")
+            return _FailedPreflight(ok=False, reason=f"preflight failed: {reason}")
 
 
 @dataclass
@@ -99,7 +103,8 @@ class LabControl:
         self.journal = Journal(db, lab.id)
         self.registry = Registry(self.journal)
         self.audit = AuditTrail(db, policy.who)
-        self.disarmed = ""  # why nothing may be injected; empty while the console is armed
+        self._disarm_reason = ""
+        self._disarmed_by = ""
         self._preflights = Preflights(lab)
 
     def set_listeners(
@@ -117,6 +122,15 @@ class LabControl:
             self.audit.failed = audit_failed
 
     # -- looking ----------------------------------------------------------------------------------------------------
+
+    @property
+    def disarmed(self) -> str:
+        """Why the lab is disarmed, and by whom. Empty while it is armed."""
+        return f"{self._disarm_reason} (by {self._disarmed_by})" if self._disarmed_by else self._disarm_reason
+
+    def describe_disarming(self) -> str:
+        """Return `disarmed`, without the name if it is this console's operator."""
+        return self._disarm_reason if self._disarmed_by == self.policy.who else self.disarmed
 
     @property
     def injections(self) -> tuple[Injection, ...]:
@@ -163,17 +177,20 @@ class LabControl:
         # Both are read first: the guard must not find the console armed between the two answers.
         damages = await list_unacknowledged_damages(self.db)
         arming = await read_arming(self.db, self.lab.id)
-        self.disarmed = f"{arming.reason} (by {arming.who})" if arming.disarmed else ""
+        self._disarm_reason = arming.reason if arming.disarmed else ""
+        self._disarmed_by = arming.who if arming.disarmed else ""
         is_new = self.lab.id.startswith(EMBEDDED_PREFIX)  # an embedded cluster is new, so nothing is left in it
         if damages and not is_new:
-            self.disarmed = f"{damages[-1]}; look at the cluster, then arm"
+            self._disarm_reason = f"{damages[-1]}; look at the cluster, then arm"
+            self._disarmed_by = ""
         await self.registry.read_journal()
 
     # -- acting -----------------------------------------------------------------------------------------------------
 
     async def disarm(self, reason: str) -> None:
         """Refuse injections until somebody arms the lab again, even if the journal cannot be written."""
-        self.disarmed = f"{reason} (by {self.policy.who})"
+        self._disarm_reason = reason
+        self._disarmed_by = self.policy.who
         with contextlib.suppress(StorageError):
             await set_disarmed(self.db, self.lab.id, disarmed=True, reason=reason, actor=self.policy.who)
         await self.record_action("disarm", reason=reason)
@@ -182,15 +199,16 @@ class LabControl:
     async def arm(self, reason: str) -> Refusal | None:
         """Allow injections again. A reason is required; stuck injections stay stuck."""
         if not reason.strip():
-            return Refusal("NO_REASON", "arming needs a reason; it goes to the audit log")
+            return Refusal(RefusalCode.NO_REASON, "arming needs a reason; it goes to the audit log")
         if self.policy.read_only:
-            return Refusal("READ_ONLY", f"this console is read-only: {self.policy.read_only}")
+            return Refusal(RefusalCode.READ_ONLY, f"this console is read-only: {self.policy.read_only}")
         try:
             await set_disarmed(self.db, self.lab.id, disarmed=False, reason=reason.strip(), actor=self.policy.who)
             await acknowledge_damages(self.db, self.policy.who, reason.strip())
         except StorageError as error:
-            return Refusal("NO_JOURNAL", str(error))
-        self.disarmed = ""
+            return Refusal(RefusalCode.NO_JOURNAL, str(error))
+        self._disarm_reason = ""
+        self._disarmed_by = ""
         await self.record_action("arm", reason=reason.strip())
         self.registry.changed()
         return None

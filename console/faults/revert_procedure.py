@@ -40,7 +40,9 @@ END_PERIOD_S = 3.0  # between two questions whether a fault is still in force
 END_TIMEOUT_S = 3.0  # for the response to one
 NOT_BEGUN_REASON = "it had not been begun, so nothing was changed"
 REVERTED_ELSEWHERE = "another process has reverted it"
-UNDER_WAY = "under way"  # begins the result of a revert that the cluster is still carrying out
+# Stored format: the prefix of the journal note for a revert that the cluster is still carrying out. The watchdog
+# reads it, including from journals of earlier releases.
+UNDER_WAY = "under way"
 Progress = Callable[[Revert], None]
 _OUTCOME_TABLE = {  # of the events that do not end a revert completely
     InjectionEvent.NOT_RECOVERED: Outcome.PARTIAL,
@@ -146,7 +148,7 @@ async def is_still_reverted(lab: Lab, journal: Journal, injection: Injection, pa
 
 
 async def find_early_end(lab: Lab, injection: Injection) -> str:
-    """Return the reason for reverting a fault that has ended before its time; empty while it lasts, or if the platform
+    """Return why a fault has ended before its time; empty while it lasts, or if the platform
     does not tell."""
     kind = find_kind(lab, injection)
     if kind is None or injection.state is not InjectionState.VERIFIED:
@@ -158,7 +160,12 @@ async def find_early_end(lab: Lab, injection: Injection) -> str:
         reason = str(gone)
     except (PlatformError, TimeoutError):
         return ""
-    return f"{ENDED_EARLY}: {reason}" if reason else ""
+    return reason
+
+
+def describe_early_end(cause: str) -> str:
+    """Return the revert reason for a cause from `find_early_end`."""
+    return f"{ENDED_EARLY}: {cause}"
 
 
 def get_landing_seconds(injection: Injection) -> float:

@@ -115,7 +115,9 @@ class WatchdogState:
             await self.read_live()  # a revert that began meanwhile ends a fault too
         in_force = {i.id for i in self.live if i.state is InjectionState.VERIFIED}
         return {
-            i.id: reason for i, reason in zip(detached_injections, reasons, strict=True) if reason and i.id in in_force
+            i.id: revert_procedure.describe_early_end(reason)
+            for i, reason in zip(detached_injections, reasons, strict=True)
+            if reason and i.id in in_force
         }
 
     async def find_landed(self) -> list[Injection]:

@@ -3,18 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from enum import StrEnum
 from typing import Any
 
 from msgspec import Struct
 
 from .experiment import Experiment, SteadyStateLimits
+from .labeled_enum import LabeledEnum
 
 STOP_ON = ("rejected", "failed")  # results that may stop a campaign; a rollback that is not COMPLETE always does
 Axes = Mapping[str, Any]
 
 
-class ItemState(StrEnum):
+class ItemState(LabeledEnum):
     """How far one experiment of a campaign got."""
 
     PLANNED = "planned"
@@ -24,7 +24,7 @@ class ItemState(StrEnum):
     SKIPPED = "skipped"  # the campaign ended before this experiment
 
 
-class CampaignState(StrEnum):
+class CampaignState(LabeledEnum):
     """How far a campaign got."""
 
     RUNNING = "running"

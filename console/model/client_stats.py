@@ -137,20 +137,22 @@ class ClientStats(Struct, frozen=True):
         """The time in which no transaction could begin, as far as that was measured."""
         return Stall() if self.reads is None else self.reads.timestamp_stall
 
-    def summarize(self, *, is_final: bool = True) -> str:
+    def summarize(self, *, is_final: bool = True, names_clients: bool = True) -> str:
         """Return the worst that was measured in a few words, which say whose requests those were.
 
         Args:
             is_final: If it is false, a stall that still goes on is given as a lower bound.
+            names_clients: False omits the leading subject, for a place that already names the clients.
         """
-        requests = self._summarize_requests(is_final=is_final)
         stall = self.timestamp_stall
+        subject = "clients " if names_clients or stall.has_happened else ""
+        requests = self._summarize_requests(subject, is_final=is_final)
         if not stall.has_happened:
             return requests
         bound = " or more" if stall.present_s and not is_final else ""
         return f"no transaction could begin for {format_duration(stall.longest_s)}{bound}, {requests}"
 
-    def _summarize_requests(self, *, is_final: bool) -> str:
+    def _summarize_requests(self, subject: str, *, is_final: bool) -> str:
         is_growing = not is_final and any(part and part.stall.present_s for part in (self.load, self.reads))
         bound = " or more" if is_growing else ""
         load = self.load
@@ -158,18 +160,18 @@ class ClientStats(Struct, frozen=True):
         if load is not None and load.counted_by == "application":
             return f"application {load.stall.summarize(bound) if load.stall.has_happened else 'did not stall'}"
         if load is not None and load.is_by_client and load.stall.has_happened:
-            return f"clients {load.stall.summarize(bound)}"
+            return f"{subject}{load.stall.summarize(bound)}"
         if self.longer_stall_s is not None:
-            return f"clients stalled about {format_duration(self.longer_stall_s)}{bound}"
+            return f"{subject}stalled about {format_duration(self.longer_stall_s)}{bound}"
         if reads is not None and reads.stall.has_happened:
             return f"own reads {reads.stall.summarize(bound)}"
         if load is not None and load.is_by_client and load.baseline_ops and load.intervals >= RECENT_INTERVALS:
             if load.lowest < MIN_NORMAL_SHARE * load.baseline_ops:
-                return f"clients slowed by {100 * (1 - load.lowest / load.baseline_ops):.0f} %"
-            return f"clients {load.waits.summarize() or 'kept their speed'}"
+                return f"{subject}slowed by {100 * (1 - load.lowest / load.baseline_ops):.0f} %"
+            return f"{subject}{load.waits.summarize() or 'kept their speed'}"
         if reads is not None and reads.is_whole:
             return f"own reads {reads.waits.summarize() or 'did not stall'}"
-        return "clients not measured"
+        return f"{subject}not measured"
 
 
 def build_client_stats(cluster: Cluster, began: float, ended_at: float | None) -> ClientStats:

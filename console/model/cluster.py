@@ -15,6 +15,7 @@ from .application import ApplicationState
 from .component import Role
 from .consistency import CheckState
 from .crash import Crash
+from .incident import Vantage
 from .observation import DOCKER, PLATFORM_SOURCES, Reach
 from .platform import DEFAULT_PLATFORM, Traits, load_traits
 from .reads import OwnReads
@@ -344,7 +345,7 @@ class SourceHealth(Struct, frozen=True):
 
 def name_vantage(vantage: str, cluster: Cluster) -> str:
     """Return the name of a vantage point on a screen: that of the platform is stored as `docker` everywhere."""
-    return cluster.traits.title if vantage == DOCKER else vantage
+    return cluster.traits.title if vantage == DOCKER else Vantage.find_label(vantage)
 
 
 def is_instance_source(name: str) -> bool:

@@ -11,6 +11,7 @@ from msgspec import Struct, field
 
 from console.util.formatting import join_words, pluralize
 
+from .labeled_enum import LabeledEnum
 from .oracles import Oracle, OracleResult
 
 CLIENTS = 9
@@ -31,7 +32,7 @@ EVIDENCE_CELL = "!"
 _RANK_BY_CELL = {IDLE_CELL: -1, WAITING_CELL: 1, FAILED_CELL: 2, UNKNOWN_CELL: 3, EVIDENCE_CELL: 4}  # done: 0
 
 
-class OperationOutcome(StrEnum):
+class OperationOutcome(LabeledEnum):
     """The three outcomes of an operation, in Jepsen's words."""
 
     DONE = "ok"
@@ -64,7 +65,7 @@ class Operation(Struct, frozen=True, omit_defaults=True):
     found: tuple[Any, ...] = ()
 
 
-class Verdict(StrEnum):
+class Verdict(LabeledEnum):
     """The answers of the checker."""
 
     VALID = "valid"
@@ -83,7 +84,7 @@ class Analysis(Struct, frozen=True):
     unknown: int = 0  # writes whose outcome nobody knows
 
 
-class CheckPhase(StrEnum):
+class CheckPhase(LabeledEnum):
     """The phases of a check."""
 
     STARTING = "starting"
@@ -192,8 +193,13 @@ def format_database(run_id: str) -> str:
 def format_counts(analysis: Analysis) -> str:
     """Return `4,812 operations checked, 7 unknown, no violation`."""
     words = {Verdict.VALID: "no violation", Verdict.VIOLATED: "VIOLATED", Verdict.UNKNOWN: "undecided"}
+    return f"{format_operation_counts(analysis)}, {words.get(analysis.verdict, analysis.verdict.label)}"
+
+
+def format_operation_counts(analysis: Analysis) -> str:
+    """Return `4,812 operations checked, 7 unknown`."""
     operations = f"{analysis.checked:,} operation{'' if analysis.checked == 1 else 's'}"
-    return f"{operations} checked, {analysis.unknown:,} unknown, {words.get(analysis.verdict, analysis.verdict)}"
+    return f"{operations} checked, {analysis.unknown:,} unknown"
 
 
 def format_analysis(analysis: Analysis) -> str:

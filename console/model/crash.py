@@ -7,15 +7,21 @@ from types import MappingProxyType
 
 from msgspec import Struct
 
+from .labeled_enum import LabeledEnum
+
 CRASH_LOG_KIND = "last-words"  # of the observation
-# The reasons of a process whose exit status the system has not told.
-SILENT_END = "ended without a shutdown"
-SHUT_DOWN = "shut down"
 SIGNAL_BASE = 128  # a shell and a container runtime add it to the number of the signal that has ended a process
 # The signals by which Linux ends a faulty program, by their exit codes.
 CRASH_SIGNALS: Mapping[float | None, str] = MappingProxyType(
     {132: "SIGILL", 133: "SIGTRAP", 134: "SIGABRT", 135: "SIGBUS", 136: "SIGFPE", 139: "SIGSEGV", 159: "SIGSYS"}
 )
+
+
+class EndReason(LabeledEnum):
+    """How a process without an exit code ended, according to its log. Flight records store the value."""
+
+    SILENT = "ended without a shutdown"
+    SHUT_DOWN = "shut down"
 
 
 class CrashLog(Struct, frozen=True):

@@ -15,6 +15,7 @@ from .consistency import CheckState
 from .crash import Crash
 from .exit_codes import ExitCode
 from .fault import Outcome
+from .run_values import RunEvent
 from .scratch import ScratchSpec
 from .vocabulary import ClientErrorKind
 
@@ -332,6 +333,11 @@ class RunMark(Struct, frozen=True):
     t: float
     what: str
     message: str = ""
+
+    @property
+    def label(self) -> str:
+        """The display label of the event."""
+        return RunEvent.find_label(self.what)
 
 
 class PlayedActivity(Struct, frozen=True):

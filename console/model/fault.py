@@ -13,6 +13,8 @@ from console.util.structs import replace
 from .cluster import EMPTY_MAPPING
 from .component import PLAIN_ROLES, Role
 from .health.component_status import IMPAIRED, ComponentStatus
+from .labeled_enum import LabeledEnum
+from .refusal_code import RefusalCode
 from .vocabulary import FaultWord
 
 # This key of `undo` may hold a secret, so the journal drops it after the revert.
@@ -135,7 +137,7 @@ DURATION_OVER = "its duration is over"  # the reason of a revert that nobody ask
 ENDED_EARLY = "it ended early"  # begins the reason of a revert that only clears up
 
 
-class InjectionState(StrEnum):
+class InjectionState(LabeledEnum):
     """The states of an injection, as the journal stores them. `InjectionEvent` is the table of how it reaches them.
 
     An injecting call that the engine never answered may still *land*: it may take effect late, until `lands_boot` of
@@ -287,7 +289,7 @@ class Revert(Struct, frozen=True):
 class Refusal(Struct, frozen=True):
     """Why a request was refused: a stable code and one sentence."""
 
-    code: str
+    code: RefusalCode
     reason: str
 
 

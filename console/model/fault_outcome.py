@@ -7,7 +7,6 @@ from msgspec import Struct
 from .client_stats import build_client_stats
 from .view import Timer, View
 
-UNANNOUNCED_PREFIX = "seen: "  # begins the title of a timer whose incident no injection explains
 NOT_NAMED = "not named"
 NOT_INJECTED = "not injected here"
 REVERTED_FIRST = "reverted before PD noticed"
@@ -26,6 +25,7 @@ class FaultOutcome(Struct, frozen=True):
     is_in_force: bool
     began_before_session: bool
     is_unnamed: bool = False  # something was detected, but the diagnosis does not name the fault
+    client_effect: str = ""  # `clients` without the subject
 
     @property
     def detection(self) -> str:
@@ -44,7 +44,7 @@ def build_outcome(timer: Timer, view: View) -> FaultOutcome:
     """Return the outcome of a timer's fault; of one that still runs, as far as it is known."""
     diagnosis = view.verdicts.get(timer.incident)
     title = timer.title
-    if not timer.injection and diagnosis is not None and title.startswith(UNANNOUNCED_PREFIX):
+    if not timer.injection and diagnosis is not None and timer.is_unannounced:
         title = f"{diagnosis.fault} {diagnosis.component}"
     is_timed = bool(timer.injection) and not timer.before
     return FaultOutcome(
@@ -52,6 +52,7 @@ def build_outcome(timer: Timer, view: View) -> FaultOutcome:
         detected_s=None if timer.detected is None or not is_timed else max(0.0, timer.detected - timer.zero),
         pd_noticed_s=None if timer.pd_noticed is None or not is_timed else max(0.0, timer.pd_noticed - timer.zero),
         clients=_summarize_clients(timer, view),
+        client_effect=_summarize_clients(timer, view, names_clients=False),
         is_injected=bool(timer.injection),
         is_in_force=timer.running and timer.ended is None,
         began_before_session=timer.before,
@@ -59,8 +60,8 @@ def build_outcome(timer: Timer, view: View) -> FaultOutcome:
     )
 
 
-def _summarize_clients(timer: Timer, view: View) -> str:
+def _summarize_clients(timer: Timer, view: View, *, names_clients: bool = True) -> str:
     if timer.is_felt_elsewhere:
         return DURING_ANOTHER
     stats = timer.clients or build_client_stats(view.cluster, timer.zero, None)
-    return stats.summarize(is_final=not timer.running)
+    return stats.summarize(is_final=not timer.running, names_clients=names_clients)

@@ -3,16 +3,16 @@
 from __future__ import annotations
 
 import math
-from enum import StrEnum
 
 from msgspec import Struct
 
 from console.util.structs import replace
 
+from .labeled_enum import LabeledEnum
 from .vocabulary import FaultWord, Symptom
 
 
-class Vantage(StrEnum):
+class Vantage(LabeledEnum):
     """The four vantage points, each a lane of the timer."""
 
     DOCKER = "docker"

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from enum import StrEnum
-
 from msgspec import Struct
+
+from .labeled_enum import LabeledEnum
 
 DEMO_TITLE_PREFIX = "Demo: "
 
@@ -52,7 +52,7 @@ class Comparison(Struct, frozen=True):
     is_worse: bool | None = None  # whether the second is worse in anything; None if that cannot be evaluated
 
 
-class FoundIn(StrEnum):
+class FoundIn(LabeledEnum):
     """The kind of text in which a result was found."""
 
     TICKET = "ticket"
@@ -86,7 +86,7 @@ class AuditEntry(Struct, frozen=True):
     text: str  # the row's data on one line, without the logged-in user
 
 
-class KpiResult(StrEnum):
+class KpiResult(LabeledEnum):
     """Whether the target was met."""
 
     PASS = "PASS"  # noqa: S105 - no password
@@ -116,7 +116,7 @@ class Kpi(Struct, frozen=True):
         return f"{self.value:{',.0f' if self.value >= 1000 else '.4g'}} {self.unit}".rstrip()
 
 
-class ServiceState(StrEnum):
+class ServiceState(LabeledEnum):
     """The state of one service."""
 
     UP = "up"
@@ -135,7 +135,7 @@ class ServiceStatus(Struct, frozen=True):
     detail: str = ""  # its address, or the error
 
 
-class TrialOutcome(StrEnum):
+class TrialOutcome(LabeledEnum):
     """The result for one failure mode."""
 
     DEFENDED = "defended"  # detected, correctly named, and without a false alarm

@@ -16,6 +16,7 @@ from .cluster import Cluster, Interval, Store, is_instance_source
 from .component import Role
 from .health.cluster_level import count_well
 from .health.component_health import has_votes, is_unable_to_lead, list_failing
+from .run_values import MeasureKey
 
 if TYPE_CHECKING:
     from .experiment import Sample, SteadyStateLimits
@@ -118,11 +119,16 @@ class Measure(Struct, frozen=True):
     name: str
     unit: str
     read_cluster: ClusterReader  # reads it from the folded cluster, None if unknown
-    label: str = ""  # its name in a report
+    key: str = ""  # its `MeasureKey`, empty if reports do not hold it
     field: str = ""  # its field of a `Sample`, empty if samples do not hold it
     bound: Callable[[SteadyStateLimits], Bound] | None = None  # the steady-state limit
     # Reduces the values of several samples to the one that is compared with the limit.
     pick: Callable[[Sequence[float]], float] = statistics.median
+
+    @property
+    def label(self) -> str:
+        """The display label."""
+        return MeasureKey.find_label(self.key)
 
     def read_sample(self, sample: Sample) -> float | None:
         """Return the value in a sample."""
@@ -246,12 +252,12 @@ def _measure_staleness(cluster: Cluster) -> float | None:
 
 
 ALL_MEASURES = (
-    Measure("throughput", "ops/s", _measure_throughput, "throughput", "ops"),
+    Measure("throughput", "ops/s", _measure_throughput, MeasureKey.THROUGHPUT, "ops"),
     Measure(
         "latency",
         unit="ms",
         read_cluster=_measure_latency,
-        label="latency",
+        key=MeasureKey.LATENCY,
         field="latency_ms",
         bound=lambda x: Bound(at_most=True, value=x.latency_ms),
     ),
@@ -259,7 +265,7 @@ ALL_MEASURES = (
         "errors",
         unit="%",
         read_cluster=_measure_errors,
-        label="errors",
+        key=MeasureKey.ERRORS,
         field="errors_percent",
         bound=lambda x: Bound(at_most=True, value=x.errors_percent),
     ),
@@ -267,16 +273,16 @@ ALL_MEASURES = (
         "coverage",
         unit="%",
         read_cluster=_measure_coverage,
-        label="coverage",
+        key=MeasureKey.COVERAGE,
         field="coverage_percent",
         bound=lambda x: Bound(at_most=False, value=x.coverage_percent),
         pick=min,
     ),
-    Measure("stores", "", lambda c: count_well(c, Role.STORE), "stores up", "stores"),
-    Measure("members", "", lambda c: count_well(c, Role.PD), "PD members", "members"),
-    Measure("rebalance", "%", _measure_imbalance, "imbalance", "rebalance_percent"),
-    Measure("moving", "s", _measure_moving_time, "PD moves data for", "moving_s", pick=max),
-    Measure("cpu", "%", _measure_cpu, "CPU of the busiest store", "cpu_percent"),
+    Measure("stores", "", lambda c: count_well(c, Role.STORE), MeasureKey.STORES, "stores"),
+    Measure("members", "", lambda c: count_well(c, Role.PD), MeasureKey.MEMBERS, "members"),
+    Measure("rebalance", "%", _measure_imbalance, MeasureKey.IMBALANCE, "rebalance_percent"),
+    Measure("moving", "s", _measure_moving_time, MeasureKey.MOVING, "moving_s", pick=max),
+    Measure("cpu", "%", _measure_cpu, MeasureKey.CPU, "cpu_percent"),
     Measure("leaderless", "regions", _count_leaderless),
     Measure("affected", "components", lambda c: float(len(list_failing(c)))),
     Measure("stale", "s", _measure_staleness),

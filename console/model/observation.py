@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from enum import StrEnum
 from typing import Any
 
 from msgspec import Struct
@@ -12,6 +11,7 @@ from console.util.finite_number import read_finite
 
 from .application import APPLICATION
 from .crash import CRASH_LOG_KIND
+from .labeled_enum import LabeledEnum
 from .reads import READER
 
 
@@ -94,7 +94,7 @@ class UrgencyFilter:
         return count
 
 
-class Reach(StrEnum):
+class Reach(LabeledEnum):
     """The result of a request to a process; detection treats each of them differently."""
 
     UNKNOWN = "unknown"

@@ -12,10 +12,13 @@ from msgspec import Struct, field
 from console.util.formatting import format_utc_clock
 
 from .incident import Incident
+from .labeled_enum import LabeledEnum
 from .vocabulary import Symptom
 
 WHOLE_CLUSTER = "cluster"
-_LOST_PATTERN = re.compile(r", (\d{1,15}) operations lost\b")
+# Stored format: KPIs read the count back from history entries, including those of earlier releases.
+_LOST_SUFFIX = "operations lost"
+_LOST_PATTERN = re.compile(rf", (\d{{1,15}}) {_LOST_SUFFIX}\b")
 _SYMPTOM_ORDER = {
     symptom: n for n, symptom in enumerate(Symptom)
 }  # facts from the engine first, clients' symptoms last
@@ -23,7 +26,7 @@ _SYMPTOM_ORDER = {
 _TICKET_SYMPTOMS = {Symptom.CPU_LIMITED: Symptom.THROTTLED, Symptom.DELAYED: Symptom.SLOW}
 
 
-class TicketState(StrEnum):
+class TicketState(LabeledEnum):
     """The state of a ticket."""
 
     OPEN = "open"  # nobody has looked at it
@@ -31,6 +34,16 @@ class TicketState(StrEnum):
     ACKNOWLEDGED = "acknowledged"  # somebody works on it
     HELD = "held"  # stays until a human resolves it, even after the incident has ended
     RESOLVED = "resolved"
+
+
+class TicketEvent(LabeledEnum):
+    """A history entry that the console adds by itself. Operator entries hold a `TicketState` or a `TicketAct`."""
+
+    OPENED = "opened"
+    REOPENED = "reopened"
+    DIAGNOSED = "diagnosed"
+    RECURRED = "back"
+    ENDED = "over"
 
 
 class TicketAct(StrEnum):
@@ -50,6 +63,11 @@ class TicketEntry(Struct, frozen=True):
     who: str
     what: str  # opened, back, over, reopened, or an act
     text: str
+
+    @property
+    def label(self) -> str:
+        """The display label of `what`."""
+        return (TicketState if self.what in tuple(TicketState) else TicketEvent).find_label(self.what)
 
 
 class Ticket(Struct, frozen=True):
@@ -117,7 +135,7 @@ def format_end(lasted_s: float, lost_operations: float | None, stalled_s: float 
     """
     entry = f"recovered after {lasted_s:.1f} s"
     if lost_operations:
-        return f"{entry}, {lost_operations:.0f} operations lost"
+        return f"{entry}, {lost_operations:.0f} {_LOST_SUFFIX}"
     return f"{entry}, the console's own reads stalled for {stalled_s:.0f} s" if stalled_s else entry
 
 

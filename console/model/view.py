@@ -13,6 +13,7 @@ from .diagnosis import Diagnosis, DiagnosisRun
 from .fault import Availability, Fault, Injection, InjectionState, Revert
 from .health.cluster_level import Level
 from .incident import Incident
+from .labeled_enum import LabeledEnum
 
 SIMULATED_SOURCE = "simulated"  # of the timeline's events about a simulated cluster
 ANSWER_FIELDS = ("kind", "component", "since", "evidence", "action")  # of an answer; the first two earn the most points
@@ -56,6 +57,14 @@ class Mode(StrEnum):
     REPLAY = "REPLAY"
 
 
+class ChartMark(LabeledEnum):
+    """An event that is marked on the time axis."""
+
+    FAULT = "fault"
+    DETECTED = "detected"
+    REVERTED = "reverted"
+
+
 class TimelineEvent(Struct, frozen=True):
     """One line of the timeline."""
 
@@ -63,6 +72,8 @@ class TimelineEvent(Struct, frozen=True):
     source: str
     text: str
     tone: str = "info"  # info, good, warn, bad, act (an act of the operator)
+    action: str = ""  # the platform event behind the line, such as `pause`
+    refusal: str = ""  # the request and the reason, if the line reports a refusal
 
 
 class FaultEntry(Struct, frozen=True):
@@ -97,6 +108,7 @@ class Timer(Struct, frozen=True):
     is_unnamed: bool = False  # the diagnosis of its incident is unknown, or not the injected fault
     clients: ClientStats | None = None  # what they felt; None while the timer runs
     is_felt_elsewhere: bool = False  # what clients felt meanwhile belongs to another cause
+    is_unannounced: bool = False  # no injection explains its incident
 
     @property
     def detected(self) -> float | None:

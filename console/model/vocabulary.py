@@ -9,8 +9,10 @@ from collections.abc import Mapping
 from enum import StrEnum
 from types import MappingProxyType
 
+from .labeled_enum import LabeledEnum
 
-class ClientErrorKind(StrEnum):
+
+class ClientErrorKind(LabeledEnum):
     """The kinds of error messages in the clients' log."""
 
     REFUSED = "refused"
@@ -24,7 +26,7 @@ class ClientErrorKind(StrEnum):
     PD_ERROR = "pd-error"
 
 
-class Symptom(StrEnum):
+class Symptom(LabeledEnum):
     """The kinds of findings: one deviation from the normal state, as one vantage point sees it."""
 
     # the engine

@@ -9,6 +9,7 @@ from typing import Any
 from msgspec import Struct, field
 
 from console.model.component import Role
+from console.model.crash import EndReason
 from console.tikv.address import join_address
 
 ALLOW_LABEL = "chaos-console.allow"  # "true": faults may be injected here
@@ -83,5 +84,5 @@ class InstanceFacts(Struct, frozen=True):
         if self.running:
             return "running"
         if self.reason:
-            return f"not running: it {self.reason}"
+            return f"not running: it {EndReason.find_label(self.reason)}"
         return f"{self.state} with code {self.exit_code}" if self.state == "exited" else self.state

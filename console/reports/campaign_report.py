@@ -12,6 +12,7 @@ from msgspec import Struct
 from console.model.campaign import CampaignSpending, CampaignState, ItemState
 from console.model.exit_codes import ExitCode
 from console.model.experiment import shorten_status
+from console.model.run_values import BudgetPart
 from console.storage import Database, campaigns, runs
 from console.storage.campaigns import StoredCampaign, StoredItem
 from console.storage.runs import StoredRun
@@ -141,7 +142,7 @@ def _build_item_data(record: CampaignRecord, i: StoredItem) -> dict[str, Any]:
 class BudgetSpending(Struct, frozen=True):
     """One part of the budget."""
 
-    what: str
+    what: BudgetPart
     spent: float
     allowed: float | None  # None if it was measured but not limited
     unit: str
@@ -159,15 +160,19 @@ def list_spending(record: CampaignRecord) -> list[BudgetSpending]:
     spent = record.spent
     slo = record.campaign.budget.slo
     spendings = [
-        BudgetSpending("time", round(spent.time_s, 1), budget.time_s, "s", "of the cluster, all runs together"),
-        BudgetSpending("blast radius", round(spent.target_s, 1), budget.target_s, "target-seconds", "under a fault"),
+        BudgetSpending(
+            BudgetPart.TIME, round(spent.time_s, 1), budget.time_s, "s", "of the cluster, all runs together"
+        ),
+        BudgetSpending(
+            BudgetPart.BLAST_RADIUS, round(spent.target_s, 1), budget.target_s, "target-seconds", "under a fault"
+        ),
     ]
     if slo is not None:
         slo_text = (
             f"outside the SLO; {slo.availability_percent:g}% of {slo.window_s:g} s allows {slo.allowed_s:g} s, "
             f"of which {budget.error_budget_percent:g}% are this campaign's"
         )
-        spendings.append(BudgetSpending("error budget", round(spent.bad_s, 1), budget.bad_s, "s", slo_text))
+        spendings.append(BudgetSpending(BudgetPart.ERROR_BUDGET, round(spent.bad_s, 1), budget.bad_s, "s", slo_text))
     return spendings
 
 
@@ -197,7 +202,7 @@ def _build_head(record: CampaignRecord) -> list[str]:
     return [
         f"# Campaign: {_escape_text(c.title)}",
         "",
-        f"**{c.state.value.upper()}**{f', {_escape_text(c.reason)}' if c.reason else ''}. "
+        f"**{c.state.label.upper()}**{f', {_escape_text(c.reason)}' if c.reason else ''}. "
         f"{status_counts[CONFIRMED_STATUS]} confirmed, "
         f"{status_counts[REJECTED_STATUS]} rejected, {failed} failed, {unfinished_count} without a result, of "
         f"{len(record.latest)}; {rollback}.",
@@ -213,7 +218,8 @@ def _build_head(record: CampaignRecord) -> list[str]:
 
 def _build_budget(record: CampaignRecord) -> list[str]:
     rows = [
-        f"| {s.what} | {s.spent:g} {s.unit} | {'-' if s.allowed is None else f'{s.allowed:g} {s.unit}'} | {s.share} "
+        f"| {s.what.label} | {s.spent:g} {s.unit} | "
+        f"{'-' if s.allowed is None else f'{s.allowed:g} {s.unit}'} | {s.share} "
         f"| {s.how} |"
         for s in list_spending(record)
     ]
@@ -249,7 +255,7 @@ def _build_row(record: CampaignRecord, i: StoredItem, axes: Sequence[str]) -> st
     values = [_escape_cell(i.axes.get(axis, "")) for axis in axes]
     if run is None:
         return _join_cells(
-            [_escape_cell(i.name), *values, i.state.value, "-", "-", "-", "-", f"`{i.run}`" if i.run else "-"]
+            [_escape_cell(i.name), *values, i.state.label, "-", "-", "-", "-", f"`{i.run}`" if i.run else "-"]
         )
     status = shorten_status(run.status)
     times = map(_format_seconds, (run.outage_s, run.detection_s, run.recovery_s))
@@ -305,7 +311,7 @@ def describe_trend(before: float, now: float) -> str:
 
 def _list_not_run(record: CampaignRecord) -> list[str]:
     rows = [
-        f"- {_escape_text(i.label)}: {i.state.value}{f', {_escape_text(i.reason)}' if i.reason else ''}"
+        f"- {_escape_text(i.label)}: {i.state.label}{f', {_escape_text(i.reason)}' if i.reason else ''}"
         for i in record.items
         if i.state in (ItemState.SKIPPED, ItemState.PLANNED, ItemState.STOPPED, ItemState.RUNNING)
     ]

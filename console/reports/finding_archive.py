@@ -17,6 +17,7 @@ import yaml
 from msgspec import Struct
 
 from console.model.experiment import Run
+from console.model.run_values import RunEvent
 from console.util.formatting import format_table_head, format_utc
 from console.util.safe_output import clean_line, clean_lines, clean_structure, escape_markdown, escape_markdown_cell
 
@@ -24,7 +25,7 @@ ARCHIVE_NAME = "finding.tar.gz"
 EXPERIMENT_FILE = "experiment.yaml"
 MAX_LOG_LINE_LENGTH = 20_000  # A panic has its backtrace on its line.
 MAX_TEXT_LENGTH = 600
-_STEP_MARKS = ("injected", "reverted", "putting back", "crashed")
+_STEP_MARKS = (RunEvent.INJECTED, RunEvent.STEP_REVERTED, RunEvent.REVERT_STARTED, RunEvent.CRASHED)
 _ADDRESS = re.compile(r"(?<![\w.])\d{1,3}(?:\.\d{1,3}){3}(?!\w|\.\d)|(?<=\[)[0-9a-fA-F]*:[0-9a-fA-F:]+(?=\]:\d)")
 _HOME_FOLDER = re.compile(r"/(?:home|Users)/[^/\s\"']+|/root(?=/)")
 
@@ -116,7 +117,7 @@ def build_summary(run: Run, command: str, evidence: Evidence) -> str:
     lines += ["", f"The cluster was {run.mode.lower()}. The run was made by {_escape(run.how)}.", ""]
     lines += ["## Steps", "", f"The run began at {format_utc(run.began_wall)}.", ""]
     steps = [mark for mark in run.marks if mark.what in _STEP_MARKS]
-    lines += [f"{n}. At {m.t - run.start:.0f} s, {m.what}: {_escape(m.message)}" for n, m in enumerate(steps, 1)]
+    lines += [f"{n}. At {m.t - run.start:.0f} s, {m.label}: {_escape(m.message)}" for n, m in enumerate(steps, 1)]
     lines += ["", "## To repeat it", "", "In this folder, on a cluster that may be broken:", "", f"    {command}", ""]
     lines += [
         "## Files",

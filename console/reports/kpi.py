@@ -12,7 +12,7 @@ from msgspec import Struct
 
 from console.model.component import natural_sort_key
 from console.model.listed_rows import Kpi, KpiResult
-from console.model.ticket import Ticket, TicketAct, TicketEntry, TicketState, parse_lost_operations
+from console.model.ticket import Ticket, TicketAct, TicketEntry, TicketEvent, TicketState, parse_lost_operations
 from console.model.vocabulary import Symptom
 from console.storage.fault_times import FaultTime, find_fault
 from console.storage.runs import StoredRun
@@ -77,7 +77,7 @@ def _list_occurrences(ticket: Ticket, entries: Sequence[TicketEntry], until: flo
     lost_ops = None
     acknowledged_at = None
     for entry in (*entries, None):
-        if entry is None or entry.what in ("opened", "back", "reopened"):
+        if entry is None or entry.what in (TicketEvent.OPENED, TicketEvent.RECURRED, TicketEvent.REOPENED):
             if began is not None and not is_injected:
                 yield UnplannedOutage(
                     component=ticket.component,
@@ -97,7 +97,7 @@ def _list_occurrences(ticket: Ticket, entries: Sequence[TicketEntry], until: flo
                 is_injected = False
                 lost_ops = None
                 acknowledged_at = None
-        elif entry.what == "over":
+        elif entry.what == TicketEvent.ENDED:
             ended_at = entry.at_wall
             lost_ops = parse_lost_operations(entry.text)
         elif entry.what == INJECTED_ENTRY:

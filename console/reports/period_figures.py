@@ -278,7 +278,7 @@ async def load_period_figures(db: Database, since: float, until: float, mode: st
 
 def format_kpi_table(rows: Sequence[Kpi]) -> str:
     """Return the figures as a Markdown table."""
-    cells = [(r.result.value, r.name, r.value_text or "-", r.target, r.n) for r in rows]
+    cells = [(r.result.label, r.name, r.value_text or "-", r.target, r.n) for r in rows]
     lines = format_table_head("result", "kpi", "value", "target", "of")
     return (
         "\n".join([*lines, *("| " + " | ".join(escape_markdown_cell(c, 100) for c in row) + " |" for row in cells)])

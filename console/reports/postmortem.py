@@ -84,7 +84,7 @@ def _build_head(case: PostmortemCase) -> list[str]:
         "",
         f"- Cluster: `{_escape_text(t.project)}` ({t.mode})",
         f"- Began: {format_utc(t.began_wall)}; {_describe_duration(case)}",
-        f"- Severity: {t.severity}; state: {t.state.value}; occurrence {t.count}"
+        f"- Severity: {t.severity}; state: {t.state.label}; occurrence {t.count}"
         + (f" since {format_utc(t.first_wall)}" if t.count > 1 else ""),
         "",
     ]
@@ -131,7 +131,7 @@ def _build_timeline(case: PostmortemCase) -> list[str]:
         began = case.report.began_wall
         rows.append((began, "Beginning (estimated from later findings)"))
         for t, finding in case.report.findings[:MAX_FINDINGS]:
-            vantage = case.report.platform if finding.vantage == DOCKER else finding.vantage.value
+            vantage = case.report.platform if finding.vantage == DOCKER else finding.vantage.label
             rows.append((began + t, f"{vantage}: {finding.text}"))
     table_rows = [
         f"| {format_utc_clock(wall)} | {_escape_cell(text)} |" for wall, text in sorted(rows, key=lambda r: r[0])
@@ -155,7 +155,8 @@ def _build_detection(case: PostmortemCase) -> list[str]:
     if case.report is None:
         return ["## Detection", "", f"Not known: {_escape_text(case.why_no_report)}.", ""]
     seen = dict(case.report.detected)
-    rows = [f"| {v.value} | {f'{seen[v.value]:.1f} s' if v.value in seen else 'never'} |" for v in Vantage]
+    names = {v: case.report.platform if v is Vantage.DOCKER else v.label for v in Vantage}
+    rows = [f"| {names[v]} | {f'{seen[v.value]:.1f} s' if v.value in seen else 'never'} |" for v in Vantage]
     return ["## Detection", "", *format_table_head("vantage point", "detected after"), *rows, ""]
 
 

@@ -13,6 +13,7 @@ from console.model.exit_codes import ExitCode
 from console.model.experiment import shorten_status
 from console.model.run_behaviour import format_number
 from console.model.run_facts import PHASES
+from console.model.run_values import MeasureKey, RunEvent
 from console.storage.runs import StoredRun
 from console.util.formatting import format_utc
 
@@ -60,7 +61,7 @@ def _build_overview(results: Results) -> Element:
     ]
     rows += [(name, tag("span", "NO RESULT", class_="badge"), reason) for name, reason in results.left_out]
     spendings = [] if record is None else list_spending(record)
-    budget = [(s.what, f"{s.spent:g} {s.unit}", s.share) for s in spendings]
+    budget = [(s.what.label, f"{s.spent:g} {s.unit}", s.share) for s in spendings]
     place = (f"{record.campaign.mode} cluster {record.campaign.project}", record.campaign.id) if record else ()
     worst_outage = worst.outage if worst else ""
     return tag(
@@ -163,14 +164,18 @@ def _build_timeline(run: StoredRun) -> Element | None:
     if "timeline" not in run.facts:
         return tag("p", "This run was stored without its timeline and its outage; its report.md has them.")
     rows = [
-        (f"{m['t']:.1f} s", tag("div", tag("b", m["what"]), tag("small", m["said"]))) for m in run.facts["timeline"]
+        (f"{m['t']:.1f} s", tag("div", tag("b", RunEvent.find_label(m["what"])), tag("small", m["said"])))
+        for m in run.facts["timeline"]
     ]
     return _build_table((), rows, "timeline")
 
 
 def _build_medians(run: StoredRun) -> Element | None:
     rows = [
-        (", ".join(filter(None, (b["measure"], b["unit"]))), *(format_number(b[phase]) for phase in PHASES))
+        (
+            ", ".join(filter(None, (MeasureKey.find_label(b["measure"]), b["unit"]))),
+            *(format_number(b[phase]) for phase in PHASES),
+        )
         for b in run.facts.get("behaviour", ())
         if any(b[phase] is not None for phase in PHASES)
     ]

@@ -55,10 +55,10 @@ class Results(Struct):
             if run is not None and (item in latest or get_exit_code(run) == ExitCode.ROLLBACK):
                 self.add_run(run, item.label)
             elif item in latest:
-                reason = ": ".join(filter(None, (item.state.value, item.reason)))
+                reason = ": ".join(filter(None, (item.state.label, item.reason)))
                 self.left_out.append((self._number_name(item.label), reason))
         if campaign.state is not CampaignState.DONE:
-            self.problem = ": ".join(filter(None, (f"campaign {campaign.state.value}", campaign.reason)))
+            self.problem = ": ".join(filter(None, (f"campaign {campaign.state.label}", campaign.reason)))
             self.problem_code = choose_exit_code(record)
 
     def _number_name(self, name: str) -> str:

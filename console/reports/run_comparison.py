@@ -14,6 +14,7 @@ from console.model.fault import Outcome
 from console.model.listed_rows import Comparison, ComparisonRow, ReportEntry
 from console.model.run_behaviour import format_number
 from console.model.run_facts import PHASES, RunFacts
+from console.model.run_values import MeasureKey
 from console.storage.runs import StoredRun
 from console.util.formatting import format_table_head, format_utc, join_words
 from console.util.safe_output import clean_line, escape_markdown_cell
@@ -23,7 +24,12 @@ MIN_RUNS = 3  # on each side, before their noise is known
 SAMPLE_PERIOD_S = 1.0  # A time of a run is known no better.
 NOISE_SHARE = 0.05  # of any other figure, however well it repeats
 _PASS_WORDS = {True: "PASS", False: "FAIL", None: "?"}
-_MORE_IS_BETTER = {"throughput": True, "latency": False, "errors": False, "coverage": True}
+_MORE_IS_BETTER: dict[str, bool] = {
+    MeasureKey.THROUGHPUT: True,
+    MeasureKey.LATENCY: False,
+    MeasureKey.ERRORS: False,
+    MeasureKey.COVERAGE: True,
+}
 Series = Sequence[StoredRun]
 
 
@@ -176,13 +182,14 @@ def _list_figures(run: StoredRun) -> list[_Figure]:
     ]
     for behaviour in run.facts.get("behaviour") or ():
         measure = str(behaviour.get("measure"))
+        label = MeasureKey.find_label(measure)
         unit = f", {behaviour['unit']}" if behaviour.get("unit") else ""
         for phase in PHASES:
             # The throughput itself is that of the load, and is evaluated as a share above.
-            is_evaluated = phase == "fault" and measure != "throughput"
+            is_evaluated = phase == "fault" and measure != MeasureKey.THROUGHPUT
             read = partial(_read_behaviour, measure=measure, phase=phase)
             figures.append(
-                _Figure(f"{measure} {phase}{unit}", read, "", _MORE_IS_BETTER.get(measure) if is_evaluated else None)
+                _Figure(f"{label} {phase}{unit}", read, "", _MORE_IS_BETTER.get(measure) if is_evaluated else None)
             )
     return figures
 
@@ -196,8 +203,8 @@ def _read_behaviour(run: StoredRun, measure: str, phase: str) -> float | None:
 
 
 def _read_kept_share(run: StoredRun) -> float | None:
-    baseline = _read_behaviour(run, "throughput", "baseline")
-    under_fault = _read_behaviour(run, "throughput", "fault")
+    baseline = _read_behaviour(run, MeasureKey.THROUGHPUT, "baseline")
+    under_fault = _read_behaviour(run, MeasureKey.THROUGHPUT, "fault")
     return 100 * under_fault / baseline if baseline and under_fault is not None else None
 
 

@@ -8,6 +8,7 @@ from itertools import groupby, pairwise
 from xml.etree.ElementTree import Element, tostring
 
 from console.model.run_facts import RunFacts
+from console.model.run_values import RunEvent
 
 from .markup import OwnText
 from .markup import build_element as tag
@@ -17,7 +18,12 @@ HEIGHT = 290
 TOP = 54
 BOTTOM = 236
 LEVEL_COLOURS = {"GREEN": "#3fa34d", "YELLOW": "#e3b505", "ORANGE": "#e07020", "RED": "#c0392b", "BLIND": "#7f8c8d"}
-_MARK_COLOURS = {"injected": "#d9480f", "putting back": "#3b82c4", "recovered": "#2f9e44", "aborted": "#9c5fd4"}
+_MARK_COLOURS: dict[str, str] = {
+    RunEvent.INJECTED: "#d9480f",
+    RunEvent.REVERT_STARTED: "#3b82c4",
+    RunEvent.RECOVERED: "#2f9e44",
+    RunEvent.ABORTED: "#9c5fd4",
+}
 _CURVE_COLOUR = "#3b6fd4"
 _GREY = "#7d8590"
 _SECONDS_PER_TICK = (1, 2, 5, 10, 20, 30, 60, 120, 300, 600, 1800, 3600)
@@ -110,9 +116,10 @@ def _draw_axes(end: float, top: float) -> Iterator[Element]:
 def _draw_marks(marks: Sequence[tuple[float, str]]) -> Iterator[Element]:
     """Draw a line for each mark, and name the first of each kind; the names alternate between two rows."""
     labels: list[str] = []
-    for share, label in marks:
+    for share, event in marks:
+        label = RunEvent.find_label(event)
         x = f"{share:.2f}%"
-        colour = _MARK_COLOURS[label]
+        colour = _MARK_COLOURS[event]
         y = 14 + 16 * (len(labels) % 2)
         yield tag(
             "line", x1=x, x2=x, y1=TOP if label in labels else y + 4, y2=BOTTOM, stroke=colour, stroke_dasharray=3

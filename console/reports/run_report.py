@@ -13,6 +13,7 @@ from console.model.consistency import format_counts
 from console.model.experiment import CONTEXT_LABELS, ERROR_CLASSES, Run, Status, StoreEffect
 from console.model.incident import Vantage
 from console.model.run_behaviour import format_number, summarize_behaviour
+from console.model.run_values import Gate, RunEvent
 from console.util.formatting import format_table_head, format_utc, pluralize
 from console.util.safe_output import clean_line, escape_markdown, escape_markdown_cell
 
@@ -26,7 +27,7 @@ LANES_LEGEND = (
     "Times are those of the history, which count from the start of the console."
 )
 _VANTAGE_NAMES: dict[str, str] = {
-    Vantage.DOCKER: "Docker (containers and their events)",
+    Vantage.DOCKER: "platform (instances and their events)",
     Vantage.PROBE: "probe (the console's own requests to every port)",
     Vantage.PD: "PD (the cluster's control plane)",
     Vantage.WORKLOAD: "workload (the client's own log)",
@@ -81,7 +82,7 @@ def build_connections_section(run: Run) -> list[str]:
     if effects.secret_lines is None:
         return [*head, "not measured: no client's log was read, and TiKV does not count its connections", ""]
     rows = [
-        f"| {escape_markdown_cell(c.component, 100)} | {c.error.value} | {ERROR_CLASSES[c.error]} | {c.lines} "
+        f"| {escape_markdown_cell(c.component, 100)} | {c.error.label} | {ERROR_CLASSES[c.error]} | {c.lines} "
         f"| {c.first_s:.1f} s | {c.last_s:.1f} s |"
         for c in effects.connections[:MAX_ROWS]
     ]
@@ -106,9 +107,11 @@ def summarize_check(run: Run) -> dict[str, Any] | None:
         return None
     cell_s = max((check.ticks[-1].ended if check.ticks else 0.0) - check.began, 1.0) / LANE_CELLS
     faults = [" "] * LANE_CELLS
-    for mark in (m for m in run.marks if m.what in ("injected", "reverted", "put back")):
+    for mark in (
+        m for m in run.marks if m.what in (RunEvent.INJECTED, RunEvent.STEP_REVERTED, RunEvent.REVERT_FINISHED)
+    ):
         first = min(max(0, int((mark.t - check.began) / cell_s)), LANE_CELLS)
-        faults[first:] = ("#" if mark.what == "injected" else " ") * (LANE_CELLS - first)
+        faults[first:] = ("#" if mark.what == RunEvent.INJECTED else " ") * (LANE_CELLS - first)
     axis = "".join(f"|{check.began + n * cell_s:.1f} s".ljust(AXIS_STEP) for n in range(0, LANE_CELLS, AXIS_STEP))
     lanes = {f"client {n}": lane for n, lane in enumerate(check.draw_lanes(check.began, cell_s, LANE_CELLS))}
     gap = f"One of the key ranges took no write for {check.longest_gap_s:.1f} s at most"
@@ -135,7 +138,7 @@ def _build_consistency(run: Run) -> list[str]:
             operation = f"{op.function} {clean_line(json.dumps(op.value), 60)}" + "".join(
                 f", found {v}" for v in op.found
             )
-            cells = (op.client, op.key, operation, op.node, op.outcome, f"{op.began:.3f}", f"{op.ended:.3f}")
+            cells = (op.client, op.key, operation, op.node, op.outcome.label, f"{op.began:.3f}", f"{op.ended:.3f}")
             lines.append(f"| {' | '.join(_escape_cell(str(cell)) for cell in cells)} |")
         lines.append("")
     return [*lines, "```", *check["lanes"], "```", "", LANES_LEGEND, ""]
@@ -208,14 +211,14 @@ def _build_head(run: Run) -> list[str]:
 def _describe_fault_duration(run: Run) -> str:
     """Return how long the fault was in effect."""
     times = {m.what: m.t for m in reversed(run.marks)}
-    if "injected" not in times or "putting back" not in times:
+    if RunEvent.INJECTED not in times or RunEvent.REVERT_STARTED not in times:
         return "fault"
-    return f"fault for {times['putting back'] - times['injected']:.0f} s, of"
+    return f"fault for {times[RunEvent.REVERT_STARTED] - times[RunEvent.INJECTED]:.0f} s, of"
 
 
 def _build_execution(run: Run) -> list[str]:
     zero = run.start
-    rows = [f"| {m.t - zero:.1f} s | {m.what} | {_escape_cell(m.message)} |" for m in run.marks]
+    rows = [f"| {m.t - zero:.1f} s | {m.label} | {_escape_cell(m.message)} |" for m in run.marks]
     return ["## Execution Summary", "", *format_table_head("time", "event", "details"), *rows, ""]
 
 
@@ -364,7 +367,7 @@ def _build_rollback(run: Run) -> list[str]:
 
 def _build_gates(run: Run) -> list[str]:
     rows = [
-        f"| {g.name} | {'mandatory' if g.mandatory else 'optional'} | {_PASS_WORDS[g.passed]} | "
+        f"| {Gate.find_label(g.name)} | {'mandatory' if g.mandatory else 'optional'} | {_PASS_WORDS[g.passed]} | "
         f"{_escape_cell(g.message)} |"
         for g in run.gates
     ]

@@ -66,7 +66,7 @@ def format_week_context(week: PeriodFigures, context: WeekContext) -> str:
 def _list_open_tickets(week: PeriodFigures) -> list[str]:
     unresolved_tickets = [t for t, _ in week.histories if t.state is not TicketState.RESOLVED]
     lines = [
-        f"- {t.id}, {t.severity}, {t.state}, since {format_utc_date(t.began_wall)}: "
+        f"- {t.id}, {t.severity}, {t.state.label}, since {format_utc_date(t.began_wall)}: "
         + escape_markdown_cell(f"{t.component} {t.symptom}{' (from an injected fault)' if t.injection else ''}", 200)
         for t in sorted(unresolved_tickets, key=lambda t: (t.severity != "critical", t.began_wall))
     ]

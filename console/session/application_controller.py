@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from console.model.application import SIMULATED_SCHEME, ApplicationPhase, ApplicationState, SimulatedKind
 from console.model.fault import Refusal
+from console.model.refusal_code import RefusalCode
 from console.model.session_events import Noted, SessionEvent
 from console.observe.plan import Sources
 from console.observe.supervised_source import Emit, Tasks
@@ -20,7 +21,6 @@ from .resources import SessionResources
 if TYPE_CHECKING:
     from console.application.probes import Application
 
-NOT_READY = "APP_NOT_READY"
 READY_TIMEOUT_S = 60.0
 PD_TIMEOUT_S = 20.0
 CONNECT_TIMEOUT_S = 3.0
@@ -41,7 +41,9 @@ def find_unready_refusal(resources: SessionResources) -> Refusal | None:
     state = resources.pipeline.cluster.application
     if resources.application is None or (state is not None and state.last_pass is not None):
         return None
-    return Refusal(NOT_READY, "no probe of the application has passed yet, so a fault would show nothing of it")
+    return Refusal(
+        RefusalCode.APP_NOT_READY, "no probe of the application has passed yet, so a fault would show nothing of it"
+    )
 
 
 class ApplicationController:

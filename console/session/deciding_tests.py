@@ -29,12 +29,20 @@ _SHOWN_MEANS = {
 }
 MIN_AMBIGUITY_S = 3.0  # evidence of the first seconds settles most contradictions
 MAX_RESULTS = 50
+MAX_RESULT_LENGTH = 600
 ENGINE_PROBES = ("state", "log")  # probes that read the engine, which data-plane mode must not do
+
+
+class DecidingResult(Struct, frozen=True):
+    """The result of a deciding test."""
+
+    finding: str
+    summary: str  # the question, the test and the finding on one line
 
 
 async def run_deciding_test(
     ambiguity: Ambiguity, cluster: Cluster, directory: ComponentAddresses, details: DetailsReader
-) -> str:
+) -> DecidingResult:
     """Run the probe of a contradiction and return one line of result. It never uses the injector, and only reads."""
     name = ambiguity.component.split(",")[0]
     if ambiguity.probe == "state":
@@ -49,7 +57,8 @@ async def run_deciding_test(
         result = _describe_pd(cluster)
     else:
         result = "please run this test yourself: the console has no probe for it"
-    return clean_line(f"{' or '.join(ambiguity.between)}? {ambiguity.test}. Found: {result}", 600)
+    summary = clean_line(f"{' or '.join(ambiguity.between)}? {ambiguity.test}. Found: {result}", MAX_RESULT_LENGTH)
+    return DecidingResult(clean_line(result, MAX_RESULT_LENGTH), summary)
 
 
 async def _read_state(name: str, details: DetailsReader) -> str:
@@ -181,8 +190,8 @@ class DecidingTests:
             self._start_task(f"deciding test {due[0]}", self.run_test(*due))
 
     async def run_test(self, incident: str, ambiguity: Ambiguity) -> str:
-        """Run the test of one contradiction, store its result for the incident and return it."""
+        """Run the test of one contradiction, store its result for the incident and return it with the question."""
         result = await run_deciding_test(ambiguity, self._pipeline.cluster, self._directory, self._details)
-        self._ambiguities.record_result(incident, result)
+        self._ambiguities.record_result(incident, result.finding or result.summary)
         self._changed()
-        return result
+        return result.summary

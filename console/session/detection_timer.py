@@ -13,9 +13,8 @@ from console.model.consistency import CHECKED_COMPONENT
 from console.model.correct_diagnosis import find_answer_word, is_correct_diagnosis
 from console.model.diagnosis import DiagnosisRun
 from console.model.fault import HIDDEN_NAME, HIDDEN_TITLE, Injection, group_by_request
-from console.model.fault_outcome import UNANNOUNCED_PREFIX
 from console.model.incident import Incident, Vantage
-from console.model.view import Timer
+from console.model.view import ChartMark, Timer
 from console.model.vocabulary import FaultWord, Symptom
 from console.util.structs import replace
 
@@ -89,7 +88,7 @@ class DetectionTiming:
             if incident.sure and not is_explained and incident.component != CHECKED_COMPONENT:
                 timer = known_timers.get(incident.id) or Timer("", incident.began, before=incident.opened <= STARTUP_S)
                 timers[incident.id] = _follow_incident(
-                    replace(timer, title=UNANNOUNCED_PREFIX + incident.component), each
+                    replace(timer, title=f"seen: {incident.component}", is_unannounced=True), each
                 )
         for key in timers.keys() - final.keys():
             timer = _add_diagnosis(timers[key], diagnosis, cluster.t)
@@ -103,7 +102,7 @@ class DetectionTiming:
 
     def list_fault_marks(self) -> list[tuple[float, str]]:
         """Return the chart's mark for each request, from the moment at which it began."""
-        return [(timer.zero, "fault") for timer in self.timers if timer.injection]
+        return [(timer.zero, ChartMark.FAULT) for timer in self.timers if timer.injection]
 
     def _list_dated(self, injections: Sequence[Injection]) -> list[Injection]:
         return [replace(i, called=self._began_at[i.id]) if i.id in self._began_at else i for i in injections]

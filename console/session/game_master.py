@@ -9,6 +9,7 @@ from console.model.component import Role
 from console.model.correct_diagnosis import is_usually_invisible
 from console.model.fault import HIDDEN_NAME, Fault, Injection, InjectionRequest, Refusal, Target
 from console.model.fault_catalogue import FAULTS, PD_WIDE_FAULTS
+from console.model.refusal_code import RefusalCode
 from console.model.view import FaultEntry, View
 from console.model.vocabulary import FaultWord
 from console.util.structs import replace
@@ -71,7 +72,7 @@ class GameMaster:
         """
         self._known_ids = frozenset(earlier_ids)
         earlier_secrets = set(self._secret_ids)
-        result: tuple[Injection, ...] | Refusal = Refusal("UNAVAILABLE", "no fault was tried")
+        result: tuple[Injection, ...] | Refusal = Refusal(RefusalCode.UNAVAILABLE, "no fault was tried")
         try:
             result = await self._try_faults(request, faults, inject)
         finally:
@@ -87,8 +88,8 @@ class GameMaster:
     ) -> tuple[Injection, ...] | Refusal:
         playable = [e.fault for e in faults if _is_playable(e)]
         if not playable:
-            return Refusal("UNAVAILABLE", "none of the suitable faults works here")
-        refusal = Refusal("UNAVAILABLE", "no fault could be injected")
+            return Refusal(RefusalCode.UNAVAILABLE, "none of the suitable faults works here")
+        refusal = Refusal(RefusalCode.UNAVAILABLE, "no fault could be injected")
         for fault in self._rng.sample(playable, min(MAX_TRIES, len(playable))):
             duration = request.duration_s if request.duration_s is not None else GAME_MASTER_SPEC.default_duration_s
             selector = _choose_selector(fault) if request.selector == RANDOM_SELECTOR else request.selector
@@ -96,7 +97,14 @@ class GameMaster:
             if not isinstance(result, Refusal):
                 return result
             refusal = result
-            if result.code not in ("NO_TARGET", "WRONG_TARGET", "NOT_HERE", "UNAVAILABLE", "QUORUM", "NOT_APPLIED"):
+            if result.code not in (
+                RefusalCode.NO_TARGET,
+                RefusalCode.WRONG_TARGET,
+                RefusalCode.NOT_HERE,
+                RefusalCode.UNAVAILABLE,
+                RefusalCode.QUORUM,
+                RefusalCode.NOT_APPLIED,
+            ):
                 break
         return refusal
 

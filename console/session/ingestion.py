@@ -6,6 +6,7 @@ from console.model.cluster import REGION_LIST_KIND
 from console.model.health.region_health import have_moved
 from console.model.incident import Incident
 from console.model.observation import Observation
+from console.model.view import ChartMark
 from console.observe.record import TIME_DIGITS
 from console.observe.supervised_source import clean_observation
 
@@ -66,7 +67,7 @@ class Ingestion:
     def _follow_incidents(self) -> None:
         """Start the diagnoses and deciding tests that are due, and update the detection timer."""
         for diagnosed in self._parts.policy.follow_incidents(self._parts.now()):
-            self._parts.operations.marks.append((diagnosed.incident.opened, "detected"))
+            self._parts.operations.marks.append((diagnosed.incident.opened, ChartMark.DETECTED))
         self._parts.deciding_tests.start_due_test(self._parts.now())
         self._parts.update_timer()
         if not self._parts.resources.is_short:

@@ -15,6 +15,7 @@ from console.faults.platform import describe_sweep, find_platform, get_platform
 from console.faults.watchdog import ensure_watchdog_running
 from console.model.fault import Injection, InjectionState, Refusal, Revert
 from console.model.platform import MEMBERS_MARK, PlatformError
+from console.model.refusal_code import RefusalCode
 from console.settings import Settings, SettingsError, get_state_dir, load_settings
 from console.storage import Database, StorageError
 from console.storage.audit import AuditTrail
@@ -48,6 +49,7 @@ class RevertReport:
     # A line per lab in which nothing could be reverted although its engine answered.
     failed: list[str] = field(default_factory=list)
     unreachable: list[str] = field(default_factory=list)  # a line per engine that gave no answer
+    unreachable_projects: set[str] = field(default_factory=set)
     # A line per audit log, arming state or journal that could not be written and per settings file that could not be
     # read, although the faults were reverted.
     write_errors: list[str] = field(default_factory=list)
@@ -158,6 +160,7 @@ async def _revert_lab(
             await _ensure_leftovers_watched(db, known_lab, journal, reverts)
     except (PlatformError, TlsError) as error:
         reverts.unreachable.append(f"{known_lab.project}: {error}")
+        reverts.unreachable_projects.add(known_lab.project)
 
 
 @contextlib.asynccontextmanager
@@ -191,7 +194,7 @@ async def _sweep_labs(db: Database, project: str | None, reverts: RevertReport) 
     for known in await list_labs(db):
         if known.id.startswith(EMBEDDED_PREFIX) or not _is_of(known.project, project):
             continue
-        if any(why.startswith(f"{known.project}: ") for why in reverts.unreachable):
+        if known.project in reverts.unreachable_projects:
             continue  # this engine is already reported
         live = await Journal(db, known.id).list_live()
         try:
@@ -293,7 +296,7 @@ async def arm_labs(reason: str, project: str | None) -> list[str] | Refusal:
     Returns the acts, a line each. Raises StorageError.
     """
     if not reason.strip():
-        return Refusal("NO_REASON", "arming needs a reason; it goes to the audit log")
+        return Refusal(RefusalCode.NO_REASON, "arming needs a reason; it goes to the audit log")
     async with open_database(get_state_dir(), repair=True) as db:
         messages = [
             f"acknowledged: {damage}" for damage in await acknowledge_damages(db, describe_operator(), reason.strip())

@@ -16,6 +16,7 @@ from console.model.cluster import Cluster
 from console.model.fault import Injection, InjectionRequest, Preview, Refusal
 from console.model.observation import Observation
 from console.model.platform import PlatformError
+from console.model.refusal_code import RefusalCode
 from console.observe.clock import Clock
 from console.observe.plan import Plan, Sources
 from console.observe.supervised_source import clean_observation
@@ -69,7 +70,7 @@ class OneShotInjector:
                 quorum="",
                 expires_s=0.0,
                 undo="",
-                refusal=Refusal("CANNOT_CHECK", str(error)),
+                refusal=Refusal(RefusalCode.CANNOT_CHECK, str(error)),
             )
 
     @correlate_call

@@ -8,6 +8,7 @@ from typing import Any
 
 from console.faults.own_load import OWN_LOAD_KINDS, read_own_load
 from console.faults.platform import get_platform
+from console.faults.revert_procedure import describe_early_end
 from console.faults.revert_scheduler import describe_expiry
 from console.model import abort_conditions
 from console.model.cluster import Cluster
@@ -26,6 +27,7 @@ from console.model.fault import (
 from console.model.health.component_health import is_load_running
 from console.model.own_load import LoadPhase, LoadRequest, OwnLoadState, is_load_run
 from console.model.platform import PlatformError
+from console.model.refusal_code import RefusalCode
 from console.model.session_api import RefusedError
 from console.model.session_events import (
     FaultRemoved,
@@ -36,7 +38,7 @@ from console.model.session_events import (
     Reverted,
     SessionEvent,
 )
-from console.model.view import ExperimentEntry, FaultEntry, RevertProgress
+from console.model.view import ChartMark, ExperimentEntry, FaultEntry, RevertProgress
 from console.storage import StorageError
 from console.util.correlation import correlate_call, get_correlation_id, use_correlation_id
 from console.util.structs import replace
@@ -121,7 +123,7 @@ class Operations:
     async def preview(self, request: InjectionRequest) -> Preview:
         """Return the expected consequences of an injection; the cluster is not touched."""
         if self.actor is None:
-            return _build_refused_preview(request.kind, Refusal("READ_ONLY", self._resources.no_actor_reason))
+            return _build_refused_preview(request.kind, Refusal(RefusalCode.READ_ONLY, self._resources.no_actor_reason))
         if refusal := find_unready_refusal(self._resources):
             return _build_refused_preview(request.kind, refusal)
         if request.kind == game_master.GAME_MASTER:
@@ -141,15 +143,15 @@ class Operations:
                 abort_conditions.parse_condition(condition)
             return await self.actor.preview(request, self._read_cluster)
         except abort_conditions.AbortError as error:
-            return _build_refused_preview(request.kind, Refusal("BAD_ABORT", str(error)))
+            return _build_refused_preview(request.kind, Refusal(RefusalCode.BAD_ABORT, str(error)))
         except PlatformError as error:
-            return _build_refused_preview(request.kind, Refusal("CANNOT_CHECK", str(error)))
+            return _build_refused_preview(request.kind, Refusal(RefusalCode.CANNOT_CHECK, str(error)))
 
     @correlate_call
     async def inject(self, request: InjectionRequest) -> tuple[Injection, ...] | Refusal:
         """Check, journal, inject and verify a fault; return an injection per target."""
         if self.actor is None:
-            return Refusal("READ_ONLY", self._resources.no_actor_reason)
+            return Refusal(RefusalCode.READ_ONLY, self._resources.no_actor_reason)
         asked_at = self._now()
         if refusal := find_unready_refusal(self._resources):
             return await self._record_refusal(request, refusal)
@@ -157,7 +159,7 @@ class Operations:
             always = self._resources.settings.safety.abort_if
             watch = abort_conditions.start_watch(request.abort_if, self._cluster, always)
         except abort_conditions.AbortError as error:
-            return await self._record_refusal(request, Refusal("BAD_ABORT", str(error)))
+            return await self._record_refusal(request, Refusal(RefusalCode.BAD_ABORT, str(error)))
         if request.kind == game_master.GAME_MASTER:
             await self.check_availability()  # a session that has just begun knows no kind that works
             earlier_ids = {i.id for i in self.actor.injections}
@@ -165,7 +167,7 @@ class Operations:
         else:
             result = await self._inject_by_actor(request)
         if isinstance(result, Refusal):
-            tried_at = asked_at if result.code == "NOT_APPLIED" else None
+            tried_at = asked_at if result.code == RefusalCode.NOT_APPLIED else None
             begun = (i for i in self.actor.injections if i.called is not None and i.called >= asked_at)
             attempts = [i for i in begun if i.id not in self._correlation_ids] if tried_at is not None else []
             self._emit(
@@ -214,7 +216,7 @@ class Operations:
             self._emit(Injected(now, began, after, after, elsewhere=True))
         elif before is not None and after.state.undone and not before.state.undone:
             self._timing.record_removal(after.id, now)
-            self.marks.append((now, "reverted"))
+            self.marks.append((now, ChartMark.REVERTED))
             self._emit(RevertBegun(now, [after], reason or "by another process", "external"))
             self._emit(FaultRemoved(now, after))
 
@@ -279,8 +281,8 @@ class Operations:
         for injection in due:
             text, reason = _DUE_WORDING.get(injection.state, ("has reached its end", describe_expiry(injection)))
             if early_end := self.actor.get_early_end(injection.id):
-                text = early_end.removeprefix("it ")
-                reason = early_end
+                text = f"ended early: {early_end}"
+                reason = describe_early_end(early_end)
             self._emit(Noted(self._now(), "console", f"{injection.kind} on {injection.component} {text}"))
             ids_by_reason.setdefault(reason, []).append(injection.id)
         return [self.revert_injections(ids, reason) for reason, ids in ids_by_reason.items()]
@@ -311,7 +313,7 @@ class Operations:
     def _report_removal(self, injection: Injection) -> None:
         now = self._now()
         self._timing.record_removal(injection.id, now)
-        self.marks.append((now, "reverted"))
+        self.marks.append((now, ChartMark.REVERTED))
         self._emit(FaultRemoved(now, injection, revealed=self.master.reveal_injection(injection.id)))
         self._changed()
 
@@ -349,7 +351,7 @@ class Operations:
     async def arm(self, reason: str) -> Refusal | None:
         """Allow injections again."""
         if self.actor is None:
-            return Refusal("READ_ONLY", self._resources.no_actor_reason)
+            return Refusal(RefusalCode.READ_ONLY, self._resources.no_actor_reason)
         refusal = await self.actor.arm(reason)
         if refusal is None:
             self._emit(Noted(self._now(), "operator", f"armed: {reason}", "act"))

@@ -73,7 +73,7 @@ class Reports:
         if begun_run is None:
             return (f"no run {clean_line(name, 80)}",)
         injections = await started_runs.list_injections(db, begun_run)
-        injection_lines = [f"- {i.kind} on {i.component}: {i.state.value}" for i in injections] or ["- nothing"]
+        injection_lines = [f"- {i.kind} on {i.component}: {i.state.label}" for i in injections] or ["- nothing"]
         record = [f"Flight record: `{begun_run.place.record}`"] if begun_run.place.record else []
         head = [f"# {begun_run.experiment}", "", f"**{begun_run.status}**: {begun_run.why}.", "", "Injected:", ""]
         return _clean_lines("\n".join([*head, *injection_lines, "", *record]))

@@ -145,7 +145,7 @@ class TextSearch:
         if ticket is None:
             return ("this row no longer exists",)
         lines = [str(ticket.diagnosis.get("narrative") or "")]
-        past = [f"{format_utc_second(e.at_wall)} {e.what}: {e.text} ({e.who})" for e in entries]
+        past = [f"{format_utc_second(e.at_wall)} {e.label}: {e.text} ({e.who})" for e in entries]
         return clean_lines([*ticket.evidence, *lines, ticket.injection, *past], 1000)
 
     async def _format_event(self, db: Database, number: int) -> tuple[str, ...]:

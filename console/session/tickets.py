@@ -152,4 +152,4 @@ class Tickets:
 def _describe_result(done: Ticket, what: TicketAct) -> str:
     if what is TicketAct.POSTMORTEM:
         return f"post-mortem of {done.id} drafted; the ticket's last line says where"
-    return f"noted at {done.id}" if what is TicketAct.NOTE else f"{done.id} is {done.state.value}"
+    return f"noted at {done.id}" if what is TicketAct.NOTE else f"{done.id} is {done.state.label}"

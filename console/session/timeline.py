@@ -89,10 +89,11 @@ class Timeline:
             self._frozen = tuple(self._events)
         return self._frozen
 
-    def add_event(self, t: float, source: str, text: str, tone: str = "info") -> TimelineEvent:
+    def add_event(
+        self, t: float, source: str, text: str, tone: str = "info", *, action: str = "", refusal: str = ""
+    ) -> TimelineEvent:
         """Add one line and return it; untrusted text is cleaned here."""
-        text = clean_line(text, MAX_LINE_LENGTH)
-        event = TimelineEvent(t, source, hide_private(text) if self._is_presented else text, tone)
+        event = TimelineEvent(t, source, self._clean(text), tone, action=action, refusal=self._clean(refusal))
         position = 0  # an event that is reported late is inserted at its own time
         while position < min(50, len(self._events)) and self._events[-1 - position].t > t:
             position += 1
@@ -102,11 +103,17 @@ class Timeline:
         self._frozen = None
         return event
 
+    def _clean(self, text: str) -> str:
+        text = clean_line(text, MAX_LINE_LENGTH)
+        return hide_private(text) if self._is_presented else text
+
     def present(self) -> None:
         """Remove what an audience should not read from all events, now and later."""
         self._is_presented = True
         kept_events = (event for event in self._events if (event.source, event.tone) != (SIMULATED_SOURCE, "info"))
-        self._events = deque(replace(event, text=hide_private(event.text)) for event in kept_events)
+        self._events = deque(
+            replace(event, text=hide_private(event.text), refusal=hide_private(event.refusal)) for event in kept_events
+        )
         self._frozen = None
 
     def observe(self, obs: Observation, cluster: Cluster, incidents: Sequence[Incident] = ()) -> None:
@@ -155,7 +162,7 @@ class Timeline:
         text = wording[0].format(signal=event.signal or "?")
         code = "" if event.exit_code is None else f" with code {event.exit_code}"
         host_text = f" on {instance.host}" if instance is not None and instance.host else ""
-        self.add_event(event.t, source, f"{event.service} {text}{code}{host_text}", wording[1])
+        self.add_event(event.t, source, f"{event.service} {text}{code}{host_text}", wording[1], action=event.action)
 
     def _remove_line(self, earlier: TimelineEvent | None, t: float) -> None:
         """Remove an earlier line if it is of the same event as a new line at `t`, which says more."""
@@ -243,8 +250,8 @@ class Timeline:
             case Noted():
                 self.add_event(event.t, event.source, event.text, event.tone)
             case Refused():
-                text = f"refused {event.kind} {event.selector}: {event.refusal.reason}"
-                self.add_event(event.t, "guard", text, "warn")
+                refusal = f"{event.kind} {event.selector}: {event.refusal.reason}"
+                self.add_event(event.t, "guard", f"refused {refusal}", "warn", refusal=refusal)
             case Injected():
                 self._add_injection(event)
             case RevertBegun() if event.source and event.injections:

@@ -61,7 +61,7 @@ def build_view(parts: SessionParts, *, why_simulated: str, chapter: Chapter | No
 def _describe_disarming(parts: SessionParts, *, is_presented: bool) -> str:
     """Return why the console is disarmed, and who did it unless that was this console."""
     actor = parts.resources.actor
-    reason = "" if actor is None else actor.disarmed.removesuffix(f" (by {actor.policy.who})")
+    reason = "" if actor is None else actor.describe_disarming()
     return hide_private(reason) if is_presented else reason
 
 

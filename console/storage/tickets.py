@@ -16,7 +16,7 @@ from msgspec import Struct
 from msgspec.structs import fields
 
 from console.model.diagnosis import SEVERITIES
-from console.model.ticket import Ticket, TicketAct, TicketEntry, TicketState
+from console.model.ticket import Ticket, TicketAct, TicketEntry, TicketEvent, TicketState
 from console.util.safe_output import clean_line, clean_structure
 
 from .database import Database
@@ -85,7 +85,7 @@ async def record_incident(db: Database, actor: str, s: IncidentSnapshot) -> str:
                 connection,
                 old["id"],
                 actor,
-                entry_kind="reopened" if is_resolved else "back",
+                entry_kind=TicketEvent.REOPENED if is_resolved else TicketEvent.RECURRED,
                 text=message,
                 at_wall=s.began_wall,
             )
@@ -132,7 +132,12 @@ async def record_end(db: Database, actor: str, ticket: str, at_wall: float, reas
             (at_wall, at_wall, old["state"] if is_held else TicketState.RESOLVED, ticket),
         )
         _add_entry(
-            connection, ticket, actor, entry_kind="over", text=f"{reason}; held" if is_held else reason, at_wall=at_wall
+            connection,
+            ticket,
+            actor,
+            entry_kind=TicketEvent.ENDED,
+            text=f"{reason}; held" if is_held else reason,
+            at_wall=at_wall,
         )
 
     await db.transact(write_end)
@@ -151,7 +156,7 @@ async def record_diagnosis(db: Database, ticket: str, author: str, diagnosis: Ma
             (state, json.dumps(clean_structure(dict(diagnosis))), ticket),
         )
         narrative = f"{diagnosis.get('fault')} on {diagnosis.get('component')}: {diagnosis.get('narrative')}"
-        _add_entry(connection, ticket, author, "diagnosed", narrative)
+        _add_entry(connection, ticket, author, TicketEvent.DIAGNOSED, narrative)
 
     await db.transact(write_diagnosis)
 
@@ -288,7 +293,12 @@ def _open_ticket(connection: Connection, actor: str, s: IncidentSnapshot, texts:
     marks = ", ".join("?" * len(values))
     connection.execute(f"INSERT INTO tickets VALUES ({marks})", values)  # noqa: S608 - question marks
     _add_entry(
-        connection, f"T{number}", actor, entry_kind="opened", text=f"{s.component}: {s.symptom}", at_wall=s.began_wall
+        connection,
+        f"T{number}",
+        actor,
+        entry_kind=TicketEvent.OPENED,
+        text=f"{s.component}: {s.symptom}",
+        at_wall=s.began_wall,
     )
     return f"T{number}"
 

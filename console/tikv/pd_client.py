@@ -64,10 +64,15 @@ class PdResponse(Struct, frozen=True):
         return self.ok or 400 <= self.status < 500
 
     @property
-    def failure(self) -> str:
-        """The reason of a failure, on one line."""
+    def cause(self) -> str:
+        """The reason for a failure, on one line."""
         message = f"{self.status} {self.text}" if self.status else f"{self.error} {self.message}"
-        return f"{self.member}: {' '.join(message.split())}"[:200]
+        return " ".join(message.split())[:200]
+
+    @property
+    def failure(self) -> str:
+        """The member and the reason for its failure."""
+        return f"{self.member}: {self.cause}"[:200]
 
 
 NO_MEMBER = PdResponse("PD", error="NoMember", message="no running PD member is known")
@@ -130,7 +135,7 @@ class PdClient:
         response = await self.request_member(member, url, "GET", f"{PD_API}/members", deadline_s=deadline_s)
         found = read_cluster_id(response.body)
         if not found:
-            return PdResponse(member, error=NO_CLUSTER_ID, message=response.failure.removeprefix(f"{member}: "))
+            return PdResponse(member, error=NO_CLUSTER_ID, message=response.cause)
         if found != cluster_id:
             return PdResponse(member, error=OTHER_CLUSTER, message=clean_line(found, MAX_ID_LENGTH))
         return None

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator
 
 from console.model.cluster import Cluster
 from console.model.component import SERVER_ROLES
-from console.model.crash import SILENT_END, Crash, CrashLog
+from console.model.crash import Crash, CrashLog, EndReason
 from console.model.fault_catalogue import FAULTS
 from console.model.incident import Finding, Incident
 from console.model.vocabulary import FaultWord, Symptom
@@ -16,7 +16,7 @@ from .names import find_role
 
 def is_silent_end(finding: Finding) -> bool:
     """Return whether a process has ended of which neither the system nor its log tells how: a kill, or a crash."""
-    return finding.symptom is Symptom.EXITED and finding.fault is FaultWord.KILL and finding.other == SILENT_END
+    return finding.symptom is Symptom.EXITED and finding.fault is FaultWord.KILL and finding.other == EndReason.SILENT
 
 
 def list_seen_crashes(cluster: Cluster, incidents: Iterable[Incident]) -> list[Crash]:

@@ -22,7 +22,7 @@ from rich.text import Text
 from console.model.cluster import Cluster
 from console.model.component import SERVER_ROLES, Role
 from console.model.consistency import CheckState, format_analysis
-from console.model.crash import SILENT_END
+from console.model.crash import EndReason
 from console.model.fault_outcome import NOT_NAMED, OVER_FIRST, REVERTED_FIRST, FaultOutcome, build_outcome
 from console.model.health.cluster_status import build_cluster_status
 from console.model.health.component_health import list_components
@@ -164,7 +164,7 @@ class ClosingCard:
         facts = [("crash", self._hide_names(crash.summary)) for crash in list_seen_crashes(cluster, incidents)]
         ordered_incidents = {timer.incident for timer in self._view.timers if is_ending_fault(timer.kind)}
         if names := list_possible_crashes(cluster, (each for each in incidents if each.id not in ordered_incidents)):
-            facts.append(("crashes", self._hide_names(f"not excluded: {join_words(names)} {SILENT_END}")))
+            facts.append(("crashes", self._hide_names(f"not excluded: {join_words(names)} {EndReason.SILENT.label}")))
         none_seen = "none beside the injected faults" if ordered_incidents else "none was seen"
         return facts or [("crashes", none_seen if cluster.instances else "not visible from PD alone")]
 
@@ -259,7 +259,7 @@ def _describe_notice(outcome: FaultOutcome, timer: Timer) -> str:
 
 
 def _describe_clients(outcome: FaultOutcome) -> str:
-    return outcome.clients.removeprefix("clients ")
+    return outcome.client_effect
 
 
 def _describe_reads(check: CheckState) -> str:

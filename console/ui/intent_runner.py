@@ -358,7 +358,7 @@ def _describe_injection(injection: Injection) -> tuple[str, str]:
     duration = ""
     if injection.called is not None and injection.returned is not None:
         duration = f", the call returned after {format_seconds(injection.returned - injection.called)}"
-    return (f"{injection.kind} injected into {injection.place} ({injection.state.value}{duration})", "good")
+    return (f"{injection.kind} injected into {injection.place} ({injection.state.label}{duration})", "good")
 
 
 def _describe_reverts(results: tuple[Revert, ...]) -> tuple[str, str]:

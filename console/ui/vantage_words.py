@@ -52,7 +52,7 @@ def describe_probe(probe: Probe | None, now: float) -> Span:
             "warn" if slow else "t",
         )
     tone = "warn" if probe.reach is Reach.ERROR or probe.misses == 1 else "bad"  # a single miss may be chance
-    return (f"{probe.reach.value} {format_age(now - probe.since)}", tone)
+    return (f"{probe.reach.label} {format_age(now - probe.since)}", tone)
 
 
 def find_member_probe(cluster: Cluster, member: str) -> Probe | None:

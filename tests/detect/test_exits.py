@@ -9,7 +9,7 @@ import pytest
 
 from console.detect.crashes import OrderedEnd, list_crashes
 from console.diagnose.pipeline import DiagnosisPipeline
-from console.model.crash import CRASH_LOG_KIND, SHUT_DOWN, SILENT_END
+from console.model.crash import CRASH_LOG_KIND, EndReason
 from console.model.observation import Observation
 from console.model.view import Timer
 from console.ui.closing_card import ClosingCard
@@ -64,7 +64,7 @@ def format_card(pipeline: DiagnosisPipeline, *timers: Timer) -> str:
         ("pd1", 1, {"logs_shutdown": True}, "stop"),
         ("pd1", 1, {"signal": "2"}, "stop"),
         ("tikv1", 130, {}, "stop"),
-        ("tikv1", None, {"reason": SHUT_DOWN}, "stop"),
+        ("tikv1", None, {"reason": EndReason.SHUT_DOWN}, "stop"),
         ("tikv1", 137, {}, "kill"),
         ("tikv1", 131, {}, "kill"),
         ("tikv1", 128, {}, "kill"),
@@ -83,7 +83,7 @@ def test_a_segmentation_fault_counts_although_a_fault_ordered_the_end() -> None:
 
 
 def test_exit_without_a_status_is_not_surely_a_kill() -> None:
-    pipeline = end_server("tikv1", None, reason=SILENT_END)
+    pipeline = end_server("tikv1", None, reason=EndReason.SILENT)
     (diagnosed,) = pipeline.diagnosed
     assert [hypothesis.fault for hypothesis in diagnosed.diagnosis.hypotheses] == ["kill", "crash"]
     assert diagnosed.diagnosis.narrative.startswith("tikv1 ended without a shutdown")

@@ -68,7 +68,7 @@ async def test_every_signature_names_a_test_and_a_known_probe(signature: Signatu
 
     async def run_probe(probe: str) -> str:
         ambiguity = Ambiguity(("one", "another"), "tikv1", signature.confirm, probe)
-        return await run_deciding_test(ambiguity, Cluster(), ComponentAddresses(), find_details)
+        return (await run_deciding_test(ambiguity, Cluster(), ComponentAddresses(), find_details)).summary
 
     result = await run_probe(signature.probe)
     assert signature.confirm

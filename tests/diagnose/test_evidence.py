@@ -8,7 +8,7 @@ from console.diagnose.evidence import Evidence, gather_evidence
 from console.diagnose.signatures import Clue
 from console.model.cluster import Cluster, Instance, Interval, PdStore, Probe, Store, Workload
 from console.model.component import Role
-from console.model.crash import SILENT_END
+from console.model.crash import EndReason
 from console.model.incident import Finding, Incident, Vantage
 from console.model.observation import Reach
 from console.model.vocabulary import FaultWord, Symptom
@@ -48,7 +48,7 @@ MADE: dict[Clue, Evidence] = {
     Clue.RUNNING: collect_evidence(cluster=build_running_cluster()),
     Clue.ALIVE_BUT_REFUSED: collect_evidence(build_finding(Symptom.REFUSED), cluster=build_running_cluster()),
     Clue.CAME_BACK: collect_evidence(build_finding(Symptom.REFUSED, cleared=INCIDENT_START + 3)),
-    Clue.SILENT_END: collect_evidence(build_finding(Symptom.EXITED, fault=FaultWord.KILL, other=SILENT_END)),
+    Clue.SILENT_END: collect_evidence(build_finding(Symptom.EXITED, fault=FaultWord.KILL, other=EndReason.SILENT)),
     Clue.LONG_SILENCE: collect_evidence(build_finding(Symptom.SILENT)),
     Clue.TWICE: collect_evidence(build_finding(Symptom.SILENT, times=2)),
     Clue.FLAPS: collect_evidence(build_finding(Symptom.SILENT, times=3)),

@@ -34,7 +34,7 @@ async def test_a_command_from_outside_ends_a_fault(bed: Bed, hand: Hand, kind: s
         return bool(hand.actor.list_due())
 
     await bed.wait_until(is_due, "the early end")
-    assert hand.actor.get_early_end(injection.id) == f"it ended early: {why}"
+    assert hand.actor.get_early_end(injection.id) == why
 
 
 @pytest.mark.thorough

@@ -24,9 +24,11 @@ async def inspect(name: str) -> ComponentDetails:
 
 
 async def run_test(probe: str, cluster: Cluster | None = None, directory: ComponentAddresses | None = None) -> str:
-    return await run_deciding_test(
+    result = await run_deciding_test(
         build_ambiguity(probe), cluster or Cluster(), directory or ComponentAddresses(), inspect
     )
+    assert result.summary.endswith(result.finding)
+    return result.summary
 
 
 async def test_state_and_log_come_from_the_engine() -> None:

@@ -11,7 +11,7 @@ from console.detect.ledger import WITHDRAWN, Detector, Ledger, Samples
 from console.detect.symptoms import EXIT_CODE_OF_KILL, EXIT_CODES_OF_STOP, MOMENT_S, format_figure, is_failure_code
 from console.model.cluster import Cluster, EngineEvent, Instance, InstanceStats
 from console.model.component import SERVER_ROLES, Role
-from console.model.crash import CRASH_SIGNALS, SHUT_DOWN, Crash
+from console.model.crash import CRASH_SIGNALS, Crash, EndReason
 from console.model.health.component_health import MAX_EVENT_DELAY_S, is_leftover, is_stranger
 from console.model.incident import Finding
 from console.model.vocabulary import FaultWord, Symptom
@@ -20,7 +20,9 @@ RESTART_S = 6.0  # where a platform states no commands, an orderly exit and a st
 MAX_STOPPING_S = 65.0  # from SIGTERM to the exit: a real store hands over its leaders first, for up to 25 s
 PD_FIRST_ANSWER_S = 5.0  # after the start of the session; by then PD has listed its stores, or it does not answer
 _DOWN_STATES = ("exited", "dead", "removed", "created")
-_PLAIN_ENDS = ("exited", "was removed")  # the words for an end without a code or a reason
+_EXITED_TEXT = "exited"
+_REMOVED_TEXT = "was removed"
+_PLAIN_ENDS = (_EXITED_TEXT, _REMOVED_TEXT)  # the words for an end without a code or a reason
 _WATCHED_ROLES = (*SERVER_ROLES, Role.LOAD)
 _EXIT_CODES_OF_ENDED_LOAD = (None, *EXIT_CODES_OF_STOP, 2)  # it was removed, or go-ycsb got SIGINT
 _EXIT_CODE_OF_FAILED_START = 128  # of a container runtime; no program has run
@@ -112,14 +114,16 @@ class InstanceDetector(Detector):
         code, reason = _read_exit_status(c, known_finding)
         back_at = None if is_down else max(c.since, died_at)
         fault = _name_exit(c, events, code, died_at, back_at=back_at, ledger=ledger)
-        if fault is FaultWord.KILL and reason == SHUT_DOWN:  # it ended before the session, so no event tells of it
+        if (
+            fault is FaultWord.KILL and reason == EndReason.SHUT_DOWN
+        ):  # it ended before the session, so no event tells of it
             fault = FaultWord.STOP
         is_log_awaited = fault is FaultWord.CRASH and _may_be_interrupted_pd(c, events, code, died_at, cluster.t)
         if is_log_awaited:
             fault = FaultWord.STOP
         if fault is not FaultWord.MEMORY and any(x.component == name and x.t >= died_at for x in cluster.crashes):
             fault = FaultWord.CRASH
-        end_text = "was removed" if code is None and c.state == "removed" else "exited"
+        end_text = _REMOVED_TEXT if code is None and c.state == "removed" else _EXITED_TEXT
         detail = reason or end_text if code is None else f"{end_text} with code {code:.0f}"
         if code in CRASH_SIGNALS:
             detail += f" ({CRASH_SIGNALS[code]})"

@@ -82,6 +82,7 @@ class Signature(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     topic: str = ""  # under which a platform may word `action` and `confirm` in its own terms
     settle_s: float = 15.0
     pd_sees: bool = True
+    states_silent_end: bool = False  # the headline reports the silent exit, so the evidence does not repeat it
     when: Mapping[str, Mapping[str, Any]] = {}
 
     def holds_for(self, role: Role) -> bool:

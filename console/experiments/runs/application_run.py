@@ -14,6 +14,7 @@ from console.faults.scratch.record import ScratchRecord
 from console.model.experiment import CriterionVerdict, Experiment, Run, RunMark, Sample, Status
 from console.model.fault import Injection, Revert
 from console.model.fault_catalogue import FAULTS
+from console.model.run_values import RunEvent
 from console.reports.run_report import build_report
 from console.session.live import Session
 from console.storage import audit, runs
@@ -69,17 +70,17 @@ class TrialRecord:
     def begin_fault(self, t: float, injections: Sequence[Injection]) -> None:
         """Note the injections."""
         self.injections = injections
-        self.add_mark("injected", f"{self.fault.kind} on {', '.join(each.component for each in injections)}", t)
+        self.add_mark(RunEvent.INJECTED, f"{self.fault.kind} on {', '.join(each.component for each in injections)}", t)
 
     def begin_revert(self) -> None:
         """Note that the revert begins."""
-        self.marks.append(RunMark(self.session.now(), "putting back"))
+        self.marks.append(RunMark(self.session.now(), RunEvent.REVERT_STARTED))
 
     def end_revert(self, reverts: Sequence[Revert]) -> None:
         """Note the results of the revert."""
         self.reverts = reverts
         self._phase = "recovery"
-        self.add_mark("put back", ", ".join(dict.fromkeys(revert.outcome.value for revert in reverts)))
+        self.add_mark(RunEvent.REVERT_FINISHED, ", ".join(dict.fromkeys(revert.outcome.value for revert in reverts)))
 
 
 async def store_trial(record: TrialRecord, trial: FaultTrial, home: Path) -> FaultTrial:
@@ -115,7 +116,7 @@ def _build_run(record: TrialRecord, trial: FaultTrial, scratch: ScratchRecord | 
         experiment=_build_experiment(record, trial, application.within),
         status=_find_status(trial.verdict),
         rollback=trial.rollback,
-        why="; ".join(filter(None, (f"{trial.verdict.value}: {trial.reason}", trial.control))),
+        why="; ".join(filter(None, (f"{trial.verdict.label}: {trial.reason}", trial.control))),
         project=resources.project,
         mode=resources.mode.value,
         began_wall=record.began_wall,

@@ -19,6 +19,8 @@ from console.model.component import SERVER_ROLES
 from console.model.fault import Injection, InjectionRequest, Outcome, Refusal
 from console.model.health.cluster_level import list_open
 from console.model.health.component_health import evaluate_components
+from console.model.refusal_code import RefusalCode
+from console.model.run_values import RunEvent
 from console.observe.supervised_source import run_meanwhile
 from console.session.application_controller import NotReadyError
 from console.session.live import Session
@@ -35,7 +37,6 @@ MAX_RECOVERY_S = 120.0  # for the cluster to serve again, or to become steady
 MAX_SETTLING_S = 20.0  # for the incident of the last fault to end, so that the next one has its own
 DOWN_S = 5.0  # for which the whole cluster stays stopped
 FAULT_DURATION_S = 600.0  # the test reverts each fault long before
-_UNAVAILABLE = "UNAVAILABLE"
 
 
 class ApplicationTest:
@@ -80,10 +81,12 @@ class ApplicationTest:
             if self._stop_reason:
                 trial = FaultTrial(fault.name, Survival.NOT_PLAYED, self._stop_reason)
             elif fault.needs_scratch and scratch is None:
-                trial = FaultTrial(fault.name, Survival.NOT_PLAYED, "it needs a scratch lab", refused=_UNAVAILABLE)
+                trial = FaultTrial(
+                    fault.name, Survival.NOT_PLAYED, "it needs a scratch lab", refused=RefusalCode.UNAVAILABLE
+                )
             else:
                 trial = await self._play_fault(fault)
-            yield replace(trial, refused="") if trial.refused == _UNAVAILABLE and not is_chosen else trial
+            yield replace(trial, refused="") if trial.refused == RefusalCode.UNAVAILABLE and not is_chosen else trial
 
     async def _play_fault(self, fault: ApplicationFault) -> FaultTrial:
         if reason := await self._wait_for_steady_state():
@@ -110,7 +113,7 @@ class ApplicationTest:
         cluster = self._session.cluster
         unwell = [health for role in SERVER_ROLES for health in evaluate_components(cluster, role) if not health.well]
         if unwell:
-            return f"{unwell[0].name} is {unwell[0].condition.value}: {unwell[0].why}"
+            return f"{unwell[0].name} is {unwell[0].condition.label}: {unwell[0].why}"
         if cluster.reads.pause_reason:
             return f"the console cannot tell whether the cluster serves: {cluster.reads.pause_reason}"
         if self._measure_service(since) < CALM_S:
@@ -164,7 +167,7 @@ class ApplicationTest:
 
     async def _refuse(self, fault: ApplicationFault, refusal: Refusal) -> FaultTrial:
         """Return the row of a fault that was not injected. One that has failed halfway is reverted."""
-        if refusal.code != "NOT_APPLIED":
+        if refusal.code != RefusalCode.NOT_APPLIED:
             return FaultTrial(fault.name, Survival.NOT_PLAYED, refusal.reason, refused=refusal.code)
         reverts = await self._session.operations.revert_all("the fault has failed", disarm=False)
         return FaultTrial(fault.name, Survival.NOT_JUDGED, refusal.reason, rollback=find_worst_outcome(reverts))
@@ -185,7 +188,7 @@ class ApplicationTest:
             return "the fault was reverted before the test had ended"
         if not has_failed_over:
             return "the cluster itself was not seen to serve steadily under the fault"
-        record.add_mark("failed over", self._describe_application())
+        record.add_mark(RunEvent.FAILED_OVER, self._describe_application())
         return ""
 
     def _describe_application(self) -> str:

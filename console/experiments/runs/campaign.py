@@ -24,6 +24,7 @@ from console.model.campaign import Campaign, CampaignSpending, CampaignState, It
 from console.model.experiment import Experiment, Run, Status
 from console.model.fault import Outcome
 from console.model.health.cluster_level import Level
+from console.model.refusal_code import RefusalCode
 from console.session.live import Session
 from console.session.options import Options
 from console.storage import Database, StorageError, audit, campaigns
@@ -38,9 +39,17 @@ MAX_TRIES = 3  # of a run that an unsteady cluster refuses
 RECOVERY_TIMEOUT_S = 60.0  # cluster time for recovery before a run
 # These refusals mean that no run is possible now: the campaign stops, and can be resumed.
 NOT_READY_CODES = (
-    "NOT_STEADY", "DISARMED", "READ_ONLY", "STALE_MONITORING", "CANNOT_CHECK", "NO_JOURNAL", "ENV_PRODUCTION",
-    "NOT_ALLOWED", "STUCK", "NO_LOAD",
-)  # fmt: skip
+    RefusalCode.NOT_STEADY,
+    RefusalCode.DISARMED,
+    RefusalCode.READ_ONLY,
+    RefusalCode.STALE_MONITORING,
+    RefusalCode.CANNOT_CHECK,
+    RefusalCode.NO_JOURNAL,
+    RefusalCode.ENV_PRODUCTION,
+    RefusalCode.NOT_ALLOWED,
+    RefusalCode.STUCK,
+    RefusalCode.NO_LOAD,
+)
 
 
 class CampaignError(Exception):
@@ -251,7 +260,7 @@ class CampaignRunner:
         if run.refused in NOT_READY_CODES:
             not_ready = run.refused
         elif halt_reason:
-            not_ready = "DISARMED"
+            not_ready = RefusalCode.DISARMED
         else:
             not_ready = ""
         if run.rollback is not Outcome.COMPLETE:
@@ -259,8 +268,8 @@ class CampaignRunner:
             return CampaignState.STOPPED, f"rollback {run.rollback.value} of {item.label}"
         if not_ready and run.status is Status.FAILED:
             await self._end_item(item, ItemState.STOPPED, run)
-            self._unsteady[item.seq] += not_ready == "NOT_STEADY"
-            if not_ready == "NOT_STEADY" and self._unsteady[item.seq] < MAX_TRIES:
+            self._unsteady[item.seq] += not_ready == RefusalCode.NOT_STEADY
+            if not_ready == RefusalCode.NOT_STEADY and self._unsteady[item.seq] < MAX_TRIES:
                 await campaigns.plan_retry(self.db, self.id, item)
                 return None
             return CampaignState.INTERRUPTED, f"{not_ready}: {clean_line(run.why, 300)}"

@@ -37,6 +37,8 @@ from console.model.fault import Injection, InjectionRequest, InjectionState, Out
 from console.model.fault_catalogue import FAULTS
 from console.model.incident import Incident
 from console.model.platform import PlatformError
+from console.model.refusal_code import RefusalCode
+from console.model.run_values import RunEvent
 from console.model.session_api import RefusedError
 from console.model.session_events import RunEnded
 from console.observe.instance_facts import ENVIRONMENT_LABEL
@@ -44,7 +46,7 @@ from console.observe.record import RecordError, list_parts, read_lines
 from console.reports.finding_archive import EXPERIMENT_FILE, write_archive
 from console.reports.run_plot import draw_plot
 from console.reports.run_report import build_report
-from console.session.application_controller import NOT_READY, NotReadyError
+from console.session.application_controller import NotReadyError
 from console.session.live import Session
 from console.settings import ApplicationSettings
 from console.storage import Database, audit, runs, started_runs
@@ -59,8 +61,6 @@ from console.util.structs import replace
 from .evidence import collect_evidence, read_versions
 from .follow_up import CI_SCRIPT, REPORTS_OUTBOX, build_ci_script, copy_to_outbox, escalate_run
 from .run_load import needs_own_load, start_own_load
-
-NO_CHECK = "NO_CHECK"
 
 StepListener = Callable[[str, str], None]
 
@@ -183,7 +183,7 @@ class SessionContext:
         try:
             return await check.start(CheckRequest(oracles=oracles, settle_s=self._experiment.recovery_s))
         except RefusedError as error:
-            return Refusal(NO_CHECK, f"the consistency check cannot start: {error}")
+            return Refusal(RefusalCode.NO_CHECK, f"the consistency check cannot start: {error}")
 
     def set_stale_reads(self, on: bool) -> None:
         self._session.consistency.set_stale_reads(on)
@@ -208,7 +208,11 @@ def find_disarmed_refusal(session: Session, experiment: Experiment) -> Refusal |
     """
     actor = session.resources.actor
     injects = any(step.injects and not is_dry(step.raw, experiment.runtime.dry) for step in experiment.method)
-    return Refusal("DISARMED", describe_disarmed(actor.disarmed)) if actor and actor.disarmed and injects else None
+    return (
+        Refusal(RefusalCode.DISARMED, describe_disarmed(actor.disarmed))
+        if actor and actor.disarmed and injects
+        else None
+    )
 
 
 async def audit_refusal(session: Session, experiment: Experiment, refusal: Refusal) -> None:
@@ -291,7 +295,8 @@ async def _run_and_store(
     first = context.now()
 
     def report_step(event: str, detail: str) -> None:
-        session.report_action(f"experiment: {event}{': ' + clean_line(detail, 300) if detail else ''}")
+        label = RunEvent.find_label(event)
+        session.report_action(f"experiment: {label}{': ' + clean_line(detail, 300) if detail else ''}")
         emit(event, detail)
 
     execution = Execution(experiment, context, report_step, on_sample)
@@ -303,9 +308,11 @@ async def _run_and_store(
     scratch = await find_scratch(session)
     has_own_lab = scratch is not None and scratch.is_temporary
     if unusable:
-        state.refusal = Refusal("INVALID", unusable)
+        state.refusal = Refusal(RefusalCode.INVALID, unusable)
     elif experiment.lab is not None and not has_own_lab:
-        state.refusal = Refusal("OWN_LAB", "it describes a scratch lab, which only `experiment run` starts for it")
+        state.refusal = Refusal(
+            RefusalCode.OWN_LAB, "it describes a scratch lab, which only `experiment run` starts for it"
+        )
     elif (refusal := find_disarmed_refusal(session, experiment)) is not None:
         state.refusal = refusal  # a campaign needs a run, by which it is interrupted and later resumed
         await audit_refusal(session, experiment, refusal)
@@ -314,7 +321,8 @@ async def _run_and_store(
     elif not has_own_lab and not await _may_widen(db, experiment):
         smaller = experiment.widens or experiment.title
         state.refusal = Refusal(
-            "BLAST_RADIUS", f"{experiment.max_targets} targets only after {smaller!r} was confirmed with fewer"
+            RefusalCode.BLAST_RADIUS,
+            f"{experiment.max_targets} targets only after {smaller!r} was confirmed with fewer",
         )
     elif await needs_own_load(session, experiment):
         state.refusal = await start_own_load(session, report_step)
@@ -359,7 +367,7 @@ async def _wait_for_application(session: Session) -> Refusal | None:
     try:
         await session.application.wait_until_ready()
     except NotReadyError as error:
-        return Refusal(NOT_READY, "; its last line: ".join((str(error), *error.output[-1:])))
+        return Refusal(RefusalCode.APP_NOT_READY, "; its last line: ".join((str(error), *error.output[-1:])))
     return None
 
 

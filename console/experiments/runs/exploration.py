@@ -31,10 +31,11 @@ from console.model.fault import InjectionRequest, Refusal
 from console.model.fault_catalogue import BACKGROUND_KINDS, FAULTS
 from console.model.oracles import Oracle
 from console.model.platform import PlatformError
+from console.model.refusal_code import RefusalCode
 from console.session.live import Session
 from console.util.structs import replace
 
-from .experiment import NO_CHECK, StepListener, create_run_id, run_experiment
+from .experiment import StepListener, create_run_id, run_experiment
 
 FAULTS_PER_ROUND = 4  # above the background
 MAX_DRAWS = 40
@@ -93,7 +94,7 @@ class ExplorationResult:
         """Return why the rounds so far end the exploration; empty if they do not."""
         last = self.rounds[-1]
         recent = self.rounds[-MAX_UNTESTED_ROUNDS:]
-        if last.exit_code in FOUND_CODES or last.refused == NO_CHECK:
+        if last.exit_code in FOUND_CODES or last.refused == RefusalCode.NO_CHECK:
             return f"round {len(self.rounds)}: {last.why}"
         if len(recent) == MAX_UNTESTED_ROUNDS and all(run.exit_code != ExitCode.OK for run in recent):
             return f"{MAX_UNTESTED_ROUNDS} rounds in a row tested nothing: {last.why}"
@@ -157,13 +158,13 @@ class Exploration:
         if not schedule:
             refusal = result.refusal
             raise _StoppedError(f"{refusal.code}: {refusal.reason}" if refusal else "the time is over")
-        run = await self._run_schedule(f"round {number}", schedule, self._plan.budget)
+        run = await self._run_schedule(f"round {number}", str(number), schedule, self._plan.budget)
         result.rounds.append(run)
         if run.exit_code in FOUND_CODES:
             result.finding = run
             result.finding_schedule = schedule
         elif self._actor.disarmed:
-            result.refusal = Refusal("DISARMED", describe_disarmed(self._actor.disarmed))
+            result.refusal = Refusal(RefusalCode.DISARMED, describe_disarmed(self._actor.disarmed))
         result.ended = result.refusal.reason if result.refusal else result.find_end()
 
     async def _try_part(self, schedule: Schedule) -> bool:
@@ -176,7 +177,8 @@ class Exploration:
         await self._wait_until_calm()
         self._watched_since = self._session.now()
         unlimited_budget = replace(self._plan.budget, time_s=None)
-        run = await self._run_schedule(f"try {len(result.tries) + 1}", schedule, unlimited_budget)
+        number = len(result.tries) + 1
+        run = await self._run_schedule(f"try {number}", f"try-{number}", schedule, unlimited_budget)
         result.tries.append(run)
         if run.exit_code in (ExitCode.ROLLBACK, ExitCode.REFUSED):
             raise _StoppedError(f"try {len(result.tries)}: {run.why}")
@@ -210,13 +212,12 @@ class Exploration:
                 return
             await asyncio.sleep(1 / self._session.resources.clock.speed)
 
-    async def _run_schedule(self, name: str, schedule: Schedule, budget: Budget) -> Run:
+    async def _run_schedule(self, name: str, file_suffix: str, schedule: Schedule, budget: Budget) -> Run:
         session = self._session
         result = self._result
         seed = self._plan.seed
         run_id = create_run_id(time.time())
-        number = name.removeprefix("round ").replace(" ", "-")
-        path = self._home / "experiments" / run_id / f"explore-{seed}-{number}.yaml"
+        path = self._home / "experiments" / run_id / f"explore-{seed}-{file_suffix}.yaml"
         title = f"Random faults: seed {seed}, {name}"
         data = build_file(title, schedule, self._choose_oracles(), stale_reads=self._plan.stale_reads)
         experiment = check_experiment(ExperimentDocument(str(path), data))

@@ -8,8 +8,9 @@ from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from console.model.experiment import CriterionVerdict, Experiment, GateResult, Run
+from console.model.experiment import CriterionVerdict, Experiment, GateResult, Run, Status
 from console.model.fault import Outcome
+from console.model.run_values import Gate
 from console.model.session_api import RefusedError
 from console.model.view import ExperimentEntry, ExperimentRun
 from console.session.live import Session
@@ -110,7 +111,7 @@ class LibraryExperiments:
         except (StorageError, OSError) as error:
             reason = f"the run could not be stored: {error}"
             if self.run is not None:
-                self.run = replace(self.run, status="EXPERIMENT_FAILED", rollback="", why=reason)
+                self.run = replace(self.run, status=Status.FAILED.value, rollback="", why=reason)
             self._session.report_action(f"experiment {experiment.name}: EXPERIMENT_FAILED, {reason}")
         else:
             if self.run is not None:
@@ -158,7 +159,7 @@ def _build_verdict_rows(verdicts: Sequence[CriterionVerdict]) -> tuple[tuple[str
 
 
 def _build_gate_rows(gates: Sequence[GateResult]) -> tuple[tuple[str, str, bool | None], ...]:
-    return tuple((g.name, clean_line(g.message, 200), g.passed) for g in gates if g.mandatory)
+    return tuple((Gate.find_label(g.name), clean_line(g.message, 200), g.passed) for g in gates if g.mandatory)
 
 
 @cache

@@ -14,6 +14,8 @@ from console.faults.revert_procedure import find_worst_outcome
 from console.model.exit_codes import ExitCode
 from console.model.experiment import Experiment, Step
 from console.model.fault import InjectionRequest, Outcome, Preview, Refusal, Revert
+from console.model.refusal_code import RefusalCode
+from console.model.run_values import RunEvent
 from console.session.live import Session
 from console.storage import Database, audit, runs
 from console.util.structs import replace
@@ -85,14 +87,16 @@ class Rehearsal:
         if e.max_targets <= 1 or await runs.is_confirmed(self._db, e.widens or e.title, e.max_targets - 1):
             return None
         smaller = e.widens or e.title
-        return Refusal("BLAST_RADIUS", f"{e.max_targets} targets only after {smaller!r} was confirmed with fewer")
+        return Refusal(
+            RefusalCode.BLAST_RADIUS, f"{e.max_targets} targets only after {smaller!r} was confirmed with fewer"
+        )
 
     async def _check_start(self) -> Refusal | None:
         """Apply the protocol's conditions: a permitted blast radius, and a steady cluster before any fault."""
         if refusal := await self._check_widening():
             return refusal
         e = self._experiment
-        self._emit("steady state", f"measured for {e.baseline_s:g} s")
+        self._emit(RunEvent.STEADY_STATE, f"measured for {e.baseline_s:g} s")
         view = self._session.view
         samples = []
         end = self._session.now() + e.baseline_s
@@ -105,7 +109,7 @@ class Rehearsal:
                 )
             )
         unsteady = criteria.list_deviations(samples, e.limits)
-        return Refusal("NOT_STEADY", "; ".join(unsteady)) if unsteady else None
+        return Refusal(RefusalCode.NOT_STEADY, "; ".join(unsteady)) if unsteady else None
 
     async def _plan_step(self, step: Step) -> RehearsedStep:
         if step.reverts:
@@ -135,13 +139,13 @@ class Rehearsal:
         try:
             result = await context.inject(self._build_request(step))
             if isinstance(result, Refusal):
-                self._emit("refused", f"{step.name}: {result.code}: {result.reason}")
+                self._emit(RunEvent.REFUSED, f"{step.name}: {result.code}: {result.reason}")
                 return replace(planned_step, refusal=result)
-            self._emit("injected", f"{step.kind} on {', '.join(i.component for i in result)}")
+            self._emit(RunEvent.INJECTED, f"{step.kind} on {', '.join(i.component for i in result)}")
             await self._sleep(hold_s)
         finally:
             first = await context.revert("the rehearsal of its step is over")
-        self._emit("put back", f"{find_worst_outcome(first)}: {_describe_results(first)}")
+        self._emit(RunEvent.REVERT_FINISHED, f"{find_worst_outcome(first)}: {_describe_results(first)}")
         # The injection of a restart has nothing to revert; its revert is still called, and returns at once.
         before = await self._lab.take_snapshot()
         second = await context.revert("the rehearsal repeats the revert")
@@ -177,7 +181,7 @@ def choose_exit_code(steps: Sequence[RehearsedStep]) -> ExitCode:
     refusal_codes = [d.refusal.code for d in steps if d.refusal is not None]
     if not refusal_codes:
         return ExitCode.OK
-    return ExitCode.NOT_RUN if refusal_codes[0] == "NOT_APPLIED" else ExitCode.REFUSED
+    return ExitCode.NOT_RUN if refusal_codes[0] == RefusalCode.NOT_APPLIED else ExitCode.REFUSED
 
 
 # -- what a revert may change -----------------------------------------------------------------------------------------

@@ -10,10 +10,9 @@ from console.faults.own_load import OWN_LOAD_KINDS, read_own_load
 from console.model.experiment import Experiment
 from console.model.fault import Refusal
 from console.model.own_load import LoadRequest
+from console.model.refusal_code import RefusalCode
 from console.model.session_api import RefusedError
 from console.session.live import Session
-
-NO_LOAD = "NO_LOAD"
 
 
 async def needs_own_load(session: Session, experiment: Experiment) -> bool:
@@ -37,6 +36,6 @@ async def start_own_load(session: Session, emit: Callable[[str, str], None]) -> 
     try:
         emit("load", await session.own_load.start(LoadRequest()))
     except RefusedError as error:
-        return Refusal(NO_LOAD, f"the run needs a load, and the console's own cannot start: {error}")
+        return Refusal(RefusalCode.NO_LOAD, f"the run needs a load, and the console's own cannot start: {error}")
     await session.wait_until(lambda: session.view().cluster.workload.last_summary is not None, MAX_WARM_UP_S)
     return None

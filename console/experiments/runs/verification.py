@@ -69,7 +69,7 @@ async def _check_journal(db: Database, run: StoredRun | None, begin: BegunRun | 
     injections = await started_runs.list_injections(db, begin, run.ended_wall if run is not None else 1e12)
     live = [i for i in injections if i.state.live]
     if live:
-        still_live = ", ".join(f"{i.id} {i.kind} on {i.component} is {i.state.value}" for i in live)
+        still_live = ", ".join(f"{i.id} {i.kind} on {i.component} is {i.state.label}" for i in live)
         return CheckResult("injections", passed=False, message=f"{still_live}; run `chaos-console revert`")
     return CheckResult(
         "injections", passed=True, message=f"{len(injections)} of this run in the journal, none of them live"
@@ -98,7 +98,7 @@ def _check_consistency(run: StoredRun) -> CheckResult:
     own_data = data["chaos-console"]
     if (own_data["id"], own_data["status"], own_data["rollback"]) != (run.id, run.status, run.rollback):
         return CheckResult("report", passed=False, message="the journal and the database row have different statuses")
-    if f"**Status: {run.status}**" not in text or f"`{run.id}`" not in text:
+    if f"{run.status}**" not in text or f"`{run.id}`" not in text:
         return CheckResult("report", passed=False, message="report.md is about another run or status")
     return CheckResult("report", passed=True, message="report.json, report.md and the database agree")
 

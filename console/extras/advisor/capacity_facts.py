@@ -140,9 +140,10 @@ def describe_redundancy(request: AdviceRequest) -> list[Fact]:
         return []
     lines = []
     answers = []
-    for word, names, alive_count in (("store", stores, healthy_count), ("PD member", members, members_well or 0)):
+    for role, names, alive_count in ((Role.STORE, stores, healthy_count), (Role.PD, members, members_well or 0)):
+        word = role.traits.title
         number = len(names)
-        if word == "PD member":
+        if role is Role.PD:
             spare_count = alive_count - (number // 2 + 1)
         elif alive_count == number and number >= 3:
             spare_count = 1

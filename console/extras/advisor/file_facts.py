@@ -6,6 +6,7 @@ import asyncio
 import re
 from collections.abc import Mapping
 from contextlib import suppress
+from enum import StrEnum
 from pathlib import Path
 from typing import Any, BinaryIO
 
@@ -97,6 +98,16 @@ def plan_change(request: AdviceRequest) -> list[Fact]:
     return [Fact(plan or "The change names nothing that an experiment of the library tests.", "the experiment library")]
 
 
+class FileKind(StrEnum):
+    """A kind of file that can be reviewed. The values are display text and are not stored."""
+
+    DIFF = "a change"
+    COMPOSE = "a Compose file"
+    POSTMORTEM = "a post-mortem"
+    EXPERIMENT = "an experiment"
+    SETTINGS = "settings"
+
+
 def check_material(material: AttachedFile) -> tuple[str, list[Weakness], str]:
     """Return the kind of the file, evaluated by its content, its weaknesses, and what was checked.
 
@@ -104,18 +115,18 @@ def check_material(material: AttachedFile) -> tuple[str, list[Weakness], str]:
     """
     text = material.text
     if diff_file.is_diff(text):
-        return "a change", [*diff_file.find_weaknesses(text), *diff_file.list_unread(text)], diff_file.CHECKED_POINTS
+        return FileKind.DIFF, [*diff_file.find_weaknesses(text), *diff_file.list_unread(text)], diff_file.CHECKED_POINTS
     documents = decode_material(material)
     data = documents[0] if documents else {}
     if any(map(compose_file.is_compose, documents)):
         weaknesses = [w for document in documents for w in compose_file.find_weaknesses(document)]
-        return "a Compose file", weaknesses, compose_file.CHECKED_POINTS
+        return FileKind.COMPOSE, weaknesses, compose_file.CHECKED_POINTS
     if postmortem_text.is_postmortem(text):
-        return "a post-mortem", postmortem_text.find_weaknesses(text), postmortem_text.CHECKED_POINTS
+        return FileKind.POSTMORTEM, postmortem_text.find_weaknesses(text), postmortem_text.CHECKED_POINTS
     if "method" in data or "steady-state-hypothesis" in data:
-        return "an experiment", experiment_file.find_weaknesses(text, material.name), experiment_file.CHECKED_POINTS
+        return FileKind.EXPERIMENT, experiment_file.find_weaknesses(text, material.name), experiment_file.CHECKED_POINTS
     if data.keys() & {"observe", "safety", "diagnose", "alerts", "tls", "map", "screen", "record", "advisor"}:
-        return "settings", settings_file.find_weaknesses(data), settings_file.CHECKED_POINTS
+        return FileKind.SETTINGS, settings_file.find_weaknesses(data), settings_file.CHECKED_POINTS
     kinds = ", ".join(dict.fromkeys(str(d["kind"]) for d in documents if "kind" in d))
     return "", [], f"an object of Kubernetes ({clean_line(kinds, 100)})" if kinds else "this file"
 

@@ -17,7 +17,7 @@ from console.model.diagnosis import SuggestedAction
 from console.model.experiment import Experiment, Status
 from console.model.listed_rows import FoundIn, ReportEntry
 from console.model.session_api import UnavailableError
-from console.model.ticket import Ticket
+from console.model.ticket import Ticket, TicketEvent
 from console.model.view import Mode, View
 from console.storage import StorageError, drill_attempts
 from console.storage.audit import read_login
@@ -245,7 +245,7 @@ def _format_ticket(ticket: Ticket) -> str:
     times = f"{ticket.count} times, last " if ticket.count > 1 else "once, "
     return (
         f"**{ticket.id}** {ticket.component}: {ticket.diagnosis.get('fault') or ticket.symptom}, "
-        f"{times}{format_utc_minute(ticket.began_wall)} UTC, {end_text}, {ticket.state.value}"
+        f"{times}{format_utc_minute(ticket.began_wall)} UTC, {end_text}, {ticket.state.label}"
         f"{', injected on purpose' if ticket.injection else ''}"
     )
 
@@ -258,7 +258,9 @@ async def _describe_ticket(ticket: Ticket, request: AdviceRequest) -> Fact:
         open_incident_ids = (i.id for i in view.incidents if i.ended is None and i.component == ticket.component)
         present = None if request.sources.in_drill else view.verdicts.get(next(open_incident_ids, ""))
         narrative = present.narrative if present else narrative
-    notes = [f"- {e.what}: {e.text}" for e in history if e.what in ("note", "diagnosed", "over")][-MAX_SHOWN:]
+    notes = [f"- {e.label}: {e.text}" for e in history if e.what in ("note", TicketEvent.DIAGNOSED, TicketEvent.ENDED)][
+        -MAX_SHOWN:
+    ]
     action = ticket.action if ticket.is_open and not ticket.injection else ""
     advice = ["", f"What to do: {action}"] if action else []
     text = "\n".join([f"{_format_ticket(ticket)}. {narrative}".strip(), *advice, *(["", *notes] if notes else [])])
@@ -359,7 +361,7 @@ async def search_records(request: AdviceRequest) -> list[Fact]:
     except UnavailableError:
         return []
     records = [f for f in results if f.where not in (FoundIn.AUDIT, FoundIn.QUESTION, FoundIn.FAULT, FoundIn.SCENARIO)]
-    return [Fact(f"{f.title}: {f.snippet}", f"{f.where.value} {f.name}") for f in records[:MAX_FOUND]]
+    return [Fact(f"{f.title}: {f.snippet}", f"{f.where.label} {f.name}") for f in records[:MAX_FOUND]]
 
 
 async def suggest_next(request: AdviceRequest) -> list[Fact]:

@@ -35,6 +35,11 @@ def describe_key(name: str) -> list[str]:
     return [_format_key(place, e) for place, e in _list_key_entries() if name in (e["keys"], *e["keys"].split("/"))]
 
 
+def find_actions(name: str) -> set[str]:
+    """Return the IDs of the actions that a key is bound to."""
+    return {e["action"] for _, e in _list_key_entries() if name in (e["keys"], *e["keys"].split("/"))}
+
+
 def _list_key_entries() -> list[tuple[str, re.Match[str]]]:
     """Return each entry of the page of keys with its heading."""
     sections = read_whole_sections(KEYS_PAGE)

@@ -29,9 +29,8 @@ MAX_REASONS = 5
 NOTHING_INJECTED = "Nothing is injected. `ctrl+r` reverts every fault at any time."
 PERCENTILE_WORDS = r"\bp99\b|percentile"
 DRILL_NOTICE = "What is wrong is for you to find out: `:answer KIND COMPONENT` says it."
-_REFUSAL_START = "refused "  # of a line of the timeline
 FAULT_KEYS = {"f", "enter", "ctrl+r", "A"}  # a question that names one of them is about injecting
-_INJECTION_WORDS = re.compile(r"\b(?:inject|experiments?)\b", re.IGNORECASE)
+_INJECTING_ACTIONS = {"inject", "experiments", "confirm"}
 
 
 def _list_open(view: View) -> list[Incident]:
@@ -225,7 +224,7 @@ def _format_cpu(name: str, request: AdviceRequest) -> str:
 
 def _describe_store(store: Store, probe: Probe) -> list[str]:
     pd = store.pd
-    lines = [f"its status port is {probe.reach.value}"]
+    lines = [f"its status port is {probe.reach.label}"]
     if probe.rtt_ms is not None:
         baseline = "" if probe.baseline_rtt_ms is None else f", usually {probe.baseline_rtt_ms:.1f}"
         lines[0] += f" ({probe.rtt_ms:.1f} ms{baseline})"
@@ -259,7 +258,7 @@ def describe_stores(request: AdviceRequest) -> list[Fact]:
         n: s.pd.leaders for n, s in cluster.stores.items() if s.pd is not None and s.pd.leaders is not None
     }
     store_lines = [
-        f"{h.name}: {h.condition.value}, {h.why}; leads {leaders_by_store.get(h.name, '?')} "
+        f"{h.name}: {h.condition.label}, {h.why}; leads {leaders_by_store.get(h.name, '?')} "
         f"regions{_format_cpu(h.name, request)}"
         for h in healths
     ]
@@ -392,12 +391,12 @@ def describe_block(request: AdviceRequest) -> list[Fact]:
         return facts
     reasons = _list_blocks(request.view, is_secret=request.sources.has_secret or request.sources.in_drill)
     is_view_only = request.view.read_only or request.view.playback is not None
-    if facts and not is_view_only and not _INJECTION_WORDS.search(facts[0].text):
+    if facts and not is_view_only and not _INJECTING_ACTIONS & key_names.find_actions(named_keys[0]):
         return facts  # the guard's reasons concern only keys that inject
     if reasons or facts:
         return [*(Fact(text, format_live_source("console"), proposals) for text, proposals in reasons), *facts]
-    refusals = [e.text for e in request.view.timeline if e.text.startswith(_REFUSAL_START)]
-    last = f" The last refusal: {refusals[-1].removeprefix(_REFUSAL_START)}." if refusals else ""
+    refusals = [e.refusal for e in request.view.timeline if e.refusal]
+    last = f" The last refusal: {refusals[-1]}." if refusals else ""
     text = (
         f"Nothing blocks injections now: the console is armed.{last} `f` works on the dashboard; `esc` leads back "
         "there from any other screen."

@@ -203,14 +203,14 @@ def run_scenarios(id_: str, seed: int, blind: bool, as_json: bool) -> int:
             ("id", "", "result", "evidence"),
         )
         counts = ((r, sum(v.result is r for v in verdicts)) for r in TrialOutcome)
-        click.echo(", ".join(f"{n} {result}" for result, n in counts if n))
+        click.echo(", ".join(f"{n} {result.label}" for result, n in counts if n))
     failed = [v for v in verdicts if v.result is TrialOutcome.FAILED and (v.critical or id_ != "all")]
     return ExitCode.CHECK_FAILED if failed else ExitCode.OK
 
 
 def _save_results(seed: int, mode: str, verdicts: list[TrialVerdict]) -> None:
     """Store the results for the trend. A failure to write them is reported and does not change the exit code."""
-    rows = [(v.id, v.result.value, v.evidence) for v in verdicts]
+    rows = [(v.id, v.result.label, v.evidence) for v in verdicts]
     try:
         run_async(query_database(lambda db: trials.add_trial(db, seed, mode, rows)))
     except CommandError as failure:

@@ -36,7 +36,7 @@ def _build_cells(e: TrialEntry) -> dict[str, Cell]:
     glyph, style = OUTCOME_GLYPHS[e.result]
     return {
         "no": (str(e.number), "dim"),
-        "result": ("… trying", "accent") if e.running else (f"{glyph} {e.result.value}", style),
+        "result": ("… trying", "accent") if e.running else (f"{glyph} {e.result.label}", style),
         "name": (e.name, "strong" if e.result is TrialOutcome.FAILED else "t"),
         "critical": ("critical" if e.critical else "", "dim"),
         "trend": ("".join(OUTCOME_GLYPHS[r][0] for r in e.history), "dim"),
@@ -65,7 +65,7 @@ class TrialList(Listing):
 
     def build_status(self) -> Line:
         counts = [(r, sum(e.result is r for e in self.entries)) for r in TrialOutcome]
-        return line((", ".join(f"{n} {r.value}" for r, n in counts if n), "dim"))
+        return line((", ".join(f"{n} {r.label}" for r, n in counts if n), "dim"))
 
     def build_rows(self, columns: int) -> list[Row]:
         if not self.entries:

@@ -11,7 +11,6 @@ from console.session.game_master import remove_opinion
 from console.session.lookups import AuditReader, Lookups
 from console.session.text_search import TextSearch
 from console.session.tickets import Tickets
-from console.session.timeline import WORDING_BY_ACTION
 from console.util.structs import replace
 
 if TYPE_CHECKING:
@@ -21,7 +20,6 @@ if TYPE_CHECKING:
 
 
 _REVEALING_ACTIONS = ("pause", "unpause", "disconnect", "connect", "update")
-_REVEALING_WORDS = tuple(WORDING_BY_ACTION[action][0] for action in _REVEALING_ACTIONS)
 
 
 def _remove_engine_details(view: View) -> View:
@@ -34,7 +32,7 @@ def _remove_engine_details(view: View) -> View:
         name: replace(c, state="running" if c.state == "paused" else c.state, networks=None)
         for name, c in view.cluster.instances.items()
     }
-    events = tuple(e for e in view.timeline if not (e.source == DOCKER and any(w in e.text for w in _REVEALING_WORDS)))
+    events = tuple(e for e in view.timeline if not (e.source == DOCKER and e.action in _REVEALING_ACTIONS))
     return replace(view, cluster=replace(view.cluster, instances=instances), timeline=events)
 
 

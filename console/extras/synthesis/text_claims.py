@@ -16,6 +16,7 @@ from console.util.structs import replace
 from .claim import Claim, Contradiction, Statement
 from .statement_meaning import EXACT_KINDS, Meaning, Words, load_lexicon, read_meaning
 
+_FIGURES_RULE = "different figures"
 _OBSERVATION_PATTERN = re.compile(
     r"\b(?:(?:i|we) (?:have )?(?:measured|timed|tested|checked|saw|observed)|as measured"
     r"|(?:logs?|graphs?|metrics|dashboard|benchmark|report) (?:shows?|showed|says?))\b",
@@ -123,7 +124,7 @@ def build_contradiction(a: Meaning, b: Meaning, suspicion: Suspicion) -> Contrad
     claims = (a.statement.claim, b.statement.claim)
     shared_terms = a.content & b.content
     topic = _quote_terms(a, shared_terms) or _quote_terms(b, shared_terms) or _quote_terms(a, a.content)
-    proposal = propose_resolution(*claims, _find_different_figures(a, b) if rule == "different figures" else None)
+    proposal = propose_resolution(*claims, _find_different_figures(a, b) if rule == _FIGURES_RULE else None)
     return Contradiction(topic, *claims, test, found_by=f"rule of thumb: {rule}", proposal=proposal)
 
 
@@ -201,7 +202,7 @@ def _compare_claims(a: Meaning, b: Meaning, *, is_exchange: bool) -> Iterator[Su
     is_list = a.statement.source == b.statement.source and a.subject - b.subject and b.subject - a.subject
     if figures and is_affirmed and not is_list:
         is_time = any(kind in EXACT_KINDS and text == figures[0] for _, kind, text in a.figures)
-        rule, test = ("different times", "look it up") if is_time else ("different figures", "measure it")
+        rule, test = ("different times", "look it up") if is_time else (_FIGURES_RULE, "measure it")
         yield rule, f"{test}: {figures[0]} or {figures[1]}"
     if a.is_negated != b.is_negated and is_same_mood and not (opposed_count or figures):
         shared_count = len(a.subject & b.subject)

@@ -107,7 +107,7 @@ def build_chat_context(
             return "There are no figures with --pd, because it uses no database."
         rows = (await load_period_figures(db, until - WEEK_S, until, session.resources.mode.value)).kpis
         width = max(len(k.name) for k in rows)
-        return "\n".join(f"{k.result.value:<7}  {k.name:<{width}}  {k.value_text or '-'}" for k in rows)
+        return "\n".join(f"{k.result.label:<7}  {k.name:<{width}}  {k.value_text or '-'}" for k in rows)
 
     async def record_request(request: ChatRequest, allowed: bool) -> None:
         row = {"by": request.who, "name": request.name, "command": request.command, "allowed": allowed}

@@ -84,7 +84,7 @@ def find_reasons(cluster: Cluster, incidents: Sequence[Incident]) -> list[Health
     if is_load_stalled(cluster):
         reasons.append(HealthProblem("stalled", "", "clients send requests, and none succeeds"))
     reasons += [
-        HealthProblem(h.condition.value, h.name, f"{h.name} is {h.condition.value}: {h.why}")
+        HealthProblem(h.condition.value, h.name, f"{h.name} is {h.condition.label}: {h.why}")
         for h in list_failing(cluster)
         if h.name not in named_components
     ]

@@ -39,6 +39,7 @@ from .component_status import (
     read_component_status,
 )
 from .region_health import RegionHealth, evaluate_regions
+from .state_value import StateValue
 
 _ORDERLY_ENDS = (FaultWord.STOP, FaultWord.RESTART)
 _STATUS_BY_DIAGNOSIS = {
@@ -64,8 +65,10 @@ class State(Struct, frozen=True):
     """The one state of the cluster."""
 
     impact: Impact
+    value: str  # for `status --json`, built from `StateValue`; the other fields are display text
     summary: str  # such as `a store lost` or `clients stalled for 9 s`
     brief: str = ""  # in place of a summary that is a whole sentence, where that has no room
+    effect: str = ""  # without the subject, for a place that already names the clients or the application
 
 
 class OpenCause(Struct, frozen=True):
@@ -215,34 +218,50 @@ def _choose_status(cause: OpenCause, name: str, shown_status: ComponentStatus | 
 def _evaluate_clients(cluster: Cluster, series: ThroughputSeries, causes: Sequence[OpenCause]) -> State | None:
     if cluster.application is not None and (cluster.workload.by_application or cluster.application.end):
         return _evaluate_application(cluster, cluster.application)
-    subject = "reads" if series.is_by_reads else "clients"
+
+    def build_state(impact: Impact, template: StateValue, effect: str, seconds: float = 0.0) -> State:
+        value = template.fill_impact(seconds, is_by_reads=series.is_by_reads)
+        if series.is_by_reads:
+            return State(impact, value, f"reads {effect}")
+        return State(impact, value, f"clients {effect}", effect=effect)
+
     loss = series.present_loss
-    if loss is not None and loss.stall.present_s:
-        return State(Impact.STALLED, f"{subject} stalled for {format_duration(loss.stall.present_s)}")
+    if loss is not None and (stalled_s := loss.stall.present_s):
+        return build_state(Impact.STALLED, StateValue.STALLED, f"stalled for {format_duration(stalled_s)}", stalled_s)
     began = min((cause.incident.began for cause in causes), default=None)
     if loss is not None:
-        return State(Impact.SLOWED, f"{subject} slowed")
+        return build_state(Impact.SLOWED, StateValue.SLOWED, "slowed")
     if began is not None and build_client_stats(cluster, began, None).is_slowed:
-        return State(Impact.SLOWED, f"{subject} wait longer")  # at the usual rate
+        return build_state(Impact.SLOWED, StateValue.HIGH_LATENCY, "wait longer")  # at the usual rate
     return None
 
 
 def _evaluate_application(cluster: Cluster, application: ApplicationState) -> State | None:
+    def build_state(impact: Impact, value: str, summary: str, effect: str) -> State:
+        return State(impact, value, summary, brief=f"app {effect}", effect=effect)
+
     if application.end:
-        return State(Impact.STALLED, f"the application has ended with {application.end}", "app has ended")
+        value = StateValue.APP_ENDED.format(end=application.end)
+        return build_state(Impact.STALLED, value, f"the application has ended with {application.end}", "has ended")
     if stalled_s := measure_silence(application):
+        value = StateValue.APP_STALLED.fill_impact(stalled_s)
         duration = format_duration(stalled_s)
         if lag := describe_lag(cluster):
-            return State(Impact.STALLED, lag, f"app stuck for {duration}")
-        return State(Impact.STALLED, f"the application is stalled for {duration}", f"app stalled for {duration}")
-    return (
-        State(Impact.SLOWED, "the application fails in part", "app fails in part") if is_failing(application) else None
-    )
+            return build_state(Impact.STALLED, value, lag, f"stuck for {duration}")
+        return build_state(
+            Impact.STALLED, value, f"the application is stalled for {duration}", f"stalled for {duration}"
+        )
+    if is_failing(application):
+        return build_state(Impact.SLOWED, StateValue.APP_FAILING, "the application fails in part", "fails in part")
+    return None
 
 
 def _evaluate_transactions(cluster: Cluster) -> State | None:
     stalled_s = measure_present_timestamp_stall(cluster)
-    return State(Impact.STALLED, f"no transaction can begin for {format_duration(stalled_s)}") if stalled_s else None
+    if not stalled_s:
+        return None
+    value = StateValue.TRANSACTIONS_BLOCKED.fill_impact(stalled_s)
+    return State(Impact.STALLED, value, f"no transaction can begin for {format_duration(stalled_s)}")
 
 
 def _evaluate_state(
@@ -255,44 +274,45 @@ def _evaluate_state(
     """Return the worst that holds."""
     check = view.cluster.consistency
     if check is not None and check.analysis.verdict is Verdict.VIOLATED:
-        return State(Impact.VIOLATED, "data violated")
+        return State(Impact.VIOLATED, StateValue.VIOLATED, "data violated")
     if view.level is Level.BLIND:
-        return State(Impact.UNKNOWN, "state unknown")
+        return State(Impact.UNKNOWN, StateValue.UNKNOWN, "state unknown")
     if client_state is not None and client_state.impact is Impact.STALLED:
         return client_state
     if find_lost_majority(view.cluster) is not None:
-        return State(Impact.STALLED, "majority lost")
+        return State(Impact.STALLED, StateValue.MAJORITY_LOST, "majority lost")
     if transaction_state is not None:
         return transaction_state
     if client_state is not None:
         return client_state
-    if words := _describe_unhealthy(view.cluster, unhealthy_components):
-        return State(Impact.DEGRADED, words)
+    if server_state := _evaluate_servers(view.cluster, unhealthy_components):
+        return server_state
     if causes and all(cause.is_over and not cause.is_in_force for cause in causes):
-        return State(Impact.RECOVERING, "recovering")
+        return State(Impact.RECOVERING, StateValue.RECOVERING, "recovering")
     if causes or view.level is not Level.GREEN:
-        return State(Impact.DEGRADED, "degraded")
-    return State(Impact.NONE, "healthy")
+        return State(Impact.DEGRADED, StateValue.DEGRADED, "degraded")
+    return State(Impact.NONE, StateValue.HEALTHY, "healthy")
 
 
-def _describe_unhealthy(cluster: Cluster, unhealthy_components: Mapping[str, ComponentStatus]) -> str:
-    """Return the worst statuses of servers in words, as in `2 stores lost`; empty if no server is unhealthy."""
+def _evaluate_servers(cluster: Cluster, unhealthy_components: Mapping[str, ComponentStatus]) -> State | None:
+    """Return the state for the worst server status, such as `2 stores lost`, or None if no server is unhealthy."""
     present = {
         name: component_status
         for name, component_status in unhealthy_components.items()
         if not component_status.is_over
     }
     confirmed_names = {name for name, component_status in present.items() if component_status.is_sure}
-    groups = {
-        "lost": {name for name in confirmed_names if present[name].is_lost},
-        "impaired": confirmed_names,
-        "suspect": set(present),
-    }
+    groups = (
+        (StateValue.SERVERS_LOST, "lost", {name for name in confirmed_names if present[name].is_lost}),
+        (StateValue.SERVERS_IMPAIRED, "impaired", confirmed_names),
+        (StateValue.SERVERS_SUSPECT, "suspect", set(present)),
+    )
     roles = sorted(SERVER_ROLES, key=lambda role: role is not Role.STORE)
-    for word, names in groups.items():
+    for template, word, names in groups:
         if names:
             for role in roles:
                 count = sum(health.name in names for health in evaluate_components(cluster, role, voters=False))
                 if count:
-                    return f"a {role.traits.title} {word}" if count == 1 else f"{count} {role.plural} {word}"
-    return ""
+                    summary = f"a {role.traits.title} {word}" if count == 1 else f"{count} {role.plural} {word}"
+                    return State(Impact.DEGRADED, template.fill_servers(role, count), summary)
+    return None

@@ -7,13 +7,14 @@ A component that nobody has heard of is UNKNOWN, and never counts as well.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from enum import StrEnum
 from functools import lru_cache
 
 from msgspec import Struct
 
 from console.model.cluster import MISSES_UNTIL_LOST, Cluster, PdStore, Probe, Store
 from console.model.component import PLAIN_ROLES, SERVER_ROLES, Role, natural_sort_key
+from console.model.crash import EndReason
+from console.model.labeled_enum import LabeledEnum
 from console.model.observation import Reach
 from console.model.store_return import SERVING_STATES, StoreSigns, find_missing_sign
 
@@ -32,7 +33,7 @@ FIRST_PROBE_S = 3.0  # by then in a session, a port with a known address has bee
 _TLS_ERRORS = ("SpeaksTls", "BadTls")  # the process is there, and does not talk to the console
 
 
-class Condition(StrEnum):
+class Condition(LabeledEnum):
     """The condition of one component."""
 
     WELL = "well"
@@ -149,7 +150,7 @@ def _evaluate_unprobed(cluster: Cluster, name: str, role: Role) -> tuple[Conditi
 def _evaluate_instance(cluster: Cluster, name: str) -> tuple[Condition, str] | None:
     instance = cluster.instances.get(name)
     if instance is not None and instance.reason:
-        return Condition.LOST, f"it {instance.reason}"
+        return Condition.LOST, f"it {EndReason.find_label(instance.reason)}"
     if instance is None or instance.state not in _DOWN_STATES:
         return None
     return Condition.LOST, f"its {cluster.traits.noun} is {instance.state}"
@@ -175,15 +176,19 @@ def _evaluate_unobservable(
     return Condition.UNKNOWN, f"{port[1]}, and its host {instance.host} cannot be observed"
 
 
+def _describe_port(reach: Reach) -> str:
+    return f"its port is {reach.label}"
+
+
 def _evaluate_port(probe: Probe) -> tuple[Condition, str] | None:
     """Evaluate a component by its own port. A refusal is conclusive at once; silence needs a second missing answer."""
     if probe.reach is Reach.UNKNOWN:
         return None
     if probe.lost or probe.reach is Reach.REFUSED:
-        return Condition.LOST, f"its port is {probe.reach.value}"
+        return Condition.LOST, _describe_port(probe.reach)
     if any(word in probe.detail for word in _TLS_ERRORS):
         return Condition.UNKNOWN, probe.detail.partition(" ")[2] or probe.detail
-    return Condition.WELL, f"its port is {probe.reach.value}"
+    return Condition.WELL, _describe_port(probe.reach)
 
 
 def may_wait_for_scrape(name: str, cluster: Cluster) -> bool:
@@ -232,7 +237,7 @@ def _evaluate_store_port(cluster: Cluster, store: Store) -> tuple[Condition, str
 def list_silent(cluster: Cluster) -> list[str]:
     """List the components that are lost only for want of an answer in time, as a console without CPU time finds too."""
     components = (h for role in SERVER_ROLES for h in evaluate_components(cluster, role))
-    reasons = {f"its port is {reach.value}" for reach in (Reach.SILENT, Reach.UNREACHABLE)}
+    reasons = {_describe_port(reach) for reach in (Reach.SILENT, Reach.UNREACHABLE)}
     return [h.name for h in components if h.condition is Condition.LOST and h.why in reasons]
 
 

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Collection, Mapping
-from enum import StrEnum
 
 from msgspec import Struct
 
 from console.model.cluster import Cluster, PdRegion, PdStore, RegionList
 from console.model.component import natural_sort_key
+from console.model.labeled_enum import LabeledEnum
 
 from .component_health import is_unable_to_lead
 
@@ -68,7 +68,7 @@ class MoveSeries(Struct, frozen=True):
         return MoveSeries(t, placement, began, t if has_changed or has_cause else self.last_active, seconds)
 
 
-class PeerState(StrEnum):
+class PeerState(LabeledEnum):
     """The state of a region's replica on one store."""
 
     LEADER = "leader"
@@ -78,7 +78,7 @@ class PeerState(StrEnum):
     DOWN = "down"
 
 
-class RegionState(StrEnum):
+class RegionState(LabeledEnum):
     """The state of a region, the worst first."""
 
     NO_MAJORITY = "no majority"
@@ -183,4 +183,4 @@ def _evaluate_peer(region: PdRegion, store: int, lost_stores: set[int]) -> PeerS
 def describe_other_peers(health: RegionHealth) -> str:
     """Return the peers beside the leader, as in `tikv0, tikv2 (down)`."""
     followers = ((name, state) for name, state in health.peers.items() if state is not PeerState.LEADER)
-    return ", ".join(name if state is PeerState.FOLLOWER else f"{name} ({state.value})" for name, state in followers)
+    return ", ".join(name if state is PeerState.FOLLOWER else f"{name} ({state.label})" for name, state in followers)

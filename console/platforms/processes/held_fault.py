@@ -25,7 +25,7 @@ from console.model.platform import PlatformError
 from console.observe.instance_facts import InstanceFacts
 
 from .lab import ProcessLab
-from .shell import LoginError, Shell
+from .shell import LoginError, ScriptError, Shell
 from .tiup import TIMER_MARGIN_S
 
 
@@ -98,9 +98,9 @@ async def check_need(shell: Shell, need: str) -> Availability:
     except PlatformError as error:
         if error.retryable or isinstance(error, LoginError):
             raise
-        cause = str(error).removeprefix(f"{shell.title}: ")
+        cause = error.cause if isinstance(error, ScriptError) else str(error)
         reason = f"{shell.title} {requirement.missing}"
-        if not cause.startswith("exit code"):
+        if cause:
             reason += f" ({cause})"
         if "must have a tty" in cause:
             return Availability(ok=False, reason=reason, remedy="turn off `requiretty` for this user in sudoers")

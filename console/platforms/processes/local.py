@@ -18,7 +18,7 @@ import psutil
 from console.faults.kind import InjectionSpec
 from console.faults.process import ReturnPlan, SignalPlan, SignalUndo
 from console.model.component import natural_sort_key
-from console.model.crash import SHUT_DOWN, SIGNAL_BASE, SILENT_END, LoggedEnd
+from console.model.crash import SIGNAL_BASE, EndReason, LoggedEnd
 from console.model.fault import UNTIL_REVERTED
 from console.model.observation import PLATFORM
 from console.model.platform import LOCAL_SCHEME, PlatformError
@@ -68,7 +68,7 @@ class _ProcessLife:
         was_asked = self.log.was_asked
         facts = replace(facts, state="exited", running=False, stopping=was_asked, oom=bool(self.is_oom_killed))
         if self.exit_code is None:
-            return replace(facts, reason=SHUT_DOWN if was_asked else SILENT_END)
+            return replace(facts, reason=EndReason.SHUT_DOWN if was_asked else EndReason.SILENT)
         return replace(facts, exit_code=self.exit_code)
 
     def close(self) -> None:

@@ -91,7 +91,8 @@ _SIGNAL_KINDS = (
         FaultWord.KILL,
         process.Kill,
         "SIGKILL; a supervisor that would start it again is told to leave it down",
-        signs=FAULTS[FaultWord.KILL].signature.replace("exit code 137", "the process is gone"),
+        signs="the process is gone, connections refused at once; throughput dips only if it led; PD reports it after "
+        "10-20 s",
     ),
     _build_signal_kind(FaultWord.STOP, process.Stop, _STOP_MECHANISM),
     _build_signal_kind(FaultWord.PAUSE, process.Pause, "SIGSTOP"),
@@ -100,7 +101,7 @@ _SIGNAL_KINDS = (
         FaultWord.CRASH_LOOP,
         process.CrashLoop,
         "SIGKILL and a start in turn",
-        signs=FAULTS[FaultWord.CRASH_LOOP].signature.replace(" with code 137", ""),
+        signs="several deaths within a minute; PD flickers or stays Disconnected",
     ),
     _build_signal_kind(
         FaultWord.LONG_ABSENCE, process.Kill, "a low raft-log-gc-count-limit on the other stores, then SIGKILL"

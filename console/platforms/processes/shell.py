@@ -47,6 +47,14 @@ class LoginError(PlatformError):
     """A host answers, and lets the console run nothing. Another attempt would fail too."""
 
 
+class ScriptError(PlatformError):
+    """A script exited with an error. `cause` is the relevant line of its stderr, or empty if it printed nothing."""
+
+    def __init__(self, host: str, code: int, cause: str) -> None:
+        super().__init__(clean_line(f"{host}: {cause or f'exit code {code}'}", 300))
+        self.cause = clean_line(cause, 300)
+
+
 class Shell:
     """Runs scripts on this machine."""
 
@@ -98,10 +106,10 @@ class Shell:
         return quote(f"/tmp/chaos-console-{injection}-{hashlib.sha256(self.host.encode()).hexdigest()[:8]}")  # noqa: S108
 
     def _build_error(self, code: int, errors: str) -> PlatformError:
-        lines = [line for line in errors.splitlines() if line.strip(" ^~\t")] or [f"exit code {code}"]
+        lines = [line for line in errors.splitlines() if line.strip(" ^~\t")] or [""]
         # nft follows its `Error:` with the rule and a line that points into it; other programs end with their cause.
         cause = next((line for line in lines if "rror" in line), lines[-1])
-        return PlatformError(clean_line(f"{self.title}: {cause}", 300))
+        return ScriptError(self.title, code, cause)
 
     async def _execute(self, command: str, script: str) -> tuple[int, str, str]:
         return await self._scripts.run(["sh", "-c", command], script)

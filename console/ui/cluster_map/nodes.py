@@ -316,7 +316,7 @@ class MapReader:
         if application is None:
             return None
         if state is not None and state.brief:
-            return (state.brief.removeprefix("app "), IMPACT_TONES[state.impact])
+            return (state.effect, IMPACT_TONES[state.impact])
         if self._status.is_unknown:
             return ("unknown", "dim")
         return ("serves", "ok") if application.phase is ApplicationPhase.RUNNING else ("not ready yet", "warn")
@@ -381,7 +381,8 @@ def _describe_service(view: View, status: ClusterStatus) -> Span:
     if status.is_unknown:
         return ("unknown", "dim")
     if status.client_state is not None:
-        words = status.client_state.summary.removeprefix("clients ")
+        clients = status.client_state
+        words = clients.effect if clients.effect and not clients.brief else clients.summary
         if series.present_loss is not None and not series.present_loss.stall.present_s:
             words = f"{format_count(round_to_two_digits(series.intervals[-1].ops))} ops/s, {words}"
         return (words, IMPACT_TONES[status.client_state.impact])

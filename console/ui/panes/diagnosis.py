@@ -148,10 +148,13 @@ def find_deciding_test(run: DiagnosisRun, other: DiagnosisRun) -> str:
     return tests[0] if tests else ""
 
 
+def _is_reading(run: DiagnosisRun) -> bool:
+    return run.status is DiagnosisStatus.STREAMING and run.author != RULES_AUTHOR and not run.text
+
+
 def _describe_status(run: DiagnosisRun) -> tuple[str, str]:
     """Return the word for the state of a run, and its style."""
-    is_reading = run.status is DiagnosisStatus.STREAMING and run.author != RULES_AUTHOR and not run.text
-    return ("reading", "accent") if is_reading else _STATUS_WORDS[run.status]
+    return ("reading", "accent") if _is_reading(run) else _STATUS_WORDS[run.status]
 
 
 def _wrap_paragraph(text: str, columns: int, style: str = "t", label: Line = EMPTY_LINE, indent: int = 0) -> list[Line]:
@@ -284,7 +287,7 @@ class DiagnosisView(Pane):
     def _build_status_lines(self, run: DiagnosisRun, columns: int) -> list[Line]:
         word, style = _describe_status(run)
         duration = "" if run.finished is None else f" in {format_seconds(run.finished - run.started)}"
-        if word == "reading":
+        if _is_reading(run):
             duration = f" the evidence for {max(0.0, self.view.now - run.started):.0f} s"
         parts = [line((run.author, "strong")), line((word, style), (duration, "dim"))]
         if run.first_text is not None:
@@ -326,9 +329,7 @@ class DiagnosisView(Pane):
         rows += _wrap_paragraph(ambiguity.test, columns, "t", line(("decide by", "head")), LABEL_WIDTH)
         result = self.view.looks.get(run.incident, "")
         if result:
-            rows += _wrap_paragraph(
-                result.partition("Found: ")[2] or result, columns, "t", line(("result", "head")), LABEL_WIDTH
-            )
+            rows += _wrap_paragraph(result, columns, "t", line(("result", "head")), LABEL_WIDTH)
         if ambiguity.probe:
             hint = " runs the test again" if result else " runs this read-only test"
             rows.append(line(*pad(EMPTY_LINE, LABEL_WIDTH), ("enter", "key"), (hint, "dim")))

@@ -87,7 +87,7 @@ def list_shown_injections(view: View) -> list[tuple[Injection, str]]:
 def _describe_progress(injection: Injection, view: View) -> str:
     times = injection.params.get("times")
     if injection.kind != FaultWord.CRASH_LOOP or injection.state is not InjectionState.APPLYING or not times:
-        return _STATE_WORDS.get(injection.state, injection.state.value)
+        return _STATE_WORDS.get(injection.state, injection.state.label)
     incidents = (each for each in view.incidents if view.causes.get(each.id) == injection)
     exits = max((f.times for each in incidents for f in each.findings if f.symptom is Symptom.EXITED), default=0)
     return f"killed {min(exits, times):.0f} of {times:.0f} times"

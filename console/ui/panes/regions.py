@@ -91,7 +91,7 @@ class RegionTable(Listing):
         if has_list and region_list.is_whole:
             counts = Counter(health.state for health in self.evaluated)
             problems = (state for state in RegionState if counts[state] and state is not RegionState.OK)
-            parts += [line((f"{counts[s]} {s.value}", _STATE_STYLES.get(s, "warn"))) for s in problems]
+            parts += [line((f"{counts[s]} {s.label}", _STATE_STYLES.get(s, "warn"))) for s in problems]
         else:
             parts += [line((f"{n:,} {check}", "warn")) for check, n in cluster.regions.counts.items() if n]
         faults = [name_injection(injection) for injection, _ in list_shown_injections(self.view)]
@@ -102,7 +102,7 @@ class RegionTable(Listing):
             return join_parts([line((f"no new list from {error}", "warn"))], self.body_width - 4)
         if not self.view.cluster.region_list.is_whole and self.evaluated:
             return line((f"{len(self.evaluated)} of the unhealthy, hot and moving regions", "dim"))
-        legend = (line(glyph, (f" {state.value}", "dim")) for state, glyph in _PEER_GLYPHS.items())
+        legend = (line(glyph, (f" {state.label}", "dim")) for state, glyph in _PEER_GLYPHS.items())
         return join_parts(legend, self.body_width - 4, ("  ", "t")) if self._needs_legend else EMPTY_LINE
 
     def build_rows(self, columns: int) -> list[Row]:
@@ -156,7 +156,7 @@ class RegionTable(Listing):
         change = health.region.change
         if state is PeerState.LEADER and change and change.of_leader and self.view.now - change.t < FRESH_CHANGE_S:
             style = "chip-ok"
-        return glyph if self._needs_legend else f"{glyph} {state.value}", style
+        return glyph if self._needs_legend else f"{glyph} {state.label}", style
 
 
 def _has_list(view: View) -> bool:
@@ -181,9 +181,9 @@ def _build_note(text: str, columns: int) -> list[Row]:
 def _build_search_text(health: RegionHealth) -> str:
     """Return what the filter looks at: `/tikv1 leader` finds the regions that a store leads."""
     region = health.region
-    peers = " ".join(f"{name} {state.value}" for name, state in health.peers.items())
+    peers = " ".join(f"{name} {state.label}" for name, state in health.peers.items())
     heat = "hot" if region.is_hot else ""
-    return f"{region.id} {health.state.value} {heat} {peers} {format_key(region.start)}"
+    return f"{region.id} {health.state.label} {heat} {peers} {format_key(region.start)}"
 
 
 def _list_stores(cluster: Cluster) -> list[str]:
@@ -272,7 +272,7 @@ def _build_cells(health: RegionHealth, view: View) -> dict[str, Cell]:
 
 
 def _build_state(health: RegionHealth) -> Span:
-    return health.state.value, _STATE_STYLES.get(health.state, "warn")
+    return health.state.label, _STATE_STYLES.get(health.state, "warn")
 
 
 def _build_change(region: PdRegion, view: View) -> Line:
@@ -321,7 +321,7 @@ class RegionText(Listing, can_focus=False):
         if self._health is None:
             return []
         region = self._health.region
-        peers = ", ".join(f"{name} {state.value}" for name, state in self._health.peers.items())
+        peers = ", ".join(f"{name} {state.label}" for name, state in self._health.peers.items())
         if self._health.leader is None and region.leader is not None:
             peers += f"; PD still names {name_store(self._view.cluster, region.leader)} as the leader"
         fields = (

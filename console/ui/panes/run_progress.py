@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from itertools import zip_longest
 
 from console.model.run_behaviour import format_number
+from console.model.run_values import RunEvent
 from console.model.view import ExperimentEntry, ExperimentRun, Gauge
 from console.ui.formatting import format_clock, format_clock_tenths
 from console.ui.styled_text import EMPTY_LINE, Line, line, measure_width, pad, wrap
@@ -27,7 +28,7 @@ GAUGE_COLUMNS = (
 )
 _FINAL_MARKS = {True: ("PASS", "ok"), False: ("FAIL", "bad"), None: ("?   ", "warn")}
 _INTERIM_MARKS = {True: ("✓", "ok"), False: ("✗", "bad"), None: ("·", "dim")}
-_STEP_WORDS = {"putting back": "reverting", "put back": "reverted"}  # stored runs have the words at the left
+_STEP_WORDS: dict[str, str] = {RunEvent.REVERT_STARTED: "reverting", RunEvent.REVERT_FINISHED: "reverted"}
 _PHASE_MESSAGES = {
     "": "starting",
     "baseline": "measuring the steady state",
@@ -106,7 +107,8 @@ def _build_progress(run: ExperimentRun, columns: int) -> list[Line]:
         rows += [*_build_analyses(run, run.verdicts, columns), *gauges]
     rows += [EMPTY_LINE, *_build_analyses(run, run.gates, columns), EMPTY_LINE]
     for t, what, detail in run.steps:
-        head = line((f"{format_clock_tenths(t)} ", "dim"), *pad(line((_STEP_WORDS.get(what, what), "act")), 15))
+        label = _STEP_WORDS.get(what) or RunEvent.find_label(what)
+        head = line((f"{format_clock_tenths(t)} ", "dim"), *pad(line((label, "act")), 15))
         parts = wrap(detail, columns - measure_width(head)) or [""]
         rows += [
             line(*(head if n == 0 else pad(EMPTY_LINE, measure_width(head))), (p, "t")) for n, p in enumerate(parts)

@@ -232,10 +232,10 @@ class TopologyTable(Pane):
         member = cluster.members.get(name)
         words = [name, describe_instance(cluster.instances.get(name))[0]]
         if store is not None:
-            words += [describe_pd_state(store.pd)[0], cluster.get_port_probe(name).reach.value]
+            words += [describe_pd_state(store.pd)[0], cluster.get_port_probe(name).reach.label]
         if member is not None:
             probe = find_member_probe(cluster, name)
-            words += ["leader" if name == cluster.leader else "follower", probe.reach.value if probe else ""]
+            words += ["leader" if name == cluster.leader else "follower", probe.reach.label if probe else ""]
         return is_match(self.filter_text, " ".join(words))
 
     def _build_member_row(self, table: Grid, member: Member) -> Line:

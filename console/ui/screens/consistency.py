@@ -8,7 +8,7 @@ from textual.app import ComposeResult
 from textual.reactive import reactive
 
 from console.model.consistency import CheckState, Operation, OperationOutcome, format_counts
-from console.model.view import View
+from console.model.view import ChartMark, View
 from console.ui.host import BLANK_VIEW
 from console.ui.keys import Where, build_bindings
 from console.ui.panes.check_line import DONE_LOOK, LOOK_BY_CELL
@@ -56,9 +56,9 @@ def _draw_faults(view: View, began: float, end: float, cell_s: float) -> Line:
     row = EMPTY_LINE
     depth = 0
     since = 0.0
-    marks = sorted(mark for mark in view.marks if mark[1] in ("fault", "reverted") and mark[0] <= end)
-    for t, mark in (*marks, *[(end, "reverted")] * len(marks)):
-        if mark == "fault":
+    marks = sorted(mark for mark in view.marks if mark[1] in (ChartMark.FAULT, ChartMark.REVERTED) and mark[0] <= end)
+    for t, mark in (*marks, *[(end, ChartMark.REVERTED)] * len(marks)):
+        if mark == ChartMark.FAULT:
             since = since if depth else t
             depth = depth + 1
         elif depth and not (depth := depth - 1) and t > began:

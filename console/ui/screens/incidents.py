@@ -90,7 +90,7 @@ def build_ticket_lines(ticket: Ticket, entries: Sequence[TicketEntry], columns: 
     rows += _build_labelled_lines("record", ticket.record, columns)
     for entry in entries:
         text = f"{entry.text or '—'}  ({entry.who})"
-        head = line((f"{format_utc_second(entry.at_wall)} ", "dim"), (f"{entry.what:<13}", "info"))
+        head = line((f"{format_utc_second(entry.at_wall)} ", "dim"), (f"{entry.label:<13}", "info"))
         rows += _build_hanging_lines(head, text, columns)
     return rows
 
@@ -155,7 +155,11 @@ class Findings(Listing):
         if self.ticket is None:
             return rows
         ticket_lines = build_ticket_lines(self.ticket, self.entries, columns, evidence=not rows)
-        head = [Row(EMPTY_LINE), Row(line((f"Ticket {self.ticket.id}, {self.ticket.state}", "strong")))] if rows else []
+        head = (
+            [Row(EMPTY_LINE), Row(line((f"Ticket {self.ticket.id}, {self.ticket.state.label}", "strong")))]
+            if rows
+            else []
+        )
         return [*rows, *head, *(Row(r) for r in ticket_lines)]
 
 
@@ -164,7 +168,7 @@ def _build_finding(finding: Finding, vantage: str, columns: int) -> list[Line]:
     head = line(
         (f"{format_clock_tenths(finding.seen)} ", "dim"),
         (f"{vantage:<9}", "info"),
-        (f"{finding.symptom:<18} ", "strong"),
+        (f"{finding.symptom.label:<18} ", "strong"),
     )
     rows = wrap(f"{finding.text} ({end})", columns - measure_width(head))
     return [line(*(head if n == 0 else pad(EMPTY_LINE, measure_width(head))), (r, "t")) for n, r in enumerate(rows)]

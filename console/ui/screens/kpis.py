@@ -31,7 +31,7 @@ _STYLE_BY_RESULT = {KpiResult.PASS: "ok", KpiResult.FAIL: "bad", KpiResult.NO_DA
 def _build_cells(kpi: Kpi) -> dict[str, Cell]:
     tone = _STYLE_BY_RESULT[kpi.result]
     return {
-        "result": (kpi.result.value, tone),
+        "result": (kpi.result.label, tone),
         "name": (kpi.name, "strong"),
         "value": (kpi.value_text or "—", tone),
         "target": (kpi.target, "dim"),

@@ -29,7 +29,7 @@ _SCREEN_BY_SOURCE = {FoundIn.TICKET: "incidents", FoundIn.HISTORY: "incidents", 
 
 def _build_cells(found: SearchResult) -> dict[str, Cell]:
     return {
-        "where": (found.where.value, "info"),
+        "where": (found.where.label, "info"),
         # For a run, show only the last part of its id: the time that the id begins with has its own column.
         "name": (found.name.rpartition("-")[2] if found.where is FoundIn.REPORT else found.name, "strong"),
         "at": (format_utc_minute(found.at_wall) if found.at_wall else "", "dim"),
@@ -91,7 +91,7 @@ class FoundText(Listing):
         self.rebuild()
 
     def build_heading(self) -> Line:
-        return line((f"{self.result.where.value} {self.result.name}" if self.result else "Nothing selected", "title"))
+        return line((f"{self.result.where.label} {self.result.name}" if self.result else "Nothing selected", "title"))
 
     def build_rows(self, columns: int) -> list[Row]:
         if self.result is not None and self.result.where is FoundIn.REPORT:

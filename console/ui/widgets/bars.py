@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from textual.reactive import reactive
 
 from console.model.consistency import CheckPhase, CheckState, Verdict, format_counts
-from console.model.view import Chapter, Playback, View
+from console.model.view import Chapter, ChartMark, Playback, View
 from console.ui.formatting import format_clock_tenths
 from console.ui.host import BLANK_VIEW
 from console.ui.keys import Key
@@ -109,7 +109,7 @@ def build_check_bar(check: CheckState, columns: int) -> list[Line]:
     """Return the counts of the consistency check, its longest time without a write, and the sentence of a violation."""
     analysis = check.analysis
     tone = {Verdict.VALID: "ok", Verdict.VIOLATED: "bad"}.get(analysis.verdict, "warn" if check.history else "info")
-    phase = "" if check.phase is CheckPhase.RECORDING else check.phase.upper()
+    phase = "" if check.phase is CheckPhase.RECORDING else check.phase.label.upper()
     word = phase if phase and check.history and columns < 100 else f"CHECK {phase}".strip()
     head = line((f" {word} ", f"chip-{tone}"), " ")
     tail = line(("C", "key"), (" lanes ", "dim"))
@@ -186,7 +186,11 @@ def _build_playback_status(playback: Playback) -> Line:
     if playback.evaluated is not None and playback.evaluated < playback.duration:
         return line((f" judged {int(100 * playback.evaluated / playback.duration):2}%", "info"))
     passed = [label for t, label in playback.marks if t <= playback.position]
-    return line((f" {passed[-1]:<10}"[:11], MARK_STYLES.get(passed[-1], "info"))) if passed else line(" " * 11)
+    return (
+        line((f" {ChartMark.find_label(passed[-1]):<10}"[:11], MARK_STYLES.get(passed[-1], "info")))
+        if passed
+        else line(" " * 11)
+    )
 
 
 def build_bars(view: View, columns: int, *, has_status: bool = False) -> list[Line]:

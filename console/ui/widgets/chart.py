@@ -11,6 +11,7 @@ from msgspec import Struct
 from console.model.client_stats import MIN_NORMAL_SHARE
 from console.model.cluster import Interval
 from console.model.throughput_series import Loss, ThroughputSeries
+from console.model.view import ChartMark
 from console.ui.formatting import format_axis_number, format_clock, round_to_two_digits
 from console.ui.styled_text import Line, Span, merge_spans
 from console.util.formatting import format_duration
@@ -271,7 +272,8 @@ def _draw_mark_words(stems: Sequence[tuple[int, str]], width: int) -> list[Span]
     row = [_BLANK] * width
     for column, label in stems:
         row[column] = _draw_mark(label)
-    for column, label in stems:
+    for column, mark in stems:
+        label = ChartMark.find_label(mark)
         starts = (column + 1,) if label.isdecimal() else (column + 2, column - 1 - len(label))
         for left in starts:
             beside = [n for n in range(left - 1, left + len(label) + 1) if 0 <= n < width and n != column]
@@ -283,7 +285,7 @@ def _draw_mark_words(stems: Sequence[tuple[int, str]], width: int) -> list[Span]
 
 def _draw_mark(label: str) -> Span:
     if label.isdecimal():
-        label = "fault"
+        label = ChartMark.FAULT
     return (MARK_GLYPHS.get(label, "·"), MARK_STYLES.get(label, "info"))
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 from typing import NamedTuple
 
@@ -97,10 +98,7 @@ def _build_state(view: View) -> Line:
     if view.is_opinion_hidden and state.impact < Impact.SLOWED:
         return ()
     style = "chip-quiet" if state.impact is Impact.NONE else f"chip-{IMPACT_TONES[state.impact]}"
-    words = (state.brief or state.summary).upper()
-    if words.endswith((" S", " MIN", " H")):
-        head, _, unit = words.rpartition(" ")
-        words = f"{head} {unit.lower()}"
+    words = _TIME_UNIT.sub(lambda unit: unit[0].lower(), (state.brief or state.summary).upper())
     return line((f" {words} ", style))
 
 
@@ -109,6 +107,7 @@ def _build_detection(view: View) -> Part:
     return (PartForm(15, line(("blind diagnosis", "dim"))), PartForm(79, line(("blind", "dim")))) if view.blind else ()
 
 
+_TIME_UNIT = re.compile(r"(?<=\d) ?(?:MS|S|MIN|M|H)(?![A-Z])")  # stays lowercase in an uppercase label
 _LOAD_OFF_WORDS = {LoadState.OFF: "load off", LoadState.DONE: "load off", LoadState.IDLE: "no load"}
 
 

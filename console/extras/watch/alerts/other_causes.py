@@ -11,6 +11,7 @@ from console.model.cluster import Cluster
 from console.model.health.cluster_level import LOST_MAJORITY, UNKNOWN_STATE, find_reasons, list_open
 from console.model.health.health_problems import HealthProblem
 from console.model.incident import Incident
+from console.model.refusal_code import RefusalCode
 from console.model.ticket import Ticket, TicketState
 from console.settings import AlertRoute
 from console.storage import Database, StorageError, audit, tickets
@@ -26,7 +27,7 @@ LOG = logging.getLogger(__name__)
 CHECK_PERIOD_S = 5.0
 _KEY_PREFIX = "ticket/"  # followed by the ticket's id and the start of its present occurrence
 _WAITING_STATES = (TicketState.OPEN, TicketState.DIAGNOSED)
-PRODUCTION_CODE = "ENV_PRODUCTION"
+PRODUCTION_CODE = RefusalCode.ENV_PRODUCTION
 MAX_ROWS = 200  # read at once
 MIN_PROBLEM_S = 60.0  # replicas that are missing for a moment while PD moves data are no news
 PROBLEM_ENDED_S = 30.0
@@ -104,7 +105,7 @@ class Escalation:
             return
         title = f"ended: {ticket.id}, {_get_fault(ticket)} of {ticket.component}"
         end_alert = _build_alert(
-            ticket, Phase.OVER, title, text=f"It is {ticket.state.value}.", at=self._wall(), key=key
+            ticket, Phase.OVER, title, text=f"It is {ticket.state.label}.", at=self._wall(), key=key
         )
         await asyncio.to_thread(self._router.queue_alert, end_alert)
 

@@ -13,7 +13,7 @@ from console.model.health.health_problems import list_notes
 from console.model.incident import Incident
 from console.model.listed_rows import FoundIn, SearchResult
 from console.model.session_api import UnavailableError
-from console.model.ticket import Ticket
+from console.model.ticket import Ticket, TicketState
 from console.model.view import View
 from console.settings import NO_APPLICATION
 from console.util.quantity import parse_size
@@ -82,7 +82,7 @@ async def list_incidents(context: ChatContext, _: ChatRequest) -> str:
         tickets = await context.session.lookups.tickets.list_tickets()
     except UnavailableError as error:
         return "\n".join([*lines, str(error)])
-    unresolved_tickets = [t for t in tickets if t.state.value != "resolved"]
+    unresolved_tickets = [t for t in tickets if t.state is not TicketState.RESOLVED]
     lines += [_format_ticket(t) for t in unresolved_tickets[:MAX_ENTRIES]]
     if len(unresolved_tickets) > MAX_ENTRIES:
         lines.append(f"and {len(unresolved_tickets) - MAX_ENTRIES} more tickets")
@@ -207,7 +207,7 @@ def _format_incident(view: View, incident: Incident) -> str:
 def _format_ticket(t: Ticket) -> str:
     return (
         f"{t.id} {t.component}: {t.diagnosis_summary or t.symptom}, {t.severity}, "
-        f"{t.state.value}, {'active' if t.is_open else 'ended'}"
+        f"{t.state.label}, {'active' if t.is_open else 'ended'}"
     )
 
 
@@ -218,4 +218,4 @@ def _format_diagnosis(author: str, diagnosis: Diagnosis) -> str:
 
 
 def _format_result(f: SearchResult) -> str:
-    return f"{f.where.value} {f.name}: {f.title}. {f.snippet}".strip()
+    return f"{f.where.label} {f.name}: {f.title}. {f.snippet}".strip()

@@ -19,7 +19,7 @@ from console.boundary.shapes import read_mapping
 from console.boundary.text_file import decode_text
 from console.boundary.web_api import ApiError
 from console.extras.advisor.checks import diff_file, format_weaknesses
-from console.extras.advisor.file_facts import check_material
+from console.extras.advisor.file_facts import FileKind, check_material
 from console.model.diagnosis import AttachedFile
 from console.settings import GitHubSettings
 from console.util.finite_number import parse_int
@@ -28,8 +28,7 @@ from console.util.safe_output import clean_line, escape_markdown
 from .github_api import list_items, prepare_text, request_github
 
 REVIEWED_ACTIONS = ("opened", "reopened", "ready_for_review", "synchronize")
-COMPOSE_KIND = "a Compose file"
-REVIEWED_KINDS = (COMPOSE_KIND, "an experiment", "settings")
+REVIEWED_KINDS = (FileKind.COMPOSE, FileKind.EXPERIMENT, FileKind.SETTINGS)
 REVIEWED_SUFFIXES = (".yml", ".yaml", ".json", ".toml")
 MAX_FILES = 200  # files that are read
 MAX_REVIEWS = 20  # files of a reviewed kind
@@ -115,7 +114,7 @@ def _review_file(settings: GitHubSettings, token: str, pull: PullRequest, file: 
         *(w for w in diff_file.find_weaknesses(change) if (w.what, w.gravity) not in known_weaknesses),
     ]
     yield f"{_format_name(file)}, {kind}:\n{format_weaknesses(weaknesses, checked)}"
-    if kind == COMPOSE_KIND and (plan := diff_file.format_plan(change)):
+    if kind == FileKind.COMPOSE and (plan := diff_file.format_plan(change)):
         yield plan
 
 
