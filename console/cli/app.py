@@ -52,6 +52,7 @@ from .common import (
 )
 from .option_groups import ClusterArgs, group_options
 from .result_output import collect_results, result_options
+from .run_harness import require_harness
 from .scratch import build_request, open_own_lab, place_options
 
 MAX_TEXT_COLUMNS = 100
@@ -164,15 +165,14 @@ async def _run_test(
     is_chosen: bool,
 ) -> _TestResult:
     """Raises CommandError."""
-    from console.experiments.runs.application_test import ApplicationTest
+    from console.experiments.runs.application_runner import ApplicationTest
     from console.session.application_controller import NotReadyError
 
     async with contextlib.AsyncExitStack() as stack:
         if lab is not None:
             options = await stack.enter_async_context(open_own_lab(lab, options))
         session = await stack.enter_async_context(run_session(options, "the test has ended"))
-        if session.resources.read_only:
-            raise CommandError(f"READ_ONLY: {session.resources.read_only}", ExitCode.REFUSED)
+        harness = require_harness(session, options.home)
         if disarmed := session.view().disarmed:
             raise CommandError(f"DISARMED: {describe_disarmed(disarmed)}", ExitCode.REFUSED)
 
@@ -180,15 +180,15 @@ async def _run_test(
             minutes, seconds = divmod(int(session.now()), 60)
             click.echo(f"{minutes:3}:{seconds:02}  {RunEvent.find_label(step):<12} {clean_line(detail, 500)}", err=True)
 
-        test = ApplicationTest(session, options.home, print_step)
+        test = ApplicationTest(harness, print_step)
         trials = list[FaultTrial]()
         try:
-            print_step("waiting", f"for the application, on the {session.resources.mode.value} cluster")
+            print_step("waiting", f"for the application, on the {harness.mode.value} cluster")
             await test.prepare()
             async for trial in test.play_faults(faults, is_chosen=is_chosen):
                 print_step("verdict", f"{trial.verdict.label}: {trial.reason}")
                 trials.append(trial)
-                if trial.run and (stored_run := await find_run(session.resources.database, trial.run)):
+                if trial.run and (stored_run := await find_run(harness.db, trial.run)):
                     results.add_run(stored_run, trial.fault)
                 else:
                     _add_unplayed(results, trial)

@@ -54,6 +54,7 @@ from .common import (
 from .experiment_files import ask_for_approval, find_file, raise_problems, read_or_fail
 from .option_groups import ClusterArgs
 from .result_output import collect_results, result_options, send_to_run_routes
+from .run_harness import require_harness
 
 if TYPE_CHECKING:
     from console.experiments.runs.campaign import CampaignListener
@@ -83,15 +84,17 @@ async def _run_campaign(
 
     session = await start_session(options)
     try:
-        actor = session.resources.actor
-        if actor is None or session.resources.read_only:
-            raise CommandError(f"READ_ONLY: {session.resources.read_only}", ExitCode.REFUSED)
-        db = session.resources.database
+        harness = require_harness(session, options.home)
+        db = harness.db
         await require_ready(session)
         if planned is not None:
-            campaign_id = await store_campaign(db, session, planned, options)
+            campaign_id = await store_campaign(harness, planned, options)
         stored_campaign = await campaigns.find_campaign(db, campaign_id)
-        if stored_campaign is not None and stored_campaign.mode == "LIVE" and stored_campaign.lab != actor.lab.id:
+        if (
+            stored_campaign is not None
+            and stored_campaign.mode == "LIVE"
+            and stored_campaign.lab != harness.actor.lab.id
+        ):
             raise CommandError(
                 f"campaign {stored_campaign.id} runs on another cluster than this one ({stored_campaign.lab})",
                 ExitCode.REFUSED,
@@ -102,9 +105,7 @@ async def _run_campaign(
             session
         )  # otherwise the first run would be refused because the cluster is not yet observed
         await CampaignRunner(
-            session=session,
-            db=db,
-            home=options.home,
+            harness,
             id=campaign_id,
             listener=_build_listener(session, quiet),
             approver=approver,

@@ -64,6 +64,7 @@ from .history_record import raw_option
 from .option_groups import ClusterArgs, group_options
 from .rehearse import rehearse
 from .result_output import collect_results, result_options, send_run_report
+from .run_harness import require_harness
 from .scratch import open_own_lab, place_options, request_own_lab
 from .verify import verify
 
@@ -301,21 +302,18 @@ async def _execute_runs(
             click.echo(f"{marks[-1].t - marks[0].t if marks else 0.0:8.1f}  {label:<14} {clean_line(detail, 500)}")
 
     try:
-        if session.resources.read_only:
-            await audit_refusal(session, chosen_experiment, Refusal(RefusalCode.READ_ONLY, session.resources.read_only))
-            raise CommandError(f"READ_ONLY: {session.resources.read_only}", ExitCode.REFUSED)
-        db = session.resources.database
+        if (actor := session.operations.actor) is not None and actor.read_only:
+            await audit_refusal(actor, chosen_experiment, Refusal(RefusalCode.READ_ONLY, actor.read_only))
+        harness = require_harness(session, options.home)
         await require_ready(session)
         for _ in range(repeat):
-            if (refusal := find_disarmed_refusal(session, chosen_experiment)) is not None:
-                await audit_refusal(session, chosen_experiment, refusal)
+            if (refusal := find_disarmed_refusal(harness.actor, chosen_experiment)) is not None:
+                await audit_refusal(harness.actor, chosen_experiment, refusal)
                 return finished_runs, f"{refusal.code}: {refusal.reason}"
             first_id = next((run.id for run in (*earlier, *finished_runs)), "")
-            ended_run = await run_experiment(
-                session, chosen_experiment, options.home, db, print_step, seen=note_state, repeats=first_id
-            )
+            ended_run = await run_experiment(harness, chosen_experiment, print_step, seen=note_state, repeats=first_id)
             finished_runs.append(ended_run)
-            stored_run = await find_run(db, ended_run.id)
+            stored_run = await find_run(harness.db, ended_run.id)
             assert stored_run is not None, "a run that has ended is stored"
             results.add_run(stored_run)
             if not quiet:

@@ -16,7 +16,9 @@ from console.model.campaign import Budget
 from console.model.exit_codes import ExitCode
 from console.model.experiment import Run, Status, shorten_status
 from console.model.oracles import Oracle
+from console.model.refusal_code import RefusalCode
 from console.model.run_values import RunEvent
+from console.model.session_api import RefusedError
 from console.reports.finding_archive import ARCHIVE_NAME
 from console.session.options import Options
 from console.storage import StorageError
@@ -163,6 +165,7 @@ def _print_result(seed: int, result: ExplorationResult, saved: str | None, archi
 async def _play_rounds(options: Options, plan: ExplorationPlan, quiet: bool) -> ExplorationResult:
     """Raises CommandError."""
     from console.experiments.runs.exploration import Exploration
+    from console.experiments.runs.harness import RunHarness
 
     async with run_session(options, "the exploration has ended") as session:
 
@@ -179,6 +182,8 @@ async def _play_rounds(options: Options, plan: ExplorationPlan, quiet: bool) -> 
         if not await wait_until_observed(session):
             raise build_unobserved_failure(session)
         try:
-            return await Exploration(plan, session, options.home, print_step, print_run).play()
+            return await Exploration(plan, RunHarness(session, options.home), print_step, print_run).play()
+        except RefusedError as error:
+            raise CommandError(f"{RefusalCode.READ_ONLY}: {error}", ExitCode.REFUSED) from error
         except StorageError as error:
             raise CommandError(f"the run could not be stored: {error}", ExitCode.NOT_RUN) from error

@@ -11,7 +11,7 @@ from console.model.experiment import Experiment
 from console.model.platform import PlatformError
 from console.model.run_values import RunEvent
 from console.session.options import Options
-from console.storage import Database, StorageError
+from console.storage import StorageError
 from console.util.safe_output import clean_line
 
 from .argument_aliases import RenamedOption
@@ -30,6 +30,7 @@ from .common import (
 )
 from .experiment_files import ask_for_approval, load_experiment
 from .option_groups import ClusterArgs
+from .run_harness import require_harness
 
 if TYPE_CHECKING:
     from console.experiments.runs.rehearsal import RehearsedStep
@@ -92,7 +93,6 @@ async def _rehearse_experiment(
     from console.experiments.runs.rehearsal import Rehearsal
 
     session = await start_session(options)
-    db: Database | None = None
 
     def print_step(what: str, detail: str) -> None:
         if not quiet:
@@ -100,13 +100,10 @@ async def _rehearse_experiment(
             click.echo(f"{session.now():8.1f}  {label:<14} {clean_line(detail, 300)}")
 
     try:
-        actor = session.resources.actor
-        if actor is None or session.resources.read_only:
-            raise CommandError(f"READ_ONLY: {session.resources.read_only}", ExitCode.REFUSED)
-        db = session.resources.database
+        harness = require_harness(session, options.home)
         if not await wait_until_observed(session):
             raise build_unobserved_failure(session)
-        rehearsal = Rehearsal(session, experiment, db, print_step)
+        rehearsal = Rehearsal(harness, experiment, print_step)
         if dry:
             return await rehearsal.plan_steps()
         return await rehearsal.run(hold)

@@ -21,7 +21,7 @@ async def list_stopped_instances(session: Session) -> list[InstanceFacts]:
 
 async def _list_startable_instances(session: Session) -> list[InstanceFacts]:
     actor = session.resources.actor
-    if actor is None or actor.policy.read_only:
+    if actor is None or actor.read_only:
         return []
     try:
         instances = await actor.lab.list_instances()

@@ -250,8 +250,8 @@ class InjectionPlanner:
             cluster=cluster,
             live=live,
             availability=availability,
-            limit=control.policy.limit if request.limit is None else min(control.policy.limit, request.limit),
-            read_only=control.policy.read_only,
+            limit=await self._choose_limit(request, len(instances)),
+            read_only=control.read_only,
             disarmed=control.disarmed,
             unwritable=control.db.unwritable,
             allow_quorum_loss=request.allow_quorum_loss,
@@ -261,6 +261,13 @@ class InjectionPlanner:
             now=now,
             far_side=far_side,
         )
+
+    async def _choose_limit(self, request: InjectionRequest, instance_count: int) -> int:
+        """Return the blast radius that the guard enforces for a request. Raises PlatformError."""
+        limit = self._control.policy.limit
+        if request.whole_cluster and await self._lab.find_scratch() is not None:
+            limit = instance_count
+        return limit if request.limit is None else min(limit, request.limit)
 
     async def _look_up_selector(self, selector: str) -> RegionHolders | None:
         """Return the stores of a region or the hottest store, if the selector names one. Raises PlatformError."""

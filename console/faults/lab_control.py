@@ -8,8 +8,9 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Callable, Collection
-from dataclasses import dataclass
 from typing import Any
+
+from msgspec import Struct
 
 from console.model.fault import DETACHED_OWNER, Availability, Fault, Injection, Refusal
 from console.model.fault_catalogue import FAULTS
@@ -75,9 +76,8 @@ class Preflights:
             return _FailedPreflight(ok=False, reason=f"preflight failed: {reason}")
 
 
-@dataclass
-class Policy:
-    """The permissions of one console."""
+class Policy(Struct, frozen=True):
+    """The permissions of one console. They are fixed before its session starts."""
 
     who: str  # the operator, for the audit log
     owner: str  # the name of its lease; its injections are reverted once that lease is lost
@@ -99,6 +99,7 @@ class LabControl:
         self.lab = lab
         self.db = db
         self.policy = policy
+        self.lease_conflict = ""  # describes the other console, if one holds the lease
         lab.folder = db.path.parent
         self.journal = Journal(db, lab.id)
         self.registry = Registry(self.journal)
@@ -122,6 +123,11 @@ class LabControl:
             self.audit.failed = audit_failed
 
     # -- looking ----------------------------------------------------------------------------------------------------
+
+    @property
+    def read_only(self) -> str:
+        """Why this console cannot inject faults. Empty if it can."""
+        return self.policy.read_only or self.lease_conflict
 
     @property
     def disarmed(self) -> str:
@@ -200,8 +206,8 @@ class LabControl:
         """Allow injections again. A reason is required; stuck injections stay stuck."""
         if not reason.strip():
             return Refusal(RefusalCode.NO_REASON, "arming needs a reason; it goes to the audit log")
-        if self.policy.read_only:
-            return Refusal(RefusalCode.READ_ONLY, f"this console is read-only: {self.policy.read_only}")
+        if self.read_only:
+            return Refusal(RefusalCode.READ_ONLY, f"this console is read-only: {self.read_only}")
         try:
             await set_disarmed(self.db, self.lab.id, disarmed=False, reason=reason.strip(), actor=self.policy.who)
             await acknowledge_damages(self.db, self.policy.who, reason.strip())
@@ -215,8 +221,8 @@ class LabControl:
 
     async def set_load(self, on: bool) -> str:
         """Start or stop the load generator. Returns one line of result. Raises PlatformError."""
-        if self.policy.read_only:
-            return f"this console is read-only: {self.policy.read_only}"
+        if self.read_only:
+            return f"this console is read-only: {self.read_only}"
         done, message = await set_load(self.lab, on, self.live)
         if done:
             await self.record_action("load", on=on, said=message)

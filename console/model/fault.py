@@ -126,6 +126,7 @@ class InjectionRequest(Struct, frozen=True):
     allow_quorum_loss: bool = False
     abort_if: tuple[str, ...] = ()  # see abort_conditions.py; the session watches them
     limit: int | None = None  # a blast radius narrower than the console's own; never wider
+    whole_cluster: bool = False  # asks to lift the blast radius, which only a scratch lab grants
 
 
 HIDDEN_NAME = "hidden"  # stands for the kind and the targets of a fault that the audience has to guess

@@ -33,7 +33,7 @@ from console.util.structs import replace
 
 from .flight_recorder import Recording, remove_old_records
 from .lab_opening import NothingNamedError, choose_platform, find_wanted_lab, open_actor
-from .lab_supervisor import LabSupervisor
+from .lab_supervisor import LabSupervisor, LeaseHeldError
 from .live import Session
 from .options import Options
 from .resources import SessionResources
@@ -75,15 +75,17 @@ async def open_on_lab(
             await closer()
         raise
     db = actor.db
-    policy = actor.policy
     supervisor = LabSupervisor(actor, db)
     if not options.read_only and not options.detached:
-        policy.read_only = await supervisor.claim_lease()
-        if policy.read_only and options.guest:
-            policy.read_only = ""
-            policy.owner = DETACHED_OWNER
+        try:
+            await supervisor.claim_lease()
+        except LeaseHeldError as error:
+            if options.guest:
+                actor.policy = replace(actor.policy, owner=DETACHED_OWNER)
+            else:
+                actor.lease_conflict = str(error)
     # A command that only looks, or injects and leaves, writes no record and no tickets: the open console has both.
-    keeps_history = options.record and not policy.detached
+    keeps_history = options.record and not actor.policy.detached
     recording = None
     unrecorded_reason = ""
     if options.brief:

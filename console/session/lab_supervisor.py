@@ -26,6 +26,10 @@ REFRESH_ANYWAY_S = 5  # the journal is read even if no other process has written
 SWEEP_EVERY_S = 30.0  # for helpers that appeared late, or whose process died while it used them
 
 
+class LeaseHeldError(Exception):
+    """Another console holds the lab. The message identifies it."""
+
+
 class SupervisedSession(Protocol):
     """The four calls that the supervisor needs of its session."""
 
@@ -66,11 +70,10 @@ class LabSupervisor:
         """Why the journal cannot be written; empty if it can."""
         return self._db.unwritable or self._write_error
 
-    async def claim_lease(self) -> str:
-        """Take the lab's lease.
+    async def claim_lease(self) -> None:
+        """Take the lab's lease. Raises LeaseHeldError.
 
-        Returns an empty text, or who holds it. If nothing can be written, the last holder keeps it while its process
-        runs.
+        If the database is not writable, the last holder keeps the lease while its process runs.
         """
         lab = self._actor.lab.id
         owner = self._actor.policy.owner
@@ -82,7 +85,8 @@ class LabSupervisor:
             other_holder = other_holder if other_holder is not None and other_holder.running else None
         self._has_lease = other_holder is None
         self._actor.renew_lease = self._renew_before_injection if self._has_lease else None
-        return "" if other_holder is None else _describe_holder(other_holder)
+        if other_holder is not None:
+            raise LeaseHeldError(_describe_holder(other_holder))
 
     async def _renew_before_injection(self) -> None:
         """Renew the lease. Raises StorageError, also if another console has taken it over."""
@@ -199,7 +203,7 @@ class LabSupervisor:
             session.emit(Noted(session.now(), "console", "the journal can be written again", "good"))
         if other_holder is not None:
             self._has_lease = False
-            self._actor.policy.read_only = _describe_holder(other_holder)
+            self._actor.lease_conflict = _describe_holder(other_holder)
             text = f"the lab was taken over by {other_holder.name} ({describe_process(other_holder.pid)})"
             session.emit(Noted(session.now(), "console", text, "bad"))
 

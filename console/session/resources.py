@@ -80,12 +80,12 @@ class SessionResources:
     @property
     def read_only(self) -> str:
         """Why nothing can be injected here; empty where it can."""
-        return self.no_actor_reason if self.actor is None else self.actor.policy.read_only
+        return self.no_actor_reason if self.actor is None else self.actor.read_only
 
     @property
     def owns_injections(self) -> bool:
         """Whether injections belong to this process, which then reverts them when it ends."""
-        return self.actor is not None and not self.actor.policy.read_only and not self.actor.policy.detached
+        return self.actor is not None and not self.actor.read_only and not self.actor.policy.detached
 
     @property
     def database(self) -> Database:

@@ -10,7 +10,8 @@ import pytest
 from console.demo.script import find_script
 from console.demo.tape.virtual_session import open_virtual_session, play_demo, run_in_virtual_time
 from console.experiments.application_verdict import APPLICATION_FAULTS, FaultTrial, Survival
-from console.experiments.runs.application_test import ApplicationTest
+from console.experiments.runs.application_runner import ApplicationTest
+from console.experiments.runs.harness import RunHarness
 from console.model.fault import InjectionRequest
 from console.model.health.cluster_status import build_cluster_status
 from console.session.application_controller import NotReadyError
@@ -26,7 +27,7 @@ pytestmark = pytest.mark.thorough
 async def play_faults(home: Path, url: str, *names: str) -> list[FaultTrial]:
     async with open_virtual_session(1, application=ApplicationSettings(url)) as session:
         db = session.resources.db = session.resources.actor.db
-        test = ApplicationTest(session, home, lambda *_: None)
+        test = ApplicationTest(RunHarness(session, home), lambda *_: None)
         await test.prepare()
         faults = [fault for fault in APPLICATION_FAULTS if fault.name in names]
         trials = [trial async for trial in test.play_faults(faults, is_chosen=False)]

@@ -44,6 +44,7 @@ from console.sim.physics.kernel.kernel import ClusterSpec, PlantedBug
 from console.sim.physics.world import World
 from console.storage import Database
 from console.tikv import raw_client
+from console.util.structs import replace
 
 FAULT_S = 25.0  # longer than an election
 TARGETS_BY_ACT: dict[str, tuple[str, ...]] = {
@@ -239,7 +240,7 @@ def test_check_writes_nothing_without_consent(obstacle: str, reason: str) -> Non
             world, actor = get_world_lab(session).world, session.resources.actor
             assert actor is not None
             if obstacle == "read-only":
-                actor.policy.read_only = "it was asked for"
+                actor.policy = replace(actor.policy, read_only="it was asked for")
             elif obstacle == "unknown load":
                 world.load.container.command = ("run", "tikv", "-P", "/workloads/mine")
             elif obstacle == "no label":

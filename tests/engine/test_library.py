@@ -13,12 +13,12 @@ import pytest
 
 from console.experiments import library
 from console.experiments.runs.experiment import run_experiment
+from console.experiments.runs.harness import RunHarness
 from console.model.experiment import Run, Status
 from console.model.fault import Outcome
 from console.session.factory import open_session
 from console.session.options import Options
 from console.settings import SafetySettings, Settings
-from console.storage import Database
 from tests.experiments.test_running import has_run_files, load_experiment
 from tests.faults.journal_file import kill_watchdog
 from tests.unhurried import relax_deadlines
@@ -37,17 +37,17 @@ async def _run_experiment(name: str, lab: Shipped, home: Path) -> Run:
     settings = Settings(safety=SafetySettings(limit=e.max_targets))
     where = Options(project=lab.project, address=lab.docker_host, home=home, settings=settings)
     session = await open_session(where)
-    db = await Database.open_in(home)
     try:
         await session.start()
         if e.widens:  # the smaller experiment comes first
-            smaller = await run_experiment(session, load_experiment("domain-n-1"), home, db, lambda what, said: None)
+            smaller = await run_experiment(
+                RunHarness(session, home), load_experiment("domain-n-1"), lambda what, said: None
+            )
             assert smaller.status is Status.CONFIRMED, smaller.why
         return await run_experiment(
-            session, e, home, db, lambda what, said: print(f"{session.now():7.1f} {what}: {said}")
+            RunHarness(session, home), e, lambda what, said: print(f"{session.now():7.1f} {what}: {said}")
         )
     finally:
-        await db.close()
         await session.close("the test is over")
         kill_watchdog(home / "console.db")
 

@@ -17,6 +17,7 @@ from console.model.health.component_health import evaluate_components
 from console.session.factory import open_session
 from console.session.live import Session
 from console.session.options import Options
+from console.util.structs import replace
 from tests.faults.journal_file import kill_watchdog
 from tests.unhurried import relax_deadlines
 
@@ -50,7 +51,7 @@ async def session(two: TwoEngineBed, tmp_path: Path, monkeypatch: pytest.MonkeyP
     relax_deadlines(monkeypatch.setattr)
     opened = await open_session(Options(address=two.address, project=two.project, home=tmp_path))
     await opened.start()
-    opened.operations.actor.policy.limit = 2  # type: ignore[union-attr]
+    opened.operations.actor.policy = replace(opened.operations.actor.policy, limit=2)
     assert await opened.wait_until(lambda: is_well(opened), TIMEOUT_S), opened.view().cluster
     yield opened
     await opened.close("the test is over")

@@ -16,6 +16,7 @@ from console.experiments.parser import read_document
 from console.experiments.run_state import RunState
 from console.experiments.runs import experiment as runner
 from console.experiments.runs import exploration
+from console.experiments.runs.harness import RunHarness
 from console.experiments.validation import check_experiment
 from console.model.consistency import (
     CLIENTS,
@@ -134,7 +135,7 @@ async def test_the_stale_reads_of_the_library_are_rejected_on_a_simulated_cluste
     try:
         await session.start()
         db, experiment = session.resources.database, load_experiment("consistency-stale-reads")
-        run = await runner.run_experiment(session, experiment, tmp_path, db, lambda what, said: None)
+        run = await runner.run_experiment(RunHarness(session, tmp_path), experiment, lambda what, said: None)
         stored = await runs.find_run(db, run.id)
     finally:
         await session.close("the test is over")
@@ -159,10 +160,8 @@ def explore(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.Capt
     """
 
     def run(worlds: Any, *options: str) -> dict[str, Any]:
-        async def play(
-            _: Any, experiment: Any, home: Path, db: Any, emit: Any, run_id: str, seen: Any, **more: Any
-        ) -> Run:
-            (home / "experiments" / run_id).mkdir(parents=True)
+        async def play(harness: RunHarness, experiment: Any, emit: Any, run_id: str, seen: Any, **more: Any) -> Run:
+            (harness.home / "experiments" / run_id).mkdir(parents=True)
             seen(RunState(experiment))
             return await run_experiment(worlds(experiment) if callable(worlds) else worlds.pop(0), experiment)
 

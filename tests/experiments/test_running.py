@@ -11,6 +11,7 @@ import pytest
 from console.experiments import library
 from console.experiments.parser import ExperimentDocument, read_document
 from console.experiments.runs.experiment import run_experiment
+from console.experiments.runs.harness import RunHarness
 from console.experiments.runs.in_session import install_experiments
 from console.experiments.validation import check_experiment
 from console.model.experiment import Experiment, Status
@@ -19,7 +20,7 @@ from console.model.session_api import RefusedError
 from console.session.factory import open_session
 from console.session.options import Options
 from console.settings import SafetySettings, Settings
-from console.storage import Database, runs
+from console.storage import runs
 from tests.unhurried import relax_deadlines
 
 pytestmark = pytest.mark.thorough
@@ -59,15 +60,14 @@ async def test_experiment_runs_to_its_stated_result(name: str, tmp_path: Path, m
         sim=True, seed=3, speed=2, home=tmp_path, settings=Settings(safety=SafetySettings(limit=e.max_targets))
     )
     session = await open_session(options)
-    db = await Database.open(tmp_path / "console.db")
     try:
         await session.start()
         if e.widens:  # the smaller experiment comes first
             smaller = await run_experiment(
-                session, load_experiment("domain-n-1"), tmp_path, db, lambda what, said: None
+                RunHarness(session, tmp_path), load_experiment("domain-n-1"), lambda what, said: None
             )
             assert smaller.status is Status.CONFIRMED, smaller.why
-        run = await run_experiment(session, e, tmp_path, db, lambda what, said: None)
+        run = await run_experiment(RunHarness(session, tmp_path), e, lambda what, said: None)
         if name == "domain-replica-repair":  # tests/faults/test_down_time.py has a fourth store
             assert "needs a spare store" in run.why
             return
@@ -78,11 +78,10 @@ async def test_experiment_runs_to_its_stated_result(name: str, tmp_path: Path, m
         assert all(g.passed for g in run.gates if g.mandatory), run.gates
         assert session.resources.actor is not None
         assert not session.resources.actor.live
-        row = await runs.find_run(db, run.id)
+        row = await runs.find_run(session.resources.database, run.id)
         assert row is not None
         assert has_run_files(Path(row.folder), run.id)
     finally:
-        await db.close()
         await session.close("the test is over")
 
 
@@ -92,14 +91,12 @@ async def test_two_targets_need_a_confirmed_run_with_one(tmp_path: Path) -> None
     session = await open_session(
         Options(sim=True, seed=3, speed=2, home=tmp_path, settings=Settings(safety=SafetySettings(limit=2)))
     )
-    db = await Database.open(tmp_path / "console.db")
     try:
         await session.start()
-        run = await run_experiment(session, e, tmp_path, db, lambda what, said: None)
+        run = await run_experiment(RunHarness(session, tmp_path), e, lambda what, said: None)
         assert (run.exit_code, run.refused) == (3, "BLAST_RADIUS")
         assert not session.view().injections
     finally:
-        await db.close()
         await session.close("the test is over")
 
 
@@ -110,15 +107,13 @@ async def test_invalid_chaostoolkit_file_is_refused_before_any_action(tmp_path: 
     e = check_experiment(ExperimentDocument("x.yaml", {**whole, "rollbacks": [undo]}))
     assert isinstance(e, Experiment)
     session = await open_session(Options(sim=True, seed=3, speed=5, home=tmp_path, settings=Settings()))
-    db = await Database.open(tmp_path / "console.db")
     try:
         await session.start()
-        run = await run_experiment(session, e, tmp_path, db, lambda what, said: None)
+        run = await run_experiment(RunHarness(session, tmp_path), e, lambda what, said: None)
         assert (run.exit_code, run.refused) == (3, "INVALID")
         assert "rollbacks/0/provider/module: could not find Python module 'not_there'" in run.why
         assert not session.view().injections
     finally:
-        await db.close()
         await session.close("the test is over")
 
 
@@ -131,8 +126,9 @@ async def test_a_disarmed_session_measures_no_baseline(tmp_path: Path) -> None:
         await session.operations.revert_all("enough")
         with pytest.raises(RefusedError, match="arm it first"):
             session.operations.run_experiment("domain-n-1")
-        db = session.resources.database
-        run = await run_experiment(session, load_experiment("domain-n-1"), tmp_path, db, lambda what, said: None)
+        run = await run_experiment(
+            RunHarness(session, tmp_path), load_experiment("domain-n-1"), lambda what, said: None
+        )
         assert (run.refused, run.samples) == ("DISARMED", ())
     finally:
         await session.close("the test is over")

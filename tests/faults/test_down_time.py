@@ -9,6 +9,7 @@ import pytest
 
 from console.demo.tape.virtual_session import get_world_lab, open_virtual_session, run_in_virtual_time
 from console.experiments.runs.experiment import run_experiment
+from console.experiments.runs.harness import RunHarness
 from console.faults.kind import TargetGoneError
 from console.faults.pd.control import list_evicted_stores
 from console.faults.platform import get_platform
@@ -112,8 +113,8 @@ def test_the_experiment_shows_the_repair(tmp_path: Path) -> None:
     async def play() -> None:
         async with open_virtual_session(1, cluster=ClusterSpec(stores=4, regions=8)) as session:
             assert session.resources.actor is not None
-            experiment, db = load_experiment("domain-replica-repair"), session.resources.actor.db
-            run = await run_experiment(session, experiment, tmp_path, db, lambda what, said: None)
+            experiment = load_experiment("domain-replica-repair")
+            run = await run_experiment(RunHarness(session, tmp_path), experiment, lambda what, said: None)
         assert (run.status, run.effects.lost_replicas) == (Status.CONFIRMED, (6, 0)), run.why
 
     run_in_virtual_time(play())

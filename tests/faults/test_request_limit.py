@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from unittest import mock
+
 import pytest
 
 from console.model.fault import InjectionRequest
+from console.util.structs import replace
 
 from .bed import Bed
 from .fixtures import Hands, read_monitored_cluster
@@ -34,3 +37,17 @@ async def test_narrower_limit_applies(
     if most is not None and refusal is not None:
         assert refusal.code == "BLAST_RADIUS"
         assert refusal.reason.endswith(f"the blast radius is {most}")
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(("scratch", "code"), [(None, "BLAST_RADIUS"), (mock.sentinel.record, None)])
+async def test_only_a_scratch_lab_grants_the_whole_cluster(
+    bed: Bed, hands: Hands, scratch: object, code: str | None
+) -> None:
+    actor = (await hands(limit=1)).actor
+    request = InjectionRequest("pause", ALL_STORES, allow_quorum_loss=True)
+    with mock.patch.object(actor.lab, "find_scratch", return_value=scratch):
+        wide = await actor.preview(replace(request, whole_cluster=True), read_monitored_cluster)
+        plain = await actor.preview(request, read_monitored_cluster)
+    assert (wide.refusal and wide.refusal.code) == code
+    assert plain.refusal.code == "BLAST_RADIUS"

@@ -12,6 +12,7 @@ import pytest
 from console.demo.tape.virtual_session import get_world_lab, open_virtual_session, run_in_virtual_time
 from console.detect.crashes import OrderedEnd, list_crashes, list_ordered_ends
 from console.experiments.runs.experiment import run_experiment
+from console.experiments.runs.harness import RunHarness
 from console.faults.kind import RevertUnderWayError
 from console.faults.revert_procedure import revert_one
 from console.faults.scale_out import _format_config
@@ -250,7 +251,7 @@ def test_the_end_over_a_hung_disk_rejects_no_experiment(tmp_path: Path) -> None:
         async with open_virtual_session(1) as session:
             assert session.resources.actor is not None
             experiment = load_experiment("infra-disk-hang")
-            run = await run_experiment(session, experiment, tmp_path, session.resources.actor.db, lambda *_: None)
+            run = await run_experiment(RunHarness(session, tmp_path), experiment, lambda *_: None)
             assert [crash.log.message.startswith("fail-fast") for crash in session.view().cluster.crashes] == [True]
         assert (run.status, run.crashes) == (Status.CONFIRMED, ()), run.why
 

@@ -118,7 +118,7 @@ async def test_an_engine_that_is_gone_makes_its_containers_unobservable(hosts: T
 @pytest.mark.thorough
 async def test_the_kill_switch_names_the_engine_that_does_not_answer(hosts: TwoHosts, session: Session) -> None:
     """The fault on the other host is reverted at once, this one when its engine is back."""
-    session.operations.actor.policy.limit = 2  # type: ignore[union-attr]
+    session.operations.actor.policy = replace(session.operations.actor.policy, limit=2)
     for target in ("tikv0", "tikv1"):
         done = await session.operations.inject(InjectionRequest("pause", target, allow_quorum_loss=True))
         assert not isinstance(done, Refusal), done
@@ -138,7 +138,7 @@ async def test_the_kill_switch_names_the_engine_that_does_not_answer(hosts: TwoH
 
 @pytest.mark.thorough
 async def test_a_host_is_a_target(hosts: TwoHosts, session: Session) -> None:
-    session.operations.actor.policy.limit = 2  # type: ignore[union-attr]
+    session.operations.actor.policy = replace(session.operations.actor.policy, limit=2)
     done = await session.operations.inject(InjectionRequest("pause", "host:b"))
     assert not isinstance(done, Refusal), done
     assert {i.component for i in done} == ON_SECOND

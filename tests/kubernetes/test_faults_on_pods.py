@@ -8,6 +8,7 @@ import pytest
 
 from console.diagnose.evidence import gather_evidence
 from console.experiments.runs.experiment import SessionContext
+from console.experiments.runs.harness import RunHarness
 from console.faults import apply
 from console.model.fault import InjectionRequest, Outcome, Refusal
 from console.model.vocabulary import Symptom
@@ -219,6 +220,8 @@ async def test_a_bandwidth_cap_queues_for_less_than_a_second(session: Session, k
 
 
 async def test_an_experiment_goes_on_without_its_canary(session: Session) -> None:
-    written, reason = await SessionContext(session, mock.Mock(raw={})).write_canary()
+    written, reason = await SessionContext(
+        RunHarness(session, session.resources.database.path.parent), mock.Mock(raw={})
+    ).write_canary()
     assert written is None
     assert "the console runs no commands in containers" in reason

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -12,6 +13,7 @@ import pytest
 from console.cluster.fold import fold_all
 from console.demo.tape import virtual_session
 from console.demo.tape.virtual_session import get_world_lab, open_virtual_session, run_in_virtual_time
+from console.experiments.runs.harness import RunHarness
 from console.experiments.runs.run_load import needs_own_load, start_own_load
 from console.model.fault import InjectionRequest, Outcome, Refusal
 from console.model.observation import DOCKER, OWN_LOAD, Observation
@@ -203,11 +205,11 @@ def test_load_uses_sql_beside_a_tidb(
 @pytest.mark.thorough
 def test_an_experiment_on_an_idle_cluster_gets_the_load_or_the_remedy(play: Play) -> None:
     async def scene(session: Session) -> None:
-        assert await needs_own_load(session, build_experiment())
+        assert await needs_own_load(RunHarness(session, Path("/nowhere")), build_experiment())
         assert "--raw" in (await start_own_load(session, print)).reason
         session.resources.settings.safety.raw = True
         assert await start_own_load(session, print) is None
-        assert not await needs_own_load(session, build_experiment())
+        assert not await needs_own_load(RunHarness(session, Path("/nowhere")), build_experiment())
 
     play(scene)
 

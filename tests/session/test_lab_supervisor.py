@@ -20,7 +20,7 @@ from console.model.session_events import Noted, Reverted, SessionEvent
 from console.platforms.docker.engine import EngineError
 from console.platforms.docker.faults import orphans
 from console.session import lab_supervisor
-from console.session.lab_supervisor import LabSupervisor
+from console.session.lab_supervisor import LabSupervisor, LeaseHeldError
 from console.storage import Database, StorageError, leases
 from console.storage.leases import CONSOLE_LEASE, acquire_lease, find_holder, release_lease
 
@@ -126,10 +126,12 @@ async def find_owner(db: Database) -> str | None:
 
 
 async def test_one_console_has_the_lab(db: Database) -> None:
-    assert await create_ticket_writer(db, Hands()).claim_lease() == ""
+    await create_ticket_writer(db, Hands()).claim_lease()
     assert await find_owner(db) == OWN_CONSOLE
     second = create_ticket_writer(db, Hands(policy=Policy("other", OTHER_CONSOLE)))
-    refused = await second.claim_lease()
+    with pytest.raises(LeaseHeldError) as held:
+        await second.claim_lease()
+    refused = str(held.value)
     assert refused.startswith(f"{OWN_CONSOLE} holds this lab (process {os.getpid()} of ")
     assert "`q` in that console" in refused
     assert "`chaos-console revert`" in refused
@@ -153,9 +155,10 @@ async def test_unreleased_lease_expires(db: Database, tmp_path: Path, monkeypatc
     reopened = await Database.open_in(tmp_path)
     second = create_ticket_writer(reopened, Hands(policy=Policy("other", OTHER_CONSOLE)))
     try:
-        assert (await second.claim_lease()).startswith(f"{OWN_CONSOLE} holds this lab")
+        with pytest.raises(LeaseHeldError, match=f"^{OWN_CONSOLE} holds this lab"):
+            await second.claim_lease()
         monkeypatch.setattr(leases, "read_boot_clock", lambda: 1e12)  # long after its end
-        assert await second.claim_lease() == ""
+        await second.claim_lease()
         assert await find_owner(reopened) == OTHER_CONSOLE
     finally:
         await reopened.close()
@@ -181,7 +184,8 @@ async def test_read_only_console_reverts_nothing(db: Database) -> None:
     await create_ticket_writer(db, Hands(policy=Policy("other", OTHER_CONSOLE))).claim_lease()
     hands, kept = Hands(live=(build_injection("old", OTHER_CONSOLE),)), Kept()
     looking = create_ticket_writer(db, hands)
-    await looking.claim_lease()
+    with pytest.raises(LeaseHeldError):
+        await looking.claim_lease()
     await looking.revert_leftovers(kept)
     await looking.sweep_leftovers(kept)
     assert (hands.reverted, kept.reported) == ([], [])
@@ -195,7 +199,7 @@ async def test_a_lost_lease_ends_the_right_to_act(db: Database, monkeypatch: pyt
     await release_lease(db, LAB_ID, CONSOLE_LEASE, OWN_CONSOLE)
     assert await acquire_lease(db, LAB_ID, CONSOLE_LEASE, OTHER_CONSOLE, 60) is None
     await run_beats(mine, kept, monkeypatch, lambda: hands.refreshed > 2)
-    assert hands.policy.read_only.startswith(f"{OTHER_CONSOLE} holds this lab (process {os.getpid()} ")
+    assert hands.lease_conflict.startswith(f"{OTHER_CONSOLE} holds this lab (process {os.getpid()} ")
     assert [(tone, text.partition(" (")[0]) for tone, text in kept.notes] == [
         ("bad", f"the lab was taken over by {OTHER_CONSOLE}")
     ], "said once"

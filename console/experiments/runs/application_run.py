@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Callable, Sequence
-from pathlib import Path
 
 from console.experiments.application_verdict import ApplicationFault, FaultTrial, Survival, list_advice
 from console.experiments.chaoslib_journal import build_journal
@@ -15,20 +14,18 @@ from console.model.experiment import CriterionVerdict, Experiment, Run, RunMark,
 from console.model.fault import Injection, Revert
 from console.model.fault_catalogue import FAULTS
 from console.model.run_values import RunEvent
-from console.reports.run_report import build_report
-from console.session.live import Session
-from console.storage import audit, runs
 from console.util.structs import replace
 
 from .evidence import read_versions
 from .experiment import (
     create_run_id,
     describe_conditions,
-    find_scratch,
     list_application_options,
     list_cluster_options,
+    store_run,
     write_run_files,
 )
+from .harness import RunHarness
 
 SAMPLE_PERIOD_S = 1.0
 
@@ -40,8 +37,9 @@ class TrialRecord:
         report: Is told each mark.
     """
 
-    def __init__(self, session: Session, fault: ApplicationFault, report: Callable[[str, str], None]) -> None:
-        self.session = session
+    def __init__(self, harness: RunHarness, fault: ApplicationFault, report: Callable[[str, str], None]) -> None:
+        self.harness = harness
+        self.session = harness.session
         self.fault = fault
         self.began_wall = time.time()
         self.run_id = create_run_id(self.began_wall)
@@ -59,7 +57,7 @@ class TrialRecord:
     async def keep_sampling(self) -> None:
         """Take a sample each second, until cancelled."""
         while True:
-            await self.session.resources.clock.sleep(SAMPLE_PERIOD_S)
+            await self.harness.clock.sleep(SAMPLE_PERIOD_S)
             self.samples.append(self._take_sample(self._phase))
 
     def add_mark(self, event: str, detail: str, t: float | None = None) -> None:
@@ -83,32 +81,28 @@ class TrialRecord:
         self.add_mark(RunEvent.REVERT_FINISHED, ", ".join(dict.fromkeys(revert.outcome.value for revert in reverts)))
 
 
-async def store_trial(record: TrialRecord, trial: FaultTrial, home: Path) -> FaultTrial:
+async def store_trial(record: TrialRecord, trial: FaultTrial) -> FaultTrial:
     """Store the row and the files of a run, and return the trial with its id. Raises StorageError and OSError."""
     session = record.session
-    resources = session.resources
-    assert resources.actor is not None
+    harness = record.harness
     record.marks.append(RunMark(session.now(), trial.verdict.value, trial.reason))
-    run = _build_run(record, trial, await find_scratch(session))
-    run = replace(run, versions=await read_versions(resources.actor.lab))
-    folder = home / "experiments" / run.id
+    run = _build_run(record, trial, await harness.find_scratch())
+    run = replace(run, versions=await read_versions(harness.actor.lab))
+    folder = harness.home / "experiments" / run.id
     journal = build_journal(run)
-    flight_record = resources.recording.path if resources.recording else None
-    await asyncio.to_thread(write_run_files, folder, run, journal, flight_record, (run.start, session.now()))
-    await runs.add_run(resources.database, run, str(folder), journal, build_report(run))
-    row = {"id": run.id, "title": run.experiment.title, "status": run.status, "rollback": run.rollback}
-    await audit.append(resources.database, "experiment", "run", row)
+    await asyncio.to_thread(write_run_files, folder, run, journal, harness.record_path, (run.start, session.now()))
+    await store_run(harness.db, run, folder, journal)
     return replace(trial, run=run.id)
 
 
 def _build_run(record: TrialRecord, trial: FaultTrial, scratch: ScratchRecord | None) -> Run:
     session = record.session
-    resources = session.resources
+    harness = record.harness
     application = session.application.settings
     assert application is not None
     timer = session.timing.fault_timer if record.injections else None
     seen = () if timer is None else tuple((lane, t - timer.zero) for lane, t in timer.lanes if t is not None)
-    command = ["chaos-console app test --only", trial.fault, *list_cluster_options(session, scratch)]
+    command = ["chaos-console app test --only", trial.fault, *list_cluster_options(harness, scratch)]
     targets = tuple(sorted(each.component for each in record.injections))
     stall = f"The application stalled for {trial.longest_stall_s:.0f} s"
     return Run(
@@ -117,8 +111,8 @@ def _build_run(record: TrialRecord, trial: FaultTrial, scratch: ScratchRecord | 
         status=_find_status(trial.verdict),
         rollback=trial.rollback,
         why="; ".join(filter(None, (f"{trial.verdict.label}: {trial.reason}", trial.control))),
-        project=resources.project,
-        mode=resources.mode.value,
+        project=harness.project,
+        mode=harness.mode.value,
         began_wall=record.began_wall,
         ended_wall=time.time(),
         samples=tuple(record.samples),
@@ -133,9 +127,9 @@ def _build_run(record: TrialRecord, trial: FaultTrial, scratch: ScratchRecord | 
         reverts=tuple(f"{r.kind} on {r.component}: {r.outcome.value}, {r.detail}" for r in record.reverts),
         steady_before=True,
         steady_after=trial.application_back_s is not None,
-        record=str(resources.recording.path) if resources.recording else "",
+        record=str(harness.record_path or ""),
         rerun_command=" ".join([*command, *list_application_options(application)]),
-        how=describe_conditions(session),
+        how=describe_conditions(harness),
         outage_s=round(trial.longest_stall_s, 1),
         outage=stall if trial.stalls else "",
     )
@@ -150,7 +144,7 @@ def _build_experiment(record: TrialRecord, trial: FaultTrial, within_s: float) -
         type="application",
         target=trial.target,
         hypothesis=hypothesis,
-        environment=record.session.resources.mode.value.lower(),
+        environment=record.harness.mode.value.lower(),
         max_targets=max(1, len(record.injections)),
         duration_s=max((each.expires_wall - each.began_wall for each in record.injections), default=0.0),
         rollback_plan=(),

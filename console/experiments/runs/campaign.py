@@ -25,14 +25,14 @@ from console.model.experiment import Experiment, Run, Status
 from console.model.fault import Outcome
 from console.model.health.cluster_level import Level
 from console.model.refusal_code import RefusalCode
-from console.session.live import Session
 from console.session.options import Options
-from console.storage import Database, StorageError, audit, campaigns
+from console.storage import StorageError, audit, campaigns
 from console.storage.campaigns import StoredCampaign, StoredItem
 from console.util.safe_output import clean_line
 from console.util.structs import replace
 
 from .experiment import create_run_id, run_experiment
+from .harness import RunHarness
 
 BEAT_S = 1.0
 MAX_TRIES = 3  # of a run that an unsteady cluster refuses
@@ -66,14 +66,12 @@ class CampaignListener:
     on_message: Callable[[str], None] = lambda text: None  # noqa: ARG005
 
 
-async def store_campaign(db: Database, session: Session, planned_campaign: Campaign, options: Options) -> str:
+async def store_campaign(harness: RunHarness, planned_campaign: Campaign, options: Options) -> str:
     """Store a campaign with everything it is going to run; return its id.
 
     Secrets in its files are not copied. Raises StorageError.
     """
-    resources = session.resources
     began = time.time()
-    assert resources.actor is not None, "a campaign needs something to act through"
     campaign = StoredCampaign(
         id=create_run_id(began),
         title=planned_campaign.title,
@@ -81,10 +79,10 @@ async def store_campaign(db: Database, session: Session, planned_campaign: Campa
         digest=planned_campaign.digest,
         budget=planned_campaign.budget,
         stop_on=planned_campaign.stop_on,
-        options=build_reopen_options(options, session),
-        project=resources.project,
-        mode=resources.mode.value,
-        lab=resources.actor.lab.id,
+        options=build_reopen_options(options, harness),
+        project=harness.project,
+        mode=harness.mode.value,
+        lab=harness.actor.lab.id,
         began_wall=began,
         ended_wall=None,
         state=CampaignState.INTERRUPTED,  # until `CampaignRunner.run` starts it, a moment later
@@ -94,25 +92,24 @@ async def store_campaign(db: Database, session: Session, planned_campaign: Campa
         replace(i, experiment=replace(i.experiment, raw=remove_inline_secrets(i.experiment.raw)))
         for i in planned_campaign.items
     )
-    await campaigns.add_campaign(db, campaign, replace(planned_campaign, items=items))
+    await campaigns.add_campaign(harness.db, campaign, replace(planned_campaign, items=items))
     entry = {
         "id": campaign.id,
         "title": campaign.title,
         "digest": campaign.digest,
         "budget": to_builtins(campaign.budget),
     }
-    await audit.append(db, resources.actor.policy.who, "campaign", entry)
+    await audit.append(harness.db, harness.actor.policy.who, "campaign", entry)
     return campaign.id
 
 
-def build_reopen_options(options: Options, session: Session) -> dict[str, Any]:
+def build_reopen_options(options: Options, harness: RunHarness) -> dict[str, Any]:
     """Return the options for the session of a resumed campaign. They name its cluster, so that no other one is used."""
-    is_simulated = session.resources.embedded
-    instances = session.resources.plan.instances
+    is_simulated = harness.is_embedded
     return {
         "sim": is_simulated,
-        "project": None if is_simulated else session.resources.project,
-        "docker_host": instances.address if instances is not None and not is_simulated else None,
+        "project": None if is_simulated else harness.project,
+        "docker_host": None if is_simulated else harness.actor.lab.address,
         "seed": options.seed,
         "speed": options.speed,
         "blind": options.blind,
@@ -124,9 +121,7 @@ def build_reopen_options(options: Options, session: Session) -> dict[str, Any]:
 class CampaignRunner:
     """Carries out the remaining runs of one campaign. `run` may be called once."""
 
-    session: Session
-    db: Database
-    home: Path
+    harness: RunHarness
     id: str
     listener: CampaignListener = field(default_factory=CampaignListener)
     approver: str = ""  # the person who was asked about the runs that need an approval
@@ -141,13 +136,13 @@ class CampaignRunner:
 
     async def run(self) -> CampaignState:
         """Run the campaign until it ends or must stop. Raises CampaignError, StorageError."""
-        if other_holder := await campaigns.claim_campaign(self.db, self.id, self._holder_name):
+        if other_holder := await campaigns.claim_campaign(self.harness.db, self.id, self._holder_name):
             raise CampaignError(f"campaign {self.id} is being carried out by {other_holder}")
         main = asyncio.current_task()
         assert main is not None
         beat = asyncio.create_task(self._keep_lease(main), name="campaign")
         try:
-            stored_campaign = await campaigns.find_campaign(self.db, self.id)
+            stored_campaign = await campaigns.find_campaign(self.harness.db, self.id)
             assert stored_campaign is not None, "a campaign that is claimed exists"
             return await self._run_items(stored_campaign)
         except asyncio.CancelledError:
@@ -161,7 +156,7 @@ class CampaignRunner:
             with contextlib.suppress(asyncio.CancelledError, StorageError):
                 await beat
             with contextlib.suppress(StorageError):
-                await campaigns.release_campaign(self.db, self.id, self._holder_name)
+                await campaigns.release_campaign(self.harness.db, self.id, self._holder_name)
 
     async def _keep_lease(self, main: asyncio.Task[Any]) -> None:
         """Renew the lease, and store the cost of the present run, so that it is known even if this process is
@@ -169,20 +164,20 @@ class CampaignRunner:
         while True:
             await asyncio.sleep(BEAT_S)
             try:
-                self._taken_over_by = await campaigns.claim_campaign(self.db, self.id, self._holder_name)
+                self._taken_over_by = await campaigns.claim_campaign(self.harness.db, self.id, self._holder_name)
                 if self._taken_over_by:
                     main.cancel()
                     return
                 if self._current_item is not None and self._run_state is not None:
-                    await campaigns.note_spent(self.db, self.id, self._current_item, self._calculate_spending())
+                    await campaigns.note_spent(self.harness.db, self.id, self._current_item, self._calculate_spending())
             except StorageError as error:
-                self.session.report_action(f"campaign: {error}")
+                self.harness.session.report_action(f"campaign: {error}")
 
     def _calculate_spending(self) -> CampaignSpending:
         assert self._run_state is not None
         slo = self._budget.slo
         return calculate_spending(
-            self._run_state, self._began, self.session.now(), slo, self.session.resources.clock.speed
+            self._run_state, self._began, self.harness.session.now(), slo, self.harness.clock.speed
         )
 
     # -- the run ----------------------------------------------------------------------------------------------------
@@ -191,9 +186,9 @@ class CampaignRunner:
         self._budget = campaign.budget
         self._stop_on = campaign.stop_on
         await self._replan_interrupted()
-        await campaigns.set_campaign_state(self.db, self.id, CampaignState.RUNNING)
+        await campaigns.set_campaign_state(self.harness.db, self.id, CampaignState.RUNNING)
         while True:
-            rows = await campaigns.list_items(self.db, self.id)
+            rows = await campaigns.list_items(self.harness.db, self.id)
             item = next((i for i in rows if i.state is ItemState.PLANNED), None)
             if item is None:
                 return await self._end_campaign(CampaignState.DONE, "")
@@ -211,20 +206,20 @@ class CampaignRunner:
 
         Its injections were reverted by the watchdog, or by this session when it started.
         """
-        latest = {i.seq: i for i in await campaigns.list_items(self.db, self.id)}
+        latest = {i.seq: i for i in await campaigns.list_items(self.harness.db, self.id)}
         for item in latest.values():
             if item.state is ItemState.RUNNING:
                 reason = "interrupted: its process ended before the campaign did"
-                await campaigns.end_item(self.db, self.id, item, ItemState.STOPPED, reason)
+                await campaigns.end_item(self.harness.db, self.id, item, ItemState.STOPPED, reason)
                 self.listener.on_message(f"{item.label}: {reason}; run {item.run or 'not begun'}; it is run again")
             if item.state in (ItemState.RUNNING, ItemState.STOPPED):
-                await campaigns.plan_retry(self.db, self.id, item)
+                await campaigns.plan_retry(self.harness.db, self.id, item)
 
     async def _run_item(self, item: StoredItem, experiment: Experiment) -> Run:
         run_id = create_run_id(time.time())
-        await campaigns.start_item(self.db, self.id, item, run_id)
+        await campaigns.start_item(self.harness.db, self.id, item, run_id)
         self._current_item = item
-        self._began = self.session.now()
+        self._began = self.harness.session.now()
         await self._wait_until_healthy()
 
         def keep_state(state: RunState) -> None:
@@ -232,15 +227,13 @@ class CampaignRunner:
 
         try:
             run = await run_experiment(
-                self.session,
+                self.harness,
                 experiment,
-                home=self.home,
-                db=self.db,
                 emit=self.listener.on_step,
                 run_id=run_id,
                 seen=keep_state,
             )
-            await campaigns.note_spent(self.db, self.id, item, self._calculate_spending())
+            await campaigns.note_spent(self.harness.db, self.id, item, self._calculate_spending())
         finally:
             self._run_state = None
         self.listener.on_run_end(run)
@@ -248,15 +241,11 @@ class CampaignRunner:
 
     async def _wait_until_healthy(self) -> None:
         """Give the cluster time to recover from the run before; the protocol then decides whether it is steady."""
-        session = self.session
-        await session.wait_until(
-            lambda: session.view().level is Level.GREEN, RECOVERY_TIMEOUT_S / session.resources.clock.speed
-        )
+        await self.harness.wait_until(lambda: self.harness.session.view().level is Level.GREEN, RECOVERY_TIMEOUT_S)
 
     async def _record_result(self, item: StoredItem, run: Run) -> tuple[CampaignState, str] | None:
         """Store how a run ended. Returns how the campaign ends with it, or None if it goes on."""
-        assert self.session.resources.actor is not None
-        halt_reason = self.session.resources.actor.disarmed
+        halt_reason = self.harness.actor.disarmed
         if run.refused in NOT_READY_CODES:
             not_ready = run.refused
         elif halt_reason:
@@ -270,7 +259,7 @@ class CampaignRunner:
             await self._end_item(item, ItemState.STOPPED, run)
             self._unsteady[item.seq] += not_ready == RefusalCode.NOT_STEADY
             if not_ready == RefusalCode.NOT_STEADY and self._unsteady[item.seq] < MAX_TRIES:
-                await campaigns.plan_retry(self.db, self.id, item)
+                await campaigns.plan_retry(self.harness.db, self.id, item)
                 return None
             return CampaignState.INTERRUPTED, f"{not_ready}: {clean_line(run.why, 300)}"
         await self._end_item(item, ItemState.DONE, run)
@@ -281,16 +270,18 @@ class CampaignRunner:
 
     async def _end_item(self, item: StoredItem, state: ItemState, run: Run) -> None:
         self._current_item = None
-        await campaigns.end_item(self.db, self.id, item, state, clean_line(f"{run.status.value}: {run.why}", 400))
+        await campaigns.end_item(
+            self.harness.db, self.id, item, state, clean_line(f"{run.status.value}: {run.why}", 400)
+        )
 
     async def _end_campaign(self, state: CampaignState, reason: str) -> CampaignState:
         """End the campaign. The remaining runs are skipped, but stay planned if the campaign can be resumed."""
         if not state.resumable:
-            for item in await campaigns.list_items(self.db, self.id):
+            for item in await campaigns.list_items(self.harness.db, self.id):
                 if item.state is ItemState.PLANNED:
-                    await campaigns.end_item(self.db, self.id, item, ItemState.SKIPPED, reason)
-        await campaigns.set_campaign_state(self.db, self.id, state, reason)
-        await audit.append(self.db, "campaign", state.value, {"id": self.id, "why": reason})
+                    await campaigns.end_item(self.harness.db, self.id, item, ItemState.SKIPPED, reason)
+        await campaigns.set_campaign_state(self.harness.db, self.id, state, reason)
+        await audit.append(self.harness.db, "campaign", state.value, {"id": self.id, "why": reason})
         return state
 
     async def _record_interruption(self) -> None:
@@ -298,8 +289,8 @@ class CampaignRunner:
         reason = "interrupted by a signal"
         with contextlib.suppress(StorageError):
             if self._current_item is not None:
-                await campaigns.end_item(self.db, self.id, self._current_item, ItemState.STOPPED, reason)
-            await campaigns.set_campaign_state(self.db, self.id, CampaignState.INTERRUPTED, reason)
+                await campaigns.end_item(self.harness.db, self.id, self._current_item, ItemState.STOPPED, reason)
+            await campaigns.set_campaign_state(self.harness.db, self.id, CampaignState.INTERRUPTED, reason)
 
 
 def restore_experiment(item: StoredItem) -> Experiment:

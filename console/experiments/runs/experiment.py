@@ -23,6 +23,7 @@ from console.experiments.criteria import add_lag_criterion, list_oracles
 from console.experiments.file_format import add_lab
 from console.experiments.protocol import Execution, SampleListener
 from console.experiments.runtime_block import is_dry, read_runtime
+from console.faults.actor import Actor
 from console.faults.canary_access import LabCanaryAccess
 from console.faults.guard import describe_disarmed
 from console.faults.lab import Lab
@@ -60,6 +61,7 @@ from console.util.structs import replace
 
 from .evidence import collect_evidence, read_versions
 from .follow_up import CI_SCRIPT, REPORTS_OUTBOX, build_ci_script, copy_to_outbox, escalate_run
+from .harness import RunHarness
 from .run_load import needs_own_load, start_own_load
 
 StepListener = Callable[[str, str], None]
@@ -68,15 +70,15 @@ StepListener = Callable[[str, str], None]
 class SessionContext:
     """The session as an experiment uses it; see `experiments.run_context.RunContext`."""
 
-    def __init__(self, session: Session, experiment: Experiment, watched_since: float | None = None) -> None:
-        actor = session.resources.actor
-        assert actor is not None, "an experiment needs something to act through"
-        self._session = session
+    def __init__(self, harness: RunHarness, experiment: Experiment, watched_since: float | None = None) -> None:
+        actor = harness.actor
+        self._harness = harness
+        self._session = harness.session
         self._actor = actor
         self.lab = actor.lab
         self._experiment = experiment
         self._injections: list[Injection] = []
-        self._watched_since = session.now() if watched_since is None else watched_since
+        self._watched_since = harness.clock.now() if watched_since is None else watched_since
         self._was_armed = actor.disarmed == ""
         self._canary = Canary()
         self._canary_cluster = ""  # the id of the cluster that holds its records
@@ -113,7 +115,7 @@ class SessionContext:
         return await self._session.list_crashes(self._watched_since, ordered, allows_kills=allows_kills)
 
     def find_diagnosis(self, incident: str) -> tuple[str, str, float] | None:
-        for diagnosed_incident in self._session.resources.pipeline.diagnosed:
+        for diagnosed_incident in self._harness.pipeline.diagnosed:
             if diagnosed_incident.incident.id == incident:
                 return (
                     diagnosed_incident.diagnosis.fault,
@@ -129,7 +131,7 @@ class SessionContext:
         return f"disarmed: {self._actor.disarmed}" if self._was_armed and self._actor.disarmed else ""
 
     async def sleep(self, seconds: float) -> None:
-        await asyncio.sleep(max(0.0, seconds) / self._session.resources.clock.speed)
+        await self._harness.clock.sleep(seconds)
 
     async def inject(self, request: InjectionRequest) -> tuple[Injection, ...] | Refusal:
         # The file's blast radius can narrow what the console allows, but never widen it.
@@ -201,31 +203,23 @@ def create_run_id(wall: float) -> str:
     return time.strftime("%Y%m%dT%H%M%S", time.gmtime(wall)) + "-" + uuid.uuid4().hex[:6]
 
 
-def find_disarmed_refusal(session: Session, experiment: Experiment) -> Refusal | None:
+def find_disarmed_refusal(actor: Actor, experiment: Experiment) -> Refusal | None:
     """Return the refusal that a disarmed console would give the experiment's first injection, after the baseline.
 
     A run without injections, such as a dry one, needs no arming.
     """
-    actor = session.resources.actor
     injects = any(step.injects and not is_dry(step.raw, experiment.runtime.dry) for step in experiment.method)
-    return (
-        Refusal(RefusalCode.DISARMED, describe_disarmed(actor.disarmed))
-        if actor and actor.disarmed and injects
-        else None
-    )
+    return Refusal(RefusalCode.DISARMED, describe_disarmed(actor.disarmed)) if actor.disarmed and injects else None
 
 
-async def audit_refusal(session: Session, experiment: Experiment, refusal: Refusal) -> None:
+async def audit_refusal(actor: Actor, experiment: Experiment, refusal: Refusal) -> None:
     """Write to the audit log that an experiment was refused before its baseline."""
-    if (actor := session.resources.actor) is not None:
-        await actor.record_action("refused", experiment=experiment.title, code=refusal.code, why=refusal.reason)
+    await actor.record_action("refused", experiment=experiment.title, code=refusal.code, why=refusal.reason)
 
 
 async def run_experiment(
-    session: Session,
+    harness: RunHarness,
     experiment: Experiment,
-    home: Path,
-    db: Database,
     emit: StepListener,
     run_id: str = "",
     seen: SampleListener = lambda _: None,
@@ -244,52 +238,50 @@ async def run_experiment(
     """
     began = time.time()
     run_id = run_id or create_run_id(began)
-    folder = home / "experiments" / run_id
-    if (application := session.application.settings) is not None and experiment.breaks:
+    folder = harness.home / "experiments" / run_id
+    if (application := harness.session.application.settings) is not None and experiment.breaks:
         experiment = replace(experiment, criteria=add_lag_criterion(experiment.criteria, application.within))
     await started_runs.add_begun_run(
-        db, run_id, e=experiment, place=_build_location(session), began_wall=began, folder=str(folder)
+        harness.db, run_id, e=experiment, place=_build_location(harness), began_wall=began, folder=str(folder)
     )
     try:
-        context = SessionContext(session, experiment, watched_since)
+        context = SessionContext(harness, experiment, watched_since)
         try:
             with use_correlation_id(
                 run_id
             ):  # one correlation id for the run, its injections, their reverts and its report
                 if experiment.approved_by:
                     approval = {"id": run_id, "title": experiment.title, "approved_by": experiment.approved_by}
-                    await audit.append(db, "experiment", "approval", approval)
+                    await audit.append(harness.db, "experiment", "approval", approval)
                 return await _run_and_store(
-                    context, session, experiment, folder, db=db, emit=emit, began=began, on_sample=seen, repeats=repeats
+                    context, harness, experiment, folder, emit=emit, began=began, on_sample=seen, repeats=repeats
                 )
         finally:
             await context.close_toolkit()
     except BaseException as error:
         reason = "interrupted" if isinstance(error, asyncio.CancelledError) else f"{type(error).__name__}: {error}"
-        await started_runs.record_failure(db, run_id, clean_line(reason, 300))
+        await started_runs.record_failure(harness.db, run_id, clean_line(reason, 300))
         raise
 
 
-def _build_location(session: Session) -> started_runs.RunLocation:
-    resources = session.resources
-    assert resources.actor is not None, "an experiment needs something to act through"
-    record = str(resources.recording.path) if resources.recording else ""
+def _build_location(harness: RunHarness) -> started_runs.RunLocation:
+    record = str(harness.record_path or "")
     return started_runs.RunLocation(
-        resources.project, resources.mode.value, resources.actor.lab.id, resources.actor.policy.owner, record
+        harness.project, harness.mode.value, harness.actor.lab.id, harness.actor.policy.owner, record
     )
 
 
 async def _run_and_store(
     context: SessionContext,
-    session: Session,
+    harness: RunHarness,
     experiment: Experiment,
     folder: Path,
-    db: Database,
     emit: StepListener,
     began: float,
     on_sample: SampleListener,
     repeats: str,
 ) -> Run:
+    session = harness.session
     versions = await read_versions(context.lab)
     unusable, missing_keys = await context.prepare_toolkit()
     first = context.now()
@@ -305,7 +297,7 @@ async def _run_and_store(
     ]
     state = execution.state
     on_sample(state)
-    scratch = await find_scratch(session)
+    scratch = await harness.find_scratch()
     has_own_lab = scratch is not None and scratch.is_temporary
     if unusable:
         state.refusal = Refusal(RefusalCode.INVALID, unusable)
@@ -313,18 +305,14 @@ async def _run_and_store(
         state.refusal = Refusal(
             RefusalCode.OWN_LAB, "it describes a scratch lab, which only `experiment run` starts for it"
         )
-    elif (refusal := find_disarmed_refusal(session, experiment)) is not None:
+    elif (refusal := find_disarmed_refusal(harness.actor, experiment)) is not None:
         state.refusal = refusal  # a campaign needs a run, by which it is interrupted and later resumed
-        await audit_refusal(session, experiment, refusal)
-    elif (refusal := await _wait_for_application(session)) is not None:
+        await audit_refusal(harness.actor, experiment, refusal)
+    elif (refusal := await _wait_for_application(session)) is not None or (
+        not has_own_lab and (refusal := await harness.check_blast_radius(experiment)) is not None
+    ):
         state.refusal = refusal
-    elif not has_own_lab and not await _may_widen(db, experiment):
-        smaller = experiment.widens or experiment.title
-        state.refusal = Refusal(
-            RefusalCode.BLAST_RADIUS,
-            f"{experiment.max_targets} targets only after {smaller!r} was confirmed with fewer",
-        )
-    elif await needs_own_load(session, experiment):
+    elif await needs_own_load(harness, experiment):
         state.refusal = await start_own_load(session, report_step)
         if state.refusal is None:
             try:
@@ -333,34 +321,34 @@ async def _run_and_store(
                 await session.own_load.stop()
     else:
         await execution.run()
-    record = session.resources.recording
     setting = RunSetting(
         id=folder.name,
-        project=session.resources.project,
-        mode=session.resources.mode.value,
+        project=harness.project,
+        mode=harness.mode.value,
         began_wall=began,
         ended_wall=time.time(),
         environments=await context.list_environments(),
-        rerun_command=_build_rerun_command(session, experiment, _name_source(experiment), scratch),
-        how=describe_conditions(session),
-        record=str(record.path) if record else "",
+        rerun_command=_build_rerun_command(harness, experiment, _name_source(experiment), scratch),
+        how=describe_conditions(harness),
+        record=str(harness.record_path or ""),
     )
     run = replace(evaluate_run(state, setting), versions=versions, repeats=repeats)
-    data = build_journal(run)
-    await asyncio.to_thread(write_run_files, folder, run, data, record.path if record else None, (first, context.now()))
+    journal = build_journal(run)
+    await asyncio.to_thread(write_run_files, folder, run, journal, harness.record_path, (first, context.now()))
     if run.status is Status.REJECTED:
-        await _archive_finding(session, context.lab, run, folder)
-    await runs.add_run(db, run, str(folder), data, build_report(run))
-    await audit.append(
-        db,
-        "experiment",
-        "run",
-        {"id": run.id, "title": experiment.title, "status": run.status, "rollback": run.rollback},
-    )
+        await _archive_finding(harness, context.lab, run, folder)
+    await store_run(harness.db, run, folder, journal)
     session.emit(RunEnded(session.now(), run))
     if run.rollback is not Outcome.COMPLETE or run.status is Status.REJECTED:
-        await escalate_run(db, session.lookups.tickets.lab, folder, run)
+        await escalate_run(harness.db, session.lookups.tickets.lab, folder, run)
     return run
+
+
+async def store_run(db: Database, run: Run, folder: Path, journal: dict[str, Any]) -> None:
+    """Add a finished run to the database and the audit log. Raises StorageError."""
+    await runs.add_run(db, run, str(folder), journal, build_report(run))
+    row = {"id": run.id, "title": run.experiment.title, "status": run.status, "rollback": run.rollback}
+    await audit.append(db, "experiment", "run", row)
 
 
 async def _wait_for_application(session: Session) -> Refusal | None:
@@ -371,9 +359,9 @@ async def _wait_for_application(session: Session) -> Refusal | None:
     return None
 
 
-async def _archive_finding(session: Session, lab: Lab, run: Run, folder: Path) -> None:
+async def _archive_finding(harness: RunHarness, lab: Lab, run: Run, folder: Path) -> None:
     evidence = await collect_evidence(lab, {*run.intended, *run.deviated})
-    scratch = await find_scratch(session)
+    scratch = await harness.find_scratch()
     if scratch is not None and any(FAULTS[step.kind].destroys_data for step in run.experiment.method if step.injects):
         # The servers that run now are those of the fresh lab.
         evidence = replace(evidence, logs={**evidence.logs, **await asyncio.to_thread(read_destroyed_logs, scratch)})
@@ -381,18 +369,8 @@ async def _archive_finding(session: Session, lab: Lab, run: Run, folder: Path) -
     if scratch is not None:  # Whoever gets the archive has no such lab, so its file describes one.
         document = add_lab(document, scratch.spec)
         scratch = replace(scratch, is_temporary=True)
-    command = _build_rerun_command(session, run.experiment, EXPERIMENT_FILE, scratch)
+    command = _build_rerun_command(harness, run.experiment, EXPERIMENT_FILE, scratch)
     await asyncio.to_thread(write_archive, folder, run, document, command, evidence)
-
-
-async def find_scratch(session: Session) -> ScratchRecord | None:
-    """Return the record of the session's lab; None if that is no scratch lab."""
-    actor = session.resources.actor
-    assert actor is not None, "an experiment needs something to act through"
-    try:
-        return await actor.lab.find_scratch()
-    except PlatformError:  # The guard reports a platform that does not answer.
-        return None
 
 
 def _name_source(experiment: Experiment) -> str:
@@ -405,26 +383,28 @@ def _name_source(experiment: Experiment) -> str:
     )
 
 
-def _build_rerun_command(session: Session, experiment: Experiment, source: str, scratch: ScratchRecord | None) -> str:
+def _build_rerun_command(
+    harness: RunHarness, experiment: Experiment, source: str, scratch: ScratchRecord | None
+) -> str:
     """Return the command that repeats the run on a cluster of the same kind: a simulated run is never repeated live."""
-    words = ["chaos-console experiment run", shlex.quote(source), *list_cluster_options(session, scratch)]
+    words = ["chaos-console experiment run", shlex.quote(source), *list_cluster_options(harness, scratch)]
     words += list_runtime_options(experiment)
     if experiment.consistency:
         words.append("--consistency")
-        if session.resources.settings.safety.raw:
+        if harness.settings.safety.raw:
             words.append("--raw")
     if experiment.max_targets > 1:
         words.append(f"--limit {experiment.max_targets}")
-    return " ".join([*words, *list_application_options(session.application.settings)])
+    return " ".join([*words, *list_application_options(harness.session.application.settings)])
 
 
-def list_cluster_options(session: Session, scratch: ScratchRecord | None) -> list[str]:
+def list_cluster_options(harness: RunHarness, scratch: ScratchRecord | None) -> list[str]:
     """Return the options that choose a cluster of the same kind as the session's."""
-    if session.resources.embedded:
-        return ["--sim", *_build_seed_option(session), f"--speed {session.resources.clock.speed:g}"]
+    if harness.is_embedded:
+        return ["--sim", *_build_seed_option(harness), f"--speed {harness.clock.speed:g}"]
     if scratch is not None:
         return [format_place(scratch) if scratch.is_temporary else "--live"]
-    return ["--live", f"--project {shlex.quote(session.resources.project)}"]
+    return ["--live", f"--project {shlex.quote(harness.project)}"]
 
 
 def list_application_options(application: ApplicationSettings | None) -> list[str]:
@@ -456,25 +436,18 @@ def list_runtime_options(experiment: Experiment) -> list[str]:
     return words
 
 
-def _build_seed_option(session: Session) -> list[str]:
-    actor = session.resources.actor
-    return [f"--seed {actor.policy.seed}"] if actor is not None and actor.policy.seed is not None else []
+def _build_seed_option(harness: RunHarness) -> list[str]:
+    actor = harness.actor
+    return [f"--seed {actor.policy.seed}"] if actor.policy.seed is not None else []
 
 
-def describe_conditions(session: Session) -> str:
+def describe_conditions(harness: RunHarness) -> str:
     """Return the console's version, the seed and the speed."""
-    speed = session.resources.clock.speed
+    speed = harness.clock.speed
     speed_note = (
         f", {speed:g} times as fast as real time: this machine's own delays count {speed:g}-fold" if speed > 1 else ""
     )
-    return " ".join([f"chaos-console {__version__}", *_build_seed_option(session)]) + speed_note
-
-
-async def _may_widen(db: Database, experiment: Experiment) -> bool:
-    """Return whether the blast radius is allowed: more than one target needs a confirmed run with fewer."""
-    if experiment.max_targets <= 1:
-        return True
-    return await runs.is_confirmed(db, experiment.widens or experiment.title, experiment.max_targets - 1)
+    return " ".join([f"chaos-console {__version__}", *_build_seed_option(harness)]) + speed_note
 
 
 def write_run_files(

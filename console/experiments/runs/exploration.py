@@ -9,7 +9,6 @@ import asyncio
 import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
-from pathlib import Path
 from random import Random
 
 import yaml
@@ -32,10 +31,10 @@ from console.model.fault_catalogue import BACKGROUND_KINDS, FAULTS
 from console.model.oracles import Oracle
 from console.model.platform import PlatformError
 from console.model.refusal_code import RefusalCode
-from console.session.live import Session
 from console.util.structs import replace
 
 from .experiment import StepListener, create_run_id, run_experiment
+from .harness import RunHarness
 
 FAULTS_PER_ROUND = 4  # above the background
 MAX_DRAWS = 40
@@ -114,18 +113,16 @@ class Exploration:
     """One exploration in a session. `emit` hears each step, and `emit_run` each run that has ended."""
 
     def __init__(
-        self, plan: ExplorationPlan, session: Session, home: Path, emit: StepListener, emit_run: Callable[[Run], None]
+        self, plan: ExplorationPlan, harness: RunHarness, emit: StepListener, emit_run: Callable[[Run], None]
     ) -> None:
-        actor = session.resources.actor
-        assert actor is not None, "an exploration needs something to act through"
         self._plan = plan
-        self._session = session
-        self._actor = actor
-        self._home = home
+        self._session = harness.session
+        self._actor = harness.actor
+        self._harness = harness
         self._emit = emit
         self._emit_run = emit_run
         self._result = ExplorationResult()
-        self._began = session.now()
+        self._began = harness.clock.now()
         self._watched_since = self._began  # A crash between two runs counts for the second.
 
     async def play(self) -> ExplorationResult:
@@ -205,19 +202,19 @@ class Exploration:
 
     async def _wait_until_calm(self) -> None:
         """Wait while an incident is open. If it stays open, the baseline of the next run will say so."""
-        deadline = self._session.now() + CALM_TIMEOUT_S
-        while self._session.now() < deadline and not self._actor.disarmed:
+
+        def is_calm() -> bool:
             incidents = self._session.view().incidents
-            if all(incident.ended is not None or incident.components == (CHECKED_COMPONENT,) for incident in incidents):
-                return
-            await asyncio.sleep(1 / self._session.resources.clock.speed)
+            return all(each.ended is not None or each.components == (CHECKED_COMPONENT,) for each in incidents)
+
+        await self._harness.wait_until(lambda: is_calm() or bool(self._actor.disarmed), CALM_TIMEOUT_S)
 
     async def _run_schedule(self, name: str, file_suffix: str, schedule: Schedule, budget: Budget) -> Run:
         session = self._session
         result = self._result
         seed = self._plan.seed
         run_id = create_run_id(time.time())
-        path = self._home / "experiments" / run_id / f"explore-{seed}-{file_suffix}.yaml"
+        path = self._harness.home / "experiments" / run_id / f"explore-{seed}-{file_suffix}.yaml"
         title = f"Random faults: seed {seed}, {name}"
         data = build_file(title, schedule, self._choose_oracles(), stale_reads=self._plan.stale_reads)
         experiment = check_experiment(ExperimentDocument(str(path), data))
@@ -226,12 +223,9 @@ class Exploration:
             raise _StoppedError(reason)
         self._emit(name, describe_schedule(schedule))
         states: list[RunState] = []
-        db = session.resources.database
         run = await run_experiment(
-            session,
+            self._harness,
             experiment,
-            home=self._home,
-            db=db,
             emit=self._emit,
             run_id=run_id,
             seen=states.append,
@@ -241,7 +235,7 @@ class Exploration:
             self._watched_since = run.marks[-1].t
         await asyncio.to_thread(path.write_text, yaml.safe_dump(data, sort_keys=False), "utf-8")
         since = self._began + result.spent.time_s
-        result.spent += calculate_spending(states[0], since, session.now(), budget.slo, session.resources.clock.speed)
+        result.spent += calculate_spending(states[0], since, session.now(), budget.slo, self._harness.clock.speed)
         self._emit_run(run)
         return run
 

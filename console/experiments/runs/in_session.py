@@ -18,6 +18,8 @@ from console.storage import Database, StorageError, audit
 from console.util.safe_output import clean_line
 from console.util.structs import replace
 
+from .harness import RunHarness
+
 if TYPE_CHECKING:
     from ..run_state import RunState
 
@@ -57,32 +59,31 @@ class LibraryExperiments:
         from .experiment import audit_refusal, find_disarmed_refusal
 
         experiment = next((e for e in _load_library() if e.name == name), None)
-        actor = self._session.resources.actor
         if experiment is None:
             raise RefusedError(f"no experiment {clean_line(name, 60)}")
         if self.run is not None and self.run.running:
             raise RefusedError(f"{self.run.name} is still running")
-        if actor is None:
-            raise RefusedError(self._session.resources.no_actor_reason)
-        if actor.policy.read_only:
-            raise RefusedError(f"this console is read-only: {actor.policy.read_only}")
-        if (refusal := find_disarmed_refusal(self._session, experiment)) is not None:
-            self._session.start_task("experiment refused", audit_refusal(self._session, experiment, refusal))
+        harness = RunHarness(self._session, self._home)
+        actor = harness.actor
+        if actor.read_only:
+            raise RefusedError(f"this console is read-only: {actor.read_only}")
+        if (refusal := find_disarmed_refusal(actor, experiment)) is not None:
+            self._session.start_task("experiment refused", audit_refusal(actor, experiment, refusal))
             raise RefusedError(refusal.reason)
         if experiment.max_targets > actor.policy.limit:
             raise RefusedError(f"{name} takes {experiment.max_targets} targets; the limit here is {actor.policy.limit}")
         experiment = experiment.add_approver(f"{actor.policy.who}, at the screen")  # by the second `enter`
         self.run = ExperimentRun(name, self._session.now())
-        self._session.start_task("experiment", self._run_experiment(experiment))
+        self._session.start_task("experiment", self._run_experiment(harness, experiment))
 
     async def confirm_rollback(self) -> None:
         """Confirm the rollback of the last run in the audit log. Raises RefusedError."""
 
         from .verification import check_cluster
 
-        actor = self._session.resources.actor
-        if actor is None or self.run is None or not self.run.awaits_confirmation:
+        if self.run is None or not self.run.awaits_confirmation:
             raise RefusedError("there is no rollback to confirm")
+        actor = RunHarness(self._session, self._home).actor
         checks = check_cluster(self._session.view().cluster)
         if (failed := next((c for c in checks if c.passed is False), None)) is not None:
             raise RefusedError(f"not confirmed, as a check has failed: {failed.name}: {failed.message}")
@@ -95,7 +96,7 @@ class LibraryExperiments:
             self.run = replace(self.run, awaits_confirmation=False)
         self._session.report_action(f"the rollback of run {self._run_id} is confirmed")
 
-    async def _run_experiment(self, experiment: Experiment) -> None:
+    async def _run_experiment(self, harness: RunHarness, experiment: Experiment) -> None:
         from .experiment import run_experiment
 
         def add_step(event: str, detail: str) -> None:
@@ -105,9 +106,7 @@ class LibraryExperiments:
                 )
 
         try:
-            run = await run_experiment(
-                self._session, experiment, self._home, self._db, add_step, seen=self._update_status
-            )
+            run = await run_experiment(harness, experiment, add_step, seen=self._update_status)
         except (StorageError, OSError) as error:
             reason = f"the run could not be stored: {error}"
             if self.run is not None:

@@ -3,7 +3,6 @@ tested before a run depends on it."""
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable, Sequence
 from typing import Any
 
@@ -13,14 +12,13 @@ from console.experiments import criteria
 from console.faults.revert_procedure import find_worst_outcome
 from console.model.exit_codes import ExitCode
 from console.model.experiment import Experiment, Step
-from console.model.fault import InjectionRequest, Outcome, Preview, Refusal, Revert
+from console.model.fault import Injection, InjectionRequest, Outcome, Refusal, Revert
 from console.model.refusal_code import RefusalCode
 from console.model.run_values import RunEvent
-from console.session.live import Session
-from console.storage import Database, audit, runs
+from console.storage import audit
 from console.util.structs import replace
 
-from .experiment import SessionContext
+from .harness import RunHarness
 
 StepListener = Callable[[str, str], None]
 POLL_S = 1.0
@@ -41,19 +39,16 @@ class RehearsedStep(Struct, frozen=True):
 class Rehearsal:
     """The rehearsal of one experiment in one session. `emit(what, message)` is called at every step."""
 
-    def __init__(self, session: Session, experiment: Experiment, db: Database, emit: StepListener) -> None:
-        self._session = session
+    def __init__(self, harness: RunHarness, experiment: Experiment, emit: StepListener) -> None:
+        self._harness = harness
+        self._session = harness.session
+        self._lab = harness.actor.lab
         self._experiment = experiment
-        self._db = db
         self._emit = emit
-        actor = session.resources.actor
-        assert actor is not None, "a rehearsal needs something to act through"
-        self._actor = actor
-        self._lab = actor.lab
 
     async def plan_steps(self) -> list[RehearsedStep]:
         """Return targets, refusal and revert of every step, without any effect on the cluster."""
-        refusal = await self._check_widening()
+        refusal = await self._harness.check_blast_radius(self._experiment)
         first = [RehearsedStep("blast radius", "", refusal=refusal)] if refusal else []
         return first + [await self._plan_step(step) for step in self._experiment.method]
 
@@ -66,7 +61,7 @@ class Rehearsal:
             return [RehearsedStep("steady state", "", refusal=refusal)]
         if self._experiment.approved_by:
             approval = {"title": self._experiment.title, "approved_by": self._experiment.approved_by}
-            await audit.append(self._db, "experiment", "approval", approval)
+            await audit.append(self._harness.db, "experiment", "approval", approval)
         rehearsed_steps: list[RehearsedStep] = []
         for step in self._experiment.method:
             planned_step = await self._plan_step(step)
@@ -78,22 +73,14 @@ class Rehearsal:
         outcomes = [
             {"step": d.step, "outcome": d.outcome, "refused": d.refusal and d.refusal.code} for d in rehearsed_steps
         ]
-        await audit.append(self._db, "experiment", "rehearse", {"title": self._experiment.title, "steps": outcomes})
-        return rehearsed_steps
-
-    async def _check_widening(self) -> Refusal | None:
-        """Refuse more than one target until a run with fewer was confirmed."""
-        e = self._experiment
-        if e.max_targets <= 1 or await runs.is_confirmed(self._db, e.widens or e.title, e.max_targets - 1):
-            return None
-        smaller = e.widens or e.title
-        return Refusal(
-            RefusalCode.BLAST_RADIUS, f"{e.max_targets} targets only after {smaller!r} was confirmed with fewer"
+        await audit.append(
+            self._harness.db, "experiment", "rehearse", {"title": self._experiment.title, "steps": outcomes}
         )
+        return rehearsed_steps
 
     async def _check_start(self) -> Refusal | None:
         """Apply the protocol's conditions: a permitted blast radius, and a steady cluster before any fault."""
-        if refusal := await self._check_widening():
+        if refusal := await self._harness.check_blast_radius(self._experiment):
             return refusal
         e = self._experiment
         self._emit(RunEvent.STEADY_STATE, f"measured for {e.baseline_s:g} s")
@@ -101,7 +88,7 @@ class Rehearsal:
         samples = []
         end = self._session.now() + e.baseline_s
         while self._session.now() < end:
-            await self._sleep(POLL_S)
+            await self._harness.clock.sleep(POLL_S)
             current_view = view()
             samples.append(
                 criteria.take_sample(
@@ -119,36 +106,32 @@ class Rehearsal:
             return RehearsedStep(
                 step.name, f"{provider} activity", message="another provider's activity: not rehearsed"
             )
-        actor = self._actor
-        before = actor.policy.limit
-        actor.policy.limit = min(before, self._experiment.max_targets)
-        try:
-            preview: Preview = await self._session.operations.preview(self._build_request(step))
-        finally:
-            actor.policy.limit = before
+        preview = await self._session.operations.preview(self._build_request(step))
         targets = tuple(t.service for t in preview.targets)
         return RehearsedStep(step.name, step.summary, targets, preview.undo, preview.refusal)
 
     def _build_request(self, step: Step) -> InjectionRequest:
         e = self._experiment
         seconds = step.duration_s if step.duration_s is not None else e.duration_s
-        return InjectionRequest(step.kind, step.target, step.params, seconds, allow_quorum_loss=e.allow_quorum_loss)
+        return InjectionRequest(
+            step.kind, step.target, step.params, seconds, allow_quorum_loss=e.allow_quorum_loss, limit=e.max_targets
+        )
 
     async def _rehearse_step(self, step: Step, planned_step: RehearsedStep, hold_s: float) -> RehearsedStep:
-        context = SessionContext(self._session, self._experiment)
-        try:
-            result = await context.inject(self._build_request(step))
-            if isinstance(result, Refusal):
-                self._emit(RunEvent.REFUSED, f"{step.name}: {result.code}: {result.reason}")
-                return replace(planned_step, refusal=result)
-            self._emit(RunEvent.INJECTED, f"{step.kind} on {', '.join(i.component for i in result)}")
-            await self._sleep(hold_s)
-        finally:
-            first = await context.revert("the rehearsal of its step is over")
+        async def hold(injections: Sequence[Injection]) -> None:
+            self._emit(RunEvent.INJECTED, f"{step.kind} on {', '.join(i.component for i in injections)}")
+            await self._harness.clock.sleep(hold_s)
+
+        result = await self._harness.run_fault(self._build_request(step), hold, "the rehearsal of its step is over")
+        if isinstance(result, Refusal):
+            self._emit(RunEvent.REFUSED, f"{step.name}: {result.code}: {result.reason}")
+            return replace(planned_step, refusal=result)
+        first = result.reverts
         self._emit(RunEvent.REVERT_FINISHED, f"{find_worst_outcome(first)}: {_describe_results(first)}")
         # The injection of a restart has nothing to revert; its revert is still called, and returns at once.
         before = await self._lab.take_snapshot()
-        second = await context.revert("the rehearsal repeats the revert")
+        ids = [injection.id for injection in result.injections]
+        second = await self._session.operations.revert_injections(ids, "the rehearsal repeats the revert")
         differences = list_differences(before, await self._lab.take_snapshot())
         self._emit(
             "put back again",
@@ -162,11 +145,8 @@ class Rehearsal:
             if differences
             else _describe_results([*first, *second])
         )
-        targets = tuple(sorted(t.service for i in result for t in i.targets))
+        targets = tuple(sorted(t.service for i in result.injections for t in i.targets))
         return replace(planned_step, targets=targets, outcome=outcome, message=reason)
-
-    async def _sleep(self, seconds: float) -> None:
-        await asyncio.sleep(seconds / self._session.resources.clock.speed)
 
 
 def _describe_results(results: Sequence[Revert]) -> str:

@@ -14,14 +14,16 @@ from console.model.refusal_code import RefusalCode
 from console.model.session_api import RefusedError
 from console.session.live import Session
 
+from .harness import RunHarness
 
-async def needs_own_load(session: Session, experiment: Experiment) -> bool:
+
+async def needs_own_load(harness: RunHarness, experiment: Experiment) -> bool:
     """Return whether a run needs the console's own load: it has a fault of clients, or nothing else is served."""
-    actor = session.resources.actor
-    if actor is None or not experiment.breaks or experiment.runtime.dry:
+    session = harness.session
+    if not experiment.breaks or experiment.runtime.dry:
         return False
     await session.wait_until(lambda: bool(session.view().cluster.instances), MAX_WARM_UP_S)
-    if has_client(session.view().cluster) or read_own_load(actor.lab) is not None:
+    if has_client(session.view().cluster) or read_own_load(harness.actor.lab) is not None:
         return False
     if any(step.injects and step.kind in OWN_LOAD_KINDS for step in experiment.method):
         return True

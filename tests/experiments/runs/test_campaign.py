@@ -18,6 +18,7 @@ from console.experiments.parser import parse_document
 from console.experiments.run_state import RunState
 from console.experiments.runs import campaign
 from console.experiments.runs.campaign import CampaignError, CampaignListener, CampaignRunner
+from console.experiments.runs.harness import RunHarness
 from console.model.campaign import Campaign, CampaignState, ItemState
 from console.model.experiment import Experiment, Run, Sample, Status
 from console.model.fault import Outcome
@@ -56,13 +57,10 @@ class CampaignSession:
 
     @property
     def resources(self) -> Any:
-        return SimpleNamespace(clock=SimpleNamespace(speed=1.0), actor=SimpleNamespace(disarmed=self.disarmed))
+        return SimpleNamespace(clock=SimpleNamespace(speed=1.0, now=self.now), actor=self)
 
     def view(self) -> Any:
         return SimpleNamespace(level=Level.GREEN)
-
-    async def wait_until(self, done: Any, seconds: float) -> bool:
-        return bool(done())
 
     def now(self) -> float:
         return self.t
@@ -70,9 +68,7 @@ class CampaignSession:
     def report_action(self, text: str) -> None:
         self.notes.append(text)
 
-    async def execute(
-        self, session: Any, e: Experiment, home: Path, db: Database, emit: Any, run_id: str, seen: Any
-    ) -> Run:
+    async def execute(self, harness: RunHarness, e: Experiment, emit: Any, run_id: str, seen: Any) -> Run:
         course = RunState(e)
         seen(course)
         self.ran.append(e.name)
@@ -89,7 +85,7 @@ class CampaignSession:
         }
         wall = 1000.0 + len(self.ran)
         run = Run(run_id, e, project="lab", mode="LIVE", began_wall=wall, ended_wall=wall, recovery_s=20.0, **given)
-        await runs.add_run(db, run, "/nowhere", build_journal(run))
+        await runs.add_run(harness.db, run, "/nowhere", build_journal(run))
         return run
 
 
@@ -113,7 +109,7 @@ async def begin_campaign(stage: CampaignSession, plan: Campaign, id_: str = "c1"
 
 
 def create_runner(stage: CampaignSession, id_: str = "c1", **telling: Any) -> CampaignRunner:
-    return CampaignRunner(stage, stage.db, Path("/nowhere"), id_, CampaignListener(**telling))  # type: ignore[arg-type]
+    return CampaignRunner(RunHarness(stage, Path("/nowhere")), id_, CampaignListener(**telling))  # type: ignore[arg-type]
 
 
 async def read_campaign_record(stage: CampaignSession, id_: str = "c1") -> CampaignRecord:

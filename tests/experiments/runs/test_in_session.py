@@ -41,9 +41,9 @@ class ExperimentSession:
 
     @property
     def resources(self) -> Any:
-        policy = SimpleNamespace(read_only=self.read_only, limit=self.limit, who="ann")
-        actor = SimpleNamespace(policy=policy, disarmed="") if self.actor else None
-        return SimpleNamespace(actor=actor, no_actor_reason="only PD is known")
+        policy = SimpleNamespace(limit=self.limit, who="ann")
+        actor = SimpleNamespace(policy=policy, read_only=self.read_only, disarmed="", db=None) if self.actor else None
+        return SimpleNamespace(actor=actor, clock=None, no_actor_reason="only PD is known")
 
     def now(self) -> float:
         return self.t
@@ -77,9 +77,7 @@ class Execution:
     asked: list[str] = field(default_factory=list)
     approved: list[str] = field(default_factory=list)
 
-    async def __call__(
-        self, session: Any, e: Experiment, home: Path, db: Any, emit: Any, *, seen: Callable[[RunState], None]
-    ) -> Run:
+    async def __call__(self, harness: Any, e: Experiment, emit: Any, *, seen: Callable[[RunState], None]) -> Run:
         self.asked.append(e.name)
         self.approved.append(e.approved_by)
         emit("injected", "kill on \x1b[31mtikv1")

@@ -8,6 +8,7 @@ import pytest
 import yaml
 
 from console.experiments.parser import parse_document
+from console.experiments.runs.harness import RunHarness
 from console.experiments.runs.rehearsal import Rehearsal, RehearsedStep, choose_exit_code, list_differences
 from console.experiments.validation import check_experiment
 from console.faults.kind import Undo
@@ -44,7 +45,9 @@ async def test_each_step_is_reverted_twice(tmp_path: Path, monkeypatch: pytest.M
         assert await session.wait_until(lambda: bool(session.view().cluster.workload.intervals), 20)
         assert session.resources.actor is not None
         session.resources.actor._scheduler._pace = RevertPace(stable_s=0.4, poll_s=0.05)
-        rehearsal = Rehearsal(session, build_experiment(), db, lambda what, said: reported.append((what, said)))
+        rehearsal = Rehearsal(
+            RunHarness(session, tmp_path), build_experiment(), lambda what, said: reported.append((what, said))
+        )
         for _ in range(4):  # on a busy machine the guard may refuse because monitoring is stale
             await session.wait_until(lambda: is_calm(session), 60)
             planned, theirs = await rehearsal.plan_steps()

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Sequence
-from pathlib import Path
 
 from console.experiments.application_verdict import (
     BUSIEST_STORE,
@@ -23,13 +22,12 @@ from console.model.refusal_code import RefusalCode
 from console.model.run_values import RunEvent
 from console.observe.supervised_source import run_meanwhile
 from console.session.application_controller import NotReadyError
-from console.session.live import Session
 from console.util.correlation import use_correlation_id
 from console.util.formatting import format_duration
 from console.util.structs import replace
 
 from .application_run import TrialRecord, store_trial
-from .experiment import find_scratch
+from .harness import RunHarness
 
 CALM_S = 10.0  # in which both serve before a fault, and at least after it; longer than a cut-off leader's lease
 PATIENCE_S = 20.0  # beyond `within`, after which a late application counts as stuck
@@ -39,6 +37,10 @@ DOWN_S = 5.0  # for which the whole cluster stays stopped
 FAULT_DURATION_S = 600.0  # the test reverts each fault long before
 
 
+class _InconclusiveError(Exception):
+    """The application cannot be evaluated under this fault. The message says why."""
+
+
 class ApplicationTest:
     """One test of the session's application.
 
@@ -46,10 +48,11 @@ class ApplicationTest:
         report: Is told each step, with its detail.
     """
 
-    def __init__(self, session: Session, home: Path, report: Callable[[str, str], None]) -> None:
+    def __init__(self, harness: RunHarness, report: Callable[[str, str], None]) -> None:
+        session = harness.session
         assert session.application.settings is not None
         self._session = session
-        self._home = home
+        self._harness = harness
         self._report = report
         self._within_s = session.application.settings.within
         self._stop_reason = ""  # why no further fault is played
@@ -65,7 +68,9 @@ class ApplicationTest:
         session.reading.set_wanted(is_wanted=True)  # they alone tell when the cluster serves
         await session.application.wait_until_ready()
         ready_at = session.now()
-        await self._wait_until(lambda: self._is_calm(ready_at, CALM_S) or bool(self._application.end), MAX_RECOVERY_S)
+        await self._harness.wait_until(
+            lambda: self._is_calm(ready_at, CALM_S) or bool(self._application.end), MAX_RECOVERY_S
+        )
         if not is_serving(self._application):
             raise await session.application.explain_failure("its probes keep failing without any fault")
 
@@ -75,7 +80,7 @@ class ApplicationTest:
         Args:
             is_chosen: The user has named the faults, so one that cannot work here is refused, and not left out.
         """
-        scratch = await find_scratch(self._session)
+        scratch = await self._harness.find_scratch()
         for number, fault in enumerate(faults, 1):
             self._report(f"{number} of {len(faults)}", f"{fault.name}: {fault.title}")
             if self._stop_reason:
@@ -89,25 +94,27 @@ class ApplicationTest:
             yield replace(trial, refused="") if trial.refused == RefusalCode.UNAVAILABLE and not is_chosen else trial
 
     async def _play_fault(self, fault: ApplicationFault) -> FaultTrial:
-        if reason := await self._wait_for_steady_state():
-            self._stop_reason = reason
-            return FaultTrial(fault.name, Survival.NOT_JUDGED, reason)
-        record = TrialRecord(self._session, fault, self._report)
+        try:
+            await self._wait_for_steady_state()
+        except _InconclusiveError as error:
+            self._stop_reason = str(error)
+            return FaultTrial(fault.name, Survival.NOT_JUDGED, self._stop_reason)
+        record = TrialRecord(self._harness, fault, self._report)
         with use_correlation_id(record.run_id):
             async with run_meanwhile("samples", record.keep_sampling()):
                 trial = await self._run_trial(fault, record)
             if trial.verdict is Survival.NOT_PLAYED:
                 return trial
-            return await store_trial(record, await self._run_control(trial), self._home)
+            return await store_trial(record, await self._run_control(trial))
 
-    async def _wait_for_steady_state(self) -> str:
-        """Return why no fault can be played; empty once all servers are well, and cluster and application serve."""
+    async def _wait_for_steady_state(self) -> None:
+        """Wait until all servers are healthy and the application serves requests. Raises _InconclusiveError."""
         session = self._session
-        await self._wait_until(lambda: not list_open(session.view().incidents), MAX_SETTLING_S)
+        await self._harness.wait_until(lambda: not list_open(session.view().incidents), MAX_SETTLING_S)
         since = session.now() - CALM_S
-        await self._wait_until(lambda: not self._find_unsteadiness(since), MAX_RECOVERY_S)
-        reason = self._find_unsteadiness(since)
-        return reason and f"nothing was injected, because {reason}"
+        await self._harness.wait_until(lambda: not self._find_unsteadiness(since), MAX_RECOVERY_S)
+        if reason := self._find_unsteadiness(since):
+            raise _InconclusiveError(f"nothing was injected, because {reason}")
 
     def _find_unsteadiness(self, since: float) -> str:
         cluster = self._session.cluster
@@ -122,17 +129,25 @@ class ApplicationTest:
 
     async def _run_trial(self, fault: ApplicationFault, record: TrialRecord) -> FaultTrial:
         session = self._session
-        injections = await self._inject(fault)
-        if isinstance(injections, Refusal):
-            return await self._refuse(fault, injections)
-        began = min(session.now() if each.called is None else each.called for each in injections)
-        record.begin_fault(began, injections)
-        doubt = await self._hold_fault(fault, injections, record)
-        injected = Period(began, session.now())
-        record.begin_revert()
-        reverts = await session.operations.revert_injections([each.id for each in injections], "its test has ended")
-        record.end_revert(reverts)
-        rollback = find_worst_outcome(reverts)
+        doubt = ""
+        injected = Period(session.now(), session.now())
+
+        async def hold(injections: Sequence[Injection]) -> None:
+            nonlocal doubt, injected
+            began = min(session.now() if each.called is None else each.called for each in injections)
+            record.begin_fault(began, injections)
+            try:
+                await self._hold_fault(fault, injections, record)
+            except _InconclusiveError as error:
+                doubt = str(error)
+            injected = Period(began, session.now())
+            record.begin_revert()
+
+        cycle = await self._harness.run_fault(self._build_request(fault), hold, "its test has ended")
+        if isinstance(cycle, Refusal):
+            return await self._refuse(fault, cycle)
+        record.end_revert(cycle.reverts)
+        rollback = find_worst_outcome(cycle.reverts)
         if rollback is not Outcome.COMPLETE:
             self._stop_reason = f"the revert of {fault.name} is {rollback.value}"
             doubt = doubt or self._stop_reason
@@ -141,24 +156,21 @@ class ApplicationTest:
         trial = evaluate_trial(fault, session.cluster, injected, doubt)
         return replace(
             trial,
-            target=",".join(each.component for each in injections),
-            began_wall=round(session.resources.clock.wall() - (session.now() - began), 1),
+            target=",".join(each.component for each in cycle.injections),
+            began_wall=round(self._harness.clock.wall() - (session.now() - injected.began), 1),
             output=session.application.list_last_lines() if self._application.end else (),
             rollback=rollback,
         )
 
-    async def _inject(self, fault: ApplicationFault) -> tuple[Injection, ...] | Refusal:
-        actor = self._session.resources.actor
-        assert actor is not None
+    def _build_request(self, fault: ApplicationFault) -> InjectionRequest:
         selector = self._find_busiest_store() if fault.selector == BUSIEST_STORE else fault.selector
-        request = InjectionRequest(fault.kind, selector, {}, FAULT_DURATION_S, allow_quorum_loss=fault.needs_scratch)
-        limit = actor.policy.limit
-        if fault.needs_scratch:  # nobody else relies on such a lab
-            actor.policy.limit = len(self._session.cluster.instances)
-        try:
-            return await self._session.operations.inject(request)
-        finally:
-            actor.policy.limit = limit
+        return InjectionRequest(
+            fault.kind,
+            selector,
+            duration_s=FAULT_DURATION_S,
+            allow_quorum_loss=fault.needs_scratch,
+            whole_cluster=fault.needs_scratch,
+        )
 
     def _find_busiest_store(self) -> str:
         stores = self._session.cluster.stores.values()
@@ -172,24 +184,22 @@ class ApplicationTest:
         reverts = await self._session.operations.revert_all("the fault has failed", disarm=False)
         return FaultTrial(fault.name, Survival.NOT_JUDGED, refusal.reason, rollback=find_worst_outcome(reverts))
 
-    async def _hold_fault(self, fault: ApplicationFault, injections: Sequence[Injection], record: TrialRecord) -> str:
-        """Wait as long as the fault has to last. Returns why the application cannot be judged, or an empty text."""
-        actor = self._session.resources.actor
-        assert actor is not None
+    async def _hold_fault(self, fault: ApplicationFault, injections: Sequence[Injection], record: TrialRecord) -> None:
+        """Wait as long as the fault has to last. Raises _InconclusiveError."""
+        actor = self._harness.actor
 
         def has_ended() -> bool:
             return not any(each.id == injections[0].id and not each.state.undone for each in actor.injections)
 
         if not fault.fails_over:
-            await self._wait_until(has_ended, DOWN_S)
-            return ""
+            await self._harness.wait_until(has_ended, DOWN_S)
+            return
         has_failed_over = await self._watch_recovery(has_ended)
         if has_ended():
-            return "the fault was reverted before the test had ended"
+            raise _InconclusiveError("the fault was reverted before the test had ended")
         if not has_failed_over:
-            return "the cluster itself was not seen to serve steadily under the fault"
+            raise _InconclusiveError("the cluster itself was not seen to serve steadily under the fault")
         record.add_mark(RunEvent.FAILED_OVER, self._describe_application())
-        return ""
 
     def _describe_application(self) -> str:
         if self._application.end:
@@ -205,7 +215,7 @@ class ApplicationTest:
             needed_s = CALM_S if self._application.end else patience_s
             return self._is_calm(since, CALM_S) or self._measure_service(since) >= needed_s
 
-        await self._wait_until(lambda: can_judge() or is_stopped(), MAX_RECOVERY_S + patience_s)
+        await self._harness.wait_until(lambda: can_judge() or is_stopped(), MAX_RECOVERY_S + patience_s)
         return can_judge()
 
     def _measure_service(self, since: float) -> float:
@@ -235,10 +245,3 @@ class ApplicationTest:
             verdict = Survival.NOT_JUDGED if trial.verdict is Survival.NEVER else trial.verdict
             return replace(trial, verdict=verdict, control="a new process does not work either")
         return replace(trial, control=f"a new process works at once, within {format_duration(session.now() - began)}")
-
-    async def _wait_until(self, condition: Callable[[], bool], seconds: float) -> None:
-        """Wait on the cluster's clock, and look once a second: a condition may go through all rounds and probes."""
-        clock = self._session.resources.clock
-        deadline = clock.now() + seconds
-        while not condition() and clock.now() < deadline:
-            await clock.sleep(1.0)

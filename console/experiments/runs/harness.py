@@ -1,0 +1,120 @@
+"""The dependencies and steps that experiments, campaigns, rehearsals, exploration and `app test` share."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from pathlib import Path
+
+from msgspec import Struct
+
+from console.diagnose.pipeline import DiagnosisPipeline
+from console.faults.scratch.record import ScratchRecord
+from console.model.experiment import Experiment
+from console.model.fault import Injection, InjectionRequest, Refusal, Revert
+from console.model.platform import PlatformError
+from console.model.refusal_code import RefusalCode
+from console.model.session_api import RefusedError
+from console.model.view import Mode
+from console.session.live import Session
+from console.settings import Settings
+from console.storage import runs
+
+POLL_S = 1.0  # a condition may scan every read round and probe, so it is not evaluated on each change
+
+
+class FaultCycle(Struct, frozen=True):
+    """The injections of one request, and the results of reverting them."""
+
+    injections: tuple[Injection, ...]
+    reverts: tuple[Revert, ...]
+
+
+class RunHarness:
+    """What a runner needs from a session, with a guaranteed actor, database and clock.
+
+    A command creates one for its session and passes it to the runner. It owns nothing, so it needs no cleanup::
+
+        harness = RunHarness(session, home)
+        run = await run_experiment(harness, experiment, print_step)
+
+    Raises RefusedError if the session can only observe.
+    """
+
+    def __init__(self, session: Session, home: Path) -> None:
+        resources = session.resources
+        if resources.actor is None:
+            raise RefusedError(resources.no_actor_reason)
+        self.session = session
+        self.home = home
+        self.actor = resources.actor
+        self.db = resources.actor.db
+        self.clock = resources.clock
+        self._resources = resources
+
+    @property
+    def project(self) -> str:
+        """The cluster name."""
+        return self._resources.project
+
+    @property
+    def mode(self) -> Mode:
+        """Whether the cluster is live or simulated."""
+        return self._resources.mode
+
+    @property
+    def is_embedded(self) -> bool:
+        """Whether the cluster is simulated inside this process."""
+        return self._resources.embedded
+
+    @property
+    def settings(self) -> Settings:
+        """The settings in effect."""
+        return self._resources.settings
+
+    @property
+    def pipeline(self) -> DiagnosisPipeline:
+        """The source of incidents and their diagnoses."""
+        return self._resources.pipeline
+
+    @property
+    def record_path(self) -> Path | None:
+        """The flight record, or None if the session is not recorded."""
+        return self._resources.recording.path if self._resources.recording else None
+
+    async def find_scratch(self) -> ScratchRecord | None:
+        """Return the scratch lab record, or None if this is not a scratch lab."""
+        try:
+            return await self.actor.lab.find_scratch()
+        except PlatformError:  # The guard reports an unreachable platform.
+            return None
+
+    async def check_blast_radius(self, experiment: Experiment) -> Refusal | None:
+        """Refuse more than one target until a run with fewer targets has been confirmed."""
+        smaller = experiment.widens or experiment.title
+        if experiment.max_targets <= 1 or await runs.is_confirmed(self.db, smaller, experiment.max_targets - 1):
+            return None
+        reason = f"{experiment.max_targets} targets only after {smaller!r} was confirmed with fewer"
+        return Refusal(RefusalCode.BLAST_RADIUS, reason)
+
+    async def wait_until(self, condition: Callable[[], bool], timeout_s: float) -> bool:
+        """Poll a condition on the cluster clock. Return False if it is still false after `timeout_s`."""
+        deadline = self.clock.now() + timeout_s
+        while not condition():
+            if self.clock.now() >= deadline:
+                return False
+            await self.clock.sleep(POLL_S)
+        return True
+
+    async def run_fault(
+        self, request: InjectionRequest, hold: Callable[[tuple[Injection, ...]], Awaitable[None]], revert_reason: str
+    ) -> FaultCycle | Refusal:
+        """Inject a fault, keep it active while `hold` runs, and revert it, even if `hold` fails or is canceled."""
+        operations = self.session.operations
+        injections = await operations.inject(request)
+        if isinstance(injections, Refusal):
+            return injections
+        try:
+            await hold(injections)
+        finally:
+            reverts = await operations.revert_injections([each.id for each in injections], revert_reason)
+        return FaultCycle(injections, reverts)
