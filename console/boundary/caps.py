@@ -56,9 +56,8 @@ GITHUB_ANSWER = Cap(8_000_000)  # a page of changed files with their patches; a 
 WEBHOOK_BODY = Cap(1_000_000, 100_000)  # a request from a chat
 GITHUB_DELIVERY = Cap(26_300_000, 3_000_000)  # GitHub sends up to 25 MB (docs/facts/platforms.md 2.1)
 EXPERIMENT_FILE = Cap(1_000_000, 100_000)  # a file of YAML or JSON, with its aliases expanded
-OWN_FILE = Cap(
-    32_000_000, 2_000_000
-)  # a report, notes, a theme: written by the console, but anybody may have changed it
+# A report, notes, a theme: written by the console, but anybody may have changed it.
+OWN_FILE = Cap(32_000_000, 2_000_000)
 LOG_FILE = Cap(10_000_000_000)  # unpacked; it is read in blocks, so this limits only the time
 HISTORY_FILE = Cap(2_000_000_000, 10_000_000)  # unpacked, and its events; a check writes 720,000 in an hour
 HISTORY_EVENT = Cap(16_000_000)  # the read of a set with a million elements

@@ -101,9 +101,8 @@ async def _run_campaign(
             )
         if not quiet:
             click.echo(f"campaign {campaign_id}")
-        await wait_until_observed(
-            session
-        )  # otherwise the first run would be refused because the cluster is not yet observed
+        # Otherwise the first run would be refused because the cluster is not yet observed.
+        await wait_until_observed(session)
         await CampaignRunner(
             harness,
             id=campaign_id,

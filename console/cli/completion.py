@@ -16,6 +16,7 @@ from .main import cli
 
 CompletionFunction = Callable[[click.Context, click.Parameter, str], list[CompletionItem]]
 PACKAGE_FOLDER = Path(__file__).parents[1]
+# Only in diagnoses.
 ANSWER_ONLY_KINDS = (
     "unknown",
     "planned",
@@ -23,7 +24,7 @@ ANSWER_ONLY_KINDS = (
     "unstable-leader",
     "inconsistency",
     "crash",
-)  # only in diagnoses
+)
 SUPPORTED_SHELLS = ("bash", "zsh", "fish")
 COMPLETION_VARIABLE = "_CHAOS_CONSOLE_COMPLETE"
 

@@ -70,9 +70,12 @@ def load_experiment(
 ) -> Experiment:
     """Load an experiment by its path or its name in the library.
 
-    `asked`: fields of `Runtime` that the command gave; `whole`: check it by Chaos Toolkit's own rules too, which
-    imports the modules that the file names; `approved_by`: the person who approves this run. Raises CommandError with
-    every problem.
+    Raises CommandError with every problem.
+
+    Args:
+        runtime_fields: The `Runtime` fields given on the command line.
+        with_library_checks: Also run Chaos Toolkit's validation, which imports the modules that the file names.
+        approved_by: The person who approves this run.
     """
     path = find_file(name, library.find_experiment, "experiment", "experiment list")
     document = add_approval(read_or_fail(read_document, path), clean_line(approved_by, 100))

@@ -13,7 +13,17 @@ from console.faults import guard
 from console.faults.expected_effect import needs_rates
 from console.model.abort_conditions import AbortError, parse_condition
 from console.model.exit_codes import ExitCode
-from console.model.fault import Fault, Injection, InjectionRequest, Outcome, Preview, Refusal, Revert
+from console.model.fault import (
+    DURATION_OVER,
+    Fault,
+    Injection,
+    InjectionRequest,
+    InjectionState,
+    Outcome,
+    Preview,
+    Refusal,
+    Revert,
+)
 from console.model.fault_catalogue import FAULTS
 from console.model.platform import OpenError, PlatformError
 from console.model.refusal_code import RefusalCode
@@ -408,11 +418,13 @@ async def _inject_and_stay(options: Options, request: InjectionRequest, as_json:
         began = session.now()
         if any(word in condition for condition in request.abort_if for word in ("throughput", "errors", "latency")):
             await session.wait_until(lambda: bool(session.view().cluster.workload.intervals), BASELINE_TIMEOUT_S)
-        ids = [i.id for i in _require_injected(await session.operations.inject(request))]
+        injections = _require_injected(await session.operations.inject(request))
+        ids = [i.id for i in injections]
+        if options.speed > 1 and session.resources.embedded:
+            session.start_task("simulated expiry", _expire_in_simulated_time(session, injections))
         await session.wait_until(is_over, max(i.expires_wall - i.began_wall for i in session.view().injections) + 90)
-        await session.wait_until(
-            has_revert_result, REVERT_RESULT_S
-        )  # log and sinks get it too, before the session ends
+        # Log and sinks get it too, before the session ends.
+        await session.wait_until(has_revert_result, REVERT_RESULT_S)
     except asyncio.CancelledError:
         _print_reverts(await _end_watch(session, "the watch was interrupted"))
         raise
@@ -421,6 +433,15 @@ async def _inject_and_stay(options: Options, request: InjectionRequest, as_json:
         raise
     await _end_watch(session, "the watch was ended")
     return _print_outcome(session, ids, as_json)
+
+
+async def _expire_in_simulated_time(session: Session, injections: Sequence[Injection]) -> None:
+    """Revert after the duration on the simulation clock. The journal deadline is real time, which would be late."""
+    ends_at = max((i.called or session.now()) + i.expires_wall - i.began_wall for i in injections)
+    await session.resources.clock.sleep(ends_at - session.now())
+    active_ids = {i.id for i in session.view().active if i.state is InjectionState.VERIFIED}
+    if ids := [i.id for i in injections if i.id in active_ids]:
+        await session.operations.revert_injections(ids, DURATION_OVER)
 
 
 async def _end_watch(session: Session, reason: str) -> tuple[Revert, ...]:

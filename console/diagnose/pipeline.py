@@ -102,9 +102,8 @@ class DiagnosisPipeline:
         self._evaluated_at = self.cluster.t
         self._last_counts = counts
         present = {i.id for i in self.detection.incidents}
-        merged_ids = [
-            i for i in self._diagnosed_incidents if i not in present
-        ]  # incidents that became part of another one
+        # Incidents that became part of another one.
+        merged_ids = [i for i in self._diagnosed_incidents if i not in present]
         for merged_id in merged_ids:
             del self._diagnosed_incidents[merged_id]
         has_changed = bool(merged_ids)

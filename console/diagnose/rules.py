@@ -209,9 +209,8 @@ def _raise_lookalike(scored_signatures: list[ScoredSignature]) -> list[ScoredSig
 def score_signature(signature: Signature, evidence: Evidence) -> ScoredSignature:
     """Return the score of one signature, with the strongest lines for and against it."""
     present = {clue: weight for clue, weight in signature.weights.items() if clue in evidence.clues}
-    present |= {
-        clue: max(0.0, present[clue] / 2) for clue in evidence.weak & present.keys()
-    }  # noise contradicts nothing
+    # Noise contradicts nothing.
+    present |= {clue: max(0.0, present[clue] / 2) for clue in evidence.weak & present.keys()}
     missing_clues = {
         f"expected and not seen: {clue.replace('-', ' ')}": weight
         for clue, (weight, after_s) in signature.missing.items()

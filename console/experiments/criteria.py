@@ -124,9 +124,8 @@ def _build_late_reader(field: str, pick: Callable[[Sequence[float]], float]) -> 
     def read_value(m: RunMeasures) -> float | None:
         fault = [s for s in m.samples if s.phase == "fault"]
         injected_samples = _list_injected_samples(m)
-        late_samples = (
-            injected_samples[len(fault) // 2 :] or injected_samples[len(injected_samples) // 2 :]
-        )  # a revert may outlast a short fault
+        # A revert may outlast a short fault.
+        late_samples = injected_samples[len(fault) // 2 :] or injected_samples[len(injected_samples) // 2 :]
         values = [v for s in late_samples if (v := getattr(s, field)) is not None]
         return pick(values) if values else None
 

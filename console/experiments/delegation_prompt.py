@@ -405,9 +405,8 @@ def _find_target(prompt: PromptFields) -> str:
     """Return a selector or a component, from its field or else from the section about the fault."""
     text = prompt.find_text("target|(target )?component", keep=True) or _find_injection(prompt)
     component = _COMPONENT_PATTERN.search(text)
-    spoken = _BUSIEST_PATTERN.sub("hottest store", text.lower()).replace(
-        " the ", " "
-    )  # `the store with the most leaders`
+    # `the store with the most leaders`.
+    spoken = _BUSIEST_PATTERN.sub("hottest store", text.lower()).replace(" the ", " ")
     named_roles = [r for r in ROLES_BY_SELECTOR if _find_word(r, spoken) >= 0]
     if not named_roles and not component:
         named_roles = [r for r in ROLES_BY_SELECTOR if _find_word(r.replace("-", " "), spoken) >= 0]

@@ -466,9 +466,8 @@ class Execution:
     async def _revert(self) -> bool:
         """Revert the injections of this run; return False if there was nothing to revert."""
         state = self.state
-        partly_applied = (
-            state.refusal is not None and state.refusal.code == RefusalCode.NOT_APPLIED
-        )  # the fault may be partly applied
+        # The fault may be partly applied.
+        partly_applied = state.refusal is not None and state.refusal.code == RefusalCode.NOT_APPLIED
         if not state.injections and state.began is None and not partly_applied:
             return False
         reason = state.describe_end()

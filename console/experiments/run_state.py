@@ -228,9 +228,8 @@ class RunState:
     deviated: str = ""  # why the file's hypothesis did not hold after the method
     failed_fast: str = ""  # why it did not hold during the method, if that was to end the method
     interrupted: str = ""  # by a control of the file, or by the end of the process
-    minor_failures: list[str] = field(
-        default_factory=list
-    )  # failed probes of the method, and other failures that end nothing
+    # Failed probes of the method, and other failures that end nothing.
+    minor_failures: list[str] = field(default_factory=list)
     reverts: tuple[Revert, ...] = ()
     reverted_at: dict[str, float] = field(default_factory=dict)  # by injection, if a step of the method reverted it
     phase: str = "baseline"

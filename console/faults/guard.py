@@ -240,8 +240,8 @@ def _check_blast_radius(situation: GuardInput) -> str | None:
     at_once = list(situation.targets)[:1] if situation.fault.one_by_one else situation.targets
     after = len(faulted_ids | {t.id for t in at_once})
     if after > situation.limit:
-        already = f" ({len(faulted_ids)} already have a fault)" if faulted_ids else ""
-        return f"{pluralize(len(at_once), 'target')}{already} would make {after}; the blast radius is {situation.limit}"
+        already = f" ({len(faulted_ids)} already faulted)" if faulted_ids else ""
+        return f"{pluralize(after, 'target')} would have a fault{already}; the blast radius is {situation.limit}"
     return None
 
 

@@ -59,7 +59,7 @@ class _SharedResponse(NamedTuple):
 
 
 class ProcessControl(Protocol):
-    """Signals for the process of a instance: all that kill, stop, restart and pause need of a platform.
+    """Signals for the process of an instance: all that kill, stop, restart and pause need of a platform.
 
     Each call returns when it has taken effect, or raises PlatformError.
     """
@@ -267,9 +267,8 @@ class Lab(ABC):
         """Drop an error at once, also where every caller has gone meanwhile."""
         has_failed = not task.cancelled() and task.exception() is not None
         shared_response = self._answers.get(question)
-        if (
-            has_failed and shared_response is not None and shared_response.task is task
-        ):  # A newer task may have taken its place.
+        # A newer task may have taken its place.
+        if has_failed and shared_response is not None and shared_response.task is task:
             self.forget(question)
 
     def forget(self, question: str) -> None:

@@ -116,9 +116,8 @@ class Registry:
         with contextlib.suppress(StorageError):
             for injection in await self.journal.list_live():
                 known_injection = self._by_id.setdefault(injection.id, injection)
-                if (
-                    known_injection.lands_boot and injection.state is InjectionState.VERIFIED
-                ):  # by another process, just now
+                # By another process, just now.
+                if known_injection.lands_boot and injection.state is InjectionState.VERIFIED:
                     self._by_id[injection.id] = replace(known_injection, lands_boot=injection.lands_boot)
 
     async def read_result(self, injection: Injection) -> None:

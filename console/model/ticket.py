@@ -19,9 +19,8 @@ WHOLE_CLUSTER = "cluster"
 # Stored format: KPIs read the count back from history entries, including those of earlier releases.
 _LOST_SUFFIX = "operations lost"
 _LOST_PATTERN = re.compile(rf", (\d{{1,15}}) {_LOST_SUFFIX}\b")
-_SYMPTOM_ORDER = {
-    symptom: n for n, symptom in enumerate(Symptom)
-}  # facts from the engine first, clients' symptoms last
+# Facts from the engine first, clients' symptoms last.
+_SYMPTOM_ORDER = {symptom: n for n, symptom in enumerate(Symptom)}
 # One cause shows as either symptom of a pair, and has one ticket: a console that opens later sees no lowered limit.
 _TICKET_SYMPTOMS = {Symptom.CPU_LIMITED: Symptom.THROTTLED, Symptom.DELAYED: Symptom.SLOW}
 

@@ -246,9 +246,8 @@ class View(Struct, frozen=True):
     limit: int = 1
     faults: tuple[FaultEntry, ...] = ()
     incidents: tuple[Incident, ...] = ()
-    verdicts: Mapping[str, Diagnosis] = field(
-        default_factory=lambda: EMPTY_MAPPING
-    )  # the rules' present diagnosis by incident
+    # The rules' present diagnosis by incident.
+    verdicts: Mapping[str, Diagnosis] = field(default_factory=lambda: EMPTY_MAPPING)
     causes: Mapping[str, Injection] = field(default_factory=lambda: EMPTY_MAPPING)  # the live injection by incident
     looks: Mapping[str, str] = field(default_factory=lambda: EMPTY_MAPPING)  # the result of a deciding test by incident
     timers: tuple[Timer, ...] = ()  # one for each fault and each other cause of this session, oldest first

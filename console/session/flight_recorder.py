@@ -82,9 +82,8 @@ def compress_part(part: Path) -> int | None:
 
     Returns a descriptor that holds the lock of the new file; None if the part stays as it is, as on a full disk.
     """
-    unfinished_path = part.with_name(
-        f".{part.name}.part"
-    )  # left by a process that ended here, and used again by the next
+    # Left by a process that ended here, and used again by the next.
+    unfinished_path = part.with_name(f".{part.name}.part")
     try:
         descriptor = os.open(unfinished_path, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600)
     except OSError:

@@ -33,7 +33,7 @@ class Reports:
         if self._db is None:
             raise UnavailableError("a record holds no reports")
         from console.reports.run_comparison import build_entry
-        from console.storage import campaigns, runs, started_runs
+        from console.storage import campaigns, started_runs
 
         try:
             entries = [build_entry(r) for r in await runs.list_newest_runs(self._db, MAX_RUNS)]

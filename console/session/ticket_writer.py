@@ -326,9 +326,8 @@ class TicketWriter:
         now = self._resources.clock.wall()
         actor = self._resources.actor
         other_holder = await find_holder(db, actor.lab.id, CONSOLE_LEASE) if actor is not None else None
-        if (
-            other_holder is None or other_holder.pid == os.getpid() or not other_holder.alive
-        ):  # another console may see more than this one
+        # Another console may see more than this one.
+        if other_holder is None or other_holder.pid == os.getpid() or not other_holder.alive:
             old_tickets = await tickets.list_ongoing_tickets(db, self.lab, now - MIN_HEALTHY_S)
             await link_to_faults(db, old_tickets)
             for ticket in old_tickets:

@@ -295,9 +295,8 @@ async def _open_locked(path: Path, repair: bool) -> tuple[aiosqlite.Connection, 
 
 
 async def _connect(open_connection: Callable[[], sqlite3.Connection]) -> aiosqlite.Connection:
-    opened_file = await asyncio.to_thread(
-        open_connection
-    )  # not by aiosqlite, which leaves a thread behind if opening fails
+    # Not by aiosqlite, which leaves a thread behind if opening fails.
+    opened_file = await asyncio.to_thread(open_connection)
     connection = aiosqlite.Connection(lambda: opened_file, 64)
     connection._thread.daemon = True  # a connection that nobody closed must not hang the exit of the process
     return await connection

@@ -119,9 +119,8 @@ class ViewFeed:
 
     def _can_wait(self, now: float) -> bool:
         """Return whether new figures can wait, because nothing happens and the last frame is recent."""
-        due = (
-            not self._is_recently_drawn(now) and _find_clock_second(now) != self._drawn_second
-        )  # figures change together with the clock
+        # Figures change together with the clock.
+        due = not self._is_recently_drawn(now) and _find_clock_second(now) != self._drawn_second
         return not due and not self._follows_input(now)
 
     def _follows_input(self, now: float) -> bool:

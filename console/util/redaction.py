@@ -25,6 +25,7 @@ _AUTH_SCHEME = re.compile(r"(?i)(?:bearer|basic|negotiate|apikey)(?:[ \t]|%20)++
 _LINE_INDENT = re.compile(r"(?:^|\n)[ \t-]*+\Z")
 _HARMLESS_VALUE = re.compile(
     r"(?i)(?:true|false|null|none|nil|undefined|yes|no|[*.x-]++|<[\w -]*+>?|\$\{?\w++\}?|[\[({]++\]?|\[redacted\]?|"
+    r"(?-i:env:[A-Z_][A-Z0-9_]*+)|"  # a reference names the variable, not its value
     r"(?:bearer|basic|digest) \[redacted\]?)?[\\\"'`,;&|)}\]>]*+"
 )
 
@@ -185,9 +186,8 @@ def _redact_url(match: re.Match[str]) -> str:
     first = re.split(r"[/?#]", match[2], maxsplit=1)[0]
     port = first.rpartition(":")[2]
     has_user = "@" in first or first.startswith(":") or (":" in first and not port.isdecimal() and "]" not in port)
-    if (
-        not at_sign or not has_user or (match[1] in ("ssh", "sftp") and ":" not in user)
-    ):  # SSH keys are not in the address
+    # SSH keys are not in the address.
+    if not at_sign or not has_user or (match[1] in ("ssh", "sftp") and ":" not in user):
         return match[0]
     return f"{match[1]}://{REDACTED_TEXT}@{host}"
 

@@ -99,13 +99,11 @@ _METADATA_WORDS = frozenset({
     "plugin", "policy", "provider", "rate", "realm", "ref", "required", "scheme", "size", "source", "status",
     "timeout", "total", "ttl", "type", "uri", "url", "used", "version",
 })  # fmt: skip
-_HARMLESS_NAMES = frozenset(
-    ("PWD", "OLDPWD", "initial-cluster-token")
-)  # the shell's directory; etcd's name of a new cluster
+# The shell's directory; etcd's name of a new cluster.
+_HARMLESS_NAMES = frozenset(("PWD", "OLDPWD", "initial-cluster-token"))
 _QUALIFIER_WORDS = frozenset(("value", "prod", "production", "dev", "test", "staging", "new", "old", "string"))
-_TOKEN_COUNT_WORDS = frozenset(
-    ("max", "min", "num", "input", "output", "prompt", "completion")
-)  # before a number of tokens
+# Before a number of tokens.
+_TOKEN_COUNT_WORDS = frozenset(("max", "min", "num", "input", "output", "prompt", "completion"))
 _WORD_PATTERN = re.compile(r"[A-Z]{2,}(?![a-z])|[A-Z]?[a-z]+|[A-Z]+")
 MAX_NAME_LENGTH = 120  # characters of a name; a longer name is evaluated by its end
 

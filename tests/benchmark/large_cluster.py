@@ -43,8 +43,10 @@ def main(stores: int) -> None:
 def _measure_console(
     app: WatchedProgram, env: dict[str, str], journal: Path, faults: int
 ) -> Iterator[tuple[str, float]]:
-    for name, text in (("first picture", b"Topology"), ("pods shown", b"running"), ("PD's stores shown", b"<10s")):
-        while text not in app.screen_text and time.perf_counter() - app.began < TIMEOUT_S:
+    for name, text in (("first picture", b"Topology"), ("stores shown", b"tikv0"), ("PD leader shown", "★".encode())):
+        while text not in app.screen_text:
+            if time.perf_counter() - app.began > TIMEOUT_S:
+                raise TimeoutError(f"{name}: {text!r} did not appear within {TIMEOUT_S:g}s")
             app.read(0.05)
         yield f"{name}, s", time.perf_counter() - app.began
     yield "CPU until then, s", app.read_cpu_ms() / 1000

@@ -324,3 +324,12 @@ def test_the_majority_holds_above_a_background_fault_too() -> None:
     shuffling = replace(build_live_injection("pd0"), kind="shuffle-region")
     situation = build_situation("kill", ("tikv1", "tikv2"), live=(shuffling,), limit=2)
     assert find_refusal_code(situation) == "QUORUM"
+
+
+@pytest.mark.parametrize(
+    ("targets", "live", "already"),
+    [(("tikv0", "tikv1"), (), ""), (("tikv1",), (build_live_injection("tikv0"),), " (1 already faulted)")],
+)
+def test_blast_radius_refusal_gives_the_total(targets: tuple[str, ...], live: object, already: str) -> None:
+    refusal = find_refusal(build_situation(targets=targets, live=live))
+    assert refusal.reason == f"2 targets would have a fault{already}; the blast radius is 1"

@@ -72,3 +72,13 @@ def test_redaction_is_idempotent_and_keeps_json_valid() -> None:
     once = redact_shapes(text)
     assert json.loads(once)["n"] == 1
     assert redact_shapes(once) == once
+
+
+@pytest.mark.parametrize("line", ['token = "env:GITHUB_TOKEN"', 'headers = { Authorization = "env:LAB_AUTH" }'])
+def test_environment_reference_is_not_redacted(line: str) -> None:
+    assert redact_shapes(line) == line
+
+
+@pytest.mark.parametrize("value", ["env:hunter2", "env:NAME hunter2", "env:NAME=hunter2"])
+def test_secret_that_resembles_a_reference_is_redacted(value: str) -> None:
+    assert "hunter2" not in redact_shapes(f'token = "{value}"')

@@ -60,7 +60,7 @@ class SettlingChecker(Checker):
         self._follows_resolved = False
 
     async def prepare(self) -> None:
-        self._snapshot_before = await self._read_config()
+        self._snapshot_before = await self._take_snapshot()
         self._follows_resolved = (
             self._lab.read_wall() - convert_to_wall(self._snapshot_before.resolved) < MAX_RESOLVED_AGE_S
         )
@@ -72,7 +72,7 @@ class SettlingChecker(Checker):
             waited_s = (read_loop_time() - began) * self._config.speed
             is_late = waited_s >= self._config.settle_s
             try:
-                now = await self._read_config()
+                now = await self._take_snapshot()
             except PlatformError:
                 if is_late:
                     raise
@@ -112,7 +112,7 @@ class SettlingChecker(Checker):
             resolved_text = "was not measured: it stands still, as it does behind the lock of a transaction"
         return f"replicas and leaders were in order after {waited_s:.0f} s; the resolved timestamp {resolved_text}"
 
-    async def _read_config(self) -> ClusterSnapshot:
+    async def _take_snapshot(self) -> ClusterSnapshot:
         """Raises PlatformError."""
         counts = {check: await self._count_regions(check) for check in _PROBLEM_BY_CHECK}
         stores = await self._lab.pd_queries.list_stores()

@@ -120,10 +120,11 @@ MAX_QUIET_INTERVALS = 3.5
 COMPLAINT_LASTS_S = 4.0
 KEEPALIVE_S = 13.0  # of silence before a client gives up on a connection: it pings after 10 s, and waits for 3 s
 OLD_LINES_S = 0.5  # a session begins with the end of the log, whose lines may be of any age
+# For an incident; of the others one.
 _MIN_COUNT_BY_COMPLAINT = {
     ClientErrorKind.NO_SUCH_HOST: 2,
     ClientErrorKind.DEADLINE: 4,
-}  # for an incident; of the others one
+}
 
 
 class ClientLogDetector(Detector):

@@ -114,9 +114,8 @@ class InstanceDetector(Detector):
         code, reason = _read_exit_status(c, known_finding)
         back_at = None if is_down else max(c.since, died_at)
         fault = _name_exit(c, events, code, died_at, back_at=back_at, ledger=ledger)
-        if (
-            fault is FaultWord.KILL and reason == EndReason.SHUT_DOWN
-        ):  # it ended before the session, so no event tells of it
+        # It ended before the session, so no event tells of it.
+        if fault is FaultWord.KILL and reason == EndReason.SHUT_DOWN:
             fault = FaultWord.STOP
         is_log_awaited = fault is FaultWord.CRASH and _may_be_interrupted_pd(c, events, code, died_at, cluster.t)
         if is_log_awaited:

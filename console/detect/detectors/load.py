@@ -126,9 +126,8 @@ class ForeignLoadDetector(Detector):
                 meter.evaluate_round(now, ledger)
             elif cluster.t - meter.evaluated_at > 2 * FRESH_SCRAPE_S:
                 ledger.clear(Symptom.FOREIGN_LOAD, None, meter.evaluated_at, meter.signal)
-        self._meters[0].report_spread(
-            ledger
-        )  # bytes do not tell it: every store that keeps a copy gets those of a write
+        # Bytes do not tell it: every store that keeps a copy gets those of a write.
+        self._meters[0].report_spread(ledger)
 
 
 def _read_requests(cluster: Cluster, after_time: float) -> _Round | None:

@@ -247,9 +247,8 @@ async def run_experiment(
     try:
         context = SessionContext(harness, experiment, watched_since)
         try:
-            with use_correlation_id(
-                run_id
-            ):  # one correlation id for the run, its injections, their reverts and its report
+            # One correlation id for the run, its injections, their reverts and its report.
+            with use_correlation_id(run_id):
                 if experiment.approved_by:
                     approval = {"id": run_id, "title": experiment.title, "approved_by": experiment.approved_by}
                     await audit.append(harness.db, "experiment", "approval", approval)

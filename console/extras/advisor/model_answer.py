@@ -162,9 +162,8 @@ class ModelAuthor:
         answer = replace(
             by_rules, author=model, status=DiagnosisStatus.STREAMING, text="", sources=(), proposals=(), note=""
         )
-        size = int(
-            measure_size(str(request_body)) / CHARS_PER_TOKEN
-        )  # an estimate until the API counts, for a cancelled answer
+        # An estimate until the API counts, for a cancelled answer.
+        size = int(measure_size(str(request_body)) / CHARS_PER_TOKEN)
         yield answer
         client = ModelClient(self.settings)
         tool_output = ""

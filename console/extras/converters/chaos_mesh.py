@@ -178,9 +178,8 @@ def _convert_partition(fault: ForeignFault) -> None:
     own_choice = fault.choice
     direction = spec.get_word("direction", _DIRECTIONS, "to")
     target = spec.open_fields("target")
-    other_choice = read_choice(
-        ForeignFields(FieldLedger(), target.place, target.data)
-    )  # only a look: it may not be used
+    # Only a look: it may not be used.
+    other_choice = read_choice(ForeignFields(FieldLedger(), target.place, target.data))
     is_reversed = (
         (own_choice.role, other_choice.role) not in _CUT_BY_ROLES and own_choice.count == 0 and not own_choice.pods
     )

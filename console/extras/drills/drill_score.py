@@ -129,9 +129,8 @@ def evaluate_drill(drill: Drill, answer: DrillAnswer, truth: Truth, task: TaskRe
     decisive_parts = {part for part in ("kind", "place", "deed") if part in shares_by_part}
     time_limit_s = drill.minutes * 60
     shares_by_part["time"] = (max(0.0, 1 - answer.after / time_limit_s), f"{answer.after:.0f} s of {time_limit_s:.0f}")
-    all_correct = all(
-        shares_by_part[part][0] for part in decisive_parts
-    )  # the other parts count only if these are correct
+    # The other parts count only if these are correct.
+    all_correct = all(shares_by_part[part][0] for part in decisive_parts)
     counted_shares = {
         part: share
         for part, (share, _) in shares_by_part.items()

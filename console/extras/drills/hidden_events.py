@@ -20,9 +20,8 @@ if TYPE_CHECKING:
     from console.faults.lab import Lab
 
 REPAIRS = ("unpause", "start", "restart", "connect")
-WorldRunner = Callable[
-    [Callable[[World], Any]], Any
-]  # runs a function on the world, in the world's thread if it has one
+# Runs a function on the world, in the world's thread if it has one.
+WorldRunner = Callable[[Callable[[World], Any]], Any]
 
 
 class RepairError(ValueError):

@@ -19,12 +19,13 @@ from .claim import Contradiction, Statement
 _DECISION_PATTERN = re.compile(
     r"^(?:decision|decided|agreed|resolved|we (?:decide|agree|will go with))\b\W*", re.IGNORECASE
 )
+# `Decision: ...` is parsed as a speaker with that name.
 _DECISION_SPEAKERS = {
     "decision",
     "decided",
     "agreed",
     "resolved",
-}  # `Decision: ...` is parsed as a speaker with that name
+}
 NONE_STATED = "The input states no decision."
 DRAW_TIMEOUT_S = 20.0
 MAX_STATEMENTS = 5000  # of the merged map

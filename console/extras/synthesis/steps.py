@@ -1,6 +1,6 @@
 """The steps of a synthesis in their order: contradictions, decision, map, notary, summary. Each can run alone.
 
-The names of a session's files are part of the requirements.
+Later steps find the output of earlier ones by file name, so the names are stable.
 """
 
 from __future__ import annotations

@@ -180,9 +180,8 @@ class _EngineWatch:
             raise
 
     async def _follow_events(self) -> None:
-        await (
-            self._responding_event.wait()
-        )  # a stream that cannot be opened would be reported as back, and as lost again
+        # A stream that cannot be opened would be reported as back, and as lost again.
+        await self._responding_event.wait()
         self._events.report_ok()
         self._hears_events = True
         try:

@@ -220,9 +220,8 @@ class KubePods:
                 *whole, partial_line = (partial_line + piece).split(b"\n")
                 for line in whole:
                     yield line.decode("utf-8", "replace")
-                if (
-                    len(partial_line) > LOG_LINE_LIMIT
-                ):  # a panic has its message before its backtrace, and its place after it
+                # A panic has its message before its backtrace, and its place after it.
+                if len(partial_line) > LOG_LINE_LIMIT:
                     partial_line = partial_line[: LOG_LINE_LIMIT // 2] + partial_line[-LOG_LINE_LIMIT // 2 :].lstrip(
                         b'\\"'
                     )

@@ -59,9 +59,8 @@ _PD_PLACES = ("pd-endpoints", "pd", "pd.endpoints", "raft.pd_addr", "proxy.pd-ad
 _LOG_PLACES = ("log-file", "f", "log.file.filename", "log.log-file.filename", "logger.log")
 _DATA_PLACES = ("data-dir", "s", "storage.data-dir")
 _HOST_PLACES = ("advertise-address", "host")
-_VERSION_PATTERN = re.compile(
-    r"[-_.](?:v?\d[\w.+-]*|nightly|master|debug|release|patched|new|old|bak)$"
-)  # as in pd-server-v8.5.0
+# As in pd-server-v8.5.0.
+_VERSION_PATTERN = re.compile(r"[-_.](?:v?\d[\w.+-]*|nightly|master|debug|release|patched|new|old|bak)$")
 
 
 class ServerSpec(Struct, frozen=True):

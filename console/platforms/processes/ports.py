@@ -79,9 +79,8 @@ class PortTracker:
             self._status_addresses[instance.id] = status
             self._with_status_port.add(server.process)
             return
-        self._status_addresses.setdefault(
-            instance.id, ""
-        )  # one that starts again opens the port of its last process soon
+        # One that starts again opens the port of its last process soon.
+        self._status_addresses.setdefault(instance.id, "")
         if bound_address:
             self._without_status_port.add(server.process)
 

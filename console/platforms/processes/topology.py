@@ -165,9 +165,8 @@ def _parse_server(
     advertised_status = _read_addresses(row, ("advertise_status_addr",), status_port, place)
     own_addresses = [join_address(host, number) for number in (port, *more_ports)]
     status = join_address(host, status_port)
-    as_numbers = [
-        complete_address(address, "", 0) for address in own_addresses
-    ]  # PD may list `localhost` by its number
+    # PD may list `localhost` by its number.
+    as_numbers = [complete_address(address, "", 0) for address in own_addresses]
     instance = ServerSpec(
         name=str(row.get("name") or ""),
         role=role,

@@ -37,9 +37,8 @@ class SimClock:
         while target > self.world.now:
             self.world.advance(min(target, self.world.now + MAX_STEP_S))
             if target > self.world.now and time.monotonic() > deadline:
-                behind_s = (
-                    self.get_target_time() - self.world.now
-                )  # physics is too slow for this speed, so the world runs late
+                # Physics is too slow for this speed, so the world runs late.
+                behind_s = self.get_target_time() - self.world.now
                 self._base -= behind_s
                 break
         return self.world.now

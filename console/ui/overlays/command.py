@@ -53,9 +53,8 @@ class Prompt(Overlay):
     def fit_to_screen(self) -> None:
         super().fit_to_screen()
         rows = len(self.build_rows(self.app.size.width - 4))
-        self.styles.height = min(
-            min(MAX_ROWS_SHOWN, max(1, rows)) + 3, self.app.size.height - 1
-        )  # the header stays visible
+        # The header stays visible.
+        self.styles.height = min(min(MAX_ROWS_SHOWN, max(1, rows)) + 3, self.app.size.height - 1)
 
     async def on_input_submitted(self, event: Input.Submitted) -> None:
         event.stop()

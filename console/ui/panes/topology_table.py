@@ -326,9 +326,8 @@ class TopologyTable(Pane):
         if stats.cpu_pct is not None:
             cpu = f"{self._steady((instance.service, 'cpu'), stats.cpu_pct, stats.at, CPU_NOISE):.0f}%"
         is_throttled = bool(stats.throttled_pct and stats.throttled_pct > 10)
-        is_near_limit = bool(
-            stats.mem_limit and stats.mem > NEAR_LIMIT_SHARE * stats.mem_limit
-        )  # the kernel may kill a process soon
+        # The kernel may kill a process soon.
+        is_near_limit = bool(stats.mem_limit and stats.mem > NEAR_LIMIT_SHARE * stats.mem_limit)
         return {
             "cpu": (cpu, "warn" if is_throttled else "t"),
             "mem": (format_bytes(memory), "warn" if is_near_limit else "t"),

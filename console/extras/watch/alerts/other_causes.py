@@ -219,9 +219,8 @@ class ProblemAlerts:
         """
         if not seeing:
             return []
-        explained_components = {
-            name for i in list_open(incidents) for name in ("", *i.components)
-        }  # these have alerts of their own
+        # These have alerts of their own.
+        explained_components = {name for i in list_open(incidents) for name in ("", *i.components)}
         for problem in find_reasons(cluster, incidents):
             if problem.kind != UNKNOWN_STATE:
                 key = f"{self._key_prefix}{problem.kind}/{problem.component}"

@@ -87,9 +87,8 @@ class ComposeProject:
     async def may_have_several_clusters(self) -> bool:
         """Return False if the command lines show at little cost that all PD members form one cluster."""
         listings = (list_project_containers(engine, self.name, self.mapping) for engine in self.engines.values())
-        responses = await asyncio.gather(
-            *listings, return_exceptions=True
-        )  # the session reports an engine that is away
+        # The session reports an engine that is away.
+        responses = await asyncio.gather(*listings, return_exceptions=True)
         rows = [r for a in responses if isinstance(a, list) for r in a if _find_role(r, self.mapping) is Role.PD]
         peers = {read_flags(split_command([r.get("Command") or ""])).get("--initial-cluster", "") for r in rows}
         return len(rows) > 1 and (len(peers) > 1 or peers.pop().count("=") < len(rows))

@@ -127,9 +127,8 @@ class CpuQuota(_LimitFault[CpuUndo]):
         return await find_lost_effect(self, lab, undo)
 
     async def revert(self, lab: DockerLab, undo: CpuUndo) -> None:
-        if _find_changed_limit(
-            await require_instance(lab, undo), undo
-        ):  # an update writes -1 where the engine had no value
+        # An update writes -1 where the engine had no value.
+        if _find_changed_limit(await require_instance(lab, undo), undo):
             await lab.engine.update(undo["container"], undo["before"])
 
     async def verify(self, lab: DockerLab, undo: CpuUndo) -> list[Check]:

@@ -213,9 +213,8 @@ class Bandwidth(NamespaceFault):
     def predict_signs(self, cluster: Cluster, targets: Sequence[str], params: Mapping[str, float]) -> str:
         """A cap above the present traffic shows nothing."""
         stats = [container.stats for t in targets if (container := cluster.instances.get(t)) is not None]
-        sent_kbit = (
-            max((s.tx_rate or 0.0 for s in stats if s is not None), default=0.0) * 8 / 1000
-        )  # kbit/s, as the cap
+        # kbit/s, as the cap.
+        sent_kbit = max((s.tx_rate or 0.0 for s in stats if s is not None), default=0.0) * 8 / 1000
         if 0 < sent_kbit < params["rate"]:
             return f"none at present: {' and '.join(targets)} sent {sent_kbit:,.0f} kbit/s, less than the cap"
         return super().predict_signs(cluster, targets, params)

@@ -21,10 +21,11 @@ HEARTBEAT_S = 2.0
 RAFT_KEEPALIVE_S = 13.0
 FIRST_SPLIT_ID = 5_000_000  # above the ids of all regions and peers that exist from the beginning
 TRANSFER_S = (0.02, 0.15)
+# tests/records/: pending-peer 0 again 0.5-1.0 s (kill, pause) and 7.6-13.6 s (partition).
 CATCH_UP_DURATION_S = (
     0.5,
     8.0,
-)  # tests/records/: pending-peer 0 again 0.5-1.0 s (kill, pause) and 7.6-13.6 s (partition)
+)
 
 
 class Raft:

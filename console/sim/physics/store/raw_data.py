@@ -64,14 +64,12 @@ class RawData:
         self.raft = raft
         self.bug = kernel.spec.bug
         self.committed: dict[bytes, bytes] = {}
-        self._outdated_values: dict[int, dict[bytes, bytes | None]] = defaultdict(
-            dict
-        )  # by store: its own older values
+        # By store: its own older values.
+        self._outdated_values: dict[int, dict[bytes, bytes | None]] = defaultdict(dict)
         self._newest_writes: dict[int, tuple[float, bytes, bytes | None]] = {}  # by region: time, key, old value
         self._deposed_leaders: dict[int, int] = {}  # by region: the leader before, if it has not heard of the election
-        self._unreplicated_writes: dict[int, deque[tuple[float, bytes, bytes | None]]] = defaultdict(
-            deque
-        )  # time, key, old value
+        # Time, key, old value.
+        self._unreplicated_writes: dict[int, deque[tuple[float, bytes, bytes | None]]] = defaultdict(deque)
         self._lost_keys: dict[int, dict[bytes, bytes | None]] = defaultdict(dict)  # by store: the keys that it lacks
         raft.on_leader.append(self._handle_new_leader)
 

@@ -1,0 +1,28 @@
+"""Test that `inject --for` counts simulated time."""
+
+from __future__ import annotations
+
+import json
+import sqlite3
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from console.cli.main import run as run_command
+from console.model.fault import DURATION_OVER
+from tests.unhurried import relax_deadlines
+
+
+@pytest.mark.thorough
+def test_fast_simulation_reverts_before_the_real_time_deadline(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    relax_deadlines(monkeypatch.setattr)
+    monkeypatch.setenv("CHAOS_CONSOLE_HOME", str(tmp_path))
+    monkeypatch.setattr("console.faults.revert_scheduler.is_expired", lambda *_: False)
+    assert run_command(["inject", "pause", "tikv1", "--sim", "--watch", "--speed", "5", "--for", "10s", "--json"]) == 0
+    (injection,) = json.loads(capsys.readouterr().out)
+    assert injection["state"] == "reverted"
+    with closing(sqlite3.connect(tmp_path / "console.db")) as db:
+        assert DURATION_OVER in "".join(db.iterdump())
