@@ -56,10 +56,17 @@ class Response:
 
 
 class HttpPool:
-    """Connections over TCP. A subclass reaches its servers in another way.
+    """A pool of keep-alive HTTP connections over TCP. Subclasses provide other transports.
+
+    A client creates a pool, keeps it for its own lifetime and closes it. Connections open on demand and are reused
+    until they have been idle for `idle_s`::
+
+        async with pool.stream("GET", url, connect_s=1.0, read_s=2.0) as response:
+            is_healthy = response.status == 200
+        await pool.close()
 
     Args:
-        at_once: The limit of simultaneous requests to one server; None for no limit.
+        at_once: The maximum number of concurrent requests per server, or None for no limit.
     """
 
     def __init__(self, at_once: int | None = None, idle_s: float = IDLE_CONNECTION_S) -> None:

@@ -1,4 +1,10 @@
-"""The fold of observations into one Cluster. It is pure: no I/O, no clock."""
+"""Folds the observation stream into an immutable `Cluster` snapshot.
+
+`fold(cluster, observation)` returns the next snapshot. It does no I/O and reads no clock, so replaying a flight record
+produces the same snapshots as the live session did.
+
+Start with `fold.py`, which routes each observation to the module for its source.
+"""
 
 from .fold import fold, fold_all
 

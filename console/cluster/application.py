@@ -37,7 +37,10 @@ def fold_report(cluster: Cluster, obs: Observation) -> Cluster:
 
 
 def keep_application_count(before: Cluster, after: Cluster) -> Cluster:
-    """Return the cluster after another source's observation. Beside the application, only its complaints count."""
+    """Keep the application probes as the source of throughput.
+
+    Once a probe has passed, the rates of other clients are ignored. Their error messages are still taken from `after`.
+    """
     if not before.workload.by_application or after.workload is before.workload:
         return after
     return replace(after, workload=replace(before.workload, complaints=after.workload.complaints))

@@ -51,9 +51,12 @@ class Samples:
 
 
 class Ledger:
-    """The findings that last, and their changes since fusion last read them.
+    """The active findings, shared by all detectors for the length of a session.
 
-    The table of symptoms gives a finding its vantage point and its words, and `noise` decides how much it counts.
+    On each tick, detectors call `report` while they see a symptom and `clear` when it is gone. Reporting an active
+    finding again updates its details and keeps its onset. Fusion then calls `take_changes` to group findings into
+    incidents. The symptom table supplies the vantage point and text of a finding, and `noise` decides how much it
+    counts.
     """
 
     def __init__(self) -> None:

@@ -57,7 +57,16 @@ def _is_suspicion(diagnosed_incident: DiagnosedIncident) -> bool:
 
 
 class DiagnosisPipeline:
-    """Feed it observations; read `cluster` and `diagnosed`. Incidents are diagnosed again while they change."""
+    """Turns observations into a cluster snapshot and diagnosed incidents.
+
+    Each live session, replay or evaluation creates its own. It takes the time from its input, so the same observations
+    give the same result. An incident is diagnosed again whenever it changes::
+
+        pipeline = DiagnosisPipeline()
+        for observation in observations:
+            pipeline.feed(observation)
+        faults = [each.diagnosis.fault for each in pipeline.diagnosed]
+    """
 
     def __init__(self, *, blind: bool = False, sparse: bool = False) -> None:
         self.detection = Detection(blind=blind, sparse=sparse)

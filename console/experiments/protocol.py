@@ -42,7 +42,19 @@ SampleListener = Callable[[RunState], None]
 
 
 class Execution:
-    """One run of an experiment. `emit(what, message)` is called at every step, `seen(state)` at every sample."""
+    """Runs the phases of one experiment: baseline, method, revert and recovery.
+
+    `run_experiment` creates one per run. It reaches the cluster only through its context and collects results in
+    `state`. Its faults are reverted even if the run fails or is canceled::
+
+        execution = Execution(experiment, context, emit, on_sample)
+        await execution.run()
+        run = evaluate_run(execution.state, setting)
+
+    Args:
+        emit: Called with the event and its detail at every step.
+        on_sample: Called with the run state after every sample.
+    """
 
     def __init__(
         self, experiment: Experiment, context: RunContext, emit: StepListener, on_sample: SampleListener | None = None

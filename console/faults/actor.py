@@ -34,9 +34,17 @@ FRESH_DATA_POLL_S = 0.5
 
 
 class Actor(LabControl):
-    """Injects and reverts faults in one lab.
+    """Injects and reverts faults in one lab, subject to the guard.
 
-    `before_first` must have returned before the first change: it starts the watchdog.
+    `open_actor` creates one per session or one-shot command. The journal is the source of truth, so an injection can
+    outlive its actor and be reverted by another process. A refusal is a return value, not an exception::
+
+        result = await actor.inject(InjectionRequest("kill", "tikv1"), read_cluster)
+        if not isinstance(result, Refusal):
+            await actor.revert_injections([each.id for each in result], "test finished")
+
+    Args:
+        before_first: Starts the watchdog. It must return before the first change to the cluster.
     """
 
     def __init__(

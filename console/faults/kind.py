@@ -141,10 +141,20 @@ class Check(Struct, frozen=True):
 
 
 class FaultKind(ABC, Generic[LabT, UndoT]):
-    """The base of all fault kinds. Every method is idempotent and may run in another process than the injecting one.
+    """The implementation of one kind of fault, such as `kill` or `latency`.
 
-    `plan` returns everything that `revert` and `verify` will need, as JSON-able data; it is on disk before `apply`
-    runs. `UndoT` declares its keys. They are a stored format: a key that an older journal lacks is `NotRequired`.
+    A platform creates one object per kind and uses it for every injection, so it must not hold injection state. The
+    methods are called in this order::
+
+        undo = await kind.plan(lab, target, spec)  # read-only; the result goes to the journal
+        await kind.apply(lab, undo)
+        await kind.check_effect(lab, undo)
+        await kind.revert(lab, undo)
+        await kind.verify(lab, undo)
+
+    Every method is idempotent and may run in another process, such as the watchdog. `plan` therefore returns everything
+    that `revert` and `verify` need as JSON-serializable data. `UndoT` declares its keys. They are a stored format: a
+    key that an older journal lacks is `NotRequired`.
     """
 
     spec: Fault

@@ -84,10 +84,18 @@ class ProcessControl(Protocol):
 
 
 class Lab(ABC):
-    """One cluster as the fault engine sees it.
+    """A connection to one cluster, through which faults find and control its instances.
 
-    A platform says how its instances are found and reached; `pd_queries` asks PD. `id` names the lab on disk,
-    and `address` says where its platform is, so that a revert in another process finds it.
+    Each platform has a subclass. `Platform.find_lab` creates it for a session, which disconnects it on close. `id`
+    identifies the lab in the database and `address` locates its platform, so another process can reopen it with
+    `Platform.open_lab` to revert a fault::
+
+        lab = await platform.find_lab(selector)
+        try:
+            instances = await lab.list_instances()
+            stores = await lab.pd_queries.list_stores()
+        finally:
+            await lab.disconnect()
     """
 
     platform: str  # the name of its module in `console/platforms`

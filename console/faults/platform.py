@@ -87,7 +87,14 @@ def describe_sweep(swept: Iterable[tuple[Orphan, str]]) -> list[tuple[str, bool]
 
 
 class Platform(ABC, Generic[LabT]):
-    """The base of platforms: it opens a lab by its address, and offers the faults that work there."""
+    """An environment that runs clusters: Docker, Kubernetes or plain processes.
+
+    A platform opens labs, lists the fault kinds it supports, and removes leftovers of crashed consoles. It is loaded on
+    first use and shared by all its labs. The core finds it by name or address and never imports it::
+
+        platform = find_platform(address)
+        lab = await platform.find_lab(selector)
+    """
 
     scratch_host: ScratchHost | None = None  # None where the console cannot make a cluster
 

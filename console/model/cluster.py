@@ -373,7 +373,14 @@ class Observer(Struct, frozen=True):
 
 
 class Cluster(Struct, frozen=True):
-    """All that is known about the cluster at time `t`."""
+    """An immutable snapshot of everything known about the cluster at session time `t`.
+
+    It starts empty, and each observation produces the next snapshot. It holds what the sources reported, even when they
+    disagree; `model.health` draws the conclusions::
+
+        cluster = fold_all(observations)
+        reach = cluster.get_port_probe("tikv1").reach
+    """
 
     t: float = 0.0
     stores: Mapping[str, Store] = EMPTY_MAPPING

@@ -69,8 +69,11 @@ class Finding(Struct, frozen=True):
 
 
 class Incident(Struct, frozen=True):
-    """One cause with three times: it `began`, at `cause_ended` it was gone, and at `ended` component and clients had
-    recovered.
+    """A group of findings that share one cause.
+
+    Detection creates incidents from observations alone, without knowing what was injected. Each update is a new value
+    with the same `id`. Four session times describe the lifecycle: the estimated onset (`began`), the detection
+    (`opened`), the end of the cause (`cause_ended`), and the recovery of components and clients (`ended`).
     """
 
     id: str

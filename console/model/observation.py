@@ -16,7 +16,12 @@ from .reads import READER
 
 
 class Observation(Struct, frozen=True):
-    """One thing that a source has learnt about the cluster. All else is calculated from a stream of these."""
+    """One timestamped fact from one source, such as a PD response or a refused connection.
+
+    A source in `observe` creates it. The session writes it to the flight record and folds it into the `Cluster`. All
+    cluster state and every incident derive from this stream. `src` and `kind` determine the shape of `data`, and all
+    three are a stored format.
+    """
 
     t: float  # seconds since the session began (monotonic)
     src: str  # the source

@@ -227,7 +227,15 @@ class ExperimentRun(Struct, frozen=True):
 
 
 class View(Struct, frozen=True):
-    """All data that a screen needs; replaced as a whole, never mutated."""
+    """An immutable snapshot of everything the UI displays.
+
+    A live session or a replay builds it on request. The UI takes a new one up to four times per second and repaints the
+    panes that differ. All panes draw from the same view, so they cannot disagree. A view never updates; ask the session
+    again for newer data::
+
+        view = session.view()
+        faulted = [injection.component for injection in view.active]
+    """
 
     seq: int
     now: float  # session clock, seconds

@@ -1,1 +1,8 @@
-"""One running session: sources, fold, detection, diagnosis, and the actor; what screens and commands both use."""
+"""Connects observation, detection, diagnosis and fault injection into one running session.
+
+Input is the `Options` of a command, followed by operator requests. Output is an immutable `View` for the UI and events
+for the timeline, tickets and logs. The terminal UI and the headless commands use the same session.
+
+Start with `live.py`. `factory.py` opens a session, `wiring.py` connects its parts, and `replay/` plays a flight record
+through the same interface.
+"""

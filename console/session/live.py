@@ -30,9 +30,20 @@ FIRST_PICTURE_TIMEOUT_S = 1.0  # a cluster whose PD is silent is shown without i
 
 @dataclass(eq=False, kw_only=True)
 class Session(SessionParts):
-    """One running console: it observes a cluster and acts on it; implements `SessionApi`.
+    """One running console, which observes a cluster and injects faults into it. Implements `SessionApi`.
 
-    All methods run on one event loop. `wiring.py` makes and connects the parts.
+    `open_session` creates it for the lifetime of a command. `start` reverts the leftovers of a crashed console and
+    begins observing. Always call `close`, which reverts the faults that this session owns::
+
+        session = await open_session(Options(sim=True))
+        try:
+            await session.start()
+            await session.wait_until(lambda: bool(session.view().cluster.stores), 10)
+            result = await session.operations.inject(InjectionRequest("kill", "tikv1"))
+        finally:
+            await session.close("test finished")
+
+    All methods run on one event loop. `wiring.py` creates and connects the parts.
     """
 
     why_simulated: str = ""  # why a simulated cluster is used although none was requested

@@ -102,7 +102,17 @@ class _InlineConnection(aiosqlite.Connection):
 
 
 class Database:
-    """One connection to the database file. Several processes may have the file open at once (WAL)."""
+    """A connection to the SQLite file that holds the journal, audit log, tickets and runs.
+
+    A session or command opens one and closes it on exit. Several processes can use the file at once (WAL mode). The
+    other `storage` modules contain the queries::
+
+        db = await Database.open_in(home)
+        try:
+            run = await runs.find_run(db, run_id)
+        finally:
+            await db.close()
+    """
 
     def __init__(
         self, path: Path, connection: aiosqlite.Connection, lock: FolderLock | None, why_copy: str, repair: bool

@@ -77,7 +77,14 @@ class InjectionChanges(TypedDict, total=False):
 
 
 class Journal:
-    """The injections of one lab."""
+    """The write-ahead log of the injections in one lab.
+
+    `begin` commits an injection and its revert plan before the fault is applied. `move` records each transition, and
+    `end` the result of the revert. Consoles, commands and the watchdog each create their own `Journal` on the shared
+    database, which is how they find faults that a crashed process left behind::
+
+        leftovers = await Journal(db, lab.id).list_live()
+    """
 
     def __init__(self, db: Database, lab: str) -> None:
         self._db = db

@@ -31,7 +31,7 @@ class Description(Struct, frozen=True):
 def list_modules() -> tuple[Description, ...]:
     """Return all modules that have a docstring."""
     return tuple(
-        Description(f"console/{path.relative_to(PACKAGE_ROOT).as_posix()}", docstring[1])
+        Description(f"console/{path.relative_to(PACKAGE_ROOT).as_posix()}", _select_text(path.name, docstring[1]))
         for path in sorted(PACKAGE_ROOT.rglob("*.py"))
         if (docstring := _MODULE_DOCSTRING.match(path.read_text(encoding="utf-8"))) is not None
     )
@@ -77,3 +77,8 @@ def _score_module(module: Description, stems: Mapping[str, float]) -> float:
     in_path = _sum_weights(module.where.replace("_", " "), stems)
     score = _sum_weights(f"{module.where} {module.text}", stems) + PATH_WEIGHT * in_path
     return score / (1 + len(module.text) / HALVING_LENGTH)
+
+
+def _select_text(file_name: str, docstring: str) -> str:
+    """Return the text to index. A package overview names its modules, so only its summary line counts."""
+    return docstring.partition("\n")[0] if file_name == "__init__.py" else docstring
