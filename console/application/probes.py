@@ -96,7 +96,7 @@ class Prober:
             async with asyncio.timeout(self._clock.to_real_seconds(PROBE_DEADLINE_S)):
                 error = await self._application.probe()
         except TimeoutError:
-            error = f"no answer within {PROBE_DEADLINE_S:g} s"
+            error = f"timed out after {PROBE_DEADLINE_S:g}s"
         self._open.discard(sent)
         if error:
             self._tally.failed.append(sent)

@@ -82,7 +82,7 @@ async def start_program(
             start_new_session=True,
         )
     except (OSError, ValueError) as error:
-        raise ProgramError(f"{command[0]} cannot be started: {error}") from error
+        raise ProgramError(f"failed to start {command[0]}: {error}") from error
     return Program(guardian, output_budget or CpuBudget(OUTPUT_CPU_SHARE))
 
 
@@ -91,13 +91,13 @@ def choose_user(environment: Mapping[str, str]) -> tuple[str, dict[str, str]]:
     caller = environment.get("SUDO_UID", str(os.geteuid()))
     if caller == str(os.geteuid()):
         return "", dict(environment)
-    remedy = "start the application yourself, and probe it with --url"
+    remedy = "start the app manually and probe it with --url"
     if os.geteuid() != 0:
-        raise ProgramError(f"the console cannot give up the user that sudo has lent it; {remedy}")
+        raise ProgramError(f"cannot drop sudo privileges; {remedy}")
     try:
         account = pwd.getpwuid(int(caller))
     except (KeyError, ValueError, OverflowError):
-        raise ProgramError(f"the user who has called sudo has no account here; {remedy}") from None
+        raise ProgramError(f"the invoking sudo user has no account on this host; {remedy}") from None
     groups = ",".join(map(str, os.getgrouplist(account.pw_name, account.pw_gid)))
     own_variables = {name: value for name, value in environment.items() if not name.startswith("SUDO_")}
     own_variables |= {"HOME": account.pw_dir, "USER": account.pw_name, "LOGNAME": account.pw_name}

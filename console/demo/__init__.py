@@ -1,4 +1,4 @@
-"""Guided demos for an audience: their scripts, and the code that plays them over a running session."""
+"""Guided demo scripts and their runner."""
 
 from __future__ import annotations
 

@@ -14,7 +14,7 @@ from console.util.safe_output import clean_line
 if TYPE_CHECKING:
     from console.session.live import Session
 
-ANSWER_FORM = ":answer KIND COMPONENT, as in :answer pause tikv1"
+ANSWER_FORM = ":answer KIND COMPONENT, such as :answer pause tikv1"
 
 
 class AudienceGuess:
@@ -32,12 +32,12 @@ class AudienceGuess:
             return ANSWER_FORM
         cluster = self._session.view().cluster
         for word, known_words, category in (
-            (kind, FAULTS, "kind of fault"),
+            (kind, FAULTS, "fault type"),
             (component, {*cluster.stores, *cluster.members, *cluster.instances}, "component"),
         ):
             if word not in known_words:
                 suggestion = find_nearest(word, known_words)
-                return f"there is no {category} called {clean_line(word, 40)}{f'; {suggestion}?' if suggestion else ''}"
+                return f"unknown {category} {clean_line(word, 40)}{f'; {suggestion}?' if suggestion else ''}"
         self.text = f"{kind} {component}"
         return f"{self.text}: recorded"
 
@@ -45,53 +45,54 @@ class AudienceGuess:
         """Return the truth, and whether the guess was correct."""
         truth = f"It was {kind} on {component}"
         if not self.text:
-            return f"{truth}, and there was no guess."
+            return f"{truth}; nobody guessed."
         verdict = "correct" if self.text == f"{kind} {component}" else "wrong"
         return f"{truth}, so the audience's guess, {self.text}, was {verdict}."
 
 
-OBSERVER_BY_LANE = {"docker": "the engine", "probe": "a probe", "workload": "the clients", "pd": "PD's own figures"}
+OBSERVER_BY_LANE = {"docker": "the engine", "probe": "a probe", "workload": "the clients", "pd": "PD metrics"}
 
 
 def describe_detection(timer: Timer) -> str:
     """Describe how soon the console saw the fault, and whether PD has noticed it."""
     detected_s = (timer.detected or timer.zero) - timer.zero
-    detection_text = f"The console saw the fault {f'after {detected_s:.1f} s' if round(detected_s, 1) else 'at once'}"
-    control_plane = "PD, the cluster's own control plane,"
+    detection_text = (
+        f"The console detected the fault {f'in {detected_s:.1f}s' if round(detected_s, 1) else 'immediately'}"
+    )
+    control_plane = "PD, the control plane,"
     if timer.pd_noticed is None and not timer.pd_sees:
-        return f"{detection_text}, and {control_plane} cannot see it."
+        return f"{detection_text}; {control_plane} cannot see it."
     if timer.pd_noticed is None:
         return (
-            f"{detection_text}, "
-            f"and {control_plane} {'has not noticed yet' if timer.ended is None else 'did not notice'}."
+            f"{detection_text}; {control_plane} {'has not noticed yet' if timer.ended is None else 'did not notice'}."
         )
     if timer.pd_noticed == timer.detected:
-        return f"{control_plane} was the first to notice the fault, after {timer.pd_noticed - timer.zero:.1f} s."
-    return f"{detection_text}, and {control_plane} noticed it after {timer.pd_noticed - timer.zero:.1f} s."
+        return f"{control_plane} noticed the fault first, after {timer.pd_noticed - timer.zero:.1f}s."
+    return f"{detection_text}; {control_plane} took {timer.pd_noticed - timer.zero:.1f}s."
 
 
 def describe_explanations(explanations: list[str]) -> str:
     """Describe how the diagnosis changed with the evidence; return an empty text if it did not."""
     if len(explanations) < 2:
         return ""
-    return f"The console first suspected {explanations[0]}, and more evidence showed {explanations[-1]}."
+    return f"The console first suspected {explanations[0]}, but later evidence showed {explanations[-1]}."
 
 
 def summarize_demo(outcome: FaultOutcome, check: CheckState | None) -> str:
     """Return the last caption: how soon the fault was seen, what clients felt, and the verdict on the data."""
-    return f"The fault was {outcome.detection}, {outcome.clients}, and {_describe_data(check)}."
+    return f"Fault {outcome.detection}; {outcome.clients}; {_describe_data(check)}."
 
 
 def _describe_data(check: CheckState | None) -> str:
     if check is None:
-        return "the data was not checked"
+        return "consistency not checked"
     if check.analysis.verdict is Verdict.VALID:
-        return "the check found no lost or wrong data"
+        return "no data lost or corrupted"
     if check.analysis.verdict is not Verdict.VIOLATED:
-        return "the check has no verdict"
+        return "consistency check inconclusive"
     if check.was_stale:
-        return "the check caught the stale reads that it had asked for"
-    return "the check found a violation"
+        return "the check caught the deliberate stale reads"
+    return "consistency violation found"
 
 
 def list_milestones(timer: Timer) -> list[tuple[str, float | None]]:

@@ -106,7 +106,7 @@ def _raise_error(error: Exception) -> None:
 
 def _check_run(code: int, run: Run | None) -> Run:
     if run is None:
-        raise DemoFailedError("the demo was played, and this session keeps no runs", code)
+        raise DemoFailedError("the demo finished, but this session does not store runs", code)
     if code != ExitCode.OK:
         raise DemoFailedError(run.why, code)
     return run

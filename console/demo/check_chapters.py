@@ -42,8 +42,8 @@ class ConsistencyChapters:
         try:
             await self._start_unless_running()
         except RefusedError as refusal:
-            self._stage.print_line(f"the data is not checked: {refusal}")
-            self._session.report_action(f"the data is not checked: {refusal}")
+            self._stage.print_line(f"consistency check skipped: {refusal}")
+            self._session.report_action(f"consistency check skipped: {refusal}")
 
     async def start_check(self, part: ScriptChapter) -> int | None:
         """Start the check; returns an exit code if it is refused."""
@@ -64,11 +64,11 @@ class ConsistencyChapters:
         if analysis.verdict is Verdict.VIOLATED:
             self.summary = analysis.reason
         elif analysis.verdict is Verdict.VALID:
-            stall = f"The check's own writes waited up to {self._state.longest_gap_s:.0f} s"
-            self.summary = f"{stall}{'' if self._are_all_writing(began) else ' so far'}, and nothing was lost."
+            stall = f"The check's writes stalled for up to {self._state.longest_gap_s:.0f}s"
+            self.summary = f"{stall}{'' if self._are_all_writing(began) else ' so far'}, but no data was lost."
             self._stage.print_line(f"{self.summary} {format_counts(analysis)}")
         else:
-            self.summary = f"The check has no verdict: {analysis.reason}."
+            self.summary = f"The check is inconclusive: {analysis.reason}."
             self._stage.print_line(self.summary)
         self._stage.show_caption(self.summary)
         await self._stage.wait_for_presenter(part)
@@ -85,12 +85,12 @@ class ConsistencyChapters:
         finally:
             self._session.consistency.set_stale_reads(on=False)
         if is_caught:
-            caught = f"The check caught a stale read after {self._session.now() - began:.1f} s."
+            caught = f"The check caught a stale read after {self._session.now() - began:.1f}s."
             self.summary = f"{self.summary} {caught}".strip()
             self._stage.show_caption(caught)
             self._stage.print_line(f"caught: {self._state.analysis.reason}")
         else:
-            self._note_deviation(f"no stale read was caught within {VIOLATION_TIMEOUT_S:.0f} s")
+            self._note_deviation(f"no stale read was caught within {VIOLATION_TIMEOUT_S:.0f}s")
         await self._stage.wait_for_presenter(part)
         return None
 
@@ -100,7 +100,7 @@ class ConsistencyChapters:
             self._is_ours = False
             state = await self._session.consistency.stop() or self._state
             if state.error:
-                self._note_deviation(f"the check: {state.error}")
+                self._note_deviation(f"consistency check: {state.error}")
             if self.is_violated() and not state.was_stale:
                 self._note_deviation(f"the check found a violation: {state.analysis.reason}")
 

@@ -50,7 +50,7 @@ if TYPE_CHECKING:
 
 @click.command()
 def tutorial() -> int:
-    """Learn the console in five minutes, on a simulated cluster. Each step ends when you have really done it."""
+    """Learn the console in five minutes on a simulated cluster. Complete each step to advance."""
     require_terminal()
     options = build_options(ClusterArgs(sim=True, seed=1))
 
@@ -109,7 +109,7 @@ def write_tape(path: Path, make: Callable[[ProgressListener], None]) -> None:
         try:
             make(lambda share: bar.update(int(share * 100) - bar.pos))
         except OSError as error:
-            raise CommandError(f"the tape cannot be written: {path}: {error.strerror}", ExitCode.NOT_RUN) from error
+            raise CommandError(f"failed to write asciicast {path}: {error.strerror}", ExitCode.NOT_RUN) from error
     click.echo(f"{path}  (asciinema play {path})")
 
 
@@ -125,34 +125,32 @@ NOTES_INDENT = 9  # cells, of the lines that continue a note
     shell_complete=DEMO_SCENARIO,
 )
 @click.option("--list", "listing", is_flag=True, help="List the scenarios.")
-@click.option("--notes", is_flag=True, help="Show the presenter's notes of a demo that runs in another terminal.")
-@click.option("--auto", is_flag=True, help="Continue without key presses.")
-@click.option("--plain", is_flag=True, help="Print plain lines instead of opening the screen.")
+@click.option("--notes", is_flag=True, help="Show presenter notes for a demo running in another terminal.")
+@click.option("--auto", is_flag=True, help="Advance automatically.")
+@click.option("--plain", is_flag=True, help="Print plain text instead of opening the UI.")
 @click.option(
     "--target",
     default="",
     metavar="SELECTOR",
     shell_complete=TARGET,
-    help="Hit this target instead of the scenario's own, such as tikv1 or random.",
+    help="Override the scenario's target, such as tikv1 or random.",
 )
 @click.option(
     "--timeout",
     type=Seconds(1, 600),
     default=30.0,
     show_default=True,
-    help="Wait at most this time for the fault to be detected.",
+    help="Fault detection timeout.",
 )
 @click.option(
     "--record",
     "tape",
     metavar="FILE.cast",
     type=click.Path(path_type=Path),
-    help="Write a tape (asciicast) of the demo on a simulated cluster; no terminal is needed.",
+    help="Record the demo as an asciicast on a simulated cluster; needs no terminal.",
 )
-@click.option("--size", default="120x40", show_default=True, metavar="COLUMNSxROWS", help="Give the tape this size.")
-@click.option(
-    "--format", "version", type=click.Choice(["2", "3"]), default="2", help="Write this version of asciicast."
-)
+@click.option("--size", default="120x40", show_default=True, metavar="COLUMNSxROWS", help="Asciicast size.")
+@click.option("--format", "version", type=click.Choice(["2", "3"]), default="2", help="Asciicast format version.")
 @cluster_options
 @application_options
 def demo(
@@ -170,16 +168,16 @@ def demo(
     cluster_args: ClusterArgs,
     application_args: ApplicationArgs,
 ) -> int:
-    """Play a failure in chapters, from health to report.
+    """Run a guided failure demo, step by step.
 
-    SCENARIO is a name that --list shows, or a script of your own; the default is store-kill.
+    SCENARIO is a name from --list or a script file; the default is store-kill.
 
     \b
     Examples:
-      chaos-console demo                                on the screen; space goes on
-      chaos-console demo store-pause --auto             by itself
-      chaos-console demo ./mine.toml                    a script of your own
-      chaos-console demo --record demo.cast --seed 1    a tape for `asciinema play`
+      chaos-console demo                                press space to advance
+      chaos-console demo store-pause --auto             advance automatically
+      chaos-console demo ./mine.toml                    run a custom script
+      chaos-console demo --record demo.cast --seed 1    save for `asciinema play`
     """
     from console.demo.script import load_scripts
 
@@ -196,13 +194,15 @@ def demo(
     application = None if is_real else options.application
     if tape is not None:
         if is_real_named:
-            raise CommandError("a tape is made without waiting, which no real application can follow", ExitCode.USAGE)
+            raise CommandError(
+                "asciicasts are recorded in virtual time, which does not support a real app", ExitCode.USAGE
+            )
         return _record_tape(
             tape, script, cluster_args, application, target=target, timeout=timeout, size=size, version=version
         )
     on_screen = not plain and sys.stdin.isatty() and sys.stderr.isatty()
     if not on_screen and not auto:
-        raise CommandError("without a terminal the demo needs --auto, or --record FILE.cast", ExitCode.USAGE)
+        raise CommandError("without a terminal, the demo requires --auto or --record FILE.cast", ExitCode.USAGE)
     if not on_screen and options.sim and not is_real_named:
         return _play_simulated(script, cluster_args, application, target=target, timeout=timeout)
     options = replace(options, own=not on_screen)
@@ -286,9 +286,9 @@ def _play_simulated(
     from console.storage import StorageError
 
     played_demo = _play_without_waiting(script, cluster_args, application, target=target, timeout=timeout)
-    click.echo("SIMULATED cluster, played without waiting")
+    click.echo("SIMULATED cluster, running in virtual time")
     if os.environ.get("ANTHROPIC_API_KEY"):
-        click.echo("the rules diagnose here; the model is asked on the screen, and on a lab", err=True)
+        click.echo("using rule-based diagnosis; the model is used only in the UI or on a lab", err=True)
     lines = _LinePrinter()
     for _, chapter, line in played_demo.lines:
         lines.print_line(chapter, line)
@@ -320,7 +320,7 @@ def _print_card(view: View) -> None:
 
 def _report_unsaved(error: Exception) -> None:
     """Say that the run could not be stored, which does not change the exit code."""
-    click.echo(f"chaos-console: the demo could not be stored as a run: {clean_line(error, 300)}", err=True)
+    click.echo(f"chaos-console: failed to save the demo run: {clean_line(error, 300)}", err=True)
 
 
 # -- the screen ------------------------------------------------------------------------------------------------------
@@ -344,7 +344,7 @@ def _play_on_screen(options: Any, script: Script, way: Any) -> int:
         async def play_demo() -> None:
             try:
                 code[0], _ = await play_and_store(session, options.home, script, way(show_line), _report_unsaved)
-                session.report_action("the demo has ended; S saves its card, and q quits and prints it")
+                session.report_action("demo ended; S saves the summary, q quits and prints it")
             finally:
                 notes.write_end()
 
@@ -401,14 +401,14 @@ def _record_tape(
         or any((cluster_args.project, cluster_args.pd, cluster_args.docker_host))
         or any(cluster_args.platform[name] for name in ("engines", "tiup"))
     ):
-        reason = "a demo is recorded on a simulated cluster only"
+        reason = "recording a demo requires a simulated cluster"
         raise CommandError(
-            f"{reason}; to record a live session, use its flight record: `replay FILE --record`", ExitCode.USAGE
+            f"{reason}; for a live session, convert its recording: `replay FILE --record`", ExitCode.USAGE
         )
     form = build_tape_format(path, size, version)
     played_demo = _play_without_waiting(script, cluster_args, application, target=target, timeout=timeout)
     if played_demo.code != ExitCode.OK:
-        raise CommandError(f"the demo failed, so there is no tape: {_describe_failure(played_demo)}", played_demo.code)
+        raise CommandError(f"demo failed; no asciicast written: {_describe_failure(played_demo)}", played_demo.code)
     write_tape(path, lambda progress: record_demo(path, script, played_demo, form, progress))
     return ExitCode.OK
 

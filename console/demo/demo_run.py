@@ -133,7 +133,7 @@ async def store_demo_run(db: Database, session: Session, home: Path, demo: DemoR
     samples = _build_samples(view, timer)
     verdicts = _evaluate_criteria(demo_end, samples, detection_s, recovery_s) if timer is not None else ()
     unmet = [f"{v.criterion} did not hold" for v in verdicts if not v.passed]
-    failures = [*demo_end.deviations, *unmet] or ([f"it ended with code {demo_end.code}"] if demo_end.code else [])
+    failures = [*demo_end.deviations, *unmet] or ([f"exited with code {demo_end.code}"] if demo_end.code else [])
     record = resources.recording.path if resources.recording else None
     length_s = max(0.0, session.now() - demo.marks[0].t) if demo.marks else 0.0
     recent = [incident for incident in view.incidents if incident.ended is None or incident.ended >= zero]
@@ -143,7 +143,7 @@ async def store_demo_run(db: Database, session: Session, home: Path, demo: DemoR
         id=create_run_id(demo.began_wall),
         experiment=Experiment(
             title=f"{DEMO_TITLE_PREFIX}{demo.title}",
-            description="Played in chapters by `chaos-console demo`.",
+            description="Guided demo run by `chaos-console demo`.",
             type="demo",
             target=timer.title if timer is not None else "",
             hypothesis=DEMO_HYPOTHESIS,
@@ -158,7 +158,7 @@ async def store_demo_run(db: Database, session: Session, home: Path, demo: DemoR
         ),
         status=Status.FAILED if failures else Status.CONFIRMED,
         rollback=find_worst_outcome(reverts),
-        why="; ".join(failures) or "the demo was played to its end",
+        why="; ".join(failures) or "demo completed",
         project=resources.project,
         mode=resources.mode.value,
         began_wall=demo.began_wall,

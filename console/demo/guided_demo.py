@@ -120,7 +120,7 @@ class GuidedDemo:
         if not self._session.view().disarmed and await self._session.wait_until(
             lambda: bool(self._session.view().disarmed), MAX_DEMO_S
         ):
-            self._note_deviation("the kill switch ended the demo; press A to arm the console again")
+            self._note_deviation("the kill switch ended the demo; press A to re-arm")
             await self.abort()
 
     # -- the presenter ----------------------------------------------------------------------------------------------
@@ -174,7 +174,7 @@ class GuidedDemo:
     async def _go_back(self) -> None:
         self._stage.open_previous()
         if any(n >= self._stage.number for n in self._injected_chapters):
-            await self._revert_all("the presenter goes back")
+            await self._revert_all("returning to the previous chapter")
 
     async def _show_health(self, part: ScriptChapter) -> int | None:
         healthy = await self._stage.wait_until(self._is_healthy, SETTLE_S, skips=False)
@@ -184,8 +184,8 @@ class GuidedDemo:
             self._stage.show_caption(part.shown_caption)
         cluster = self._session.view().cluster
         self._stage.print_line(
-            f"{self._count_healthy_stores()} of {len(cluster.stores)} stores are Up, "
-            f"{cluster.leader or 'nobody'} leads PD"
+            f"{self._count_healthy_stores()} of {len(cluster.stores)} stores are Up, PD leader: "
+            f"{cluster.leader or 'none'}"
         )
         if not healthy:
             level = self._session.view().level.value
@@ -205,10 +205,10 @@ class GuidedDemo:
             self._stage.show_caption(f"The cluster is not healthy yet: {self._describe_unhealthy()}.")
         elif self._options.auto:
             command = shlex.join(["docker", "start", *(c.name for c in stopped_instances)])
-            self._stage.print_line(f"{names} does not run; with Docker, `{command}` starts it")
+            self._stage.print_line(f"{names} is not running; on Docker, start it with `{command}`")
             return False
         else:
-            self._stage.show_caption(f"The cluster is not whole: {names} does not run; space starts it.")
+            self._stage.show_caption(f"{names} is not running. Press space to start it.")
             await self._stage.wait_for_presenter(part, next_step=f"starts {names}")
             await start_instances(self._session, stopped_instances)
         return True
@@ -234,7 +234,7 @@ class GuidedDemo:
             self._stage.print_line(await self._session.operations.set_load(on=True))
         self._has_load = has_client(self._session.view().cluster) or await self._wait_for_foreign_load()
         if not self._has_load:
-            self._note_deviation("there is no load, so the demo does not wait for clients")
+            self._note_deviation("no workload is running, so the demo does not wait for clients")
             await self._stage.wait_for_presenter(part)
             return None
         enough = await self._stage.wait_until(
@@ -273,7 +273,7 @@ class GuidedDemo:
         result = await self._session.operations.inject(InjectionRequest(part.kind, target, part.params))
         if isinstance(result, Refusal):
             if result.code == part.refused:
-                self._stage.show_caption(f"The guard refuses: {result.reason}.")
+                self._stage.show_caption(f"Refused by the guard: {result.reason}.")
                 self._stage.print_line(f"refused, as expected ({result.code}): {result.reason}")
                 await self._stage.wait_for_presenter(part)
                 return None
@@ -286,7 +286,7 @@ class GuidedDemo:
         first = result[0]
         duration_s = first.expires_wall - first.began_wall
         self.fault_s = max(self.fault_s, duration_s)
-        self._stage.print_line(f"{first.kind} on {first.component} for at most {duration_s:.0f} s")
+        self._stage.print_line(f"{first.kind} on {first.component} for up to {duration_s:.0f}s")
         return None
 
     async def _show_application(self, part: ScriptChapter) -> None:
@@ -297,12 +297,12 @@ class GuidedDemo:
         def describe_result() -> str:
             cluster = session.cluster
             if cluster.application is None:
-                return "no application is probed"
+                return "no app probe configured"
             if cluster.application.end:
-                return f"the application has ended with {cluster.application.end}"
+                return f"app exited with {cluster.application.end}"
             served_s = cluster.t - find_cluster_return(list_cluster_outages(cluster), Period(began, cluster.t))
             if is_serving(cluster.application) and served_s >= SETTLE_S:
-                return "the cluster serves, and so does the application"
+                return "the cluster and the app are both available"
             return describe_lag(cluster)
 
         if await self._stage.wait_until(lambda: bool(describe_result()), RECOVERY_TIMEOUT_S):
@@ -328,14 +328,14 @@ class GuidedDemo:
             return sum(health.leader is None for health in evaluate_shown_regions(session.view()))
 
         if not await stage.wait_until(lambda: (session.view().cluster.region_list.at or 0.0) >= began, LIST_TIMEOUT_S):
-            stage.print_line("PD has not listed its regions")
+            stage.print_line("PD returned no region list")
         elif await stage.wait_until(lambda: count_leaderless() > 0, LOSS_TIMEOUT_S):
             stage.print_line(f"{pluralize(count_leaderless(), 'region')} without a leader")
             if await stage.wait_until(lambda: not count_leaderless(), ELECTION_TIMEOUT_S):
                 timer = session.view().timer
-                after = f", {session.now() - timer.zero:.0f} s after the fault" if timer is not None else ""
-                stage.show_caption(f"The stars have moved: every region has a leader again{after}.")
-                stage.print_line(f"each has elected a new one{after}")
+                after = f", {session.now() - timer.zero:.0f}s after the fault" if timer is not None else ""
+                stage.show_caption(f"Elections complete: every region has a leader again{after}.")
+                stage.print_line(f"new leaders elected{after}")
 
     async def _show_detection(self, part: ScriptChapter) -> None:
         deadline = self._options.detect_s
@@ -356,9 +356,9 @@ class GuidedDemo:
         timer = self._session.view().timer
         for lane in VANTAGE_LANES:
             at = dict(timer.lanes).get(lane) if timer else None
-            after = "not detected yet" if at is None or timer is None else f"{at - timer.zero:.1f} s"
+            after = "not detected yet" if at is None or timer is None else f"{at - timer.zero:.1f}s"
             self._stage.print_line(f"{name_vantage(lane, self._session.view().cluster):>9}  {after}")
-        message = f"nothing was detected within {deadline:.0f} s"
+        message = f"nothing was detected within {deadline:.0f}s"
         if not self._list_detected_lanes() and message not in self.deviations:
             self._note_deviation(message)
         async with run_meanwhile("what PD says", self._wait_for_pd(part)):
@@ -368,7 +368,9 @@ class GuidedDemo:
         missing = [captions.OBSERVER_BY_LANE[lane] for lane in part.lanes if lane not in self._list_detected_lanes()]
         timer = self._session.view().timer
         waited_s = self._session.now() - timer.zero if timer is not None else 0.0
-        self.skipped.append(f"the demo went on after {waited_s:.0f} s, before {' and '.join(missing)} showed the fault")
+        self.skipped.append(
+            f"the demo continued after {waited_s:.0f}s, before {' and '.join(missing)} detected the fault"
+        )
         self._stage.print_line(self.skipped[-1])
 
     async def _wait_for_pd(self, part: ScriptChapter) -> None:
@@ -421,10 +423,10 @@ class GuidedDemo:
             self._follow_explanation()
             self._stage.show_caption(captions.describe_explanations(self._explanations) or part.shown_caption)
             author = run.author if run.diagnosis else "rules"
-            self._stage.print_line(f"{author}: {best.fault} of {best.component}, {format_confidence(best.confidence)}")
+            self._stage.print_line(f"{author}: {best.fault} on {best.component}, {format_confidence(best.confidence)}")
             self._stage.print_line(best.narrative)
             if not best.is_over:
-                self._stage.print_line(f"do: {best.action}")
+                self._stage.print_line(f"action: {best.action}")
         await self._stage.wait_for_presenter(part)
 
     def _is_outdated(self, run: DiagnosisRun) -> bool:
@@ -433,11 +435,11 @@ class GuidedDemo:
         return verdict is not None and run.diagnosis is not None and verdict.fault != run.diagnosis.fault
 
     async def _revert_fault(self, part: ScriptChapter) -> None:
-        results = await self._revert_all("the demo reverts it")
+        results = await self._revert_all("demo revert step")
         if not results:
-            self._stage.show_caption("The fault has ended already, so nothing is left to revert.")
+            self._stage.show_caption("The fault already ended; there is nothing to revert.")
         for result in results:
-            outcome = f"{result.outcome.value} in {result.seconds:.1f} s"
+            outcome = f"{result.outcome.value} in {result.seconds:.1f}s"
             self._stage.print_line(f"{result.kind} on {result.component}: {outcome}")
             for message in result.verified:
                 self._stage.print_line(f"    {message}")
@@ -452,7 +454,7 @@ class GuidedDemo:
             await self._stage.wait_until(self._has_recovered, RECOVERY_TIMEOUT_S)
         self._is_recovered = self._session.view().level is Level.GREEN
         if results and not (self._guess.requested or self._guess.text):
-            healthy = "The cluster is healthy again, and nothing of the fault is left."
+            healthy = "The fault is fully reverted and the cluster is healthy."
             unhealthy = f"The fault is reverted, but the cluster is not healthy ({self._describe_unhealthy()})."
             self._stage.show_caption(healthy if self._is_recovered else unhealthy)
         self._stage.print_line(
@@ -501,10 +503,10 @@ class GuidedDemo:
         if self._check.summary:
             self._stage.print_line(self._check.summary)
         if run is not None and run.score is not None:
-            self._stage.print_line(f"the diagnosis compared with the truth: {run.score.format_marks()}")
+            self._stage.print_line(f"diagnosis vs. injected fault: {run.score.format_marks()}")
         for deviation in (*self.deviations, *self.skipped):
             self._stage.print_line(f"deviation: {deviation}")
-        self._stage.print_line(f"flight record: {self._session.view().record_path or 'none'}")
+        self._stage.print_line(f"recording: {self._session.view().record_path or 'none'}")
         await self._stage.wait_for_presenter(part)
 
     # -- output -----------------------------------------------------------------------------------------------------

@@ -55,48 +55,46 @@ DEFAULTS_BY_ACT = {
     ChapterAct.HEALTH: ActDefaults(
         ChapterFocus.TOPOLOGY,
         "Health",
-        "Each region of the data has copies on several stores, and a star marks its leader.",
+        "Each region is replicated across several stores. A star marks its leader.",
     ),
     ChapterAct.LOAD: ActDefaults(
         ChapterFocus.THROUGHPUT,
         "Load",
-        "Clients read and write all the time, and the chart shows how much they get done.",
+        "Clients read and write continuously. The chart shows their throughput.",
     ),
-    ChapterAct.INJECT: ActDefaults(ChapterFocus.TOPOLOGY, "Fault", "A fault is injected on purpose."),
+    ChapterAct.INJECT: ActDefaults(ChapterFocus.TOPOLOGY, "Fault", "The console injects a fault."),
     ChapterAct.REGIONS: ActDefaults(
         ChapterFocus.TOPOLOGY,
         "Elections",
-        "A region that loses its leader serves nobody until it has elected a new one.",
+        "A region that loses its leader is unavailable until it elects a new one.",
     ),
     ChapterAct.DETECT: ActDefaults(
-        ChapterFocus.TIMER, "Detection", "Who notices first: this console, or PD, the cluster's own control plane?"
+        ChapterFocus.TIMER, "Detection", "Who detects it first: the console or PD, the cluster's control plane?"
     ),
     ChapterAct.DIAGNOSE: ActDefaults(
         ChapterFocus.DIAGNOSIS,
         "Diagnosis",
-        "The console explains the failure from what it saw, without being told the fault.",
+        "The console diagnoses from symptoms alone, without knowing the injected fault.",
     ),
     ChapterAct.GUESS: ActDefaults(ChapterFocus.TOPOLOGY, "Your guess", "What is broken, and where?"),
     ChapterAct.CHECK: ActDefaults(
         ChapterFocus.THROUGHPUT,
         "Check",
-        "A check reads and writes keys of its own, and holds each answer against all others.",
+        "A consistency check reads and writes test keys and verifies every response.",
     ),
-    ChapterAct.VERDICT: ActDefaults(
-        ChapterFocus.THROUGHPUT, "Verdict", "Is any write lost while the regions elect new leaders?"
-    ),
+    ChapterAct.VERDICT: ActDefaults(ChapterFocus.THROUGHPUT, "Verdict", "Are any writes lost during leader elections?"),
     ChapterAct.STALE_READS: ActDefaults(
         ChapterFocus.THROUGHPUT,
         "Stale reads",
-        "To show that it can fail, the check asks followers, whose data may be old.",
+        "To prove that it can fail, the check now reads stale data from followers.",
     ),
     ChapterAct.APPLICATION: ActDefaults(
-        ChapterFocus.THROUGHPUT, "Failover", "The cluster will serve again by itself. Will the application?"
+        ChapterFocus.THROUGHPUT, "Failover", "The cluster will recover automatically. Will the app?"
     ),
     ChapterAct.REVERT: ActDefaults(
-        ChapterFocus.TOPOLOGY, "Revert", "The console reverts the fault, and verifies that the cluster is whole again."
+        ChapterFocus.TOPOLOGY, "Revert", "The console reverts the fault and verifies that the cluster has recovered."
     ),
-    ChapterAct.REPORT: ActDefaults(ChapterFocus.CARD, "Result", "The card shows what was measured."),
+    ChapterAct.REPORT: ActDefaults(ChapterFocus.CARD, "Result", "The summary shows the results."),
 }
 
 
@@ -157,9 +155,9 @@ def _build_script(tables: dict[str, Any]) -> Script:
     chapters = tables.get("chapter")
     script = toml_text.convert_tables({**tables, "chapter": []}, Script)
     if not 1 <= script.blast_radius <= MAX_LIMIT:
-        raise ValueError(f"blast_radius is {script.blast_radius}; it is 1 to {MAX_LIMIT} targets")
+        raise ValueError(f"blast_radius must be 1 to {MAX_LIMIT} targets, got {script.blast_radius}")
     if not isinstance(chapters, list) or not chapters:
-        raise ValueError("no chapter; each begins with [[chapter]]")
+        raise ValueError("no chapters; start each with [[chapter]]")
     return replace(script, chapter=tuple(_build_chapter(n, table) for n, table in enumerate(chapters, 1)))
 
 
@@ -176,21 +174,17 @@ def _build_chapter(number: int, table: Any) -> ScriptChapter:
 def _find_mistake(part: ScriptChapter) -> str | None:
     """Return one sentence about the first value that has the right type and still cannot be played."""
     if not 0 <= part.read_s <= MAX_READ_S:
-        return f"read_s is {part.read_s:g}; it is 0 to {MAX_READ_S:g} seconds"
+        return f"read_s must be 0 to {MAX_READ_S:g} seconds, got {part.read_s:g}"
     if part.does is not ChapterAct.INJECT:
         given_fields = [name for name in ("kind", "target", "params", "refused") if getattr(part, name)]
-        return (
-            f"{given_fields[0]} needs a chapter that injects; this one does {part.does.value!r}"
-            if given_fields
-            else None
-        )
+        return f"{given_fields[0]} requires an inject chapter, not {part.does.value!r}" if given_fields else None
     if not (part.kind and part.target):
-        return "it injects, so it needs a kind and a target"
+        return "an inject chapter requires kind and target"
     faults = FAULTS | {game_master.GAME_MASTER: game_master.GAME_MASTER_SPEC}
     if part.kind not in faults:
         return describe_not_found("kind", part.kind, faults)
     if part.refused and part.refused not in guard.REFUSAL_CODES:
-        return f"refused: {describe_not_found('code of the guard', part.refused, guard.REFUSAL_CODES)}"
+        return f"refused: {describe_not_found('refusal code', part.refused, guard.REFUSAL_CODES)}"
     return guard.describe_wrong_parameter(faults[part.kind], part.params)
 
 

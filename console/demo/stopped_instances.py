@@ -26,7 +26,7 @@ async def _list_startable_instances(session: Session) -> list[InstanceFacts]:
     try:
         instances = await actor.lab.list_instances()
     except PlatformError as error:
-        session.note(f"the lab cannot be read: {error}")
+        session.note(f"failed to inspect the lab: {error}")
         return []
     return [c for c in instances if c.role in CLUSTER_ROLES and c.labels.get(ALLOW_LABEL, "").lower() == "true"]
 
@@ -43,9 +43,9 @@ async def start_instances(session: Session, stopped_instances: list[InstanceFact
     actor = session.resources.actor
     if actor is None or not stopped_instances:
         return
-    session.note(f"{', '.join(c.service for c in stopped_instances)} did not run; the demo starts what it needs")
+    session.note(f"starting stopped components for the demo: {', '.join(c.service for c in stopped_instances)}")
     try:
         for instance in sorted(stopped_instances, key=lambda c: CLUSTER_ROLES.index(c.role)):
             await actor.lab.find_control(instance.id).start(instance.id)
     except PlatformError as error:
-        session.note(f"the lab could not be started: {error}")
+        session.note(f"failed to start the lab: {error}")

@@ -33,7 +33,7 @@ class TutorialStep(Struct, frozen=True):
         other_kinds = sorted(_list_injected_kinds(view) - {self.kind}) if self.kind else []
         if not other_kinds:
             return ""
-        return f"{other_kinds[0]} is injected, but {self.kind} is asked for: x reverts it, then try again. "
+        return f"You injected {other_kinds[0]}, but this step needs {self.kind}. Press x and try again. "
 
 
 def _list_injected_kinds(view: View) -> set[str]:
@@ -47,51 +47,51 @@ def _has_pd_noticed(view: View) -> bool:
 TUTORIAL_STEPS = (
     TutorialStep(
         "Break",
-        "Choose a store with j and k, press f, choose kill, and confirm the preview with enter.",
-        "The store is dead, and the timer shows who notices it when.",
+        "Select a store with j/k, press f, choose kill, then press enter to confirm.",
+        "The store is down. The timer shows when each source detects it.",
         lambda _, now: "kill" in _list_injected_kinds(now),
         kind="kill",
     ),
     TutorialStep(
         "Watch",
-        "Watch the timer until PD, the cluster's own control plane, has noticed the dead store.",
-        "Until now the cluster was wrong about its own state.",
+        "Watch the timer until PD, the cluster's control plane, notices that the store is down.",
+        "Until now, PD still reported the store as Up.",
         lambda _, now: _has_pd_noticed(now),
         ChapterFocus.TIMER,
     ),
     TutorialStep(
         "Ask",
-        "Read the diagnosis, show and hide its evidence with E, and then ask anew with d.",
-        "The rules that wrote it were never told what you did.",
+        "Read the diagnosis, toggle its evidence with E, then press d to rerun it.",
+        "The diagnosis rules never see what you injected.",
         lambda then, now: now.diagnosis is not None and now.diagnosis.started >= then.now,
         ChapterFocus.DIAGNOSIS,
     ),
     TutorialStep(
         "Revert",
-        "Press x to revert the fault that this pane lists.",
-        "COMPLETE means that the result was checked: the store runs, answers, and PD reports it as Up.",
+        "Press x to revert the active fault.",
+        "COMPLETE means the revert was verified: the store is running, responsive, and Up in PD.",
         lambda _, now: not now.active,
         ChapterFocus.FAULTS,
         needs_fault=True,
     ),
     TutorialStep(
         "Type",
-        "Type  :inject pause pd-leader  and enter, and confirm the preview with enter.",
-        "Every action has such a command, and tab completes it.",
+        "Type  :inject pause pd-leader  and press enter, then enter again to confirm.",
+        "Every action has a command, with tab completion.",
         lambda _, now: "pause" in _list_injected_kinds(now),
         kind="pause",
     ),
     TutorialStep(
         "The kill switch",
-        "ctrl+r reverts everything at once, from anywhere, without asking.",
-        "After it nothing can be injected until somebody arms the console and gives a reason.",
+        "Press ctrl+r on any screen to revert all faults immediately.",
+        "Fault injection is now disabled until you re-arm the console with a reason.",
         lambda _, now: bool(now.disarmed) and not now.active,
         ChapterFocus.FAULTS,
     ),
     TutorialStep(
         "Arm",
-        "Press A to arm the console again, and type a reason for the audit log.",
-        "That was all. ? shows every key where you are; q reverts everything, quits, and prints a card.",
+        "Press A to re-arm the console, and enter a reason for the audit log.",
+        "Tutorial complete. ? lists the keys; q reverts all faults, quits, and prints a summary.",
         lambda then, now: bool(then.disarmed) and not now.disarmed,
         ChapterFocus.FAULTS,
     ),
@@ -170,7 +170,7 @@ class Tutorial:
     def answer(self, text: str) -> str:
         """Reply that the tutorial asks no question."""
         del text
-        return "the tutorial asks no question"
+        return "the tutorial has no questions"
 
     async def abort(self) -> None:
         """End the tutorial; the console stays open."""

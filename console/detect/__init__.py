@@ -1,4 +1,4 @@
-"""Detectors, one for each vantage point and concern, and their fusion into incidents. They see observations alone.
+"""Runs detectors over observations and correlates their findings into incidents.
 
 The words of this package:
 

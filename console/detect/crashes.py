@@ -93,8 +93,8 @@ def _is_ordered(component: str, t: float, ordered_ends: Sequence[OrderedEnd], cl
 
 def _describe_exit_without_log(end: Finding) -> str:
     if end.fault is FaultWord.MEMORY:
-        return "the kernel killed it for lack of memory"
-    return f"it {EndReason.find_label(end.other)}, and no fault ordered that"
+        return "it was OOM-killed"
+    return f"it {EndReason.find_label(end.other)}, not caused by an injected fault"
 
 
 def list_incident_crashes(incident: Incident, cluster: Cluster) -> list[Crash]:

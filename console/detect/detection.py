@@ -195,7 +195,7 @@ class Detection:
             self.cluster = fold(self.cluster, obs)
         except Exception as error:  # an unexpected failure is reported, and the next observation is folded as usual
             if (name := f"fold of {obs.kind.partition('/')[0]}") not in self.failed_parts:
-                LOG.exception("%s failed; its further failures are not logged", name)
+                LOG.exception("%s failed; further failures are not logged", name)
                 self._report_failure(name, obs.t, error)
 
     def _remove_detector(self, detector: Detector, error: Exception) -> None:

@@ -26,13 +26,13 @@ CATCH_UP_S = 30.0  # after an outage, a store receives from its peers the data t
 class NoiseReason(Enum):
     """The reasons not to trust a signal. A busy host leaves it extreme findings; every other reason leaves none."""
 
-    CONSOLE_DELAYED = "the console itself is short of CPU time"
-    ALL_SILENT = "most processes miss answers, which points to their host or to the way there"
-    SCRAPE = "the one thread of the status port may be writing its page of metrics"
-    PD_UNREACHABLE = "PD's leader does not answer"
-    PD_NEW = "a new PD leader begins with old heartbeats"
-    RETRIES = "clients repeat requests, and stores catch up"
-    BUSY_HOST = "the host is short of CPU time, which slows every process"
+    CONSOLE_DELAYED = "the console is CPU-starved"
+    ALL_SILENT = "most processes are timing out, which suggests a host or network problem"
+    SCRAPE = "the single-threaded status port may be busy with a metrics scrape"
+    PD_UNREACHABLE = "the PD leader is not responding"
+    PD_NEW = "a new PD leader starts with stale heartbeats"
+    RETRIES = "clients are retrying and stores are catching up"
+    BUSY_HOST = "the host is overloaded, which slows every process"
 
 
 _TIMED_SIGNALS = (Signal.TIMEOUT, Signal.DELAY, Signal.PD, Signal.HEARTBEATS, Signal.PACE, Signal.READS)

@@ -163,47 +163,47 @@ _sign, _echo, _spread = (
 SYMPTOMS: Mapping[Symptom, SymptomRow] = {
     Symptom.CRASHED: _fact(Signal.STATE, Kind.OUTAGE, '{it} crashed with "{other}"'),
     Symptom.EXITED: _fact(Signal.STATE, Kind.OUTAGE, "{container} {other}"),
-    Symptom.RESTARTING: _fact(Signal.STATE, Kind.OUTAGE, "{container} [keeps|kept] being restarted"),
-    Symptom.STOPPING: _fact(Signal.ENGINE, Kind.OUTAGE, "{container} was asked to stop"),
-    Symptom.OOM: _fact(Signal.ENGINE, Kind.OUTAGE, "the kernel killed {it} at its memory limit"),
+    Symptom.RESTARTING: _fact(Signal.STATE, Kind.OUTAGE, "{container} [keeps|kept] restarting"),
+    Symptom.STOPPING: _fact(Signal.ENGINE, Kind.OUTAGE, "{container} got a stop signal"),
+    Symptom.OOM: _fact(Signal.ENGINE, Kind.OUTAGE, "{it} was OOM-killed at its memory limit"),
     Symptom.PAUSED: _fact(Signal.ENGINE, Kind.OUTAGE, "{container} [is|was] paused"),
     Symptom.NO_NETWORK: _fact(Signal.ENGINE, Kind.OUTAGE, "{container} [is|was] running without a network"),
     Symptom.CPU_LIMITED: _fact(Signal.ENGINE, Kind.CPU, "{its} CPU limit was cut to {other}"),
     Symptom.MEMORY_LIMITED: _fact(Signal.ENGINE, Kind.MEMORY, "{its} memory limit was cut to {value} MiB"),
-    Symptom.EVICTED: _fact(Signal.PD, Kind.SETTING, "a scheduler of PD [moves|moved] all leaders away from {it}"),
+    Symptom.EVICTED: _fact(Signal.PD, Kind.SETTING, "a PD scheduler [is evicting|evicted] all leaders from {it}"),
     Symptom.HELD_AS_SLOW: _fact(Signal.PD, Kind.SETTING, "PD {other} {it} because it was slow"),
     Symptom.STORE_LIMITED: _fact(
-        Signal.PD, Kind.SETTING, "{its} store limit was cut from {baseline} peers a minute to {value}"),
+        Signal.PD, Kind.SETTING, "{its} store limit was cut from {baseline} to {value} peers/min"),
     Symptom.SCHEDULING_STOPPED: _fact(Signal.PD, Kind.SETTING, "PD's {other}"),
     Symptom.LEADERS_SHUFFLED: _fact(Signal.PD, Kind.SETTING, "PD [runs|ran] shuffle-leader-scheduler"),
     Symptom.REGIONS_SHUFFLED: _fact(Signal.PD, Kind.SETTING, "PD [runs|ran] shuffle-region-scheduler"),
     Symptom.REGIONS_MERGED: _fact(Signal.PD, Kind.SETTING, "PD [runs|ran] random-merge-scheduler"),
     Symptom.UNPLACED: _fact(
-        Signal.PD, Kind.SETTING, "the rules [ask|asked] for {value} replicas of every region on {baseline} stores"),
+        Signal.PD, Kind.SETTING, "placement rules [require|required] {value} replicas per region on {baseline} stores"),
     Symptom.SNAPSHOTS_NEEDED: _fact(
-        Signal.METRICS, _NO_KIND, "{it} got whole copies (snapshots) of {value} of its regions"),
+        Signal.METRICS, _NO_KIND, "{it} received snapshots for {value} of its regions"),
     Symptom.VIOLATION: _fact(Signal.CLIENT, _NO_KIND, "{other}"),
 
     Symptom.FOREIGN_LOAD: SymptomRow(
         strength=EvidenceStrength.LOAD, signal=Signal.REQUESTS, timing=_AFTER_RETRIES, shows=Kind.LOAD,
         follows=_NO_KIND,
-        template="the stores [get|got] {value} times the load that our client explains"),
+        template="store load [is|was] {value} times what the workload sends"),
 
     Symptom.REFUSED: _sign(Signal.PORT, _BY_REFUSAL, Kind.OUTAGE, _NO_KIND, "{it} [refuses|refused] connections"),
     Symptom.CLOSED: _sign(Signal.PORT, _BY_REFUSAL, Kind.OUTAGE, _NO_KIND, "{it} closed an open connection"),
     Symptom.SILENT: _sign(
-        Signal.TIMEOUT, _BY_ANSWERS, Kind.OUTAGE, _PROCESS_KINDS, "{its} port [does|did] not answer"),
+        Signal.TIMEOUT, _BY_ANSWERS, Kind.OUTAGE, _PROCESS_KINDS, "{its} port [does|did] not respond"),
     Symptom.UNREACHABLE: _sign(
-        Signal.TIMEOUT, _BY_ANSWERS, Kind.OUTAGE, _PROCESS_KINDS, "{it} [cannot|could not] be reached"),
-    Symptom.NO_LINES: _sign(Signal.CLIENT, _BY_ANSWERS, Kind.OUTAGE, _NO_KIND, "{it} [prints|printed] nothing"),
+        Signal.TIMEOUT, _BY_ANSWERS, Kind.OUTAGE, _PROCESS_KINDS, "{it} [is|was] unreachable"),
+    Symptom.NO_LINES: _sign(Signal.CLIENT, _BY_ANSWERS, Kind.OUTAGE, _NO_KIND, "{it} [produces|produced] no output"),
     Symptom.PATCHY: _sign(
-        Signal.TIMEOUT, _BY_ANSWERS, Kind.PATH, _WORK_KINDS, "{value} % of the requests to {it} [get|got] no answer"),
+        Signal.TIMEOUT, _BY_ANSWERS, Kind.PATH, _WORK_KINDS, "{value}% of requests to {it} [time|timed] out"),
     Symptom.DELAYED: _sign(
         Signal.DELAY, _BY_ANSWERS, Kind.PATH, _WORK_KINDS,
-        "{it} [responds|responded] in {value} ms (normally {baseline} ms)"),
+        "{it} [responds|responded] in {value}ms (baseline {baseline}ms)"),
     Symptom.RESENDS: _sign(
-        Signal.PATH, _BY_COUNT, Kind.PATH, Kind.OUTAGE, "packets to {it} [have|had] to be sent again"),
-    Symptom.FAR: _sign(Signal.PATH, _BY_COUNT, Kind.PATH, Kind.OUTAGE, "a round trip to {it} [takes|took] {value} ms"),
+        Signal.PATH, _BY_COUNT, Kind.PATH, Kind.OUTAGE, "packets to {it} [are|were] retransmitted"),
+    Symptom.FAR: _sign(Signal.PATH, _BY_COUNT, Kind.PATH, Kind.OUTAGE, "the RTT to {it} [is|was] {value}ms"),
     Symptom.PEERS_SLOW: _sign(
         Signal.LINKS, _BY_SAMPLE, Kind.PATH, _WORK_KINDS | _RAFT_KINDS,
         "{its} links to the other stores [are|were] slow"),
@@ -211,92 +211,92 @@ SYMPTOMS: Mapping[Symptom, SymptomRow] = {
         Signal.METRICS, _BY_SAMPLE, Kind.PEER_LINK, _PROCESS_KINDS,
         "the other stores [report|reported] no link to {it}"),
     Symptom.THROTTLED: _sign(
-        Signal.ENGINE, _BY_COUNT, Kind.CPU, _NO_KIND, "{it} [is|was] throttled for {value} % of its working time"),
+        Signal.ENGINE, _BY_COUNT, Kind.CPU, _NO_KIND, "{it} [is|was] CPU-throttled {value}% of its busy time"),
     Symptom.FEWER_CORES: _sign(
         Signal.METRICS, _BY_GAUGE, Kind.CPU, _NO_KIND, "{its} CPU quota fell from {baseline} cores to {value}"),
     Symptom.DISK_WAITS: _sign(
         Signal.WAITS, _TWO_SCRAPES, Kind.DISK, _WORK_KINDS & ~Kind.PATH,
-        "a write to {its} log [takes|took] {value} ms (normally {baseline} ms)"),
+        "{its} Raft log writes [take|took] {value}ms (baseline {baseline}ms)"),
     Symptom.DISK_HANGS: _sign(
         Signal.METRICS, _BY_STANDSTILL, Kind.DISK, _NO_KIND,
-        "{it} [answers|answered], but [finishes|finished] no write"),
+        "{it} [responds|responded] but [completes|completed] no writes"),
     Symptom.DISK_FULL: _sign(
         Signal.METRICS, _BY_THE_MINUTE, Kind.DISK, _NO_KIND, "{it} [reports|reported] no space for writes"),
-    Symptom.NO_SPACE: _sign(Signal.PD, _BY_THE_MINUTE, Kind.DISK, _NO_KIND, "PD [sees|saw] no space left on {it}"),
+    Symptom.NO_SPACE: _sign(Signal.PD, _BY_THE_MINUTE, Kind.DISK, _NO_KIND, "PD [reports|reported] no space on {it}"),
     Symptom.LEADER_UNSTABLE: _sign(
-        Signal.MEMBERS, _BY_ANSWERS, Kind.SETTING, _NO_KIND, "PD's leader changed {value} times, in turn to {other}"),
+        Signal.MEMBERS, _BY_ANSWERS, Kind.SETTING, _NO_KIND, "the PD leader changed {value} times, to {other}"),
 
     Symptom.HEARTBEAT_LATE: _echo(
         Signal.HEARTBEATS, _BY_SAMPLE, Kind.PD_LINK | Kind.OUTAGE, _PROCESS_KINDS | Kind.DISK,
         "PD [gets|got] no heartbeat from {it}"),
     Symptom.DISCONNECTED: _echo(
         Signal.HEARTBEATS, _BY_SAMPLE, Kind.PD_LINK | Kind.OUTAGE, _PROCESS_KINDS | Kind.DISK,
-        "PD [calls|called] {it} {other}"),
+        "PD [reports|reported] {it} as {other}"),
     Symptom.LEADER_MOVED: _echo(
-        Signal.MEMBERS, _BY_ELECTION, Kind.SETTING, _RAFT_KINDS, "PD's leadership moved from {it} to {other}"),
+        Signal.MEMBERS, _BY_ELECTION, Kind.SETTING, _RAFT_KINDS, "PD leadership moved from {it} to {other}"),
     Symptom.CLIENT_REFUSED: _complaint("[is|was] refused by {it}"),
     Symptom.CLIENT_RESET: _complaint("had its connection reset by {it}"),
-    Symptom.CLIENT_NO_SUCH_HOST: _complaint("[finds|found] no address for {it}"),
+    Symptom.CLIENT_NO_SUCH_HOST: _complaint("[cannot|could not] resolve {it}"),
     Symptom.CLIENT_TIMED_OUT: _complaint("[times|timed] out connecting to {it}"),
-    Symptom.CLIENT_KEEPALIVE: _complaint("[gets|got] no keepalive answer from {it}"),
+    Symptom.CLIENT_KEEPALIVE: _complaint("[gets|got] no keepalive response from {it}"),
 
-    Symptom.CLIENT_DEADLINE: _complaint("[gets|got] no answer in time from {it}", EvidenceStrength.SPREAD),
+    Symptom.CLIENT_DEADLINE: _complaint("[times|timed] out waiting for {it}", EvidenceStrength.SPREAD),
     Symptom.SLOW: _spread(
         Signal.DELAY, _BY_TREND, Kind.PATH | Kind.CPU, _WORK_KINDS,
-        "{it} often [responds|responded] in {value} ms (normally {baseline} ms)"),
+        "{it} often [responds|responded] in {value}ms (baseline {baseline}ms)"),
     Symptom.CPU_WAITS: _spread(
         Signal.WAITS, _DRAWN_OUT, Kind.CPU, _WORK_KINDS | _RAFT_KINDS,
-        "{its} requests [wait|waited] {value} ms for a thread (normally {baseline} ms)"),
+        "{its} requests [wait|waited] {value}ms for a thread (baseline {baseline}ms)"),
     Symptom.COMMIT_WAITS: _spread(
         Signal.WAITS, _CATCHING_UP, Kind.PATH | Kind.DISK, _WORK_KINDS | _RAFT_KINDS,
-        "{its} commits [take|took] {value} ms (normally {baseline} ms)"),
+        "{its} commits [take|took] {value}ms (baseline {baseline}ms)"),
     Symptom.SLOW_SCORE: _spread(
         Signal.SCORES, _BY_SAMPLE, Kind.DISK, _WORK_KINDS | _RAFT_KINDS,
         "{its} slow score [is|was] {value} (1 is healthy)"),
     Symptom.NETWORK_SCORE: _spread(
         Signal.PD, _DRAWN_OUT, Kind.PEER_LINK | Kind.PATH, _PROCESS_KINDS,
-        "the other stores [rate|rated] their links to {it} as slow"),
+        "the other stores [report|reported] slow links to {it}"),
     Symptom.PEERS_PENDING: _spread(
         Signal.PD, Timing(20.0, 25.0, is_exact=False), Kind.PEER_LINK, _RAFT_KINDS,
-        "leaders left {it} although its heartbeats [arrive|arrived], and replicas [lag|lagged] behind"),
+        "leaders left {it} despite normal heartbeats, and replicas [lag|lagged] behind"),
     Symptom.UNHEALTHY: _spread(
         Signal.MEMBERS, _BY_COMPLAINT, Kind.OUTAGE, _RAFT_KINDS, "{other} [cannot|could not] reach {it}"),
     Symptom.LEADER_LOST: _spread(
-        Signal.MEMBERS, _BY_COMPLAINT, Kind.OUTAGE, _RAFT_KINDS, "no PD member [gets|got] an answer from the leader"),
+        Signal.MEMBERS, _BY_COMPLAINT, Kind.OUTAGE, _RAFT_KINDS, "no PD member [can|could] reach the leader"),
     Symptom.HOST_WAITS: _spread(
         Signal.METRICS, _DRAWN_OUT, Kind.LOAD, _HARM_KINDS,
-        "all stores [wait|waited] at least {value} times as long as usual"),
-    Symptom.STALLED: _spread(Signal.CLIENT, _AS_FELT, _HARM_KINDS, _NO_KIND, "{other} [get|got] nothing done"),
+        "latency on all stores [is|was] at least {value} times baseline"),
+    Symptom.STALLED: _spread(Signal.CLIENT, _AS_FELT, _HARM_KINDS, _NO_KIND, "{other} [are|were] stalled"),
     Symptom.UNSERVED: _spread(
         Signal.READS, _AS_FELT, _HARM_KINDS, _NO_KIND,
-        "{value} of {other} sampled regions [serve|served] no read, most of them led by {it}"),
+        "{value} of {other} sampled regions [are|were] unavailable, most led by {it}"),
     Symptom.READS_SLOW: _spread(
         Signal.PACE, _BY_TREND, _HARM_KINDS, _NO_KIND,
-        "a read from {it} [takes|took] {value} ms (normally {baseline} ms)"),
+        "a read from {it} [takes|took] {value}ms (baseline {baseline}ms)"),
     Symptom.FALLEN: _spread(
-        Signal.PACE, _AS_FELT, _HARM_KINDS, _NO_KIND, "throughput [is|was] {value} ops/s (normally {baseline})"),
+        Signal.PACE, _AS_FELT, _HARM_KINDS, _NO_KIND, "throughput [is|was] {value} ops/s (baseline {baseline})"),
     Symptom.CLIENT_SLOW: _spread(
-        Signal.PACE, _BY_TREND, _HARM_KINDS, _NO_KIND, "an operation [takes|took] {value} ms (normally {baseline} ms)"),
+        Signal.PACE, _BY_TREND, _HARM_KINDS, _NO_KIND, "client latency [is|was] {value}ms (baseline {baseline}ms)"),
 
-    Symptom.HANGS: _hint(Signal.TIMEOUT, _PROCESS_KINDS, "{it} [accepts|accepted] connections at its own address too"),
-    Symptom.OUT_OF_REACH: _hint(Signal.TIMEOUT, _PROCESS_KINDS, "packets to {its} own address [are|were] lost"),
-    Symptom.LONG_TAIL: _hint(Signal.DELAY, _WORK_KINDS | _RAFT_KINDS, "some of {its} answers [take|took] {value} ms"),
-    Symptom.ALL_LATE: _hint(Signal.DELAY, _NO_KIND, "most components [answer|answered] late in the same seconds"),
-    Symptom.QUEUED: _hint(Signal.PATH, _PROCESS_KINDS, "{its} packets [wait|waited] in a queue for up to {value} ms"),
+    Symptom.HANGS: _hint(Signal.TIMEOUT, _PROCESS_KINDS, "{it} also [accepts|accepted] direct connections"),
+    Symptom.OUT_OF_REACH: _hint(Signal.TIMEOUT, _PROCESS_KINDS, "packets sent to {its} direct address [are|were] lost"),
+    Symptom.LONG_TAIL: _hint(Signal.DELAY, _WORK_KINDS | _RAFT_KINDS, "some of {its} responses [take|took] {value}ms"),
+    Symptom.ALL_LATE: _hint(Signal.DELAY, _NO_KIND, "most components [are|were] slow at the same time"),
+    Symptom.QUEUED: _hint(Signal.PATH, _PROCESS_KINDS, "{its} packets [are|were] queued for up to {value}ms"),
     Symptom.CAPPED: _hint(
-        Signal.ENGINE, _PROCESS_KINDS | Kind.CLIENT_LINK, "{it} [sends|sent] a {other} {value} kB a second"),
-    Symptom.PD_LOST: _hint(Signal.METRICS, _PROCESS_KINDS | Kind.PD_LINK, "{its} own requests to PD [fail|failed]"),
+        Signal.ENGINE, _PROCESS_KINDS | Kind.CLIENT_LINK, "{it} [sends|sent] a {other} {value} kB/s"),
+    Symptom.PD_LOST: _hint(Signal.METRICS, _PROCESS_KINDS | Kind.PD_LINK, "{its} requests to PD [fail|failed]"),
     Symptom.LEADERS_LEFT: _hint(
         Signal.PD, _RAFT_KINDS | Kind.SETTING,
         "{its} leaders moved to {other}", Timing(MOMENT_S, 15.0, is_exact=False)),
     Symptom.LEADER_GONE: _hint(Signal.MEMBERS, Kind.OUTAGE, "the other members [are|were] refused by {it}"),
-    Symptom.CLOSING: _hint(Signal.MEMBERS, Kind.OUTAGE, "{it} said that it was shutting down"),
-    Symptom.ALL_BUSY: _hint(Signal.REQUESTS, Kind.LOAD, "the additional load [goes|went] to all stores that lead"),
+    Symptom.CLOSING: _hint(Signal.MEMBERS, Kind.OUTAGE, "{it} reported a shutdown"),
+    Symptom.ALL_BUSY: _hint(Signal.REQUESTS, Kind.LOAD, "the extra load [goes|went] to all stores with leaders"),
     Symptom.ONE_BUSY: _hint(Signal.REQUESTS, Kind.LOAD, "nearly all additional load [goes|went] to {other}"),
     Symptom.CARRIES_ALL: _hint(Signal.CLIENT, _HARM_KINDS, "{other} served nearly all clients before"),
     # A client notices a connection that broke long ago only when leaders move there, so this is no sign of a cause.
     Symptom.CLIENT_NO_CONNECTION: _complaint("[has|had] no usable connection to {it}", EvidenceStrength.HINT),
-    Symptom.CLIENT_BUSY: _complaint("[is|was] told to wait by {it}", EvidenceStrength.HINT),
+    Symptom.CLIENT_BUSY: _complaint("[gets|got] ServerIsBusy from {it}", EvidenceStrength.HINT),
     Symptom.CLIENT_PD_ERROR: _complaint("[gets|got] errors from {it}", EvidenceStrength.HINT),
 }
 # fmt: on

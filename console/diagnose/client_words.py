@@ -15,9 +15,9 @@ from console.model.client_stats import (
 )
 from console.util.formatting import format_duration, pluralize
 
-NOT_MEASURED = "What clients felt was not measured."
+NOT_MEASURED = "Client impact was not measured."
 OTHERS_NOT_MEASURED = "Other clients were not measured."
-_OWN_READS = "The console's own reads"
+_OWN_READS = "Read probes"
 
 
 def describe_client_stats(stats: ClientStats, *, is_open: bool) -> str:
@@ -48,13 +48,13 @@ def _describe_timestamp_stall(stall: Stall, *, is_open: bool) -> str:
     if not stall.has_happened:
         return ""
     if is_open and stall.present_s:
-        return f"No transaction can begin, as PD has given no timestamp for {_format_present_stall(stall)}."
-    return f"No transaction could begin for {_format_stall(stall)}, as PD gave no timestamp."
+        return f"TSO is unavailable; transactions have been blocked for {_format_present_stall(stall)}."
+    return f"TSO was unavailable, blocking transactions for {_format_stall(stall)}."
 
 
 def _describe_counted_stall(load: LoadStats, stall_s: float) -> str:
-    counter = "TiDB's" if load.counted_by == "tidb" else "the stores'"
-    return f"By {counter} counters, other clients stalled for about {format_duration(stall_s)}."
+    counter = "TiDB" if load.counted_by == "tidb" else "Store"
+    return f"{counter} metrics show other clients stalled for about {format_duration(stall_s)}."
 
 
 def _describe_read_stall(reads: ReadStats, *, is_open: bool) -> str:
@@ -63,17 +63,17 @@ def _describe_read_stall(reads: ReadStats, *, is_open: bool) -> str:
         return f"{_OWN_READS} have been stalled for {_format_present_stall(reads.stall)}, {scope}."
     if reads.stall.longest_s - reads.first_return_s > MIN_STALL_S:
         scope += f" (all of them for {format_duration(reads.first_return_s)})"
-    recovery_text = ", and are served again" if is_open else ""
+    recovery_text = ", and have recovered" if is_open else ""
     return f"{_OWN_READS} stalled for {_format_stall(reads.stall)}, {scope}{recovery_text}."
 
 
 def _describe_served_reads(waits: Waits, *, is_open: bool) -> str:
-    baseline_ops = f"(normally {format_figure(waits.baseline_ms)} ms)"
+    baseline_ops = f"(baseline {format_figure(waits.baseline_ms)}ms)"
     if is_open and waits.is_slow(waits.latest_ms):
-        return f"{_OWN_READS} take {format_figure(waits.latest_ms)} ms {baseline_ops}."
+        return f"{_OWN_READS} take {format_figure(waits.latest_ms)}ms {baseline_ops}."
     if waits.is_slow(waits.worst_ms):
-        return f"{_OWN_READS} took up to {format_figure(waits.worst_ms)} ms {baseline_ops}."
-    return f"{_OWN_READS} are served." if is_open else f"{_OWN_READS} did not stall."
+        return f"{_OWN_READS} took up to {format_figure(waits.worst_ms)}ms {baseline_ops}."
+    return f"{_OWN_READS} are succeeding." if is_open else f"{_OWN_READS} did not stall."
 
 
 def _describe_counters(load: LoadStats | None, *, is_open: bool) -> str:
@@ -83,72 +83,72 @@ def _describe_counters(load: LoadStats | None, *, is_open: bool) -> str:
     rate = load.latest if is_open else load.lowest
     if rate >= MIN_NORMAL_SHARE * load.baseline_ops:
         return ""
-    counter, unit = ("TiDB's", "statements/s") if load.counted_by == "tidb" else ("The stores'", "requests/s")
-    verb = "have fallen" if is_open else "fell"
-    return f"{counter} counters {verb} from {_format_rate(load.baseline_ops)} to {_format_rate(rate)} {unit}."
+    counter, unit = ("TiDB", "statements/s") if load.counted_by == "tidb" else ("Store", "requests/s")
+    verb = "has fallen" if is_open else "fell"
+    return f"{counter} throughput {verb} from {_format_rate(load.baseline_ops)} to {_format_rate(rate)} {unit}."
 
 
 def _describe_client(load: LoadStats, *, is_open: bool) -> str:
     """Return what a client has counted itself; empty while that is too little to say anything."""
     if load.counted_by == "application":
         return _describe_application(load.stall, is_open=is_open)
-    subject = "The check's clients" if load.counted_by == "check" else "Clients"
+    subject = "Check clients" if load.counted_by == "check" else "Clients"
     latest = _format_rate(load.latest)
     if is_open and load.stall.present_s:
         if not load.baseline_ops:
-            return f"{subject} get nothing done."
+            return f"{subject} are stalled."
         return f"{subject} have been stalled for {_format_present_stall(load.stall)}."
     if not load.baseline_ops:
-        return f"{subject} get {latest} ops/s." if is_open else ""
+        return f"{subject} are at {latest} ops/s." if is_open else ""
     if load.stall.has_happened or load.lowest < MIN_NORMAL_SHARE * load.baseline_ops:
         return f"{subject} {_describe_loss(load, load.baseline_ops, is_open=is_open)}."
     waits = load.waits
     if is_open and waits.is_slow(waits.latest_ms):
-        delay = f"{format_figure(waits.latest_ms)} ms (normally {format_figure(waits.baseline_ms)} ms)"
-        return f"{subject} get {latest} ops/s, but an operation takes {delay}."
+        delay = f"{format_figure(waits.latest_ms)}ms (baseline {format_figure(waits.baseline_ms)}ms)"
+        return f"{subject} are at {latest} ops/s, but latency is {delay}."
     if waits.is_slow(waits.worst_ms):
-        return f"{subject} were slowed: an operation took up to {format_figure(waits.worst_ms)} ms, at the usual rate."
+        return f"{subject} saw latency of up to {format_figure(waits.worst_ms)}ms at baseline throughput."
     if load.intervals < RECENT_INTERVALS:
         return ""
-    return f"{subject} keep their speed, at {latest} ops/s." if is_open else f"{subject} kept their speed."
+    return f"{subject} are unaffected at {latest} ops/s." if is_open else f"{subject} were unaffected."
 
 
 def _describe_application(stall: Stall, *, is_open: bool) -> str:
     if is_open and stall.present_s:
-        return f"The application has been stalled for {_format_present_stall(stall)}."
+        return f"The app has been stalled for {_format_present_stall(stall)}."
     if stall.has_happened:
-        return f"The application stalled for {_format_stall(stall)}{', and serves again' if is_open else ''}."
-    return "The application serves." if is_open else "The application did not stall."
+        return f"The app stalled for {_format_stall(stall)}{' and has recovered' if is_open else ''}."
+    return "The app is available." if is_open else "The app did not stall."
 
 
 def _describe_loss(load: LoadStats, baseline_ops: float, *, is_open: bool) -> str:
     """Return the worst that the clients felt, and while the incident is open what they get now, as a predicate."""
-    of_baseline = f"of their usual {_format_rate(baseline_ops)} ops/s"
+    of_baseline = f"ops/s (baseline {_format_rate(baseline_ops)})"
     lowest = _format_rate(load.lowest)
     latest = _format_rate(load.latest)
     stall_text = f"stalled for {_format_stall(load.stall)}" if load.stall.has_happened else ""
     if not is_open:
-        return stall_text or f"got {lowest} {of_baseline} at worst"
-    worst = stall_text or f"got {lowest} ops/s at worst"
+        return stall_text or f"dropped to {lowest} {of_baseline}"
+    worst = stall_text or f"dropped to {lowest} ops/s"
     if load.latest >= MIN_NORMAL_SHARE * baseline_ops:
         state = "catching up" if MIN_NORMAL_SHARE * load.latest > baseline_ops else "back"
         return f"{worst} and are {state} at {latest} ops/s"
     if not stall_text and load.lowest >= MIN_NORMAL_SHARE * load.latest:
-        return f"get {latest} {of_baseline}"
-    return f"{worst} and now get {latest} {of_baseline}"
+        return f"are at {latest} {of_baseline}"
+    return f"{worst} and are now at {latest} {of_baseline}"
 
 
 def _format_stall(stall: Stall) -> str:
     longest = format_duration(stall.longest_s)
     total = format_duration(stall.total_s)
-    details = ", ".join(filter(None, (stall.gap_words, "" if longest == total else f"{total} in all")))
+    details = ", ".join(filter(None, (stall.gap_words, "" if longest == total else f"{total} total")))
     return f"{longest} ({details})" if details else longest
 
 
 def _format_present_stall(stall: Stall) -> str:
     present = format_duration(stall.present_s)
     total = format_duration(stall.total_s)
-    return total if present == total else f"{present} ({total} in all)"
+    return total if present == total else f"{present} ({total} total)"
 
 
 def _format_rate(ops: float) -> str:

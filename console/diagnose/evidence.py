@@ -67,7 +67,7 @@ def format_evidence(finding: Finding, began: float, text: str = "", *, platform:
         platform: The name of the engine's vantage point.
     """
     after = round(finding.seen - began, 1) or 0.0  # never minus zero
-    return f"{platform if finding.vantage == DOCKER else finding.vantage} {after:+.1f} s: {text or finding.text}"
+    return f"{platform if finding.vantage == DOCKER else finding.vantage} {after:+.1f}s: {text or finding.text}"
 
 
 def list_candidates(incident: Incident, cluster: Cluster) -> tuple[str, ...]:
@@ -142,12 +142,12 @@ def _add_finding(evidence: Evidence, finding: Finding, began: float, end: float)
     if not finding.alone and SYMPTOMS[finding.symptom].signal in _NOISY_SIGNALS:
         evidence.weak.add(finding.symptom)
     if finding.symptom in _OUTAGE_SYMPTOMS and finding.times > 1:
-        line = format_evidence(finding, began, f"it came and went {finding.times} times")
+        line = format_evidence(finding, began, f"it flapped {finding.times} times")
         evidence.add_clue(Clue.FLAPS if finding.times >= MIN_FLAPS else Clue.TWICE, line)
     elif finding.symptom in _SILENCE_SYMPTOMS and lasted_s > SHORT_S:
         evidence.add_clue(Clue.LONG_SILENCE, line)
     elif finding.symptom is Symptom.REFUSED and not finding.active and lasted_s <= RESTART_S:
-        evidence.add_clue(Clue.CAME_BACK, f"its port answered again after {lasted_s:.0f} s")
+        evidence.add_clue(Clue.CAME_BACK, f"its port recovered after {lasted_s:.0f}s")
 
 
 def _add_signals(evidence: Evidence, cluster: Cluster, blind: bool) -> None:
@@ -185,21 +185,21 @@ def _add_healthy_signs(evidence: Evidence, cluster: Cluster, began: float) -> No
     clues = evidence.clues
     name = evidence.component
     if name in cluster.instances and cluster.instances[name].state != "unobservable":  # an exit would be a fact
-        evidence.add_clue(Clue.RUNNING, "its process runs")
+        evidence.add_clue(Clue.RUNNING, "its process is running")
         if Symptom.REFUSED in clues or Symptom.CLOSED in clues:
             evidence.add_clue(Clue.ALIVE_BUT_REFUSED, "its process is running but unreachable")
     comparison = compare_throughput(cluster.workload, began) if evidence.elapsed > MOMENT_S else None
     is_felt = any(symptom in clues for symptom in CLIENT_SYMPTOMS)
     if comparison is not None and not is_felt and comparison[1] >= HEALTHY_THROUGHPUT * comparison[0]:
-        by_servers = "the servers count as many requests as before"
+        by_servers = "server request rates are unchanged"
         evidence.add_clue(
-            Clue.CLIENTS_FINE, by_servers if cluster.workload.by_stores else "the clients keep their throughput"
+            Clue.CLIENTS_FINE, by_servers if cluster.workload.by_stores else "client throughput is unchanged"
         )
     if (store := cluster.stores.get(name)) is None:
         return
     is_missed = any(symptom in clues for symptom in (*_OUTAGE_SYMPTOMS, Symptom.PATCHY))
     if not is_missed and _is_answering(store, cluster) and evidence.elapsed >= MOMENT_S:
-        evidence.add_clue(Clue.ANSWERING, "its status port answers")
+        evidence.add_clue(Clue.ANSWERING, "its status port responds")
     is_late = Symptom.HEARTBEAT_LATE in clues or Symptom.DISCONNECTED in clues
     if store.pd and store.pd.state == "Up" and not is_late and evidence.elapsed >= MIN_FRESH_S:
         evidence.add_clue(Clue.HEARTBEATS_FRESH, "PD gets its heartbeats on time")
@@ -247,15 +247,15 @@ def _add_shape(evidence: Evidence, incident: Incident, cluster: Cluster, end: fl
     spread = pstdev(rates) / fmean(rates)
     is_trickle = share < NEXT_TO_NOTHING and median(rates) >= TRICKLE_OPS
     for clue, is_present, text in (
-        (Clue.NEXT_TO_NOTHING, share < NEXT_TO_NOTHING, "next to nothing gets through"),
-        (Clue.TRICKLE, is_trickle, "some requests still get through"),
-        (Clue.EVEN, is_trickle and spread < EVEN_SPREAD, "the few requests get through evenly"),
-        (Clue.PLATEAU, share >= NEXT_TO_NOTHING and spread < FLAT_SPREAD, "the lower throughput is constant"),
-        (Clue.RAGGED, share >= NEXT_TO_NOTHING and spread > RAGGED_SPREAD, "the throughput is ragged"),
+        (Clue.NEXT_TO_NOTHING, share < NEXT_TO_NOTHING, "throughput is near zero"),
+        (Clue.TRICKLE, is_trickle, "some requests still succeed"),
+        (Clue.EVEN, is_trickle and spread < EVEN_SPREAD, "throughput is very low but steady"),
+        (Clue.PLATEAU, share >= NEXT_TO_NOTHING and spread < FLAT_SPREAD, "throughput is lower but flat"),
+        (Clue.RAGGED, share >= NEXT_TO_NOTHING and spread > RAGGED_SPREAD, "throughput is erratic"),
         (
             Clue.PART,
             NEXT_TO_NOTHING <= share < MAX_PART and FLAT_SPREAD <= spread <= RAGGED_SPREAD,
-            "part of it is left",
+            "some throughput remains",
         ),
     ):
         if is_present:

@@ -28,7 +28,7 @@ from .rules import is_stop_unsettled
 from .signatures import Signature, load_signatures
 
 UNKNOWN_FAULT = FaultWord.UNKNOWN
-FELT_ELSEWHERE = "What clients felt meanwhile is told with another incident."
+FELT_ELSEWHERE = "Client impact is reported under another incident."
 MIN_RIVAL_CONFIDENCE = 0.1  # a less likely rival does not count
 MIN_CERTAIN_CONFIDENCE = 0.6  # below this the first sentence says that the name is uncertain
 MAX_NAMED = 3  # components in a message
@@ -80,7 +80,7 @@ def _build_ambiguity(a: Hypothesis, b: Hypothesis, prefixes: tuple[str, str]) ->
     decider = next((h for h in (a, b) if h.fault in signatures and signatures[h.fault].probe), a)
     signature = signatures.get(decider.fault, signatures[UNKNOWN_FAULT])
     return Ambiguity(
-        between=(f"{prefixes[0]}{a.fault} of {a.component}", f"{prefixes[1]}{b.fault} of {b.component}"),
+        between=(f"{prefixes[0]}{a.fault} on {a.component}", f"{prefixes[1]}{b.fault} on {b.component}"),
         component=decider.component,
         test=decider.test or signature.confirm,
         probe=signature.probe,
@@ -251,7 +251,7 @@ def _describe_finding(finding: Finding, incident: Incident, noun: str, *, is_nam
 def _describe_clients(incident: Incident, stats: ClientStats, now: float) -> str:
     """Return what the clients feel now and felt at worst, as far as that was measured."""
     if any(f.symptom is Symptom.NO_LINES or f.fault is FaultWord.CLIENT_PAUSED for f in incident.findings):
-        return "The throughput of that time is unknown." if incident.cause_ended else "The throughput is unknown."
+        return "Throughput at the time is unknown." if incident.cause_ended else "Throughput is unknown."
     is_open = incident.ended is None
     if is_open and now - incident.began < MOMENT_S and (stats.load is None or not stats.load.is_by_client):
         return ""  # no stall can have been measured yet
@@ -270,14 +270,14 @@ def _describe_response(
     elif len(names) == 1 and names[0] in cluster.members:
         yield _describe_pd_response(names[0], finding_by_symptom, incident, cluster)
     if lasts and best_hypothesis.fault != FaultWord.QUORUM_LOSS and find_lost_majority(cluster) is role:
-        yield "PD has lost its majority." if role is Role.PD else f"The {role.plural} have lost their majority."
+        yield "PD has lost quorum." if role is Role.PD else f"The {role.plural} have lost quorum."
     if before := incident.restarted_before:
         others_text = join_words(before) if len(before) <= MAX_NAMED else f"{len(before)} others"
         yield f"It is part of a rolling restart, after {others_text}."
     if incident.cause_ended is not None and incident.ended is None:
-        yield "The cause is gone, and the cluster is recovering."
+        yield "The cause has cleared; the cluster is recovering."
     elif incident.cause_ended is not None and incident.ended is not None and incident.ended - incident.cause_ended >= 1:
-        yield f"The recovery took another {format_duration(incident.ended - incident.cause_ended)}."
+        yield f"Recovery took another {format_duration(incident.ended - incident.cause_ended)}."
 
 
 def _describe_store_response(
@@ -288,9 +288,9 @@ def _describe_store_response(
     if left is not None:
         yield f"Its {'only leader' if left.value == 1 else f'{left.value:,.0f} leaders'} moved to {left.other}."
     elif lasts and pd is not None and (leaders := count_leaders(cluster, pd)) is not None:
-        yield f"PD still counts {pluralize(leaders, 'leader')} on it." if leaders else "It leads no region."
+        yield f"PD still reports {pluralize(leaders, 'leader')} on it." if leaders else "It has no leaders."
     if lasts and pd is not None and pd.state in ("Disconnected", "Down"):
-        yield f"PD calls it {pd.state}."
+        yield f"PD reports it as {pd.state}."
 
 
 def _describe_pd_response(name: str, findings: Mapping[Symptom, Finding], incident: Incident, cluster: Cluster) -> str:
@@ -299,20 +299,20 @@ def _describe_pd_response(name: str, findings: Mapping[Symptom, Finding], incide
     leader_moved = findings.get(Symptom.LEADER_MOVED)
     successor = leader_moved.other if leader_moved else cluster.leader
     if leader_lost is not None and leader_lost.alone and leader_lost.active:
-        return f"It was PD's leader, and PD has had none for {format_duration(cluster.t - leader_lost.onset)}."
+        return f"It was the PD leader; PD has had no leader for {format_duration(cluster.t - leader_lost.onset)}."
     if leader_lost is not None and leader_lost.alone and leader_lost.cleared is not None:
         takeover = f", until {successor} took over" if successor not in (None, name) else ""
         return (
-            "It was PD's leader, "
-            f"and PD had none for {format_duration(leader_lost.cleared - leader_lost.onset)}{takeover}."
+            "It was the PD leader; PD had no leader for "
+            f"{format_duration(leader_lost.cleared - leader_lost.onset)}{takeover}."
         )
     if leader_moved is not None or _has_handed_over(name, incident, cluster):
-        return f"{successor} took over as PD's leader."
+        return f"{successor} took over as PD leader."
     if incident.cause_ended is not None or cluster.leader is None:
         return ""
     if leader_lost is not None and (leader_lost.active or cluster.leader != name):
-        return "It was PD's leader."
-    return "It is PD's leader." if cluster.leader == name else f"It is a follower, and {cluster.leader} leads PD."
+        return "It was the PD leader."
+    return "It is the PD leader." if cluster.leader == name else f"It is a follower; the PD leader is {cluster.leader}."
 
 
 def _has_handed_over(name: str, incident: Incident, cluster: Cluster) -> bool:

@@ -66,7 +66,9 @@ def parse_condition(text: str) -> AbortCondition:
     metric = match["metric"]
     unit = match["unit"] or ""
     if metric not in _UNITS_BY_METRIC:
-        raise AbortError(f"abort condition {text!r}: no metric {metric!r}; there are {', '.join(_UNITS_BY_METRIC)}")
+        raise AbortError(
+            f"abort condition {text!r}: unknown metric {metric!r}; available: {', '.join(_UNITS_BY_METRIC)}"
+        )
     if unit not in _UNITS_BY_METRIC[metric]:
         wanted_units = " or ".join(u or "no unit" for u in _UNITS_BY_METRIC[metric])
         raise AbortError(f"abort condition {text!r}: {metric} is measured in {wanted_units}")
@@ -121,7 +123,7 @@ def start_watch(conditions: Iterable[str], cluster: Cluster, default_conditions:
     ops = measure_baseline_ops(cluster)
     for condition in requested_conditions:
         if condition.metric == "throughput" and condition.unit == "%" and not ops:
-            raise AbortError(f"abort condition {condition}: there is no throughput to take a share of")
+            raise AbortError(f"abort condition {condition}: a percentage requires baseline throughput")
     return AbortWatch(
         tuple(dict.fromkeys([*requested_conditions, *(parse_condition(t) for t in default_conditions)])), ops
     )

@@ -119,8 +119,8 @@ def describe_lag(cluster: Cluster) -> str:
     served_s = stall.ended - find_cluster_return(cluster_outages, stall)
     if served_s < MIN_STALL_S or find_lag(cluster_outages, stall).seconds <= application.within_s:
         return ""
-    serves = "serves again" if stalled_s - served_s > MIN_STALL_S else "serves"
-    return f"the cluster {serves}, and the application has not for {format_duration(stalled_s)}"
+    serves = "has recovered" if stalled_s - served_s > MIN_STALL_S else "is available"
+    return f"the cluster {serves}, but the app is still down after {format_duration(stalled_s)}"
 
 
 def clip_periods(periods: Iterable[Period], limits: Period) -> list[Period]:

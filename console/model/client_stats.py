@@ -77,7 +77,7 @@ class Waits(Struct, frozen=True):
 
     def summarize(self) -> str:
         """Return the worst in a few words; empty if clients did not feel it."""
-        return f"slowed to {self.worst_ms:,.0f} ms a request" if self.is_slow(self.worst_ms) else ""
+        return f"slowed to {self.worst_ms:,.0f}ms latency" if self.is_slow(self.worst_ms) else ""
 
 
 class LoadStats(Struct, frozen=True):
@@ -150,7 +150,7 @@ class ClientStats(Struct, frozen=True):
         if not stall.has_happened:
             return requests
         bound = " or more" if stall.present_s and not is_final else ""
-        return f"no transaction could begin for {format_duration(stall.longest_s)}{bound}, {requests}"
+        return f"transactions blocked for {format_duration(stall.longest_s)}{bound}, {requests}"
 
     def _summarize_requests(self, subject: str, *, is_final: bool) -> str:
         is_growing = not is_final and any(part and part.stall.present_s for part in (self.load, self.reads))
@@ -158,19 +158,19 @@ class ClientStats(Struct, frozen=True):
         load = self.load
         reads = self.reads
         if load is not None and load.counted_by == "application":
-            return f"application {load.stall.summarize(bound) if load.stall.has_happened else 'did not stall'}"
+            return f"app {load.stall.summarize(bound) if load.stall.has_happened else 'did not stall'}"
         if load is not None and load.is_by_client and load.stall.has_happened:
             return f"{subject}{load.stall.summarize(bound)}"
         if self.longer_stall_s is not None:
             return f"{subject}stalled about {format_duration(self.longer_stall_s)}{bound}"
         if reads is not None and reads.stall.has_happened:
-            return f"own reads {reads.stall.summarize(bound)}"
+            return f"read probes {reads.stall.summarize(bound)}"
         if load is not None and load.is_by_client and load.baseline_ops and load.intervals >= RECENT_INTERVALS:
             if load.lowest < MIN_NORMAL_SHARE * load.baseline_ops:
-                return f"{subject}slowed by {100 * (1 - load.lowest / load.baseline_ops):.0f} %"
-            return f"{subject}{load.waits.summarize() or 'kept their speed'}"
+                return f"{subject}slowed by {100 * (1 - load.lowest / load.baseline_ops):.0f}%"
+            return f"{subject}{load.waits.summarize() or 'unaffected'}"
         if reads is not None and reads.is_whole:
-            return f"own reads {reads.waits.summarize() or 'did not stall'}"
+            return f"read probes {reads.waits.summarize() or 'did not stall'}"
         return f"{subject}not measured"
 
 

@@ -10,7 +10,7 @@ def describe_parts(view: View) -> str:
     """Return the system's members, stores and regions, and the faults that work here, as a list."""
     cluster = view.cluster
     followers = [n for n in sorted(cluster.members, key=natural_sort_key) if n != cluster.leader]
-    members = [f"{cluster.leader} (leads)", *followers] if cluster.leader else followers
+    members = [f"{cluster.leader} (leader)", *followers] if cluster.leader else followers
     lines = [f"PD members: {', '.join(members) or 'none'}"]
     for name in sorted(cluster.stores, key=natural_sort_key):
         pd = cluster.stores[name].pd
@@ -24,4 +24,4 @@ def describe_parts(view: View) -> str:
 def build_faults_title(view: View) -> str:
     """Return the title of the list of faults. A read-only session does not check which of them work."""
     is_checked = all(e.availability.known for e in view.faults)
-    return "Faults that work here" if is_checked else "Faults (`chaos-console faults` checks which work here)"
+    return "Available faults" if is_checked else "Faults (`chaos-console faults` checks availability)"

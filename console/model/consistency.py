@@ -70,7 +70,7 @@ class Verdict(LabeledEnum):
 
     VALID = "valid"
     VIOLATED = "violated"
-    UNKNOWN = "unknown"  # out of budget
+    UNKNOWN = "unknown", "inconclusive"  # out of budget
     NOT_TESTED = "not tested"
 
 
@@ -135,7 +135,7 @@ class CheckState(Struct, frozen=True):
         """Return the warning about stores that lead none of its keys; empty if there is none."""
         if not self.unled:
             return ""
-        return f"no key of the check is led by {join_words(self.unled)}, so a fault there would test nothing"
+        return f"no checked key has its leader on {join_words(self.unled)}, so a fault there would test nothing"
 
     def draw_lanes(self, began: float, cell_s: float, cells: int) -> list[str]:
         """Return a lane for each client from `began` on. A cell shows the worst that happened in it."""
@@ -162,7 +162,7 @@ class CheckState(Struct, frozen=True):
         tested_count = sum(tick.tested for tick in self.ticks if tick.ended > began and tick.began < ended_at)
         if self.analysis.verdict is not Verdict.VALID or tested_count >= MIN_TESTED_OPERATIONS:
             return self.analysis
-        reason = f"{pluralize(tested_count, 'operation')} met the fault, and {MIN_TESTED_OPERATIONS} are needed"
+        reason = f"{pluralize(tested_count, 'operation')} overlapped the fault; {MIN_TESTED_OPERATIONS} required"
         return Analysis(Verdict.NOT_TESTED, reason, (), self.analysis.checked, self.analysis.unknown)
 
 

@@ -20,7 +20,7 @@ CRASH_SIGNALS: Mapping[float | None, str] = MappingProxyType(
 class EndReason(LabeledEnum):
     """How a process without an exit code ended, according to its log. Flight records store the value."""
 
-    SILENT = "ended without a shutdown"
+    SILENT = "ended without a shutdown", "exited abruptly"
     SHUT_DOWN = "shut down"
 
 

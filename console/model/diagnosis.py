@@ -117,12 +117,12 @@ class Diagnosis(Struct, frozen=True):
     @property
     def summary(self) -> str:
         """Fault, component and confidence in a few words."""
-        return f"{self.fault} of {self.component} ({format_confidence(self.confidence)})"
+        return f"{self.fault} on {self.component} ({format_confidence(self.confidence)})"
 
 
 def format_confidence(confidence: float) -> str:
     """Return a confidence as one reads it aloud."""
-    return f"{100 * confidence:.0f} % sure"
+    return f"{100 * confidence:.0f}% confidence"
 
 
 def remove_delay(evidence: str) -> str:
@@ -143,16 +143,16 @@ class DiagnosisScore(Struct, frozen=True):
         """Return the score as reports have it: `kind ✓ component ✓ onset 0.3 s off`."""
         kind = "✓" if self.is_kind_correct else "✗"
         component = "✓" if self.is_component_correct else "✗"
-        onset = "" if self.onset_error_s is None else f" onset {self.onset_error_s:.1f} s off"
-        return f"kind {kind}{format_answer_word(self.kind)} component {component}{onset}"
+        onset = "" if self.onset_error_s is None else f" onset {self.onset_error_s:.1f}s off"
+        return f"type {kind}{format_answer_word(self.kind)} component {component}{onset}"
 
     def describe_outcome(self) -> str:
         """Return the injected fault, and whether the diagnosis has named it."""
         fault = f"{self.kind}{format_answer_word(self.kind)} on {self.component}"
         if not self.is_kind_correct:
-            return f"{fault}; the diagnosis did not name this fault"
+            return f"{fault}; the diagnosis missed this fault"
         if not self.is_component_correct:
-            return f"{fault}; the diagnosis named another component"
+            return f"{fault}; diagnosed on the wrong component"
         return f"{fault}, as diagnosed"
 
 

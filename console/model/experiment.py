@@ -179,7 +179,7 @@ class Step(Struct, frozen=True):
     def summary(self) -> str:
         """A short description of the activity."""
         if self.injects:
-            share = "" if self.percent is None else f", all clients together at {self.percent:g} % of the peak"
+            share = "" if self.percent is None else f", total load at {self.percent:g}% of peak"
             return f"{self.kind} on {self.target}{share}"
         if self.reverted_kind:
             return f"revert {self.reverted_kind}"
@@ -252,7 +252,7 @@ class Experiment(Struct, frozen=True):
 
     def add_approver(self, approver: str) -> Experiment:
         """Return the experiment with the person who approves this run, if it needs one. Empty: nobody was asked."""
-        addition = f"; {approver}" if approver else ", in the file; nobody was asked"
+        addition = f"; {approver}" if approver else ", in the file; not confirmed interactively"
         return replace(self, approved_by=self.approved_by + addition) if self.approved_by else self
 
     @property

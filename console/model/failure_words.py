@@ -9,11 +9,11 @@ import re
 _WORDS_BY_PATTERN = tuple(
     (re.compile(rf"(?:^|(?<=: ))(?:{pattern}).*"), words)
     for pattern, words in (
-        (r"Connect(?:ionRefused)?Error\b.*(?:No route|unreachable)|ConnectTimeout\b", "it cannot be reached"),
-        (r"Connect(?:ionRefused)?Error\b", "it refuses connections"),
-        (r"(?:ReadTimeout|WriteTimeout|TimeoutError)\b", "it does not answer"),
-        (r"(?:RemoteProtocolError|ReadError|WriteError|ConnectionResetError)\b", "it closed the connection"),
-        (r"5\d\d .*(?:ErrRedirect|ErrSendRequest|no leader)", "it cannot reach PD's leader"),
+        (r"Connect(?:ionRefused)?Error\b.*(?:No route|unreachable)|ConnectTimeout\b", "unreachable"),
+        (r"Connect(?:ionRefused)?Error\b", "connection refused"),
+        (r"(?:ReadTimeout|WriteTimeout|TimeoutError)\b", "no response"),
+        (r"(?:RemoteProtocolError|ReadError|WriteError|ConnectionResetError)\b", "connection closed"),
+        (r"5\d\d .*(?:ErrRedirect|ErrSendRequest|no leader)", "PD leader unreachable"),
     )
 )
 

@@ -133,9 +133,9 @@ HIDDEN_NAME = "hidden"  # stands for the kind and the targets of a fault that th
 HIDDEN_TITLE = "a hidden fault"
 SAME_REQUEST_S = 1.0  # between the plans for the targets of one request
 DETACHED_OWNER = "detached"
-ASKED_FOR = "asked for"  # the reason of a revert that the operator asked for
-DURATION_OVER = "its duration is over"  # the reason of a revert that nobody asked for
-ENDED_EARLY = "it ended early"  # begins the reason of a revert that only clears up
+ASKED_FOR = "requested"  # the reason of a revert that the operator asked for
+DURATION_OVER = "duration expired"  # the reason of a revert that nobody asked for
+ENDED_EARLY = "ended early"  # begins the reason of a revert that only clears up
 
 
 class InjectionState(LabeledEnum):
@@ -153,7 +153,7 @@ class InjectionState(LabeledEnum):
     REVERTING = "reverting"  # a revert has begun, or has to be repeated
     WATCHED = "watched"  # reverted, but the injecting call may still land
     REVERTED = "reverted"
-    GONE = "gone-with-target"  # the instance was removed, and the fault with it
+    GONE = "gone-with-target", "target removed"  # the instance was removed, and the fault with it
     PARTIAL = "partial"  # reverted, but something did not recover
     FAILED = "failed"  # could not be reverted
 
@@ -185,19 +185,19 @@ class InjectionEvent(Enum):
     revert may begin in every state (`before` is None) and its result is always stored, since reverting is idempotent.
     """
 
-    CALL_BEGAN = _OWNER, InjectionState.INTENT, InjectionState.APPLYING, "the engine is about to be called"
-    CALL_ANSWERED = _OWNER, InjectionState.APPLYING, InjectionState.APPLIED, "the engine has carried out the call"
-    EFFECT_FOUND = _OWNER, InjectionState.APPLIED, InjectionState.VERIFIED, "the effect was read back"
+    CALL_BEGAN = _OWNER, InjectionState.INTENT, InjectionState.APPLYING, "the platform call is about to start"
+    CALL_ANSWERED = _OWNER, InjectionState.APPLYING, InjectionState.APPLIED, "the platform call completed"
+    EFFECT_FOUND = _OWNER, InjectionState.APPLIED, InjectionState.VERIFIED, "the effect was verified"
     ENDED_ITSELF = _OWNER, InjectionState.APPLIED, InjectionState.REVERTED, "the fault ended with the call"
     WITHDRAWN = _ANYONE, InjectionState.INTENT, InjectionState.REVERTED, "the revert came before the call"
     REVERT_BEGAN = _ANYONE, None, InjectionState.REVERTING, "a revert begins"
-    REVERT_POSTPONED = _ANYONE, None, InjectionState.REVERTING, "the revert has to be repeated"
-    RECOVERED_EARLY = _ANYONE, None, InjectionState.WATCHED, "all is well, but the call may still land"
-    RECOVERED = _ANYONE, None, InjectionState.REVERTED, "all is well again"
-    TARGET_REMOVED = _ANYONE, None, InjectionState.GONE, "the container was removed, and the fault with it"
-    NOT_RECOVERED = _ANYONE, None, InjectionState.PARTIAL, "the fault is reverted, but the target is not well"
-    NOT_CONFIRMED = _ANYONE, None, InjectionState.PARTIAL, "the platform has accepted the revert, but not confirmed it"
-    REVERT_FAILED = _ANYONE, None, InjectionState.FAILED, "the fault could not be reverted"
+    REVERT_POSTPONED = _ANYONE, None, InjectionState.REVERTING, "the revert must be retried"
+    RECOVERED_EARLY = _ANYONE, None, InjectionState.WATCHED, "healthy, but the call may still take effect"
+    RECOVERED = _ANYONE, None, InjectionState.REVERTED, "the target recovered"
+    TARGET_REMOVED = _ANYONE, None, InjectionState.GONE, "the fault was removed with its container"
+    NOT_RECOVERED = _ANYONE, None, InjectionState.PARTIAL, "reverted, but the target is unhealthy"
+    NOT_CONFIRMED = _ANYONE, None, InjectionState.PARTIAL, "the platform accepted the revert but has not confirmed it"
+    REVERT_FAILED = _ANYONE, None, InjectionState.FAILED, "the revert failed"
 
     def __init__(self, by: str, before: InjectionState | None, after: InjectionState, meaning: str) -> None:
         self.by = by

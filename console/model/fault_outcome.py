@@ -7,10 +7,10 @@ from msgspec import Struct
 from .client_stats import build_client_stats
 from .view import Timer, View
 
-NOT_NAMED = "not named"
+NOT_NAMED = "undiagnosed"
 NOT_INJECTED = "not injected here"
 REVERTED_FIRST = "reverted before PD noticed"
-OVER_FIRST = "over before PD noticed"  # of a fault that ends by itself
+OVER_FIRST = "ended before PD noticed"  # of a fault that ends by itself
 DURING_ANOTHER = "during another fault"
 
 
@@ -31,12 +31,12 @@ class FaultOutcome(Struct, frozen=True):
     def detection(self) -> str:
         """How soon it was seen, in a few words."""
         if self.began_before_session:
-            return "there before the session"
+            return "predates the session"
         if not self.is_injected:
             return NOT_INJECTED
         if self.detected_s is None:
-            return "not seen"
-        detection_text = f"seen in {self.detected_s:.1f} s"
+            return "not detected"
+        detection_text = f"detected in {self.detected_s:.1f}s"
         return f"{detection_text}, {NOT_NAMED}" if self.is_unnamed else detection_text
 
 

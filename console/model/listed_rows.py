@@ -112,7 +112,7 @@ class Kpi(Struct, frozen=True):
         if self.value is None:
             return ""
         if self.unit == "h" and self.value < 1:
-            return f"{self.value * 60:.1f} min"
+            return f"{self.value * 60:.1f}min"
         return f"{self.value:{',.0f' if self.value >= 1000 else '.4g'}} {self.unit}".rstrip()
 
 

@@ -29,7 +29,7 @@ def describe_load(cluster: Cluster, names: Iterable[str]) -> str:
 
 def _describe_component(cluster: Cluster, name: str) -> str:
     if name == cluster.leader:
-        return f"{name} leads PD: every order to the cluster goes through it"
+        return f"{name} is the PD leader and handles all cluster operations"
     store = cluster.stores.get(name)
     parts = list[str]()
     leaders_by_store = {
@@ -38,17 +38,16 @@ def _describe_component(cluster: Cluster, name: str) -> str:
     total = sum(leaders_by_store.values())
     if store is not None and name in leaders_by_store and total:
         first = (
-            " (no store leads more)"
+            " (most of any store)"
             if leaders_by_store[name] == max(leaders_by_store.values()) and len(leaders_by_store) > 1
             else ""
         )
         parts.append(
-            f"leads {leaders_by_store[name]:,} of {total:,} regions, "
-            f"{100 * leaders_by_store[name] / total:.0f} %{first}"
+            f"leads {leaders_by_store[name]:,} of {total:,} regions, {100 * leaders_by_store[name] / total:.0f}%{first}"
         )
     instance = cluster.instances.get(name)
     if instance is not None and instance.stats is not None and instance.stats.cpu_pct is not None:
-        parts.append(f"uses {instance.stats.cpu_pct:.0f} % of a core")
+        parts.append(f"uses {instance.stats.cpu_pct:.0f}% of a core")
     return f"{name} {' and '.join(parts)}" if parts else ""
 
 

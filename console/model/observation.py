@@ -152,7 +152,7 @@ class HttpResponse(Struct, frozen=True):
     def parse(data: Any) -> HttpResponse:
         """Return the response in recorded data; data that holds none becomes `Reach.UNKNOWN`, never a healthy one."""
         if not isinstance(data, Mapping):
-            return HttpResponse(Reach.UNKNOWN, detail="not an answer")
+            return HttpResponse(Reach.UNKNOWN, detail="invalid response")
         rtt_ms = read_finite(data.get("rtt_ms"))
         path_ms = read_finite(data.get("path_ms"))
         resent = int(read_finite(data.get("resent")) or 0)
@@ -168,7 +168,7 @@ class HttpResponse(Struct, frozen=True):
             return HttpResponse(Reach.UNKNOWN, detail="no status")
         body = data.get("body")
         if status in NOT_ASKED:
-            return HttpResponse(Reach.UNKNOWN, detail=str(body or "a proxy did not pass the request on")[:200])
+            return HttpResponse(Reach.UNKNOWN, detail=str(body or "a proxy did not forward the request")[:200])
         if 200 <= status < 300:
             return HttpResponse(Reach.OK, status, body, rtt_ms=rtt_ms, resent=resent, path_ms=path_ms)
         return HttpResponse(

@@ -61,7 +61,7 @@ class OwnLoadState(Struct, frozen=True):
 
 def describe_workload(workload: str, rate: int) -> str:
     """Return `YCSB B (95 % reads) at 200 ops/s`."""
-    return f"YCSB {workload.upper()} ({100 * READ_SHARE_BY_WORKLOAD[workload]:.0f} % reads) at {rate:,} ops/s"
+    return f"YCSB {workload.upper()} ({100 * READ_SHARE_BY_WORKLOAD[workload]:.0f}% reads) at {rate:,} ops/s"
 
 
 def is_load_run(name: str) -> bool:
@@ -80,7 +80,7 @@ def parse_load_request(text: str) -> LoadRequest:
         elif word.isascii() and word.isdecimal():
             rate = int(word[:20])
         elif word != "raw":
-            raise ValueError(f"{word[:20]} is no workload (a, b, c), rate or `raw`")
+            raise ValueError(f"{word[:20]} is not a workload (a, b, c), a rate or `raw`")
     if rate is not None and not MIN_RATE <= rate <= MAX_RATE:
-        raise ValueError(f"the rate must be {MIN_RATE} to {MAX_RATE:,} operations a second")
+        raise ValueError(f"rate must be {MIN_RATE} to {MAX_RATE:,} ops/s")
     return LoadRequest(workload, rate, "raw" in words)

@@ -21,8 +21,8 @@ class RunEvent(LabeledEnum):
     STOPPED = "stopped"
     ABORTED = "aborted"
     CRASHED = "crashed"
-    REVERT_STARTED = "putting back"
-    REVERT_FINISHED = "put back"
+    REVERT_STARTED = "putting back", "reverting"
+    REVERT_FINISHED = "put back", "revert done"
     ROLLBACKS = "rollbacks"
     ROLLBACK = "rollback"
     WAITING = "waiting"
@@ -55,8 +55,8 @@ class MeasureKey(LabeledEnum):
     STORES = "stores up"
     MEMBERS = "PD members"
     IMBALANCE = "imbalance"
-    MOVING = "PD moves data for"
-    CPU = "CPU of the busiest store"
+    MOVING = "PD moves data for", "rebalancing time"
+    CPU = "CPU of the busiest store", "max store CPU"
 
 
 class BudgetPart(LabeledEnum):

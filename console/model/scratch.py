@@ -101,19 +101,21 @@ class ScratchSpec(Struct, frozen=True):
     def check(self) -> None:
         """Raise ScratchSpecError unless a lab can be made of this."""
         if not 1 <= self.stores <= MAX_STORES:
-            raise ScratchSpecError(f"a scratch lab has 1 to {MAX_STORES} stores, not {self.stores}")
+            raise ScratchSpecError(f"a scratch lab must have 1 to {MAX_STORES} stores, got {self.stores}")
         if self.version and not VERSION_PATTERN.fullmatch(self.version):
-            raise ScratchSpecError(f"{clean_line(self.version, 60)!r} is no version such as v8.5.5 or nightly")
+            raise ScratchSpecError(
+                f"invalid version {clean_line(self.version, 60)!r}; use a version such as v8.5.5 or nightly"
+            )
         if len(self.settings) > MAX_SETTINGS:
             raise ScratchSpecError(f"a scratch lab takes at most {MAX_SETTINGS} settings")
         for setting in map(parse_setting, self.settings):
             if setting.leads_outside:
                 raise ScratchSpecError(
-                    f"{setting.key} cannot be set: a scratch lab chooses its own files and addresses"
+                    f"{setting.key} cannot be set: a scratch lab manages its own paths and addresses"
                 )
             if setting.servers not in ("tikv", "pd", *self.server_names):
                 names = ", ".join(self.server_names)
-                raise ScratchSpecError(f"the lab has no server {setting.servers!r}; there are tikv, pd, {names}")
+                raise ScratchSpecError(f"unknown server {setting.servers!r}; available: tikv, pd, {names}")
         for name in self.server_names:
             try:
                 tomllib.loads(self.format_config(name))
@@ -152,13 +154,13 @@ class ScratchSpec(Struct, frozen=True):
 def parse_lab_block(block: object) -> ScratchSpec:
     """Read the field `lab` of an experiment. Raises ScratchSpecError."""
     if not isinstance(block, Mapping) or not set(block) <= {"stores", "version", "set"}:
-        raise ScratchSpecError("expected some of stores, version and set, as in {stores: 3}")
+        raise ScratchSpecError("expected a mapping with stores, version or set, such as {stores: 3}")
     stores = block.get("stores", DEFAULT_STORES)
     settings = block.get("set", [])
     if not isinstance(stores, int) or isinstance(stores, bool):
-        raise ScratchSpecError("stores is a whole number")
+        raise ScratchSpecError("stores must be an integer")
     if not isinstance(settings, list) or not all(isinstance(setting, str) for setting in settings):
-        raise ScratchSpecError(f"set is a list of texts, each {SETTING_FORM}")
+        raise ScratchSpecError(f"set must be a list of {SETTING_FORM} strings")
     spec = ScratchSpec(stores, str(block.get("version", "")), tuple(settings))
     spec.check()
     return spec
@@ -169,7 +171,7 @@ def convert_config(tables: Mapping[str, object], kind: str) -> ConvertedConfig:
     other_kind = "pd" if kind == "tikv" else "tikv"
     if foreign := sorted(tables.keys() & _OWN_TOP_KEYS[other_kind]):
         raise ScratchSpecError(
-            f"{foreign[0]} is a key of {other_kind}-server, whose file goes with {CONFIG_OPTIONS[other_kind]}"
+            f"{foreign[0]} is a {other_kind}-server key; pass that config file with {CONFIG_OPTIONS[other_kind]}"
         )
     converted_config = ConvertedConfig([], [], [])
     for path, value in _flatten_tables(tables):
@@ -207,7 +209,9 @@ def parse_setting(text: str) -> ServerSetting:
     if match is None or len(text) > MAX_SETTING_LENGTH or not (text.isascii() and text.isprintable()):
         example = "tikv0:raftstore.raft-log-gc-count-limit=100"
         hint = "; `up --config` takes a file" if text.endswith(".toml") else ""
-        raise ScratchSpecError(f"the setting {clean_line(text, 80)!r} is not {SETTING_FORM}, as in {example}{hint}")
+        raise ScratchSpecError(
+            f"invalid setting {clean_line(text, 80)!r}: expected {SETTING_FORM}, such as {example}{hint}"
+        )
     servers, key, value = match.groups()
     return ServerSetting(servers or "tikv", key, _parse_value(key, value))
 
@@ -222,5 +226,5 @@ def _parse_value(key: str, text: str) -> object:
     for item in items:
         is_number = isinstance(item, int) or (isinstance(item, float) and math.isfinite(item))
         if not is_number and not isinstance(item, str):
-            raise ScratchSpecError(f"{key} takes a number, a text, true, false or a list of those")
+            raise ScratchSpecError(f"{key} must be a number, string, boolean or a list of those")
     return value

@@ -22,7 +22,7 @@ class StoreSigns(Struct, frozen=True):
 def find_missing_sign(signs: StoreSigns) -> str:
     """Return the reason why a store is not back yet, or an empty string if it is."""
     if signs.pd_state not in SERVING_STATES:
-        return f"PD calls it {signs.pd_state}"
+        return f"PD reports it as {signs.pd_state}"
     if signs.running_since is not None and signs.heard_at is not None and signs.heard_at < signs.running_since:
-        return "PD has not heard from it since its start"
+        return "no heartbeat to PD since it started"
     return ""

@@ -41,8 +41,8 @@ class TicketEvent(LabeledEnum):
     OPENED = "opened"
     REOPENED = "reopened"
     DIAGNOSED = "diagnosed"
-    RECURRED = "back"
-    ENDED = "over"
+    RECURRED = "back", "recurred"
+    ENDED = "over", "ended"
 
 
 class TicketAct(StrEnum):
@@ -120,7 +120,7 @@ class Ticket(Struct, frozen=True):
         fault = self.diagnosis.get("fault")
         confidence = self.diagnosis.get("confidence")
         return (
-            f"{fault} {100 * confidence:.0f} %" if fault and isinstance(confidence, (int, float)) else str(fault or "")
+            f"{fault} {100 * confidence:.0f}%" if fault and isinstance(confidence, (int, float)) else str(fault or "")
         )
 
 
@@ -132,10 +132,10 @@ def format_end(lasted_s: float, lost_operations: float | None, stalled_s: float 
         lost_operations: The operations that a client missed, by its own count.
         stalled_s: For how long the console's own reads stalled.
     """
-    entry = f"recovered after {lasted_s:.1f} s"
+    entry = f"recovered after {lasted_s:.1f}s"
     if lost_operations:
         return f"{entry}, {lost_operations:.0f} {_LOST_SUFFIX}"
-    return f"{entry}, the console's own reads stalled for {stalled_s:.0f} s" if stalled_s else entry
+    return f"{entry}, read probes stalled for {stalled_s:.0f}s" if stalled_s else entry
 
 
 def parse_lost_operations(entry: str) -> float | None:

@@ -78,8 +78,8 @@ class CrashLogSource:
                 data = build_crash_log(ended.service, noticed_at, words)
                 self._emit(Observation(self._clock.now(), source, CRASH_LOG_KIND, data))
         except (PlatformError, TimeoutError) as error:
-            reason = str(error) or f"no answer within {READ_DEADLINE_S:g} s"
-            LOG.warning("the last output of %s cannot be read: %s", ended.service, reason)
+            reason = str(error) or f"timed out after {READ_DEADLINE_S:g}s"
+            LOG.warning("failed to read the last output of %s: %s", ended.service, reason)
             failure = {"service": ended.service, "error": reason}
             self._emit(Observation(self._clock.now(), source, CRASH_LOG_KIND, failure))
         finally:

@@ -157,12 +157,10 @@ def describe_tls_error(error: ssl.SSLError) -> str:
     """Return why TLS to a component failed, and the setting that helps."""
     if isinstance(error, ssl.SSLCertVerificationError):
         if is_name_mismatch(error):
-            return f"TLS: {error.verify_message} [tls] server_name in the settings gives the expected name"
-        return (
-            f"TLS: its certificate cannot be verified ({error.verify_message}); set its CA under [tls] in the settings"
-        )
+            return f"TLS: {error.verify_message} Set [tls] server_name to the expected name"
+        return f"TLS: certificate verification failed ({error.verify_message}); set the CA under [tls] in the settings"
     if "CERTIFICATE_REQUIRED" in str(error) or "HANDSHAKE_FAILURE" in str(error):
-        return "TLS: it requires a client certificate; set cert and key under [tls] in the settings"
+        return "TLS: client certificate required; set cert and key under [tls] in the settings"
     return f"TLS: {error.reason or error}"
 
 

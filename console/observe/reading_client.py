@@ -98,7 +98,7 @@ class ReadingClient:
             if not self._rounds.has_served:
                 unserved_rounds += 1
                 if unserved_rounds == MAX_ROUNDS_UNSERVED:
-                    raise SourceError(f"no region has served a read ({self._last_error or 'no answer'})")
+                    raise SourceError(f"no read probe has succeeded ({self._last_error or 'no response'})")
             elif lateness_s < self._round_s / 4:
                 self._emit(Observation(self._clock.now(), READER, ROUND_KIND, msgspec.to_builtins(result)))
             began = due
@@ -145,13 +145,13 @@ class ReadingClient:
         """Take the first sample. A store out of reach would look like a stall, so it raises SourceError."""
         regions = await self._list_regions()
         if not regions:
-            raise SourceError("PD lists no region")
+            raise SourceError("PD lists no regions")
         needed_stores = {store for key in self._take_sample(regions) for store in self._client.list_stores(key)}
         for store in sorted(needed_stores.intersection(stores)):
             try:
                 await self._client.connect(store)
             except PlatformError as error:
-                raise SourceError(f"a store cannot be reached from here: {error}") from error
+                raise SourceError(f"a store is unreachable from this host: {error}") from error
 
     def _take_sample(self, regions: list[RegionRoute]) -> dict[bytes, int]:
         by_key = {choose_key(region): region for region in regions}

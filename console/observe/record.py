@@ -226,7 +226,7 @@ def read_lines(path: Path) -> Iterator[bytes]:
             while characters := text.readline(caps.RECORD_LINE.most_bytes):
                 yield characters.encode()
     except (EOFError, gzip.BadGzipFile, zlib.error) as error:
-        raise RecordError(f"{path}: the compressed data ends early or is damaged ({error})") from error
+        raise RecordError(f"{path}: compressed data is truncated or corrupt ({error})") from error
     except OSError as error:
         raise RecordError(f"{path}: {error.strerror or error}") from error
 
@@ -250,14 +250,14 @@ def read_record(path: Path) -> FlightRecord:
             if not observations and number > MAX_UNREADABLE_LINES:
                 break
     except caps.ExcessError as error:
-        record.skip_line(f"line {number} and all after it: a record of {error}")
+        record.skip_line(f"line {number} onward: a recording of {error}")
     except RecordError:
         if not observations:
             raise
-        record.skip_line(f"line {number + 1}: the file is cut here")
+        record.skip_line(f"line {number + 1}: file truncated")
     if not observations:
         hint = f"; {record.skipped[0]}" if record.skipped else ""
-        raise RecordError(f"{path}: not a flight record (no line with t, src and kind{hint})")
+        raise RecordError(f"{path}: not a recording (no line with t, src and kind{hint})")
     observations.sort()
     record.observations = observations
     return record
@@ -288,7 +288,7 @@ def _parse_header(path: Path, line: bytes) -> dict[str, Any]:
         raise RecordError(f"{path}: line 1: {error}") from error
     version = header.get("flight_record") if isinstance(header, dict) else None
     if version != FORMAT_VERSION:
-        raise RecordError(f"{path}: flight record version {version}; this console reads version {FORMAT_VERSION}")
+        raise RecordError(f"{path}: unsupported recording version {version}; expected version {FORMAT_VERSION}")
     return dict(header)
 
 

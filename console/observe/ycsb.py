@@ -99,7 +99,7 @@ class YcsbSource:
             if error.status != NOT_IMPLEMENTED_STATUS:
                 raise
             driver = f"its log driver is {facts.log_driver} ({error})" if facts.log_driver else str(error)
-            await self._wait_for_another(facts.id, f"the client's log cannot be read: {driver}")
+            await self._wait_for_another(facts.id, f"failed to read the workload log: {driver}")
         # The log stream of a container that has ended just ends. Wait for its restart instead of reading in a loop.
         await self._clock.sleep(1.0)
 

@@ -1,1 +1,1 @@
-"""A load of the console's own, for clusters without one: YCSB's workloads A, B and C, measured each second."""
+"""Built-in workload for clusters without one: YCSB A, B and C, measured every second."""

@@ -45,12 +45,12 @@ async def preview_load(
     """Return what a load would do, and why it must not. Changes nothing."""
     consent = await request_consent(lab, instances, "load", is_raw=is_raw)
     if consent.through_sql:
-        place = f"rows of a new database {DATABASE_PREFIX}…, by SQL"
+        place = f"SQL rows in a new database {DATABASE_PREFIX}…"
     else:
-        place = f"raw keys that begin with {KEY_PREFIX}"
+        place = f"RawKV keys with prefix {KEY_PREFIX}"
     rows = (
         ("load", describe_workload(workload, rate)),
-        ("records", f"{RECORDS} of {RECORD_BYTES:,} bytes: {place}; they are removed afterwards, also after a crash"),
-        ("splits", f"them into {count_ranges(instances)} regions, and asks PD to let each store lead one"),
+        ("records", f"{RECORDS} of {RECORD_BYTES:,} bytes each: {place}; deleted afterward, even after a crash"),
+        ("splits", f"into {count_ranges(instances)} regions; asks PD to place a leader on each store"),
     )
     return replace(consent, rows=rows)

@@ -139,7 +139,7 @@ class Traffic:
                 self._spent_s += waited_s
                 return
             if may_give_up and waited_s / self._config.speed >= GIVE_UP_S:
-                raise PlatformError(f"its records could not be written ({result.error})")
+                raise PlatformError(f"failed to write records ({result.error})")
             if waited_s >= GIVE_UP_S * (errors + 1):
                 errors += 1
                 self._errors += 1

@@ -32,7 +32,7 @@ class NotReadyError(Exception):
     """No probe of a new process has passed. The message is one line, and `output` the end of what it printed."""
 
     def __init__(self, reason: str, output: tuple[str, ...] = ()) -> None:
-        super().__init__(f"the application is not ready: {reason}")
+        super().__init__(f"the app is not ready: {reason}")
         self.output = output
 
 
@@ -41,9 +41,7 @@ def find_unready_refusal(resources: SessionResources) -> Refusal | None:
     state = resources.pipeline.cluster.application
     if resources.application is None or (state is not None and state.last_pass is not None):
         return None
-    return Refusal(
-        RefusalCode.APP_NOT_READY, "no probe of the application has passed yet, so a fault would show nothing of it"
-    )
+    return Refusal(RefusalCode.APP_NOT_READY, "no app probe has passed yet, so fault impact cannot be measured")
 
 
 class ApplicationController:
@@ -119,14 +117,14 @@ class ApplicationController:
         timeout_s = clock.to_real_seconds(READY_TIMEOUT_S)
         await self._changes.wait_until(lambda: find_phase() is not ApplicationPhase.STARTING, timeout_s)
         if find_phase() is not ApplicationPhase.RUNNING:
-            raise await self.explain_failure(f"no probe has passed within {READY_TIMEOUT_S:g} s")
+            raise await self.explain_failure(f"no probe passed within {READY_TIMEOUT_S:g}s")
 
     async def explain_failure(self, what: str) -> NotReadyError:
         """Return the error of an application that has ended, or of which `what` holds."""
         state = self._state
         reason = f"{what} ({state.error})" if state is not None and state.error else what
         if state is not None and state.end:
-            reason = f"its process has ended with {state.end}"
+            reason = f"it exited with {state.end}"
         if address := await self._find_unreachable_address():
             remedy = "run the app in the cluster's network, or use a scratch lab on Linux"
             reason = f"this host cannot reach the stores at their advertised addresses ({address}); {remedy} ({reason})"
@@ -171,7 +169,7 @@ class ApplicationController:
     async def _list_pd_endpoints(self) -> list[str]:
         """Return `host:port` of each PD member, as the console itself reaches it. Raises NotReadyError."""
         if not await self._changes.wait_until(lambda: bool(self._resources.pipeline.cluster.stores), PD_TIMEOUT_S):
-            raise NotReadyError("PD does not answer, so it was not started")
+            raise NotReadyError("not started because PD is not responding")
         return [join_address(*split_address(url)) for _, url in sorted(self._sources.directory.pd_urls.items())]
 
     async def _find_unreachable_address(self) -> str:

@@ -32,7 +32,7 @@ from console.util.structs import replace
 
 from .client_controller import ClientController
 
-ALREADY_RUNNING = "a consistency check is running already"
+ALREADY_RUNNING = "a consistency check is already running"
 
 
 class CheckController(ClientController[CheckState]):
@@ -104,7 +104,7 @@ class CheckController(ClientController[CheckState]):
             await asyncio.to_thread(remove_old_histories, actor.db.path, resources.settings.record)
             self._process = await asyncio.to_thread(resources.start_recorder, config)
         except (PlatformError, OSError) as error:
-            raise RefusedError(f"the recorder did not start: {error}") from error
+            raise RefusedError(f"failed to start the recorder: {error}") from error
         self._has_begun.clear()
         self._pass_on(CheckState(run, began=clock.now(), stale_reads=request.stale_reads))
         self._following = asyncio.create_task(self._follow(self._process), name="consistency check")
@@ -124,7 +124,7 @@ class CheckController(ClientController[CheckState]):
         before = self.state
         self._feed(Observation(now, CHECK, "state", msgspec.json.decode(msgspec.json.encode(state))))
         if state.phase is CheckPhase.RECORDING and not self._has_begun.is_set():
-            self._emit(Noted(now, "check", "the consistency check has begun", "act"))
+            self._emit(Noted(now, "check", "consistency check started", "act"))
             if state.unled:
                 self._emit(Noted(now, "check", state.describe_unled(), "warn"))
             self._has_begun.set()
@@ -133,7 +133,7 @@ class CheckController(ClientController[CheckState]):
         if not state.is_running:
             text = "; ".join(filter(None, (format_counts(state.analysis), state.analysis.reason, state.error)))
             is_good = state.analysis.verdict is Verdict.VALID and not state.error
-            self._emit(Noted(now, "check", f"the check has ended: {text}", "good" if is_good else "bad"))
+            self._emit(Noted(now, "check", f"check finished: {text}", "good" if is_good else "bad"))
 
     def set_stale_reads(self, on: bool) -> bool:
         """Let reads go to followers, or to leaders again. Returns False if no check is recording."""
@@ -152,6 +152,6 @@ def _build_broken_state(state: CheckState) -> CheckState:
     """Without the last read of all keys, a check that saw no violation has not tested that nothing was lost."""
     analysis = state.analysis
     if analysis.verdict is Verdict.VALID:
-        analysis = replace(analysis, verdict=Verdict.NOT_TESTED, reason="the keys were not read at the end")
-    error = f"the recorder has died; see {LOG_NAME} in the data folder"
+        analysis = replace(analysis, verdict=Verdict.NOT_TESTED, reason="the final key read did not run")
+    error = f"the recorder exited unexpectedly; see {LOG_NAME} in the data directory"
     return replace(state, phase=CheckPhase.ENDED, analysis=analysis, error=error, ticks=())

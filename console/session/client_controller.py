@@ -46,7 +46,7 @@ class ClientController(Generic[State]):
         try:
             messages = await remove_abandoned_keys(actor.lab, actor.db, resources.settings)
         except (StorageError, OSError) as error:
-            messages = [(f"keys of an earlier consistency check or load may remain: {error}", True)]
+            messages = [(f"keys from an earlier consistency check or workload may remain: {error}", True)]
         for message, failed in messages:
             self._emit(Noted(resources.clock.now(), "revert", message, "bad" if failed else "warn"))
 

@@ -24,7 +24,7 @@ DetailsReader = Callable[[str], Awaitable[ComponentDetails]]
 _SHOWN_MEANS = {
     "append_s": ("append_n", "append"),
     "commit_s": ("commit_n", "commit"),
-    "wait_s": ("wait_n", "wait for a thread"),
+    "wait_s": ("wait_n", "thread wait"),
     "grpc_s": ("grpc_n", "request"),
 }
 MIN_AMBIGUITY_S = 3.0  # evidence of the first seconds settles most contradictions
@@ -56,7 +56,7 @@ async def run_deciding_test(
     elif ambiguity.probe == "pd":
         result = _describe_pd(cluster)
     else:
-        result = "please run this test yourself: the console has no probe for it"
+        result = "run this test manually: the console has no probe for it"
     summary = clean_line(f"{' or '.join(ambiguity.between)}? {ambiguity.test}. Found: {result}", MAX_RESULT_LENGTH)
     return DecidingResult(clean_line(result, MAX_RESULT_LENGTH), summary)
 
@@ -81,12 +81,12 @@ async def _probe_port(name: str, directory: ComponentAddresses) -> str:
     role = directory.find_role(name)
     url = directory.list_urls(role).get(name)
     if url is None:
-        return f"no address of {name} is known"
+        return f"no known address for {name}"
     answers = []
     for _ in range(PORT_REQUESTS):
         answer = await probe.get(url, role.traits.path, DEADLINE_S)
         outcome = f"HTTP {answer['status']}" if "status" in answer else str(answer["error"])
-        answers.append(f"{outcome} in {answer['rtt_ms']:.1f} ms")
+        answers.append(f"{outcome} in {answer['rtt_ms']:.1f}ms")
         await asyncio.sleep(0.1)
     return f"{name}: {', '.join(answers)}"
 
@@ -94,18 +94,17 @@ async def _probe_port(name: str, directory: ComponentAddresses) -> str:
 def _describe_metrics(name: str, cluster: Cluster) -> str:
     store = cluster.stores.get(name)
     if store is None or store.metrics is None or not store.metrics.rates:
-        return f"{name} serves no metrics here"
+        return f"no metrics available for {name}"
     rates = store.metrics.rates
     means = [
-        f"{label} {rates[total] / rates[count] * 1000:.1f} ms"
+        f"{label} {rates[total] / rates[count] * 1000:.1f}ms"
         for total, (count, label) in _SHOWN_MEANS.items()
         if total in rates and rates.get(count, 0.0) > 0
     ]
     links = [f"{k.removeprefix('net_n/')} {v:.0f}/s" for k, v in sorted(rates.items()) if k.startswith("net_n/")]
     failure_text = f"PD failures {rates.get('pd_failures', 0.0):.1f}/s"
     return (
-        f"{name} {cluster.t - store.metrics.at:.0f} s ago: "
-        f"{', '.join([*means, failure_text])}; links {', '.join(links)}"
+        f"{name} {cluster.t - store.metrics.at:.0f}s ago: {', '.join([*means, failure_text])}; links {', '.join(links)}"
     )
 
 
@@ -113,8 +112,8 @@ def _describe_pd(cluster: Cluster) -> str:
     answering_members = [name for name in cluster.members if _is_answering(cluster.get_port_probe(name))]
     schedulers = ", ".join(cluster.schedulers) or "none known"
     return (
-        f"PD leader {cluster.leader or 'none'}; "
-        f"answering {', '.join(sorted(answering_members))}; schedulers {schedulers}"
+        f"PD leader {cluster.leader or 'none'}; responding {', '.join(sorted(answering_members))}; schedulers "
+        f"{schedulers}"
     )
 
 

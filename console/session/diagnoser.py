@@ -167,7 +167,7 @@ class Diagnoser:
             self._task.cancel()
         now = self._clock()
         self._set_run(
-            replace(self._run, status=DiagnosisStatus.CANCELLED, finished=now, error="cancelled by the operator")
+            replace(self._run, status=DiagnosisStatus.CANCELLED, finished=now, error="canceled by the operator")
         )
         return True
 
@@ -201,12 +201,10 @@ class Diagnoser:
             self._end_run(DiagnosisStatus.FAILED, clean_line(failed, 300))
         except Exception as error:  # whatever a model answers, the pane reports the failure and the session goes on
             LOG.exception("diagnosis")
-            self._end_run(
-                DiagnosisStatus.FAILED, clean_line(f"the answer cannot be used: {type(error).__name__}: {error}", 300)
-            )
+            self._end_run(DiagnosisStatus.FAILED, clean_line(f"invalid response: {type(error).__name__}: {error}", 300))
         else:
             if self.streaming:
-                self._end_run(DiagnosisStatus.FAILED, "the answer ended without a result")
+                self._end_run(DiagnosisStatus.FAILED, "the response ended without a result")
 
     def _add_chunk(self, chunk: Chunk) -> None:
         run = self._run
@@ -254,7 +252,7 @@ def read_last_prompt(home: Path) -> object:
     """Return the newest saved request to the model. Raises ValueError if there is none or it is damaged, OSError."""
     saved_prompts = [p for p in (home / PROMPTS_FOLDER).glob("*/prompt-*.json") if not p.stem.endswith("-looks")]
     if not saved_prompts:
-        raise ValueError(f"no request to a model is saved in {home / PROMPTS_FOLDER}; the rules send none")
+        raise ValueError(f"no saved model request in {home / PROMPTS_FOLDER}; rule-based diagnosis sends none")
     path = max(saved_prompts, key=lambda p: p.stat().st_mtime)
     try:
         return json_text.decode_json(text_file.read_file(path, caps.EXPERIMENT_FILE), caps.EXPERIMENT_FILE)

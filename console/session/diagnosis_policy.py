@@ -124,20 +124,20 @@ class DiagnosisPolicy:
         The model answers if there is one, else the rules, and the answer says so. Returns one line of reply.
         """
         if not self._pipeline.diagnosed:
-            return "nothing to diagnose: no incident has been detected"
+            return "no incident to diagnose"
         diagnosed_incident = next((j for j in self._pipeline.diagnosed if j.incident.id == incident), None)
         if diagnosed_incident is None:
             if incident:
                 known_ids = ", ".join(j.incident.id for j in self._pipeline.diagnosed[-8:])
-                return f"there is no incident {clean_line(incident, 40)} (there are: {known_ids})"
+                return f"unknown incident {clean_line(incident, 40)} (available: {known_ids})"
             open_incidents = [j for j in self._pipeline.diagnosed if j.incident.ended is None]
             diagnosed_incident = (open_incidents or list(self._pipeline.diagnosed))[-1]
         self._answered.add(diagnosed_incident.incident.id)
         if self._model.settings.is_available:
             self._ask_model(diagnosed_incident)
             return f"asking {self._model.settings.model} about {diagnosed_incident.incident.component}"
-        self._diagnoser.answer_by_rules(diagnosed_incident, f"the rules answer: {NO_MODEL_REASON}")
-        return f"the rules answer about {diagnosed_incident.incident.component} (no model is set)"
+        self._diagnoser.answer_by_rules(diagnosed_incident, f"rule-based: {NO_MODEL_REASON}")
+        return f"rule-based diagnosis of {diagnosed_incident.incident.component} (no model set)"
 
     def find_ambiguity(self) -> tuple[str, Ambiguity] | None:
         """Return the contradiction about the incident that is shown, else the newest, with the incident's id: rules
@@ -184,7 +184,7 @@ class DiagnosisPolicy:
         try:
             await asyncio.to_thread(save, self._prompts, *parts)
         except OSError as error:
-            LOG.warning("the request to the model was not saved: %s", error)
+            LOG.warning("failed to save the model request: %s", error)
 
     async def _read_log_tails(self, diagnosed: DiagnosedIncident) -> tuple[tuple[str, tuple[str, ...]], ...]:
         tails = []

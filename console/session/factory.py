@@ -133,7 +133,7 @@ def _build_with_application(resources: SessionResources, options: Options) -> Se
     resources.application = None if unused_reason else application
     session = build_session(resources)
     if unused_reason:
-        session.emit(Noted(0.0, "app", f"the application of the settings is left out: {unused_reason}", "warn"))
+        session.emit(Noted(0.0, "app", f"skipping the configured app: {unused_reason}", "warn"))
     return session
 
 
@@ -179,7 +179,7 @@ async def _open_pd_only(options: Options) -> Session:
         plan=Plan(pd=members, poll_s=options.settings.observe.poll, tls=tls),
         settings=options.settings,
         pipeline=DiagnosisPipeline(blind=options.blind),
-        no_actor_reason="only PD is known (--pd), and faults need a platform: Docker, --kube, --local or --tiup",
+        no_actor_reason="--pd only observes; faults require a platform: Docker, --kube, --local or --tiup",
         recording=recording,
         no_record_reason=unrecorded,
         is_short=options.is_short,

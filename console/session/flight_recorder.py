@@ -103,7 +103,7 @@ def compress_part(part: Path) -> int | None:
         unfinished_path.rename(part.with_name(part.name + PACKED_SUFFIX))
         part.unlink()
     except OSError as error:
-        LOG.info("%s stays uncompressed: %s", part, error)
+        LOG.info("failed to compress %s: %s", part, error)
         with contextlib.suppress(OSError):
             unfinished_path.unlink()
         os.close(descriptor)
@@ -148,7 +148,7 @@ class Recording:
                 self._writer.flush()
                 self._flushed = obs.t
         except (OSError, TypeError, ValueError) as error:
-            self._end_recording(f"the flight record ends here: {error}")
+            self._end_recording(f"recording stopped: {error}")
 
     def _compress_part(self, part: Path) -> None:
         lock = compress_part(part)
@@ -169,7 +169,7 @@ class Recording:
             try:
                 writer.close()
             except OSError as error:
-                why = why or f"the flight record's end could not be written: {error}"
+                why = why or f"failed to finalize the recording: {error}"
             for lock in (self._lock, self._packed_lock):
                 if lock is not None:
                     os.close(lock)
@@ -190,4 +190,4 @@ def _find_free_path(folder: Path, stem: str) -> Path:
         path = folder / (f"{stem}.jsonl" if number == 0 else f"{stem}-{number}.jsonl")
         if not find_file(path).exists():
             return path
-    raise OSError(f"{folder}: no free name for a record")
+    raise OSError(f"{folder}: no unused file name for the recording")

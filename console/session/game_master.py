@@ -24,9 +24,9 @@ GAME_MASTER_SPEC = Fault(
     kind=GAME_MASTER,
     family="composite",
     title="Game master",
-    mechanism="one of the other faults, chosen at random and kept secret until it is reverted",
+    mechanism="a random fault, hidden until it is reverted",
     signature="find out",
-    help="For drills: the fault and its target are shown at the end. Start with --blind to get no hints.",
+    help="For drills: the fault and target are revealed at the end. Use --blind to hide hints.",
     targets=(Role.STORE, Role.PD),
     default_duration_s=120,
 )
@@ -88,7 +88,7 @@ class GameMaster:
     ) -> tuple[Injection, ...] | Refusal:
         playable = [e.fault for e in faults if _is_playable(e)]
         if not playable:
-            return Refusal(RefusalCode.UNAVAILABLE, "none of the suitable faults works here")
+            return Refusal(RefusalCode.UNAVAILABLE, "no suitable fault is available")
         refusal = Refusal(RefusalCode.UNAVAILABLE, "no fault could be injected")
         for fault in self._rng.sample(playable, min(MAX_TRIES, len(playable))):
             duration = request.duration_s if request.duration_s is not None else GAME_MASTER_SPEC.default_duration_s

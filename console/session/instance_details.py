@@ -125,7 +125,7 @@ class ComponentInspector:
         """Return the engine's description and the end of the log of one component, cleaned and redacted."""
         instance = self._pipeline.cluster.instances.get(component)
         if self._instances is None or instance is None or not instance.id:
-            return ComponentDetails(component, "", (), error="no container of that name is known here")
+            return ComponentDetails(component, "", (), error="container not found")
         try:
             (facts, inspected), log = await asyncio.gather(
                 self._instances.describe_instance(instance.id),

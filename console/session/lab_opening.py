@@ -76,7 +76,7 @@ async def open_actor(options: Options, lab: Lab, clock: Clock) -> Actor:
         db = await Database.open_in(options.home, repair=not options.read_only)
     except StorageError as error:
         raise OpenError(
-            f"the journal cannot be opened, so nothing could be reverted after a crash: {error}", ExitCode.NOT_RUN
+            f"failed to open the journal, which is required to revert faults after a crash: {error}", ExitCode.NOT_RUN
         ) from error
     with contextlib.suppress(StorageError):  # The guard reports that nothing can be written.
         await close_ended_simulations(db)

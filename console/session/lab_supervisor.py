@@ -49,8 +49,8 @@ class SupervisedSession(Protocol):
 def _describe_holder(other: Holder) -> str:
     """Say who holds the lab, where that process runs, and what to do: one message for the refused operator."""
     return (
-        f"{other.name} holds this lab ({describe_process(other.pid)}); `q` in that console releases it, a run ends"
-        " by itself, and `chaos-console revert` reverts the injected faults"
+        f"this lab is locked by {other.name} ({describe_process(other.pid)}); press `q` in that console or wait for "
+        "its run to finish; `chaos-console revert` reverts active faults"
     )
 
 
@@ -99,18 +99,18 @@ class LabSupervisor:
     async def revert_leftovers(self, session: SupervisedSession) -> None:
         """Revert the injections that the journal still has from consoles that no longer run."""
         if self.journal_error:
-            consequence = "nothing new is injected, but injected faults can be reverted"
-            self._warn_once(session, f"the journal cannot be written: {self.journal_error}; {consequence}")
+            consequence = "injection is disabled, but active faults can be reverted"
+            self._warn_once(session, f"failed to write the journal: {self.journal_error}; {consequence}")
         for damage in await list_unacknowledged_damages(self._db):
-            text = f"{damage}; check the cluster, then arm: until then nothing is injected"
+            text = f"{damage}; injection is disabled: check the cluster, then re-arm"
             session.emit(Noted(session.now(), "console", text, "bad"))
         await self._actor.refresh()
         leftovers = [i for i in self._actor.live if i.owner not in (self._actor.policy.owner, DETACHED_OWNER)]
         if not leftovers or not self._has_lease:
             return
-        text = f"reverting {pluralize(len(leftovers), 'injection')} of an earlier console"
+        text = f"reverting {pluralize(len(leftovers), 'injection')} from an earlier session"
         session.emit(Noted(session.now(), "console", text, "warn"))
-        for result in await self._actor.revert_injections([i.id for i in leftovers], "its console is gone"):
+        for result in await self._actor.revert_injections([i.id for i in leftovers], "its console exited"):
             session.emit(Reverted(session.now(), result))
         try:
             await self._actor.ensure_leftovers_watched()
@@ -129,12 +129,12 @@ class LabSupervisor:
             swept = await platform.sweep(lab, {i.id for i in live}, targets)
             unusual = await platform.find_drift(lab) if await list_unacknowledged_damages(self._db) else []
         except PlatformError as error:
-            text = f"the search for leftovers of earlier consoles failed: {error}"
+            text = f"failed to scan for leftover faults: {error}"
             session.emit(Noted(session.now(), "console", text, "warn"))
             return
         self._report_sweep(session, swept)
         for message in unusual:
-            text = f"{message}: either no fault, or one that the damaged journal has lost"
+            text = f"{message}: either not a fault, or one missing from the corrupt journal"
             session.emit(Noted(session.now(), "console", text, "warn"))
 
     async def keep_sweeping(self, session: SupervisedSession) -> None:
@@ -200,7 +200,7 @@ class LabSupervisor:
             self._write_error = str(error)
             raise
         if before:
-            session.emit(Noted(session.now(), "console", "the journal can be written again", "good"))
+            session.emit(Noted(session.now(), "console", "the journal is writable again", "good"))
         if other_holder is not None:
             self._has_lease = False
             self._actor.lease_conflict = _describe_holder(other_holder)

@@ -150,7 +150,7 @@ class Session(SessionParts):
     def set_own_reads(self, is_wanted: bool) -> str:
         """Start or stop the console's own reads, and return one line of reply."""
         self.reading.set_wanted(is_wanted)
-        reply = f"the console's own reads are {'on' if is_wanted else 'off'}"
+        reply = f"read probes {'on' if is_wanted else 'off'}"
         self.note(reply)
         return reply
 
@@ -201,7 +201,7 @@ class Session(SessionParts):
         """Run the deciding test of the present contradiction, add its result to the timeline and return it."""
         ambiguous = self.policy.find_ambiguity()
         if ambiguous is None:
-            return "no two explanations contradict each other"
+            return "no conflicting hypotheses to test"
         result = await self.deciding_tests.run_test(*ambiguous)
         self.note(result)
         return result
@@ -250,7 +250,7 @@ class Session(SessionParts):
     def diagnose(self, incident: str = "") -> str:
         """Start a diagnosis: by the model if there is one, else by the rules, and the answer says so."""
         if self._opinion_hidden:
-            return "the diagnosis comes after the guess (:answer KIND COMPONENT)"
+            return "diagnosis hidden until you answer (:answer KIND COMPONENT)"
         return self.policy.diagnose_now(incident)
 
     def cancel_diagnosis(self) -> bool:

@@ -59,7 +59,7 @@ class LoadController(ClientController[OwnLoadState]):
         if actor.disarmed:
             return CheckPreview(refusal=f"the console is disarmed: {actor.disarmed}")
         if not self.is_running and (heartbeat := read_own_load(actor.lab)) is not None:
-            return CheckPreview(refusal=f"a load of another console runs already, as process {heartbeat.process.pid}")
+            return CheckPreview(refusal=f"another console is already running a workload (PID {heartbeat.process.pid})")
         workload, rate, is_raw = self._complete(request)
         try:
             return await preview_load(actor.lab, await actor.lab.list_instances(), workload, rate, is_raw=is_raw)
@@ -83,7 +83,7 @@ class LoadController(ClientController[OwnLoadState]):
         await self._has_begun.wait()
         if self.state is not None and not self.state.is_running:
             raise LoadFailedError(self.state.error or "it was stopped")
-        way = "through SQL in a database of its own" if config.through_sql else "on raw keys of its own"
+        way = "over SQL in a dedicated database" if config.through_sql else "on dedicated RawKV keys"
         return f"{describe_workload(config.workload, config.rate)}, {way}"
 
     async def _start_process(self, request: LoadRequest, preview: CheckPreview) -> LoadConfig:
@@ -105,7 +105,7 @@ class LoadController(ClientController[OwnLoadState]):
             await actor.record_action("load", on=True, id=run, **asdict(self._request), **database)
             self._process = await asyncio.to_thread(resources.start_load, config)
         except (PlatformError, OSError) as error:
-            raise LoadFailedError(f"its process did not start: {error}") from error
+            raise LoadFailedError(f"process failed to start: {error}") from error
         self._has_begun.clear()
         self._pass_on(OwnLoadState(run, LoadPhase.STARTING, workload, rate, through_sql))
         self._following = asyncio.create_task(self._follow(self._process), name="own load")
@@ -121,7 +121,7 @@ class LoadController(ClientController[OwnLoadState]):
                 self._pass_on(replace(self.state, phase=LoadPhase.FINISHING, tick=None))
                 self._remove_files(self.state.run)
                 await self.remove_abandoned_keys()
-                error = f"its process has died; see {LOG_NAME} in the data folder"
+                error = f"process exited unexpectedly; see {LOG_NAME} in the data directory"
                 self._pass_on(replace(self.state, phase=LoadPhase.ENDED, error=error))
         finally:
             self._has_begun.set()
@@ -147,7 +147,7 @@ class LoadController(ClientController[OwnLoadState]):
         self.state = state
         self._feed(Observation(now, OWN_LOAD, "state", msgspec.json.decode(msgspec.json.encode(state))))
         if state.error and not state.is_running:
-            self._emit(Noted(now, "console", f"the load has ended: {state.error}", "bad"))
+            self._emit(Noted(now, "console", f"workload stopped: {state.error}", "bad"))
         for listener in self.listeners:
             listener(state)
 

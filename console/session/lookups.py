@@ -32,10 +32,10 @@ _SENTENCE_BY_ACTION = {
     "disarm": "disarmed the console: {reason}",
     "arm": "armed the console: {reason}",
     "confirm": "confirmed the rollback of run {id}",
-    "allow": "allowed faults in the cluster {cluster_id}",
-    "revoke": "withdrew the consent to faults in the cluster {cluster_id}",
-    "check": "began the consistency check {id}",
-    "check-ended": "ended the consistency check {id}",
+    "allow": "allowed faults on cluster {cluster_id}",
+    "revoke": "revoked fault permission for cluster {cluster_id}",
+    "check": "started consistency check {id}",
+    "check-ended": "finished consistency check {id}",
     "note": "{text}",
 }
 DAY_S = 86400.0
@@ -50,7 +50,7 @@ class AuditReader:
         why_none: The message where there is no log, or none that may be shown.
     """
 
-    def __init__(self, db: Database | None = None, *, why_none: str = "a record holds no audit log") -> None:
+    def __init__(self, db: Database | None = None, *, why_none: str = "a recording has no audit log") -> None:
         self._db = db
         self._why_none = why_none
 
@@ -126,7 +126,7 @@ class KpiReader:
     async def list_kpis(self, days: int) -> tuple[Kpi, ...]:
         """Return the figures of the last `days` days, each with its trend. Raises UnavailableError."""
         if self._db is None:
-            raise UnavailableError("a record has no figures")
+            raise UnavailableError("a recording has no KPIs")
         from console.reports.period_figures import load_period_figures
 
         now = time.time()
@@ -172,7 +172,7 @@ class Lookups:
     def audit(self) -> AuditReader:
         """The audit log, except while it would reveal a secret."""
         if self._keeps_secret():
-            return AuditReader(why_none="not shown while the game master keeps a secret")
+            return AuditReader(why_none="hidden while a game master fault is active")
         return AuditReader(self._db)
 
     @property

@@ -81,7 +81,7 @@ async def revert_labs(
     reverts = RevertReport()
     async with open_database(get_state_dir(), repair=True) as db:
         if db.unwritable:
-            reverts.write_errors.append(f"the journal cannot be written: {db.unwritable}; the reverts are not recorded")
+            reverts.write_errors.append(f"failed to write the journal: {db.unwritable}; reverts are not recorded")
         for lab in await _list_labs_to_revert(db):
             if not _is_of(lab.project, project):
                 continue
@@ -141,13 +141,13 @@ async def _revert_lab(
     journal = Journal(db, known_lab.id)
     due = [i for i in await journal.list_live() if injection in (None, i.id)]
     trail = AuditTrail(db, describe_operator())
-    trail.failed = lambda why: reverts.write_errors.append(f"{known_lab.project}: the audit log: {why}")
+    trail.failed = lambda why: reverts.write_errors.append(f"{known_lab.project}: audit log: {why}")
     if disarm:
         try:
             await set_disarmed(db, known_lab.id, disarmed=True, reason=reason, actor=describe_operator())
             reverts.disarmed.append(known_lab.project)
         except StorageError as error:
-            reverts.write_errors.append(f"{known_lab.project}: it could not be disarmed: {error}")
+            reverts.write_errors.append(f"{known_lab.project}: failed to disarm: {error}")
     if not due:
         return
     try:
@@ -172,7 +172,7 @@ async def _open_lab(db: Database, known: KnownLab, settings: Settings) -> AsyncI
         try:
             await lab.list_machines()
         except PlatformError as error:
-            problem = "cannot be used" if error.status else "cannot be reached"
+            problem = "is unavailable" if error.status else "is unreachable"
             raise PlatformError(f"{lab.controller} at {clean_line(known.engine_url)} {problem}: {error}") from error
         yield lab
     finally:
@@ -237,13 +237,13 @@ async def _ensure_leftovers_watched(db: Database, lab: KnownLab, journal: Journa
         return
     try:
         if db.unwritable:
-            raise OSError("it needs the journal")
+            raise OSError("it requires the journal")
         await ensure_watchdog_running(db, db.path, lab.engine_url, lab.project, lab.id)
     except (OSError, StorageError) as error:
         seconds = max(revert_procedure.get_landing_seconds(i) for i in leftovers)
         names = ", ".join(i.component for i in leftovers)
         reason = f"faults may still take effect on {names}, and no watchdog can run ({error})"
-        reverts.failed.append(f"{lab.project}: {reason}: `chaos-console revert` again in {seconds:.0f} s")
+        reverts.failed.append(f"{lab.project}: {reason}: rerun `chaos-console revert` in {seconds:.0f}s")
 
 
 def _load_settings(reverts: RevertReport) -> Settings:
@@ -251,7 +251,7 @@ def _load_settings(reverts: RevertReport) -> Settings:
     try:
         return load_settings()
     except SettingsError as error:
-        reason = f"the settings cannot be read, using the defaults: {error}"
+        reason = f"failed to read settings, using defaults: {error}"
         if reason not in reverts.write_errors:
             reverts.write_errors.append(reason)
         return Settings()
@@ -296,7 +296,7 @@ async def arm_labs(reason: str, project: str | None) -> list[str] | Refusal:
     Returns the acts, a line each. Raises StorageError.
     """
     if not reason.strip():
-        return Refusal(RefusalCode.NO_REASON, "arming needs a reason; it goes to the audit log")
+        return Refusal(RefusalCode.NO_REASON, "arming requires a reason for the audit log")
     async with open_database(get_state_dir(), repair=True) as db:
         messages = [
             f"acknowledged: {damage}" for damage in await acknowledge_damages(db, describe_operator(), reason.strip())
@@ -313,5 +313,5 @@ async def arm_labs(reason: str, project: str | None) -> list[str] | Refusal:
 async def _describe_location(db: Database, lab: KnownLab) -> str:
     """Return the location of a lab, which distinguishes it from others of the same name."""
     if await is_ended_simulation(db, lab):
-        return "in simulated clusters that have ended"
+        return "in stopped simulated clusters"
     return f"at {clean_line(lab.engine_url, 200)}"

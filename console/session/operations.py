@@ -55,7 +55,7 @@ from .verdict import find_diagnosed_incident, score_diagnosis, score_injection
 REVERTING_STATE = InjectionState.REVERTING
 # The text and the reason of a revert that has to be repeated
 _DUE_WORDING = {
-    InjectionState.REVERTING: ("has no verified revert yet; trying again", "an earlier revert did not end"),
+    InjectionState.REVERTING: ("has no verified revert yet; retrying", "an earlier revert did not finish"),
     InjectionState.WATCHED: ("took effect after its revert; reverting it again", "the injection was delayed"),
 }
 FRESH_DATA_TIMEOUT_S = 20.0  # a busy machine delays answers, which is no reason to refuse a fault
@@ -134,9 +134,9 @@ class Operations:
                 targets=(),
                 mechanism=spec.mechanism,
                 signature=spec.signature,
-                quorum="kept by the guard",
+                quorum="enforced by the guard",
                 expires_s=seconds,
-                undo="kept secret",
+                undo="hidden",
             )
         try:
             for condition in request.abort_if:
@@ -221,7 +221,7 @@ class Operations:
             self._emit(FaultRemoved(now, after))
 
     def _report_audit_failure(self, why: str) -> None:
-        self._emit(Noted(self._now(), "console", f"the audit log could not be written: {why}", "bad"))
+        self._emit(Noted(self._now(), "console", f"failed to write the audit log: {why}", "bad"))
 
     # -- reverting -----------------------------------------------------------------------------------------------------
 
@@ -279,7 +279,7 @@ class Operations:
             return []
         ids_by_reason: dict[str, list[str]] = {}
         for injection in due:
-            text, reason = _DUE_WORDING.get(injection.state, ("has reached its end", describe_expiry(injection)))
+            text, reason = _DUE_WORDING.get(injection.state, ("expired", describe_expiry(injection)))
             if early_end := self.actor.get_early_end(injection.id):
                 text = f"ended early: {early_end}"
                 reason = describe_early_end(early_end)
@@ -302,7 +302,7 @@ class Operations:
     async def _abort_injection(self, injection: Injection, tripped: abort_conditions.TrippedCondition) -> None:
         assert self.actor is not None
         self.tripped[injection.id] = tripped
-        text = f"abort condition of {injection.kind} on {injection.component}: {tripped}; reverting it"
+        text = f"abort condition met for {injection.kind} on {injection.component}: {tripped}; reverting"
         self._emit(Noted(self._now(), "guard", text, "bad"))
         with use_correlation_id(self._correlation_ids.get(injection.id, "")):
             await self.actor.record_action(
@@ -364,19 +364,19 @@ class Operations:
         """Leave the injected faults in the system until their duration is over; this session reverts nothing from then
         on. Returns whether that is so, and one line for the operator."""
         if self._resources.embedded:
-            return False, "the simulated cluster ends with this console, and so do the injected faults"
+            return False, "the simulated cluster and its faults stop when this console exits"
         if self.actor is None or not self.actor.live:
-            return True, "nothing was injected"
+            return True, "no active faults"
         try:
             await self.actor.detach()
         except StorageError as error:
-            return False, f"the journal cannot be written, so the faults are not left in the system: {error}"
+            return False, f"cannot leave faults active: failed to write the journal: {error}"
         self.detached = True
         live_text = ", ".join(f"{i.kind} on {i.component}" for i in self.actor.live)
         seconds = max(i.expires_wall for i in self.actor.live) - time.time()
         return (
             True,
-            f"left in the system: {live_text}; reverted within {seconds:.0f} s, or now by `chaos-console revert`",
+            f"still active: {live_text}; auto-revert within {seconds:.0f}s, or run `chaos-console revert`",
         )
 
     async def toggle_load(self) -> str:
@@ -412,22 +412,22 @@ class Operations:
         assert self.actor is not None
         load = self._own_load
         if load.is_running and any(is_load_run(t.container_id) for i in self.actor.live for t in i.targets):
-            return "the load has an injection; revert it first"
+            return "the workload has an active fault; revert it first"
         if on:
             try:
                 return f"load on: {await load.start(request)}"
             except RefusedError as error:
-                return f"no load: {error}"
+                return f"workload not started: {error}"
         if not load.is_running:
             heartbeat = read_own_load(self.actor.lab)
             return (
-                "no load runs"
+                "no workload is running"
                 if heartbeat is None
-                else f"the load is another console's, as process {heartbeat.process.pid}"
+                else f"the workload belongs to another console (PID {heartbeat.process.pid})"
             )
         await self.actor.record_action("load", on=False)
         await load.stop()
-        return f"load off: {load.state.error if load.state and load.state.error else 'its records are removed'}"
+        return f"load off: {load.state.error if load.state and load.state.error else 'records deleted'}"
 
     def _offer_load_faults(self, state: OwnLoadState) -> None:
         """Where the platform has no faults of clients, they are there while the console's own load runs."""
@@ -457,14 +457,14 @@ class Operations:
         """Start an experiment. Raises RefusedError."""
         experiments = self._resources.experiments
         if experiments is None:
-            raise RefusedError("no experiment can be run here")
+            raise RefusedError("experiments are unavailable in this session")
         experiments.begin(name)
 
     async def confirm_rollback(self) -> None:
         """Confirm the rollback of the last run in the audit log. Raises RefusedError."""
         experiments = self._resources.experiments
         if experiments is None:
-            raise RefusedError("no experiment has run here")
+            raise RefusedError("no experiment has run in this session")
         await experiments.confirm_rollback()
 
 

@@ -25,9 +25,9 @@ if TYPE_CHECKING:
     from console.tikv.grpc_channel import Endpoint
 
 PERMISSION_PERIOD_S = 2.0
-TURNED_OFF = "they are turned off; `:reads on` starts them"
-LAB_RENEWED = "the scratch lab is being made anew"
-NOT_ALLOWED = "faults are not allowed here, and a read wakes a hibernating region; `:reads on` starts them"
+TURNED_OFF = "disabled; enable with `:reads on`"
+LAB_RENEWED = "recreating the scratch lab"
+NOT_ALLOWED = "faults are not allowed here, and reads wake hibernated regions; enable with `:reads on`"
 
 
 class ReadingSupervisor:
@@ -116,7 +116,7 @@ class ReadingSupervisor:
             return await open_member_endpoint(actor.lab, member)
         url = directory.pd_urls.get(member, "")
         if not urlsplit(url).hostname:
-            raise PlatformError(f"the address of {member} is not known")
+            raise PlatformError(f"no known address for {member}")
         if urlsplit(url).path.strip("/"):  # the proxy's root may serve another cluster
             raise PlatformError(f"{member} is behind a path prefix, which gRPC does not support")
         host, port = parse_address(url)

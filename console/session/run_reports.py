@@ -31,7 +31,7 @@ class Reports:
     async def list_runs(self) -> tuple[ReportEntry, ...]:
         """Return the runs, newest first. Raises UnavailableError."""
         if self._db is None:
-            raise UnavailableError("a record holds no reports")
+            raise UnavailableError("a recording has no reports")
         from console.reports.run_comparison import build_entry
         from console.storage import campaigns, started_runs
 
@@ -46,7 +46,7 @@ class Reports:
     async def read_report(self, run: str) -> tuple[str, ...]:
         """Return the lines of a run's or campaign's report (Markdown), cleaned; or why there is none."""
         if self._db is None:
-            return ("a record holds no reports",)
+            return ("a recording has no reports",)
 
         try:
             stored_run = await runs.find_run(self._db, run)
@@ -58,7 +58,7 @@ class Reports:
         try:
             report_text = await asyncio.to_thread(path.read_text, encoding="utf-8", errors="replace")
         except OSError as error:
-            return (f"the report cannot be read: {error.strerror or error}: {path}",)
+            return (f"failed to read report {path}: {error.strerror or error}",)
         return _clean_lines(report_text)
 
     async def _describe_unfinished(self, db: Database, name: str) -> tuple[str, ...]:
@@ -74,7 +74,7 @@ class Reports:
             return (f"no run {clean_line(name, 80)}",)
         injections = await started_runs.list_injections(db, begun_run)
         injection_lines = [f"- {i.kind} on {i.component}: {i.state.label}" for i in injections] or ["- nothing"]
-        record = [f"Flight record: `{begun_run.place.record}`"] if begun_run.place.record else []
+        record = [f"Recording: `{begun_run.place.record}`"] if begun_run.place.record else []
         head = [f"# {begun_run.experiment}", "", f"**{begun_run.status}**: {begun_run.why}.", "", "Injected:", ""]
         return _clean_lines("\n".join([*head, *injection_lines, "", *record]))
 
@@ -84,7 +84,7 @@ class Reports:
         A side is the ids of its runs, joined by commas. One run alone stands for the whole series of its `--repeat`.
         """
         if self._db is None:
-            raise UnavailableError("a record holds no reports")
+            raise UnavailableError("a recording has no reports")
         from console.reports.run_comparison import compare_runs
 
         try:

@@ -100,7 +100,7 @@ async def remove_lab(name: str) -> list[str]:
     await lifecycle.mark_ending(name)
     try:
         # A rule of the firewall or a limit would outlive the servers.
-        lines = await revert_faults_of(name, "the lab is removed")
+        lines = await revert_faults_of(name, "lab removed")
     finally:
         kept_notes = await lifecycle.destroy_lab(name)
     await close_removed_lab(name, with_data=True)

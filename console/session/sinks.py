@@ -51,7 +51,7 @@ class Sinks:
             except Exception:  # no failure of a sink may end the session
                 if id(sink) not in self._failing:
                     self._failing.add(id(sink))
-                    LOG.exception("the sink %s failed; its further failures are not logged", type(sink).__name__)
+                    LOG.exception("sink %s failed; further failures are not logged", type(sink).__name__)
         self._changed()
 
 

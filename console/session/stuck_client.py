@@ -61,9 +61,7 @@ class ClientRestarter:
             if clock.now() - self._ended < (MIN_UNCONNECTED_S if lacks_connection(pipeline.cluster) else MIN_STUCK_S):
                 continue
             if is_client_stuck(pipeline.cluster, self._began, self._ended):
-                text = (
-                    "the clients got nothing done after the cluster had recovered: the load generator is started again"
-                )
+                text = "clients still stalled after the cluster recovered; restarting the workload"
                 self._emit(Noted(clock.now(), "console", text, "warn"))
                 await self._operations.set_load(on=False)
                 await self._operations.set_load(on=True)

@@ -96,7 +96,7 @@ class TextSearch:
         if self._secret and any(f.where is FoundIn.AUDIT for f in stored_results):
             stored_results = [f for f in stored_results if f.where is not FoundIn.AUDIT]
             stored_results.append(
-                SearchResult(FoundIn.AUDIT, "", "sealed for now", "not shown while the game master keeps a secret")
+                SearchResult(FoundIn.AUDIT, "", "hidden", "hidden while a game master fault is active")
             )
         from_logs = await self._search_logs(question) if logs else []
         return (*stored_results, *from_logs, *search_manual(question))

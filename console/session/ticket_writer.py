@@ -153,7 +153,7 @@ class TicketWriter:
                         self._resources.db, self.who, ticket.id, now, "the console closed its simulated cluster"
                     )
         except (StorageError, TimeoutError) as error:
-            LOG.warning("tickets: the last of this session was not written: %s", error)
+            LOG.warning("tickets: failed to write final updates: %s", error)
 
     async def write_tickets(self, *, last: bool = False) -> None:
         """Write all changes.
@@ -173,7 +173,7 @@ class TicketWriter:
             self._failing = ""
         except StorageError as error:
             if not self._failing:
-                self._emit(Noted(self._now(), "console", f"tickets cannot be written: {error}", "warn"))
+                self._emit(Noted(self._now(), "console", f"failed to write tickets: {error}", "warn"))
             self._failing = str(error)
         except Exception as error:  # one unusual incident must not keep the next one from being written
             if not self._failing:
@@ -331,7 +331,7 @@ class TicketWriter:
             old_tickets = await tickets.list_ongoing_tickets(db, self.lab, now - MIN_HEALTHY_S)
             await link_to_faults(db, old_tickets)
             for ticket in old_tickets:
-                await tickets.record_end(db, self.who, ticket.id, now, "found healthy; the time of its end is unknown")
+                await tickets.record_end(db, self.who, ticket.id, now, "found healthy; end time unknown")
         self._next_old_check = self._now() + OLD_CHECK_S
 
     async def describe_earlier_tickets(self, diagnosed: DiagnosedIncident) -> tuple[str, ...]:
@@ -356,7 +356,7 @@ class TicketWriter:
 def _list_evidence(incident: Incident, cluster: Cluster) -> list[str]:
     """Return the first findings, and the end of the log of the first server that crashed."""
     findings = sorted(incident.findings, key=lambda f: f.seen)[:MAX_EVIDENCE_LINES]
-    lines = [f"{f.seen - incident.began:+.1f} s {name_vantage(f.vantage.value, cluster)}: {f.text}" for f in findings]
+    lines = [f"{f.seen - incident.began:+.1f}s {name_vantage(f.vantage.value, cluster)}: {f.text}" for f in findings]
     for crash in list_incident_crashes(incident, cluster)[:1]:
         lines += [f"log of {crash.component}: {line}" for line in crash.log.excerpt]
     return lines
@@ -376,10 +376,10 @@ def _build_diagnosis_data(author: str, diagnosis: Diagnosis) -> Mapping[str, obj
 
 def _describe_ticket(t: Ticket, *, present: bool) -> str:
     if present:
-        return f"{t.component} {t.symptom}: the same for the {t.count}. time since {format_utc_minute(t.first_wall)}"
+        return f"{t.component} {t.symptom}: occurrence {t.count} since {format_utc_minute(t.first_wall)}"
     times = f"seen {pluralize(t.count, 'time')}, last {format_utc_minute(t.began_wall)}"
     duration_text = (
-        "lasts" if t.over_wall is None else f"lasted {max(0.0, t.over_wall - t.began_wall):.0f} s the last time"
+        "lasts" if t.over_wall is None else f"lasted {max(0.0, t.over_wall - t.began_wall):.0f}s the last time"
     )
     return f"{t.component} {t.symptom}: {times}, {duration_text}" + (
         f"; diagnosed as {t.diagnosis_summary}" if t.diagnosis_summary else ""

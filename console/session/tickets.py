@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 
 POSTMORTEM_FOLDER = "postmortems"
-NO_TICKETS = "tickets need a database; a record and a session with --pd have none"
+NO_TICKETS = "tickets require a database, which replays and --pd sessions do not have"
 
 
 async def draft_postmortem(db: Database, ticket: str) -> tuple[Ticket, str]:
@@ -59,11 +59,11 @@ def _read_incident(ticket: Ticket) -> IncidentReport:
     from console.reports.incident_report import NotRecordedError, build_incident_report
 
     if not ticket.record:
-        raise NotRecordedError("there is no flight record of it")
+        raise NotRecordedError("no recording is available")
     try:
         record = read_record(Path(ticket.record))
     except (RecordError, OSError) as error:
-        raise NotRecordedError(f"its flight record cannot be read: {error}") from error
+        raise NotRecordedError(f"failed to read its recording: {error}") from error
     return build_incident_report(record, ticket.began_wall, ticket.over_wall, ticket.component.split(","))
 
 
@@ -151,5 +151,5 @@ class Tickets:
 
 def _describe_result(done: Ticket, what: TicketAct) -> str:
     if what is TicketAct.POSTMORTEM:
-        return f"post-mortem of {done.id} drafted; the ticket's last line says where"
-    return f"noted at {done.id}" if what is TicketAct.NOTE else f"{done.id} is {done.state.label}"
+        return f"drafted post-mortem for {done.id}; see the last ticket entry for the path"
+    return f"note added to {done.id}" if what is TicketAct.NOTE else f"{done.id} is {done.state.label}"

@@ -45,12 +45,12 @@ _REPEATED_ACTIONS = ("start", "connect", "disconnect")  # the engine may report 
 # The engine's `stop` and `restart` only follow its `die` and `start`.
 WORDING_BY_ACTION = {
     "die": ("exited", "bad"),
-    "kill": ("got signal {signal}", "warn"),
+    "kill": ("received signal {signal}", "warn"),
     "pause": ("paused", "warn"),
     "unpause": ("resumed", "good"),
     "start": ("started", "good"),
     "oom": ("ran out of memory", "bad"),
-    "update": ("got new limits", "warn"),
+    "update": ("had its limits changed", "warn"),
     "destroy": ("removed", "bad"),
     "disconnect": ("left a network", "warn"),
     "connect": ("joined a network", "good"),
@@ -130,7 +130,7 @@ class Timeline:
         if obs.src in PLATFORM_SOURCES and obs.kind == "event":
             self._add_engine_event(obs.src, cluster)
         elif obs.kind == CRASH_LOG_KIND and "error" in read_mapping(obs.data):
-            text = f"it is not known whether {obs.data.get('service')} crashed: {obs.data['error']}"
+            text = f"cannot determine whether {obs.data.get('service')} crashed: {obs.data['error']}"
             self.add_event(obs.t, obs.src, text, "warn")
         elif obs.src == CONSOLE and obs.kind.startswith("source/"):
             self._add_source_changes(obs.t, cluster)
@@ -177,7 +177,7 @@ class Timeline:
             return
         self._clients_t = counted_t
         series = build_throughput_series(cluster, incidents)
-        subject = "own reads" if series.is_by_reads else "clients"
+        subject = "read probes" if series.is_by_reads else "clients"
         before = self._loss
         loss = self._loss = series.present_loss
         if loss is not None and loss.stall.has_happened:
@@ -188,17 +188,17 @@ class Timeline:
                 self._stall_t = t
                 self._return_line = None
                 self._remove_line(self._client_sign, t)
-                self.add_event(t, "clients", f"{subject} stall", "bad")
+                self.add_event(t, "clients", f"{subject} stalled", "bad")
         elif loss is not None:
             if before is None and not loss.stall.present_s:
-                self.add_event(t, "clients", f"{subject} slow down", "warn")
+                self.add_event(t, "clients", f"{subject} slowed", "warn")
         elif before is not None and series.losses and series.losses[-1].ended < series.intervals[-1].t:
             stall = series.losses[-1].stall
             if stall.has_happened:
-                text = f"{subject} are served again after {format_duration(stall.longest_s)}"
+                text = f"{subject} resumed after {format_duration(stall.longest_s)}"
                 self._return_line = self.add_event(t, "clients", text, "good")
             else:
-                self.add_event(t, "clients", f"{subject} are at full speed again", "good")
+                self.add_event(t, "clients", f"{subject} back to baseline", "good")
 
     def _add_application_changes(self, cluster: Cluster, application: ApplicationState) -> None:
         """Add that the application is ready, stalls, is late, serves again, panics or ends."""
@@ -207,17 +207,17 @@ class Timeline:
         t = application.t
         for panic in application.panics:
             if panic.t == t and all(panic.text != earlier.text for earlier in before.panics[-MAX_REPEATED_PANICS:]):
-                self.add_event(t, "app", f"it printed: {panic.text}", "warn")
+                self.add_event(t, "app", f"output: {panic.text}", "warn")
         if application.phase is not before.phase and application.phase is ApplicationPhase.ENDED:
-            self.add_event(t, "app", f"the application has ended with {application.end}", "bad")
+            self.add_event(t, "app", f"app exited with {application.end}", "bad")
         elif application.phase is not before.phase and application.phase is ApplicationPhase.RUNNING:
-            self.add_event(t, "app", "the application is ready", "good")
+            self.add_event(t, "app", "app ready", "good")
         elif application.stalls[-1:] != before.stalls[-1:]:
             stalled = format_duration(application.stalls[-1].seconds)
-            self.add_event(t, "app", f"the application serves again after {stalled}", "good")
+            self.add_event(t, "app", f"app recovered after {stalled}", "good")
         elif measure_silence(application) and not measure_silence(before):
             self._remove_line(self._client_sign, t)
-            self.add_event(t, "app", "the application stalls", "bad")
+            self.add_event(t, "app", "app stalled", "bad")
         lag = describe_lag(cluster) if application.phase is ApplicationPhase.RUNNING else ""
         if lag and not self._is_application_late:
             self.add_event(t, "app", lag, "bad")
@@ -229,9 +229,9 @@ class Timeline:
         stalled_s = measure_present_timestamp_stall(cluster)
         self._timestamp_stall_s = stalled_s or 0.0
         if stalled_s and not before_s:
-            self.add_event(t, "clients", "no transaction can begin", "bad")
+            self.add_event(t, "clients", "transactions blocked", "bad")
         elif stalled_s == 0 and before_s:
-            self.add_event(t, "clients", f"transactions can begin again after {format_duration(before_s)}", "good")
+            self.add_event(t, "clients", f"transactions resumed after {format_duration(before_s)}", "good")
 
     def _add_source_changes(self, t: float, cluster: Cluster) -> None:
         for source in cluster.sources.values():
@@ -240,9 +240,11 @@ class Timeline:
                 continue
             self._sources[source.name] = source.ok
             if not source.ok:
-                self.add_event(t, "console", f"source {source.name} is lost: {describe_failure(source.error)}", "warn")
+                self.add_event(
+                    t, "console", f"source {source.name} unavailable: {describe_failure(source.error)}", "warn"
+                )
             elif before is not None:
-                self.add_event(t, "console", f"source {source.name} is back", "good")
+                self.add_event(t, "console", f"source {source.name} restored", "good")
 
     def take(self, event: SessionEvent) -> None:
         """Add an event of the session as a line."""
@@ -286,7 +288,7 @@ class Timeline:
         text = _describe_injection(event.shown)
         if injection.state.live:
             self._faulty[injection.id] = {target.service for target in event.shown.targets}
-            text += f" for at most {injection.expires_wall - injection.began_wall:.0f} s"
+            text += f" for up to {injection.expires_wall - injection.began_wall:.0f}s"
         if event.elsewhere:
             text += ", by another process"
         self._remove_line(self._injection_lines.get(injection.id), event.began)
@@ -339,7 +341,7 @@ class Timeline:
         if incident.component == CHECKED_COMPONENT:
             return  # a violation ends with its check, and nothing has recovered
         if any(targets.intersection(incident.components) for targets in self._faulty.values()):
-            self.add_event(t, "console", f"no sign at {incident.component} for now, though its fault lasts")
+            self.add_event(t, "console", f"no symptoms on {incident.component}; fault still active")
         else:
             verb = "have" if "," in incident.component else "has"
             self.add_event(t, "console", f"{incident.component} {verb} recovered", "good")

@@ -120,18 +120,18 @@ def score_injection(injection: Injection, revert: Revert, diagnosed: Sequence[Di
     diagnosed_incident = find_diagnosed_incident(injection, zero, diagnosed)
     if diagnosed_incident is None:
         if is_usually_invisible(revert.kind):
-            return f"{revert.kind} of {revert.component} was not detected: it usually has no visible effect", "info"
+            return f"{revert.kind} on {revert.component} was not detected: it usually has no visible effect", "info"
         if revert.kind == FaultWord.DNS:
-            return f"dns of {revert.component} was not detected: it shows only when a name has to be resolved", "info"
-        return f"missed: {revert.kind} of {revert.component} was not detected by any vantage point", "warn"
+            return f"dns on {revert.component} was not detected: it only affects new DNS lookups", "info"
+        return f"missed: {revert.kind} on {revert.component} was not detected by any source", "warn"
     diagnosis = diagnosed_incident.diagnosis
     incident = diagnosed_incident.incident
     first = max(zero, incident.opened, min(t for f in incident.findings for t in list_effect_times(zero, f))) - zero
     correct = is_correct_diagnosis(diagnosis.fault, revert.kind) and _is_component_correct(diagnosis, revert)
-    description = f"{diagnosis.fault} of {diagnosis.component}"
+    description = f"{diagnosis.fault} on {diagnosis.component}"
     if correct:
-        return f"seen after {first:.1f} s, rightly named {description}", "good"
-    return f"seen after {first:.1f} s, but diagnosed as {description}", "warn"
+        return f"detected in {first:.1f}s, correctly diagnosed as {description}", "good"
+    return f"detected in {first:.1f}s, but diagnosed as {description}", "warn"
 
 
 def _is_component_correct(diagnosis: Diagnosis, revert: Revert) -> bool:

@@ -52,7 +52,7 @@ def build_view(parts: SessionParts, *, why_simulated: str, chapter: Chapter | No
         chapter=chapter,
         marks=tuple(sorted([*parts.operations.marks, *parts.timing.list_fault_marks()])[-MAX_MARKS:]),
         load_on=is_load_running(cluster),
-        starting="" if _has_begun(cluster) else "the first answers",
+        starting="" if _has_begun(cluster) else "cluster data",
         record_path=str(resources.recording.path) if resources.recording else "",
         experiment=resources.experiments.run if resources.experiments else None,
     )

@@ -41,7 +41,7 @@ class RepositoryFeed:
             try:
                 await self.report_new_events()
             except StorageError as error:
-                LOG.warning("what happened in repositories cannot be read: %s", error)
+                LOG.warning("failed to read repository events: %s", error)
             await asyncio.sleep(calculate_beat_delay(CHECK_PERIOD_S))
 
     async def report_new_events(self) -> None:
@@ -73,7 +73,7 @@ class RepositoryFeed:
             events = await watch_news.list_events_before(self._resources.db, began, RECENT_CHANGES_S)
         except StorageError:
             return ()
-        return tuple(f"{(began - e.at_wall) / 60:.0f} min before: {e.kind} {e.summary}" for e in events)
+        return tuple(f"{(began - e.at_wall) / 60:.0f}min before: {e.kind} {e.summary}" for e in events)
 
 
 class UnsentAlertFeed:

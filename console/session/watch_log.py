@@ -83,7 +83,7 @@ class WatchLog:
                 answer = ResponseTime(now, self._lab, PD_SERVICE, slowest_ms)
                 await record_answer_time(self._resources.database, mode, answer)
         except StorageError as error:
-            LOG.warning("that this cluster is watched could not be written: %s", error)
+            LOG.warning("failed to write the watch log: %s", error)
 
 
 def _sum_up_minute(cluster: Cluster, lab: str, now: float) -> ClientMinute | None:

@@ -160,4 +160,4 @@ def _connect_recording(resources: SessionResources, sinks: Sinks) -> None:
         sinks.add_sink(RecordSink(record))
         record.failed = lambda why: sinks.emit(Noted(clock.now(), "console", why, "warn"))
     elif resources.no_record_reason:
-        sinks.emit(Noted(0.0, "console", f"this session has no flight record: {resources.no_record_reason}", "bad"))
+        sinks.emit(Noted(0.0, "console", f"this session is not being recorded: {resources.no_record_reason}", "bad"))

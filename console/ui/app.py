@@ -62,7 +62,7 @@ def describe_new_incident(before: View, view: View) -> str:
     for incident in view.incidents:
         verdict = view.verdicts.get(incident.id)
         if incident.id not in known_ids and verdict is not None and verdict.severity != "info":
-            return f"{verdict.fault} of {incident.component or 'the cluster'}"
+            return f"{verdict.fault} on {incident.component or 'the cluster'}"
     return ""
 
 
@@ -161,7 +161,7 @@ class ConsoleApp(ScreenApp, inherit_bindings=False):
             session = await self._session_source() if callable(self._session_source) else self._session_source
         except Exception as error:  # noqa: BLE001  (every failure becomes one clear message)
             self.failure = clean_line(str(error) or type(error).__name__, 300)
-            remedy = clean_line(getattr(error, "remedy", "") or "r connects again, q quits", 300)
+            remedy = clean_line(getattr(error, "remedy", "") or "r reconnect, q quit", 300)
             failure_events = (
                 TimelineEvent(0.0, "console", self.failure, "bad"),
                 TimelineEvent(0.0, "console", remedy, "info"),
@@ -277,7 +277,7 @@ class ConsoleApp(ScreenApp, inherit_bindings=False):
         is_new = place not in self.error_places
         if is_new:
             self.error_places.add(place)
-            LOG.error("an error on the screen", exc_info=error)
+            LOG.error("UI error", exc_info=error)
         if isinstance(source, ConsoleScreen | Overlay) and not source.is_mounted:
             self.call_later(source.close)
         if is_new or not self.notice[0]:  # an error in every frame must not hide the other notices

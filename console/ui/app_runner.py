@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 EXIT_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 HANGUP_EXIT_CODE = 128 + signal.SIGHUP
 TERMINAL_CHECK_PERIOD_S = 2.0
-SCREEN_ERRORS_MESSAGE = "The screen had errors."
+SCREEN_ERRORS_MESSAGE = "UI errors occurred."
 
 
 class TolerantStream:
@@ -90,7 +90,7 @@ def run_app(app: ConsoleApp, *, mouse: bool = True) -> int:
     if is_terminal_gone(ttys):
         _redirect_to_null(ttys)
     card = "" if app.crash or app.chosen_drill else app.shutdown.format_card()
-    errors = f"{SCREEN_ERRORS_MESSAGE} {LOG_FILE} in the data folder has their tracebacks." if app.error_places else ""
+    errors = f"{SCREEN_ERRORS_MESSAGE} See {LOG_FILE} in the data directory for tracebacks." if app.error_places else ""
     for line in (card, *app.shutdown.list_last_messages(), errors, app.crash):
         if line:
             sys.stderr.write(f"{make_plain(line) if app.is_ascii else line}\n")
@@ -150,7 +150,7 @@ async def _run_until_exit(app: ConsoleApp, mouse: bool, ttys: list[int], size: t
         terminal_watch.cancel()
         if is_terminal_gone(ttys):
             app.shutdown.code = app.shutdown.code or HANGUP_EXIT_CODE
-        await app.shutdown.begin("the console ended", CRASH_EXIT_CODE if app.crash else 0)
+        await app.shutdown.begin("the console exited", CRASH_EXIT_CODE if app.crash else 0)
     return app.shutdown.choose_exit_code(app.return_code)
 
 

@@ -47,9 +47,9 @@ LABEL_WIDTH = 11
 COLUMN_GAP = 2
 MAX_OUTCOMES = 40  # the latest ones
 MAX_TEXT_LENGTH = 300
-_FAULT_TITLES = ("fault", "lasted", "seen after", "PD noticed", "clients meanwhile")
-_INCIDENT_TITLES = ("incident without an injection", "clients meanwhile")
-_BRIEF_CELLS = {REVERTED_FIRST: "reverted first", OVER_FIRST: "over first"}
+_FAULT_TITLES = ("fault", "lasted", "detection", "PD noticed", "client impact")
+_INCIDENT_TITLES = ("incident (not injected)", "client impact")
+_BRIEF_CELLS = {REVERTED_FIRST: "reverted first", OVER_FIRST: "ended first"}
 _PLAIN_NAME_PATTERN = re.compile(r"(tikv|pd|tidb|tiflash|ticdc|tiproxy|store|ycsb|load)-?\d{0,4}")
 
 
@@ -97,7 +97,7 @@ class ClosingCard:
             cells = (" | ".join(escape_markdown_cell(cell, MAX_TEXT_LENGTH) for cell in row) for row in rows)
             tables += [*format_table_head(*titles), *(f"| {row} |" for row in cells), ""]
         facts = [f"- **{label}:** {escape_markdown(text, MAX_TEXT_LENGTH)}" for label, text in self._list_facts()]
-        return "\n".join([f"## {self.title}", "", *tables, *facts, "", f"![What clients got]({picture})", ""])
+        return "\n".join([f"## {self.title}", "", *tables, *facts, "", f"![Client throughput]({picture})", ""])
 
     def draw_svg(self) -> str:
         """Return the card with the chart of the whole session as a picture that loads nothing."""
@@ -143,7 +143,7 @@ class ClosingCard:
     def _build_fault_row(self, timer: Timer) -> tuple[str, ...]:
         outcome = build_outcome(timer, self._view)
         title = self._hide_names(outcome.title)
-        duration_text = "not over" if timer.ended is None else format_duration(timer.ended - timer.zero)
+        duration_text = "ongoing" if timer.ended is None else format_duration(timer.ended - timer.zero)
         return (
             title,
             duration_text,
@@ -155,7 +155,7 @@ class ClosingCard:
     def _list_facts(self) -> list[tuple[str, str]]:
         facts = [*self._list_check_facts(), *self._list_crash_facts()]
         if left_out := self._fault_count - len(self._faults):
-            facts.append(("left out", f"the first {pluralize(left_out, 'fault')}"))
+            facts.append(("omitted", f"the first {pluralize(left_out, 'fault')}"))
         return facts
 
     def _list_crash_facts(self) -> list[tuple[str, str]]:
@@ -164,8 +164,8 @@ class ClosingCard:
         facts = [("crash", self._hide_names(crash.summary)) for crash in list_seen_crashes(cluster, incidents)]
         ordered_incidents = {timer.incident for timer in self._view.timers if is_ending_fault(timer.kind)}
         if names := list_possible_crashes(cluster, (each for each in incidents if each.id not in ordered_incidents)):
-            facts.append(("crashes", self._hide_names(f"not excluded: {join_words(names)} {EndReason.SILENT.label}")))
-        none_seen = "none beside the injected faults" if ordered_incidents else "none was seen"
+            facts.append(("crashes", self._hide_names(f"possible: {join_words(names)} {EndReason.SILENT.label}")))
+        none_seen = "no unexpected crashes" if ordered_incidents else "none detected"
         return facts or [("crashes", none_seen if cluster.instances else "not visible from PD alone")]
 
     def _list_check_facts(self) -> list[tuple[str, str]]:
@@ -195,8 +195,8 @@ class ClosingCard:
         ]
         parts = [f"throughout {self._name_faults(wholly_checked)}"] if wholly_checked else []
         if partly:
-            parts.append(f"during a part of {self._name_faults(partly)}")
-        return " and ".join(parts) or "during no fault"
+            parts.append(f"during part of {self._name_faults(partly)}")
+        return " and ".join(parts) or "outside any fault"
 
     def _name_faults(self, numbers: Sequence[int]) -> str:
         """Return `the fault`, `fault 2` or `faults 1 to 4 and 7`."""
@@ -224,11 +224,11 @@ class ClosingCard:
         if not series.intervals:
             return []
         axis = fit_time_axis(series.intervals, series.intervals[-1].t, columns - AXIS_WIDTH, math.inf)
-        subject = "regions that served the console's own reads" if series.is_by_reads else "operations a second"
+        subject = "available regions (read probes)" if series.is_by_reads else "throughput (ops/s)"
         if view.cluster.workload.by_stores and not series.is_by_reads:
-            subject = "requests a second, by the servers' counters"
+            subject = "requests/s (server metrics)"
         elif view.cluster.workload.by_application:
-            subject = "probes that the application passed, a second"
+            subject = "successful app probes per second"
         numbered_marks = [(timer.zero, str(number)) for number, timer in self._faults.items()]
         marks = numbered_marks if self._fault_count > 1 else view.marks
         lines = [EMPTY_LINE, line((subject, "dim")), *draw_chart(series, marks, axis, rows)]
@@ -243,7 +243,7 @@ def _describe_detection(outcome: FaultOutcome) -> str:
         return f"{detection_text}, {NOT_NAMED}" if outcome.is_unnamed else detection_text
     if outcome.began_before_session:
         return "—"
-    return "not yet" if outcome.is_in_force else "not seen"
+    return "not yet" if outcome.is_in_force else "undetected"
 
 
 def _describe_notice(outcome: FaultOutcome, timer: Timer) -> str:
@@ -252,7 +252,7 @@ def _describe_notice(outcome: FaultOutcome, timer: Timer) -> str:
     if outcome.began_before_session:
         return "—"
     if not timer.pd_sees:
-        return "PD cannot see it"
+        return "invisible to PD"
     if outcome.is_in_force:
         return "not yet"
     return OVER_FIRST if timer.reverted is None else REVERTED_FIRST
@@ -264,8 +264,8 @@ def _describe_clients(outcome: FaultOutcome) -> str:
 
 def _describe_reads(check: CheckState) -> str:
     if check.was_stale:
-        return "with stale reads from followers, which were asked for: a sound TiKV fails that check too"
-    return "with reads from leaders"
+        return "with stale follower reads enabled: a healthy TiKV also fails this check"
+    return "with leader reads"
 
 
 def _is_partly_checked(check: CheckState, timer: Timer) -> bool:

@@ -59,14 +59,14 @@ def _add_note(app: ScreenApp, command: Command) -> None:
 
 def _set_reading(app: ScreenApp, command: Command) -> None:
     if not command.text:
-        app.show_notice("missing word; use: reads on, or reads off", "warn")
+        app.show_notice("missing argument; usage: reads on|off", "warn")
     elif app.session is not None:
         app.show_notice(app.session.set_own_reads(command.text == "on"), "info")
 
 
 def _cancel_diagnosis(app: ScreenApp, _: Command) -> None:
     if not app.operator.cancel_diagnosis():
-        app.show_notice("no diagnosis is being written", "info")
+        app.show_notice("no diagnosis in progress", "info")
 
 
 def _control_replay(app: ScreenApp, command: Command) -> None:
@@ -88,7 +88,7 @@ def _change_chapter(app: ScreenApp, command: Command) -> None:
 
 
 def _answer_demo(app: ScreenApp, command: Command) -> None:
-    app.show_notice("the tutorial asks no question" if app.demo is None else app.demo.answer(command.text), "info")
+    app.show_notice("the tutorial has no questions" if app.demo is None else app.demo.answer(command.text), "info")
 
 
 def _abort_demo(app: ScreenApp, _: Command) -> None:

@@ -25,10 +25,10 @@ from .keys import Key, list_command_keys
 MAX_SUGGESTIONS = 8
 WORDS_BY_VERB = {"theme": THEME_NAMES, "reads": ("on", "off"), "check": ("start", "raw", "stale", "fresh", "stop")}
 LOAD_WORDS = {
-    "a": "50 % reads",
-    "b": "95 % reads",
-    "c": "only reads",
-    "raw": "the cluster holds only raw data",
+    "a": "50% reads",
+    "b": "95% reads",
+    "c": "100% reads",
+    "raw": "the cluster is RawKV-only",
     "stop": "",
 }
 
@@ -78,7 +78,7 @@ def parse_command(text: str, view: View) -> Command | Problem:
     """Parse a line into a command, or return what is wrong with it."""
     words = text.split()
     if not words:
-        return Problem("no command was entered")
+        return Problem("no command entered")
     verb = words[0]
     arguments = words[1:]
     key = _find_command_key(verb)
@@ -86,20 +86,20 @@ def parse_command(text: str, view: View) -> Command | Problem:
     if is_chat_question and (translated_command := _translate_chat_command(verb, " ".join(arguments))):
         return parse_command(translated_command, view)
     if key is None:
-        return Problem(f"no command {verb}{_suggest_correction(verb, [k.verb for k in list_command_keys()])}")
+        return Problem(f"unknown command {verb}{_suggest_correction(verb, [k.verb for k in list_command_keys()])}")
     after = text.strip()[len(verb) :].strip()
     if verb == "inject":
         return _parse_injection(arguments, view)
     if verb in ("seek", "speed"):
         return _parse_number(verb, after, key)
     if after and after not in WORDS_BY_VERB.get(verb, (after,)):
-        return Problem(f"no {verb} {after}: {', '.join(WORDS_BY_VERB[verb])}")
+        return Problem(f"invalid {verb} argument {after}; use {', '.join(WORDS_BY_VERB[verb])}")
     if verb in ("details", "logs"):
         return _parse_component(verb, after, view)
     if verb in ("note", "arm") and not after:
-        return Command(verb) if verb == "arm" else Problem("missing text; use: note TEXT")
+        return Command(verb) if verb == "arm" else Problem("missing text; usage: note TEXT")
     if verb == "search" and not after:
-        return Problem("missing words; use: search WORDS")
+        return Problem("missing query; usage: search WORDS")
     if verb in ("ask", "load"):
         return _parse_question(after) if verb == "ask" else _parse_load(after)
     if arguments and not key.usage:
@@ -122,10 +122,10 @@ def _translate_chat_command(word: str, text: str) -> str:
 def _parse_question(text: str) -> Command | Problem:
     """Parse `[@MODE] QUESTION`."""
     if not text:
-        return Problem("missing question; use: ask QUESTION, or ask @MODE")
+        return Problem("missing question; usage: ask QUESTION or ask @MODE")
     mode = text.split()[0]
     names = [name for name, _ in _list_advisor_modes()] if mode.startswith("@") else [mode]
-    return Command("ask", text) if mode in names else Problem(f"no mode {mode}{_suggest_correction(mode, names)}")
+    return Command("ask", text) if mode in names else Problem(f"unknown mode {mode}{_suggest_correction(mode, names)}")
 
 
 def _parse_load(text: str) -> Command | Problem:
@@ -143,16 +143,16 @@ def _parse_number(verb: str, text: str, key: Key) -> Command | Problem:
     except ValueError:
         return Problem(f"{verb} {key.usage}: {text or 'nothing'} is not a number")
     if verb == "speed" and value <= 0:
-        return Problem("the speed must be above 0")
+        return Problem("speed must be greater than 0")
     return Command(verb, text, number=value)
 
 
 def _parse_component(verb: str, name: str, view: View) -> Command | Problem:
     components = [n for n in list_targets(view) if n in view.cluster.instances or n in _list_components(view)]
     if not name:
-        return Problem(f"missing component; use: {verb} COMPONENT")
+        return Problem(f"missing component; usage: {verb} COMPONENT")
     if name not in components:
-        return Problem(f"no component {name}{_suggest_correction(name, components)}")
+        return Problem(f"unknown component {name}{_suggest_correction(name, components)}")
     return Command(verb, name, target=name)
 
 
@@ -165,29 +165,29 @@ def _list_components(view: View) -> list[str]:
 def _parse_injection(words: Sequence[str], view: View) -> Command | Problem:
     """Parse `KIND TARGET [SECONDS] [NAME=VALUE]`."""
     if len(words) < 2:
-        return Problem("inject KIND TARGET [SECONDS] [NAME=VALUE]: a kind and a target are required")
+        return Problem("inject KIND TARGET [SECONDS] [NAME=VALUE]: requires a fault type and target")
     kind, target, *options = words
     fault = _find_fault(view, kind)
     if fault is None:
-        return Problem(f"no fault kind {kind}{_suggest_correction(kind, [e.fault.kind for e in view.faults])}")
+        return Problem(f"unknown fault type {kind}{_suggest_correction(kind, [e.fault.kind for e in view.faults])}")
     valid_targets = list_targets(view, fault)
     if target not in valid_targets and not is_open_selector(target):
         if target in list_targets(view):
-            return Problem(f"{kind} does not work on {target}; it works on {', '.join(fault.target_words)}")
-        return Problem(f"no target {target}{_suggest_correction(target, valid_targets)}")
+            return Problem(f"{kind} cannot target {target}; valid targets: {', '.join(fault.target_words)}")
+        return Problem(f"unknown target {target}{_suggest_correction(target, valid_targets)}")
     units = {**{p.name: p.unit for p in fault.params}, "duration": "s"}
     params: dict[str, float] = {}
     for option in options:
         name, equals, value = option.partition("=") if "=" in option else ("duration", "", option)
         if fault.kind == FaultWord.CUT_BETWEEN and option in valid_targets:
-            return Problem(f"{kind} takes its two sides as one word: {target}~{option}")
+            return Problem(f"{kind} takes both sides as one argument: {target}~{option}")
         if name not in units:
             names = ", ".join(p.name for p in fault.params) or "none"
-            return Problem(f"{kind} has no parameter {name}; it has {names}")
+            return Problem(f"{kind} has no parameter {name}; available: {names}")
         try:
             params[name] = parse_quantity(value, units[name])
         except ValueError as error:
-            return Problem(f"{name}: {error}" if equals else f"{option} is neither a number of seconds nor NAME=VALUE")
+            return Problem(f"{name}: {error}" if equals else f"{option} must be a duration in seconds or NAME=VALUE")
     duration = params.pop("duration", None)
     return Command("inject", text=" ".join(words), kind=kind, target=target, number=duration, params=params)
 
@@ -233,7 +233,7 @@ def _list_advisor_modes() -> list[tuple[str, str]]:
 def _list_inject_arguments(before: Sequence[str], view: View) -> list[tuple[str, str]]:
     if not before:
         return [
-            (e.fault.kind, e.fault.summary if e.availability.ok else f"cannot work here: {e.availability.reason}")
+            (e.fault.kind, e.fault.summary if e.availability.ok else f"unavailable: {e.availability.reason}")
             for e in sorted(view.faults, key=lambda e: not e.availability.ok)
         ]
     fault = _find_fault(view, before[0])
@@ -245,7 +245,7 @@ def _list_inject_arguments(before: Sequence[str], view: View) -> list[tuple[str,
     parameter_choices = [
         (f"{p.name}={p.default:g}", f"{p.unit}  {p.low:.10g} to {p.high:.10g}  {p.help}") for p in fault.params
     ]
-    seconds = [("60", "seconds until the fault ends by itself"), ("300", "")] if len(before) == 2 else []
+    seconds = [("60", "fault duration in seconds"), ("300", "")] if len(before) == 2 else []
     return seconds + [r for r in parameter_choices if r[0].partition("=")[0] not in given_names]
 
 

@@ -88,7 +88,7 @@ def format_clock_tenths(seconds: float) -> str:
 
 def format_seconds(seconds: float) -> str:
     """Format seconds as `0.4 s`."""
-    return f"{max(0.0, seconds):.1f} s"
+    return f"{max(0.0, seconds):.1f}s"
 
 
 def format_count(value: float) -> str:
@@ -129,8 +129,8 @@ def format_milliseconds(ms: float | None) -> str:
     if ms is None:
         return "—"
     if ms >= 1000:
-        return f"{ms / 1000:.1f} s"
-    return f"{ms:.0f} ms" if ms >= 9.95 else f"{ms:.1f} ms"
+        return f"{ms / 1000:.1f}s"
+    return f"{ms:.0f}ms" if ms >= 9.95 else f"{ms:.1f}ms"
 
 
 def format_optional(value: object) -> str:

@@ -32,7 +32,7 @@ from .overlays.base import OverlayHost
 
 Result = TypeVar("Result")
 PAINT_DEADLINE_S = 0.25
-NOT_CONNECTED = "not connected yet; this console has injected nothing"
+NOT_CONNECTED = "not connected yet; this console injected no faults"
 
 
 class IntentRunner:
@@ -97,7 +97,7 @@ class IntentRunner:
         """Revert everything at once, from any screen."""
         if self.session is None:
             self.kill_requested = True
-            self._app.show_notice(f"{NOT_CONNECTED}; the kill switch will run as soon as it is", "warn")
+            self._app.show_notice(f"{NOT_CONNECTED}; the kill switch runs once connected", "warn")
         elif self._killing or self._leaving:
             self._app.show_notice("already reverting", "warn")
         else:
@@ -147,7 +147,7 @@ class IntentRunner:
             return
         injections = [i for i in self._app.view.active if name in _list_names(i)]
         if not injections:
-            self._app.show_notice(f"nothing is injected on {name}", "warn")
+            self._app.show_notice(f"no active faults on {name}", "warn")
         for injection in injections:
             self.revert(injection.id)
 
@@ -302,11 +302,11 @@ class IntentRunner:
         if words == "stop":
             self._app.show_notice(await live.set_load(on=False), "info")
             return
-        self._app.show_notice("starting the load…", "info")
+        self._app.show_notice("starting workload…", "info")
         self._app.show_notice(await live.set_load(on=True, request=parse_load_request(words)), "info")
 
     async def _switch_load(self, live: Live) -> None:
-        self._app.show_notice("stopping the load…" if self._app.view.load_on else "starting the load…", "info")
+        self._app.show_notice("stopping workload…" if self._app.view.load_on else "starting workload…", "info")
         self._app.show_notice(await live.toggle_load(), "info")
 
     def diagnose(self, incident: str = "") -> None:
@@ -328,7 +328,7 @@ class IntentRunner:
         """Cancel a streaming diagnosis. Returns False if none is streaming."""
         if self.session is None or not self.session.cancel_diagnosis():
             return False
-        self._app.show_notice("diagnosis cancelled", "info")
+        self._app.show_notice("diagnosis canceled", "info")
         return True
 
     def abort_demo(self) -> None:
@@ -357,16 +357,16 @@ def _list_names(injection: Injection) -> tuple[str, ...]:
 def _describe_injection(injection: Injection) -> tuple[str, str]:
     duration = ""
     if injection.called is not None and injection.returned is not None:
-        duration = f", the call returned after {format_seconds(injection.returned - injection.called)}"
+        duration = f", took {format_seconds(injection.returned - injection.called)}"
     return (f"{injection.kind} injected into {injection.place} ({injection.state.label}{duration})", "good")
 
 
 def _describe_reverts(results: tuple[Revert, ...]) -> tuple[str, str]:
     """Return the result of reverts as one message with its tone."""
     if not results:
-        return ("nothing was injected, so there is nothing to revert", "good")
+        return ("no active faults to revert", "good")
     incomplete = [r for r in results if r.outcome is not Outcome.COMPLETE]
     if incomplete:
         failures = "; ".join(f"{r.kind} on {r.component} {r.outcome.value}: {r.detail}" for r in incomplete)
-        return (f"not everything was reverted: {failures}", "bad")
+        return (f"revert incomplete: {failures}", "bad")
     return ("; ".join(f"{r.kind} on {r.component} reverted, verified" for r in results), "good")

@@ -55,7 +55,7 @@ class KillPath:
                 time.sleep(self._timeout_s / 4)
         except Exception as error:  # noqa: BLE001 - whatever failed, the faults must be reverted
             if not self._loop.is_closed():  # a closed loop means that the session ended, which reverts everything
-                LOG.warning("the screen could not revert (%s); another process does", type(error).__name__)
+                LOG.warning("UI failed to revert (%s); reverting from another process", type(error).__name__)
                 self._revert_by_process()
         finally:
             self._pull_lock.release()

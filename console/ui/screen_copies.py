@@ -18,16 +18,14 @@ def copy_text(app: App[Any], text: str, file: Path | None) -> str:
     """Copy a text, and return a message that says where it is. `file` keeps only the text copied last."""
     app.copy_to_clipboard(text)
     if file is None:
-        return "copied to the clipboard, if the terminal has one"
+        return "copied to the clipboard (if supported)"
     try:
         make_private_folder(file.parent)
         with open(os.open(refuse_link(file), os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "w") as sink:
             sink.write(redact_secrets(text) + "\n")
     except OSError as error:
-        return (
-            f"copied to the clipboard, if the terminal has one; the file cannot be written: {error.strerror or error}"
-        )
-    return f"copied to the clipboard, and to {file}"
+        return f"copied to the clipboard (if supported); failed to write the file: {error.strerror or error}"
+    return f"copied to the clipboard and {file}"
 
 
 def save_screenshot(app: App[Any], directory: Path) -> tuple[str, str]:
@@ -37,7 +35,7 @@ def save_screenshot(app: App[Any], directory: Path) -> tuple[str, str]:
         make_private_folder(directory)
         path.write_text(redact_secrets(app.export_screenshot()), encoding="utf-8")
     except OSError as error:
-        return (f"no screenshot: {error.strerror or error} ({directory})", "bad")
+        return (f"failed to save screenshot: {error.strerror or error} ({directory})", "bad")
     return (f"saved {path}", "good")
 
 
@@ -48,6 +46,6 @@ def save_card(view: View, directory: Path) -> tuple[str, str]:
     try:
         page = ClosingCard(view).save(directory)
     except OSError as error:
-        return (f"no card: {error.strerror or error} ({directory})", "bad")
-    location = f"{page.name} in the folder of screenshots" if view.is_presented else str(page)
-    return (f"saved {location}, and the picture beside it", "good")
+        return (f"failed to save summary: {error.strerror or error} ({directory})", "bad")
+    location = f"{page.name} in the screenshot directory" if view.is_presented else str(page)
+    return (f"saved {location} with its SVG", "good")

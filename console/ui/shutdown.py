@@ -64,9 +64,9 @@ class Shutdown:
         work = asyncio.ensure_future(self.session.close(reason))
         done, _ = await asyncio.wait({work}, timeout=self.deadline_s)
         if not done:
-            self.error = f"the session did not close within {self.deadline_s:g} s; the watchdog reverts what is left"
+            self.error = f"session did not close within {self.deadline_s:g}s; the watchdog reverts remaining faults"
         elif (error := work.exception()) is not None:
-            self.error = clean_line(f"closing the session failed: {type(error).__name__}: {error}", 300)
+            self.error = clean_line(f"failed to close the session: {type(error).__name__}: {error}", 300)
         else:
             self.results = work.result()
 

@@ -30,17 +30,17 @@ TONE_GLYPHS = {
 class LoadState(StrEnum):
     """The state of the workload according to its own output; the value is the text on screen."""
 
-    UNKNOWN = "no load has been seen"
-    UNREADABLE = "the client's log cannot be read"
-    OFF = "load is off"
-    DONE = "the workload has finished"
-    SILENT = "no new lines"
-    UNREAD = "the client's output is not understood"
-    ZERO = "no operation succeeds"
-    IDLE = "the stores serve no requests"
+    UNKNOWN = "no workload detected"
+    UNREADABLE = "workload log unreadable"
+    OFF = "workload off"
+    DONE = "workload finished"
+    SILENT = "no output"
+    UNREAD = "unrecognized workload output"
+    ZERO = "no successful ops"
+    IDLE = "no store requests"
     FLOWS = "load on"
-    SERVED = "by the stores' own counters"
-    SQL = "by TiDB's own counters"
+    SERVED = "from store metrics"
+    SQL = "from TiDB metrics"
 
 
 UNIT_BY_STATE = {LoadState.FLOWS: "ops/s", LoadState.SERVED: "requests/s", LoadState.SQL: "statements/s"}
@@ -95,8 +95,8 @@ def choose_console_word(view: View, failed: bool = False) -> tuple[str, str]:
         (failed, "NO SESSION", "chip-bad"),
         (is_reverting(view), "REVERTING", "chip-warn"),
         (stuck, "NOT REVERTED", "chip-bad"),
-        (any(not i.state.undone for i in view.active), "FAULT LIVE", "chip-act"),
-        (bool(view.active), "STILL WATCHED", "chip-warn"),
+        (any(not i.state.undone for i in view.active), "FAULT ACTIVE", "chip-act"),
+        (bool(view.active), "MONITORING", "chip-warn"),
         (bool(view.starting), "STARTING", "chip-info"),
         (bool(view.journal), "NO JOURNAL", "chip-bad"),
         (bool(view.disarmed), "DISARMED", "chip-warn"),
@@ -115,8 +115,8 @@ def has_active_faults(view: View) -> bool:
 def explain_read_only(view: View) -> str:
     """Return the message for an operator who presses a fault key in read-only mode."""
     if view.playback is not None:
-        return "this is a record: nothing can be injected into it"
-    return f"READ-ONLY: no fault can be injected. {view.read_only_reason}".strip()
+        return "cannot inject faults into a recording"
+    return f"READ-ONLY: fault injection disabled. {view.read_only_reason}".strip()
 
 
 def measure_time_left(injection: Injection, view: View) -> float:

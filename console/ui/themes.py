@@ -86,7 +86,7 @@ def find_style_root() -> Path:
     for root in (_PACKAGE / "styles", _PACKAGE.parent / "styles"):
         if (root / "base.tcss").is_file():
             return root
-    raise FileNotFoundError(f"no style sheets beside {_PACKAGE}: the installation is incomplete")
+    raise FileNotFoundError(f"stylesheets not found next to {_PACKAGE}: the installation is incomplete")
 
 
 def find_style_sheets(*names: str) -> list[str | PurePath]:

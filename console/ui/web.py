@@ -76,7 +76,7 @@ class WebConsole(Server):
             or request.headers.get("Origin", self.public_url) != self.public_url
         )
         if foreign or not hmac.compare_digest(given_token.encode(), self.token.encode()):
-            return web.Response(status=403, text="open the address that `chaos-console run --web` printed\n")
+            return web.Response(status=403, text="open the URL printed by `chaos-console run --web`\n")
         response = await handler(request)
         if request.path == "/":
             response.set_cookie(COOKIE_NAME, self.token, httponly=True, samesite="Strict")

@@ -19,7 +19,7 @@ TIME_ROUNDING_S = 1.0  # of the times of files
 def refuse_link(path: Path) -> Path:
     """Return the same path. Raises OSError if it is a symbolic link, even a broken one."""
     if path.is_symlink():
-        raise OSError(errno.ELOOP, "is a symbolic link; none is followed in the data folder", str(path))
+        raise OSError(errno.ELOOP, "is a symbolic link; links in the data directory are not followed", str(path))
     return path
 
 

@@ -33,16 +33,16 @@ def describe_not_found(noun: str, word: str, choices: Collection[str]) -> str:
     nearest_name = find_nearest(word, choices)
     hint = f"; did you mean {nearest_name!r}?" if nearest_name else ""
     choices_text = (
-        "" if nearest_name and len(choices) > MAX_LISTED_CHOICES else f" (there are: {', '.join(choices) or 'none'})"
+        "" if nearest_name and len(choices) > MAX_LISTED_CHOICES else f" (available: {', '.join(choices) or 'none'})"
     )
-    return f"there is no {noun} {clean_line(word, 80)!r}{hint}{choices_text}"
+    return f"unknown {noun} {clean_line(word, 80)!r}{hint}{choices_text}"
 
 
 def format_duration(seconds: float) -> str:
     """Return a duration as one reads it aloud: whole seconds, from two minutes on whole minutes or hours."""
     if seconds < 120:
-        return f"{max(1, round(seconds))} s"
-    return f"{seconds / 60:.0f} min" if seconds < 7200 else f"{seconds / 3600:.0f} h"
+        return f"{max(1, round(seconds))}s"
+    return f"{seconds / 60:.0f}min" if seconds < 7200 else f"{seconds / 3600:.0f}h"
 
 
 def format_utc(wall: float) -> str:

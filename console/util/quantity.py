@@ -71,7 +71,7 @@ def parse_quantity(text: str, unit: str) -> float:
     sign, plain = (-1, plain[1:]) if plain[:1] in ("-", "\N{MINUS SIGN}") else (1, plain.removeprefix("+"))
     parts = [(number, _UNIT_SYNONYMS.get(word.lower(), word.lower())) for number, word in _QUANTITY_PART.findall(plain)]
     if not parts or "".join(_QUANTITY_PART.split(plain)[::3]) or any(word not in factors for _, word in parts):
-        units_text = f", also with a unit: {', '.join(factors)}" if factors else ""
+        units_text = f"; accepted units: {', '.join(factors)}" if factors else ""
         raise ValueError(
             f"{text.strip() or 'nothing'} is not a finite number{f' of {unit}' if unit else ''}{units_text}"
         )

@@ -1,1 +1,1 @@
-"""Terminal recordings of a demo or a flight record, made without a terminal."""
+"""Headless asciicast rendering of demos and recordings."""

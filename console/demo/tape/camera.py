@@ -18,7 +18,7 @@ START_SEQUENCE = "\x1b[?25l\x1b[2J"  # no cursor, an empty screen
 # The last line is cleared for the shell's prompt and the cursor; the frame above it stays.
 END_SEQUENCE = "\x1b[m\x1b[{rows};1H\x1b[K\x1b[?25h"
 MAX_PAUSES = 200  # a view needs a few
-READ_ONLY_NOTICE = "a tape is read-only"
+READ_ONLY_NOTICE = "an asciicast is read-only"
 
 
 class FrameSession(ShownSession):

@@ -62,16 +62,16 @@ class NotWritableError(ValueError):
 def check_path(path: Path) -> None:
     """Check that a tape may be written there, before the work of making one. Raises NotWritableError."""
     if not path.parent.is_dir():
-        raise NotWritableError(f"there is no folder {path.parent} to write the tape into")
+        raise NotWritableError(f"output directory {path.parent} does not exist")
     try:
         if path.is_dir():
-            raise NotWritableError(f"{path} is a folder; the tape needs the name of a file")
+            raise NotWritableError(f"{path} is a directory; specify a file name")
         if path.exists() and not _is_replaceable(path):
-            raise NotWritableError(f"{path} exists already and is not a tape, so it is not overwritten")
+            raise NotWritableError(f"refusing to overwrite {path}: not an asciicast")
         with _create_temporary(path) as file:
             os.unlink(file.name)
     except OSError as error:
-        raise NotWritableError(f"the tape cannot be written: {path}: {error.strerror}") from error
+        raise NotWritableError(f"failed to write asciicast {path}: {error.strerror}") from error
 
 
 def write_tape(path: Path, text: Iterable[str]) -> None:

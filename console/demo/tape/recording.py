@@ -45,7 +45,7 @@ def parse_size(text: str) -> tuple[int, int]:
         if all(minimum <= n <= maximum for minimum, n, maximum in zip(MIN_SIZE, size, MAX_SIZE, strict=True)):
             return size
     raise SizeError(
-        f"{text!r} is no size: COLUMNSxROWS, from {MIN_SIZE[0]}x{MIN_SIZE[1]} to {MAX_SIZE[0]}x{MAX_SIZE[1]}"
+        f"invalid size {text!r}: expected COLUMNSxROWS from {MIN_SIZE[0]}x{MIN_SIZE[1]} to {MAX_SIZE[0]}x{MAX_SIZE[1]}"
     )
 
 

@@ -156,11 +156,7 @@ class _StagedKind(FaultKind[WorldLab, _StagedUndo]):
 
     async def check_availability(self, lab: WorldLab) -> Availability:
         is_staged = self.spec.kind in ACT_BY_NAME
-        return (
-            Availability(ok=True)
-            if is_staged
-            else Availability(ok=False, reason="it cannot be staged without an engine")
-        )
+        return Availability(ok=True) if is_staged else Availability(ok=False, reason="it requires a Docker engine")
 
     async def plan(self, lab: WorldLab, target: InstanceFacts, spec: InjectionSpec) -> _StagedUndo:
         return {**build_undo(target), "id": spec.id, "params": dict(spec.params)}
@@ -175,7 +171,7 @@ class _StagedKind(FaultKind[WorldLab, _StagedUndo]):
             raise PlatformError(str(error)) from error
 
     async def check_effect(self, lab: WorldLab, undo: _StagedUndo) -> str:
-        return f"{self.spec.kind} is staged on {undo['service']}"
+        return f"{self.spec.kind} is simulated on {undo['service']}"
 
     async def revert(self, lab: WorldLab, undo: _StagedUndo) -> None:
         lab.advance_world()
@@ -198,4 +194,4 @@ class _WorldPlatform(Platform[WorldLab]):
         return False
 
     def open_lab(self, lab_id: str, address: str, project: str, settings: Settings) -> WorldLab:
-        raise PlatformError("a world in virtual time ends with its process")
+        raise PlatformError("a virtual-time simulation ends when its process exits")

@@ -34,7 +34,7 @@ from .world_lab import WorldLab
 ROUND_TRIP_S = 0.001
 COMMIT_S = 0.002  # until the first look for the answer to a write
 POLL_PERIOD_S = 0.05  # between later looks
-NO_HISTORY = "not kept, because the demo was played without waiting"
+NO_HISTORY = "not saved: the demo ran in virtual time"
 StateT = TypeVar("StateT", CheckState, OwnLoadState)
 
 
@@ -94,7 +94,7 @@ class _WorldTimestampClient(TimestampClient):
             raise PlatformError(f"{member}: mismatch cluster id")
         timestamp = pd.timestamps.allocate(pd.members[member])
         if timestamp is None:
-            raise PlatformError(f"{member} does not lead PD")
+            raise PlatformError(f"{member} is not the PD leader")
         return timestamp
 
 

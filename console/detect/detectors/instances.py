@@ -146,7 +146,7 @@ def _read_exit_status(c: Instance, known_finding: Finding | None) -> tuple[float
         return known_finding.value, ""
     reason = known_finding.other if known_finding and known_finding.other not in _PLAIN_ENDS else c.reason
     if not reason and c.exit_code == _EXIT_CODE_OF_FAILED_START:
-        reason = f"could not be started (code {_EXIT_CODE_OF_FAILED_START})"
+        reason = f"failed to start (code {_EXIT_CODE_OF_FAILED_START})"
     return None if reason else c.exit_code, reason
 
 

@@ -1,1 +1,1 @@
-"""The diagnosis by a language model: what it is told, its client, and the checks of its answer."""
+"""LLM diagnosis: prompts, API client and response validation."""

@@ -59,9 +59,9 @@ def check_complete(message: Message) -> None:
     if message.stop_reason == "refusal":
         raise DiagnosisError("the model declined to answer")
     if message.stop_reason in ("max_tokens", "model_context_window_exceeded"):
-        raise DiagnosisError(f"the answer hit the limit of {MAX_TOKENS} tokens, or that of the model's context")
+        raise DiagnosisError(f"the response hit the {MAX_TOKENS}-token limit or the model's context limit")
     if message.stop_reason is None:
-        raise DiagnosisError("the answer ended early; the text so far is kept")
+        raise DiagnosisError("the response ended early; partial text was kept")
     if message.stop_reason != "end_turn":
         raise DiagnosisError(f"the model stopped early ({clean_line(message.stop_reason, 60)}); try again")
 
@@ -72,7 +72,7 @@ def parse_answer(text: str, bundle: Bundle) -> DiagnosisAnswer:
         raw = msgspec.json.decode(text, type=_RawAnswer)
     except (msgspec.DecodeError, ValueError, RecursionError) as error:
         remedy = 'a local server needs diagnose.api = "openai" to enforce it'
-        raise DiagnosisError(f"the answer does not match the schema: {format_error(error)}; {remedy}") from error
+        raise DiagnosisError(f"the response does not match the schema: {format_error(error)}; {remedy}") from error
     given_ids = set(bundle.ids)
     cited_ids = {i for h in raw.hypotheses for i in (*h.supporting, *h.contradicting)}
     doubts = []
@@ -84,7 +84,7 @@ def parse_answer(text: str, bundle: Bundle) -> DiagnosisAnswer:
     if not cited_ids & given_ids:
         doubts.append("cites no evidence")
     if raw.fault not in DIAGNOSIS_WORDS:
-        doubts.append("names a fault outside the catalogue")
+        doubts.append("names an unknown fault type")
     return DiagnosisAnswer(_build_diagnosis(raw, bundle), f"ungrounded: {'; '.join(doubts)}" if doubts else "")
 
 

@@ -144,7 +144,7 @@ def _decode_event(data: str, form: type[_EventT]) -> _EventT:
         raise DiagnosisError(f"the API sent an invalid event: {clean_line(error, 120)}") from error
     if event.error is not None:
         failure = _Error(message=event.error) if isinstance(event.error, str) else event.error
-        message = f"{failure.type}, in the middle of the answer: {failure.message}"
+        message = f"{failure.type} mid-response: {failure.message}"
         raise DiagnosisError(f"the API failed: {clean_line(message, 200)}")
     return event
 
@@ -255,7 +255,7 @@ class Message:
 
     def _begin_block(self, index: int, new_block: _Block) -> None:
         if len(self.blocks) >= MAX_BLOCKS:
-            raise DiagnosisError("the answer has too many parts")
+            raise DiagnosisError("the response has too many content blocks")
         parts = [p for p in (new_block.text, new_block.thinking) if p]
         self.blocks[index] = Block(
             new_block.type, new_block.id, clean_line(new_block.name, 40), parts, data=new_block.data
@@ -272,7 +272,7 @@ class Message:
         block.parts.append(delta_text)
         self._written_length += len(delta_text)
         if self._written_length > MAX_TEXT_LENGTH:
-            raise DiagnosisError("the answer is too long; the text so far is kept")
+            raise DiagnosisError("the response is too long; partial text was kept")
         if block.kind != "text":
             return self._report_thinking()
         narrative = clean_block(self._narrative.add_text(delta_text))

@@ -30,7 +30,7 @@ from .prompt import MODEL_TOOLS, Looker, build_answer_schema, build_system_promp
 DEFAULT_MODEL = DiagnoseSettings().model
 UNNAMED_LOCAL_MODEL = "local-model"  # llama.cpp answers to any name
 ANTHROPIC_URL = "https://api.anthropic.com"
-NO_MODEL_REASON = "ANTHROPIC_API_KEY is not set, and diagnose.base_url names no local model"
+NO_MODEL_REASON = "ANTHROPIC_API_KEY is not set and diagnose.base_url is not a local model"
 MAX_ANSWER_S = 240.0  # the API may take 180s to compile a new schema
 MAX_LOCAL_ANSWER_S = 600.0
 MAX_EVENT_GAP_S = 15.0  # seconds without an event; pings do not count
@@ -40,7 +40,7 @@ CLOSE_TIMEOUT_S = 1.0
 LOCAL_TEMPERATURE = 0.2  # the servers' defaults are meant for conversation
 _GATEWAY_REMEDY = "a gateway to Claude needs ANTHROPIC_API_KEY"
 _LOCAL_REMEDY_BY_STATUS = {
-    401: f"put its key into diagnose.headers; {_GATEWAY_REMEDY}",
+    401: f"set its API key in diagnose.headers; {_GATEWAY_REMEDY}",
     404: f"check diagnose.model and diagnose.base_url; {_GATEWAY_REMEDY}",
 }
 # USD per million tokens of input and output; only for the estimate in the diagnosis pane.
@@ -199,14 +199,14 @@ class ModelClient:
                 async for progress in self._stream_rounds(request, fence, look):
                     yield progress
         except TimeoutError as error:
-            reason = f"the answer was not finished within {self.settings.whole_s:g} s; raise diagnose.timeout"
+            reason = f"the response timed out after {self.settings.whole_s:g}s; raise diagnose.timeout"
             raise DiagnosisError(reason) from error
         except (httpx.ConnectError, httpx.ConnectTimeout, httpx.UnsupportedProtocol, httpx.InvalidURL) as error:
             raise DiagnosisError(self._describe_unreachable(error)) from error
         except httpx.HTTPError as error:
-            raise DiagnosisError(f"the connection was lost during the answer ({type(error).__name__})") from error
+            raise DiagnosisError(f"connection lost mid-response ({type(error).__name__})") from error
         except (TypeError, ValueError) as error:
-            raise DiagnosisError(f"the request could not be made: {format_error(error)}") from error
+            raise DiagnosisError(f"failed to send the request: {format_error(error)}") from error
 
     async def _stream_rounds(
         self, request: dict[str, Any], fence: str, look: Looker | None
@@ -266,7 +266,7 @@ class ModelClient:
                 except StopAsyncIteration:
                     return
                 except TimeoutError as error:
-                    raise DiagnosisError(f"no data for {gap_s:g} s; raise diagnose.silence") from error
+                    raise DiagnosisError(f"no data for {gap_s:g}s; raise diagnose.silence") from error
                 for chunk in add_event(event):
                     yield chunk
 
@@ -278,7 +278,7 @@ class ModelClient:
             if (status := response.status_code) != 200:
                 reason = read_error_text(await response.aread()) or response.reason_phrase
                 remedy = _LOCAL_REMEDY_BY_STATUS.get(status, "see the server's log")
-                raise DiagnosisError(f"the model's server answered {status}: {clean_line(reason, 140)}; {remedy}")
+                raise DiagnosisError(f"the model server returned {status}: {clean_line(reason, 140)}; {remedy}")
             async for line in response.aiter_lines():
                 field, _, data = line.partition(":")
                 if data.strip() == "[DONE]":
@@ -299,7 +299,7 @@ class ModelClient:
                     if event.event not in (None, "ping"):
                         yield event.data
         except anthropic.AuthenticationError as error:
-            raise DiagnosisError("the API key was refused (401); check ANTHROPIC_API_KEY") from error
+            raise DiagnosisError("the API key was rejected (401); check ANTHROPIC_API_KEY") from error
         except anthropic.RateLimitError as error:
             # A spending cap is a 429 too, and only the API's message says whether waiting helps.
             raise DiagnosisError(f"rate limited (429): {clean_line(_get_api_message(error), 400)}") from error
@@ -313,7 +313,7 @@ class ModelClient:
     def _describe_unreachable(self, error: Exception) -> str:
         address = clean_line(self.settings.base_url, 100)
         reason = format_error(error).rstrip(".")
-        return f"the model cannot be reached at {address} ({reason}); check its server and diagnose.base_url"
+        return f"the model is unreachable at {address} ({reason}); check its server and diagnose.base_url"
 
     async def _open(self, httpx: Any) -> None:
         """Open the connection pool. It follows no redirect, which would take the evidence to another server."""
@@ -352,7 +352,7 @@ def _get_api_message(error: Any) -> str:
 def _describe_status_error(error: Any) -> str:
     """Return the API's own message; an error within a running stream has status 200."""
     kind = getattr(error, "type", None) or "error"
-    detail = "in the middle of the answer" if error.status_code == 200 else f"status {error.status_code}"
+    detail = "mid-response" if error.status_code == 200 else f"status {error.status_code}"
     return clean_line(f"{kind}, {detail}: {_get_api_message(error)}", 200)
 
 

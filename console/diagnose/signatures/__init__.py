@@ -1,4 +1,4 @@
-"""The signatures, read from the TOML files of this folder: for each fault its clues, its sentences and its advice.
+"""Fault signatures loaded from TOML: clues, narrative templates and recommended actions.
 
 A present clue adds its weight; a clue that a working signal does not show after some seconds adds its `missing`.
 Weights are log-likelihood ratios: 1 weak, 2 strong, 4 decisive, -8 a contradiction. Sources: docs/facts/tikv.md

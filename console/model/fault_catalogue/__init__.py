@@ -1,4 +1,4 @@
-"""The catalogue of faults: one row says all that the console knows of a kind, on every platform.
+"""Fault catalog: one platform-independent entry per fault type.
 
 A platform adds how the fault is done there.
 """

@@ -6,23 +6,24 @@ from console.model.component import Role
 from console.model.fault import Fault, Param, SameAs
 from console.model.vocabulary import FaultWord
 
-_ONLY_IN_SCRATCH = "Only in a scratch lab; the revert replaces it by a fresh one."
+_ONLY_IN_SCRATCH = "Scratch lab only; revert recreates the lab."
 
 DATA_FAULTS = (
     Fault(
         kind=FaultWord.DUPLICATE_STORE,
         family="data",
         title="Duplicate store",
-        signature="PD refuses it and its process ends; the first store and the clients notice nothing",
-        help="A second store claims the same address. This happens when a configuration is copied. "
-        "If PD accepts the store after all, the revert removes it "
-        "from PD.",
+        signature="PD rejects it and it exits; no impact on the original store or clients",
+        help=(
+            "Starts a store with a duplicate address. Simulates a copied config file. If PD accepts the store, "
+            "revert removes it from PD."
+        ),
         targets=(Role.STORE,),
         failure_type="error",
         removes_target=False,
         same_as=SameAs(
             FaultWord.CRASH_LOOP,
-            "PD rejects it at once and its process exits, like any store that cannot start; the first one is healthy",
+            "PD rejects it and it exits, like any store that fails to start; the original store is healthy",
             'its last line says "duplicated store address"',
             unseen=True,
         ),
@@ -31,15 +32,15 @@ DATA_FAULTS = (
         kind=FaultWord.CORRUPT_RECORD,
         family="data",
         title="Corrupt record",
-        signature="its checksum does not match; no vantage point reads records",
-        help="A canary record is damaged; no other data is. They are written anew, read back and removed on revert.",
+        signature="checksum mismatch; no detection source reads records",
+        help=("Corrupts a canary record; other data is untouched. Revert rewrites, verifies and deletes the canaries."),
         targets=(Role.LOAD,),
         failure_type="error",
         removes_target=False,
         same_as=SameAs(
             FaultWord.DISK_SLOW,
-            "only its writer knows the correct content of a record; a damaged record points to the disk of its store",
-            "the record does not match the checksum that its writer stored",
+            "only the writer knows a record's correct value; a corrupt record points to the store's disk",
+            "the record does not match its stored checksum",
             unseen=True,
         ),
     ),
@@ -47,26 +48,24 @@ DATA_FAULTS = (
         kind=FaultWord.LYING_DISK,
         family="data",
         title="Lying disk",
-        signature="the store dies and starts again; alone it may panic, and a majority loses acknowledged writes",
-        help=f"The store loses its power, and its disk the last seconds of synced writes. {_ONLY_IN_SCRATCH}",
+        signature="the store restarts; a single store may panic; a quorum loses acknowledged writes",
+        help=f"Simulates a power failure that loses recently synced writes. {_ONLY_IN_SCRATCH}",
         targets=(Role.STORE,),
-        params=(
-            Param("seconds", default=5, low=0, high=30, unit="s", help="of writes that are lost; 0: an honest disk"),
-        ),
+        params=(Param("seconds", default=5, low=0, high=30, unit="s", help="window of lost writes; 0: none lost"),),
         destroys_data=True,
         needs_scratch=True,
         same_as=SameAs(
             FaultWord.KILL,
-            "the store dies and starts again; what it has forgotten shows only to a client that knows what it wrote",
-            "the consistency check finds lost writes, or the store panics over a commit index beyond its log",
+            "the store restarts; only a client that tracks its writes can detect the loss",
+            "the consistency check finds lost writes, or the store panics on an out-of-range commit index",
         ),
     ),
     Fault(
         kind=FaultWord.SNAPSHOTS_FULL,
         family="data",
         title="Snapshots full",
-        signature="nothing until a replica needs a snapshot; then it is not made or not received, and TiKV may panic",
-        help=f"The store's folder of snapshots is full, and the rest of its disk is not. {_ONLY_IN_SCRATCH}",
+        signature="none until a replica needs a snapshot; then generating or receiving it fails, and TiKV may panic",
+        help=f"Fills only the store's snapshot directory. {_ONLY_IN_SCRATCH}",
         targets=(Role.STORE,),
         failure_type="resource",
         removes_target=False,
@@ -74,7 +73,7 @@ DATA_FAULTS = (
         needs_scratch=True,
         same_as=SameAs(
             FaultWord.CRASH,
-            "nothing shows until a replica needs a snapshot; the store that fails to make one panics",
+            "no symptoms until a replica needs a snapshot; the store that fails to generate it panics",
             'its log says "No space left on device", although PD reports free space',
             unseen=True,
         ),
@@ -82,9 +81,9 @@ DATA_FAULTS = (
     Fault(
         kind=FaultWord.DAMAGED_FILE,
         family="data",
-        title="Damaged file",
-        signature="the store dies and starts again, and ends itself when it reads the damage",
-        help=f"The store is killed, and starts with a damaged file. {_ONLY_IN_SCRATCH}",
+        title="Corrupt file",
+        signature="the store restarts, then exits when it reads the corrupt data",
+        help=f"Kills the store and restarts it with a corrupt file. {_ONLY_IN_SCRATCH}",
         targets=(Role.STORE,),
         params=(
             Param(
@@ -93,7 +92,7 @@ DATA_FAULTS = (
                 low=0,
                 high=1,
                 unit="",
-                help="0: the newest file of Raft's log; 1: RocksDB's largest table",
+                help="0: newest Raft log file; 1: largest RocksDB SST file",
             ),
         ),
         failure_type="error",
@@ -101,8 +100,8 @@ DATA_FAULTS = (
         needs_scratch=True,
         same_as=SameAs(
             FaultWord.CRASH,
-            "the store ends itself when it reads the damage, or finds its log shorter than its data",
-            "its log names a checksum or a corruption before its last words",
+            "the store exits when it reads the corrupt data or finds a truncated Raft log",
+            "it logs a checksum or corruption error before exiting",
         ),
     ),
 )

@@ -14,9 +14,10 @@ PROCESS_FAULTS = (
         kind=FaultWord.KILL,
         family="process",
         title="Kill",
-        signature="exit code 137, connections refused at once; throughput dips only if it led; PD reports it after "
-        "10-20 s",
-        help="The process dies as in a crash; it is started again on revert.",
+        signature=(
+            "exit code 137, connections refused; throughput dips only if it had leaders; PD reports it after 10-20s"
+        ),
+        help="Kills the process with SIGKILL; revert restarts it.",
         targets=ANY_SERVER,
         ends_process=True,
         status=DEAD,
@@ -25,8 +26,8 @@ PROCESS_FAULTS = (
         kind=FaultWord.STOP,
         family="process",
         title="Stop",
-        signature="leaders leave first, then exit code 0 or 143; clients notice little or nothing",
-        help="The process shuts down in order; it is started again on revert.",
+        signature="leaders move first, then exit code 0 or 143; little or no client impact",
+        help="Stops the process gracefully; revert restarts it.",
         targets=ANY_SERVER,
         params=(
             Param("grace", default=STOP_GRACE_S, low=0, high=60, unit="s", help="time until SIGKILL"),
@@ -36,7 +37,7 @@ PROCESS_FAULTS = (
                 low=0,
                 high=600,
                 unit="s",
-                help="until PD repairs a store's replicas; 0: no change",
+                help="time until PD replaces its replicas; 0: unchanged",
             ),
         ),
         ends_process=True,
@@ -46,8 +47,8 @@ PROCESS_FAULTS = (
         kind=FaultWord.PAUSE,
         family="process",
         title="Pause",
-        signature="connections are accepted and never answered; throughput falls to zero within a second",
-        help="All threads are frozen; sockets stay open. Resumed on revert.",
+        signature="connections are accepted but get no response; throughput drops to zero within 1s",
+        help="Pauses the process; sockets stay open. Resumed on revert.",
         targets=ANY_SERVER,
         status=FROZEN,
     ),
@@ -55,8 +56,8 @@ PROCESS_FAULTS = (
         kind=FaultWord.RESTART,
         family="process",
         title="Restart",
-        signature="gone and back within seconds under a new start time; PD may never notice",
-        help="The process is stopped and started once; there is nothing to revert.",
+        signature="down for seconds, then a new start time; PD may never notice",
+        help="Restarts the process once; no revert is needed.",
         targets=ANY_SERVER,
         params=(Param("grace", default=STOP_GRACE_S, low=0, high=60, unit="s", help="time until SIGKILL"),),
         default_duration_s=60,
@@ -68,12 +69,12 @@ PROCESS_FAULTS = (
         kind=FaultWord.CRASH_LOOP,
         family="process",
         title="Crash loop",
-        signature="several deaths with code 137 within a minute; PD flickers or stays Disconnected",
-        help="The process dies and comes back repeatedly; it is left dead at the end and started on revert.",
+        signature="repeated exits with code 137 within a minute; PD state flaps or stays Disconnected",
+        help="Kills and restarts the process repeatedly; it then stays down until revert.",
         targets=ANY_SERVER,
         params=(
-            Param("times", default=4, low=2, high=20, unit="deaths", help="how often it dies"),
-            Param("every", default=4, low=1, high=30, unit="s", help="from one death to the next"),
+            Param("times", default=4, low=2, high=20, unit="deaths", help="number of kills"),
+            Param("every", default=4, low=1, high=30, unit="s", help="interval between kills"),
         ),
         failure_type="crash",
         ends_process=True,
@@ -83,15 +84,14 @@ PROCESS_FAULTS = (
         kind=FaultWord.LONG_ABSENCE,
         family="process",
         title="Long absence",
-        signature="as a kill; on its return it gets a snapshot of every region that was written to meanwhile",
-        help="A store dies, and misses more than the Raft logs keep. The others keep short logs meanwhile, so that "
-        "seconds of writes have the effect of hours. The revert restores their limit, starts the store, and counts the "
-        "snapshots.",
+        signature="same as kill; after restart it receives a snapshot of every region written while it was down",
+        help=(
+            "Keeps a store down past Raft log retention. Other stores keep short logs, so seconds of writes act "
+            "like hours. Revert restores their limit, restarts the store and counts snapshots."
+        ),
         targets=(Role.STORE,),
         params=(
-            Param(
-                "log_limit", default=20, low=11, high=100_000, unit="entries", help="a leader's Raft log keeps so many"
-            ),
+            Param("log_limit", default=20, low=11, high=100_000, unit="entries", help="leader Raft log retention"),
         ),
         default_duration_s=60,
         ends_process=True,
@@ -105,8 +105,11 @@ COMPOSITE_FAULTS = (
         kind=FaultWord.QUORUM_LOSS,
         family="composite",
         title="PD quorum loss",
-        signature="PD answers nothing that needs a leader; reads and writes stop at the next timestamp",
-        help="A majority is killed at once. Target: majority. Needs --allow-quorum-loss and a blast radius that large.",
+        signature="PD requests that need a leader fail; reads and writes block on the next TSO request",
+        help=(
+            "Kills a majority of PD members. Target: majority. Requires --allow-quorum-loss and a large enough "
+            "blast radius."
+        ),
         targets=(Role.PD,),
         majority=True,
         default_duration_s=60,
@@ -115,10 +118,11 @@ COMPOSITE_FAULTS = (
         kind=FaultWord.ROLLING_RESTART,
         family="composite",
         title="Rolling restart",
-        signature="one short gap after another, in order; leaders move away and back; nothing stays down",
-        help="The targets restart one after the other. Target: all (of its kind), or a share. "
-        "The kill switch ends it after the one under way. "
-        "A load generator that does not reconnect is started again.",
+        signature="a series of brief outages; leaders move away and back; nothing stays down",
+        help=(
+            "Restarts the targets one at a time. Target: all (of one role) or a percentage. The kill switch "
+            "stops it after the current restart. A workload that fails to reconnect is restarted."
+        ),
         targets=STORE_OR_PD,
         params=(Param("grace", default=STOP_GRACE_S, low=0, high=60, unit="s", help="time until SIGKILL, each"),),
         one_by_one=True,
@@ -127,7 +131,7 @@ COMPOSITE_FAULTS = (
         ends_process=True,
         same_as=SameAs(
             FaultWord.RESTART,
-            "each restart is an incident of its own, which names the restarts before it",
+            "each restart is a separate incident that lists the earlier ones",
             "other components of the same role restart in turn",
         ),
     ),

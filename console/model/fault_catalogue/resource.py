@@ -16,10 +16,14 @@ RESOURCE_FAULTS = (
         kind=FaultWord.CLOCK_SKEW,
         family="resource",
         title="Clock skew",
-        signature="the Date header of its answers is off; a PD leader takes all heartbeats for late, or for too early, "
-        "until the next ones; a store shows nothing",
-        help="The clock of one process is wrong. PD's timestamps never go back: if the clock of PD's leader was ahead, "
-        "they stay ahead until real time has caught up.",
+        signature=(
+            "skewed Date header in responses; a PD leader sees all heartbeats as late or early until the next "
+            "ones; no symptoms on a store"
+        ),
+        help=(
+            "Skews the clock of one process. TSO is monotonic: if the PD leader's clock was ahead, timestamps "
+            "stay ahead until real time catches up."
+        ),
         targets=STORE_OR_PD,
         params=(
             Param(
@@ -28,15 +32,15 @@ RESOURCE_FAULTS = (
                 low=-3600,
                 high=3600,
                 unit="s",
-                help="how far it is off: -10m is behind, 30s ahead",
+                help="clock offset: -10m is behind, 30s ahead",
             ),
         ),
         failure_type="error",
         removes_target=False,
         same_as=SameAs(
             FaultWord.ISOLATE_PD,
-            "a PD leader whose clock jumps ahead takes every heartbeat for late, until the next ones",
-            "the Date header of its answers differs from that of the other components",
+            "a PD leader whose clock jumps ahead sees all heartbeats as late until the next ones",
+            "its Date response header differs from other components",
             unseen=True,
         ),
     ),
@@ -44,10 +48,10 @@ RESOURCE_FAULTS = (
         kind=FaultWord.CPU,
         family="resource",
         title="CPU quota",
-        signature="throttling counters rise, CPU flat at the quota, throughput far down; nothing is down",
-        help="The target gets little CPU time; it still answers, but late.",
+        signature="throttling counters rise, CPU flat at the quota, low throughput; nothing is down",
+        help="Limits the target's CPU; it still responds, but slowly.",
         targets=ANY_SERVER,
-        params=(Param("percent", default=10, low=1, high=400, unit="% of a core", help="what it may use"),),
+        params=(Param("percent", default=10, low=1, high=400, unit="% of a core", help="CPU limit"),),
         failure_type="resource",
         removes_target=False,
         status=ComponentStatus("low on CPU"),
@@ -56,16 +60,16 @@ RESOURCE_FAULTS = (
         kind=FaultWord.CPU_STRESS,
         family="resource",
         title="CPU stress",
-        signature="the node's CPU at its ceiling; its work slow; throttling only where it has a quota",
-        help="Another process uses the node's CPU; the busy loops end with their helper.",
+        signature="node CPU saturated; high latency; throttling only if a quota is set",
+        help="Runs busy loops on the node's CPU; they stop when their helper exits.",
         targets=ANY_SERVER,
         params=(Param("workers", default=2, low=1, high=64, unit="loops", help="busy loops"),),
         failure_type="resource",
         removes_target=False,
         same_as=SameAs(
             FaultWord.CPU,
-            "its work waits for a core, as under a CPU quota; while the host has idle cores there is no effect",
-            "no CPU quota is set, and its container runs a process that does not belong to the component",
+            "CPU contention looks like a CPU quota; there is no effect while the host has idle cores",
+            "no CPU quota is set, and an unrelated process is running in its container",
             unseen=True,
         ),
     ),
@@ -76,7 +80,7 @@ RESOURCE_FAULTS = (
         signature="memory at the limit, then an out-of-memory kill: exit code 137 with OOMKilled",
         help="Lowers an existing memory limit. On cgroup v1, Docker lowers it only to the current usage.",
         targets=ANY_SERVER,
-        params=(Param("megabytes", default=128, low=16, high=65536, unit="MB", help="the limit while it lasts"),),
+        params=(Param("megabytes", default=128, low=16, high=65536, unit="MB", help="temporary memory limit"),),
         failure_type="resource",
         ends_process=True,
         status=ComponentStatus("low on RAM"),
@@ -85,10 +89,10 @@ RESOURCE_FAULTS = (
         kind=FaultWord.DISK_SLOW,
         family="resource",
         title="Disk throttle",
-        signature="append and commit slow, slow score doubling every 3 s, other stores healthy; PD still reports Up",
-        help="Direct and synchronous writes are slowed; the limit is removed on revert, or when the helper ends.",
+        signature="append and commit slow, slow score doubling every 3s, other stores healthy; PD still reports Up",
+        help="Throttles direct and synchronous writes; the limit is removed on revert or when the helper exits.",
         targets=STORE_OR_PD,
-        params=(Param("kilobytes", default=512, low=1, high=1_000_000, unit="kB/s", help="write rate at most"),),
+        params=(Param("kilobytes", default=512, low=1, high=1_000_000, unit="kB/s", help="maximum write rate"),),
         failure_type="resource",
         removes_target=False,
         status=ComponentStatus("slow disk"),
@@ -97,10 +101,10 @@ RESOURCE_FAULTS = (
         kind=FaultWord.DISK_HANG,
         family="resource",
         title="Hung disk",
-        signature="it answers and counts as healthy, but finishes no write; others take over what it leads; "
-        "a store of TiKV 8.5.7 or later ends itself after 60 s",
-        help="No write reaches the disk any more, while the process runs on. "
-        "A store that has ended itself over it is started again on revert.",
+        signature=(
+            "responds and looks healthy but completes no writes; leaders move away; TiKV 8.5.7 or later exits after 60s"
+        ),
+        help="Blocks all disk writes while the process keeps running. If the store exits, revert restarts it.",
         targets=STORE_OR_PD,
         failure_type="resource",
         # TiKV logs the first, and then panics with the second (docs/facts/tikv.md 3.5).
@@ -112,16 +116,16 @@ RESOURCE_FAULTS = (
         kind=FaultWord.DISK_ERROR,
         family="resource",
         title="Disk error",
-        signature="it ends itself at its next sync, and its log names that call; others take over what it leads",
-        help="Every sync of the store fails with EIO. Only in a scratch lab; the store is started again on revert.",
+        signature="exits on its next sync and logs the failed call; leaders move away",
+        help="Fails every store sync with EIO. Scratch lab only; revert restarts the store.",
         targets=(Role.STORE,),
         failure_type="error",
         needs_scratch=True,
         expected_crashes=("fdatasync", "fsync", "Input/output error"),  # Raft Engine names only the call
         same_as=SameAs(
             FaultWord.CRASH,
-            "a store that cannot sync does not know what its disk holds, so it ends itself",
-            "its last line names fdatasync or fsync",
+            "a store exits when a sync fails, because its on-disk state is unknown",
+            "its last log line mentions fdatasync or fsync",
         ),
     ),
     Fault(
@@ -129,10 +133,12 @@ RESOURCE_FAULTS = (
         family="resource",
         title="Disk fill",
         signature="available space near zero; writes fail, reads are fine",
-        help=f"A file fills the disk. Refused where the engine's disk would keep less than {MIN_FREE_MB} MB; "
-        "exactly that file is removed.",
+        help=(
+            f"Fills the disk with a file. Refused if the Docker engine would have under {MIN_FREE_MB} MB free; "
+            "revert deletes only that file."
+        ),
         targets=STORE_OR_PD,
-        params=(Param("megabytes", default=1024, low=1, high=1_000_000, unit="MB", help="size of the file"),),
+        params=(Param("megabytes", default=1024, low=1, high=1_000_000, unit="MB", help="file size"),),
         failure_type="resource",
         removes_target=False,
         status=ComponentStatus("disk full"),

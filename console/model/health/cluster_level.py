@@ -72,17 +72,17 @@ def find_reasons(cluster: Cluster, incidents: Sequence[Incident]) -> list[Health
     """Return the reasons why the level is not green, beside the open incidents themselves."""
     if is_unobservable(cluster):
         errors = (s.error for s in cluster.sources.values() if not s.ok and s.error)
-        reason = describe_console_delay(cluster) or next(errors, "") or "no store has been heard of"
+        reason = describe_console_delay(cluster) or next(errors, "") or "no stores discovered"
         if not is_console_delayed(cluster) and _is_majority_only_unheard(cluster):
-            reason = "most stores do not answer the console in time, though PD hears them"
-        return [HealthProblem(UNKNOWN_STATE, "", f"the state of the cluster is unknown: {reason}")]
+            reason = "probes to most stores time out, but PD still gets their heartbeats"
+        return [HealthProblem(UNKNOWN_STATE, "", f"cluster state unknown: {reason}")]
     named_components = {component for i in list_open(incidents) for component in i.components}
     lost_majority = find_lost_majority(cluster)
     reasons = list[HealthProblem]()
     if lost_majority is not None:
-        reasons.append(HealthProblem(LOST_MAJORITY, "", f"more than half of the {lost_majority.plural} are lost"))
+        reasons.append(HealthProblem(LOST_MAJORITY, "", f"more than half of the {lost_majority.plural} are down"))
     if is_load_stalled(cluster):
-        reasons.append(HealthProblem("stalled", "", "clients send requests, and none succeeds"))
+        reasons.append(HealthProblem("stalled", "", "no client requests are succeeding"))
     reasons += [
         HealthProblem(h.condition.value, h.name, f"{h.name} is {h.condition.label}: {h.why}")
         for h in list_failing(cluster)
@@ -212,9 +212,5 @@ def describe_console_delay(cluster: Cluster) -> str:
     if not is_console_delayed(cluster):
         return ""
     observer = cluster.observer
-    load_text = (
-        f", {observer.load:.0f} processes want each core" if observer.load is not None and observer.load > 2 else ""
-    )
-    return (
-        f"this machine has no time for the console: its own pulse was {observer.late_ms / 1000:.1f} s late{load_text}"
-    )
+    load_text = f", load {observer.load:.0f} per core" if observer.load is not None and observer.load > 2 else ""
+    return f"host overloaded: console lag {observer.late_ms / 1000:.1f}s{load_text}"

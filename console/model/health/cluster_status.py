@@ -232,7 +232,7 @@ def _evaluate_clients(cluster: Cluster, series: ThroughputSeries, causes: Sequen
     if loss is not None:
         return build_state(Impact.SLOWED, StateValue.SLOWED, "slowed")
     if began is not None and build_client_stats(cluster, began, None).is_slowed:
-        return build_state(Impact.SLOWED, StateValue.HIGH_LATENCY, "wait longer")  # at the usual rate
+        return build_state(Impact.SLOWED, StateValue.HIGH_LATENCY, "lagging")  # at the usual rate
     return None
 
 
@@ -242,17 +242,15 @@ def _evaluate_application(cluster: Cluster, application: ApplicationState) -> St
 
     if application.end:
         value = StateValue.APP_ENDED.format(end=application.end)
-        return build_state(Impact.STALLED, value, f"the application has ended with {application.end}", "has ended")
+        return build_state(Impact.STALLED, value, f"app exited with {application.end}", "exited")
     if stalled_s := measure_silence(application):
         value = StateValue.APP_STALLED.fill_impact(stalled_s)
         duration = format_duration(stalled_s)
         if lag := describe_lag(cluster):
             return build_state(Impact.STALLED, value, lag, f"stuck for {duration}")
-        return build_state(
-            Impact.STALLED, value, f"the application is stalled for {duration}", f"stalled for {duration}"
-        )
+        return build_state(Impact.STALLED, value, f"app stalled for {duration}", f"stalled for {duration}")
     if is_failing(application):
-        return build_state(Impact.SLOWED, StateValue.APP_FAILING, "the application fails in part", "fails in part")
+        return build_state(Impact.SLOWED, StateValue.APP_FAILING, "app partly failing", "partly failing")
     return None
 
 
@@ -261,7 +259,7 @@ def _evaluate_transactions(cluster: Cluster) -> State | None:
     if not stalled_s:
         return None
     value = StateValue.TRANSACTIONS_BLOCKED.fill_impact(stalled_s)
-    return State(Impact.STALLED, value, f"no transaction can begin for {format_duration(stalled_s)}")
+    return State(Impact.STALLED, value, f"transactions blocked {format_duration(stalled_s)}")
 
 
 def _evaluate_state(
@@ -274,13 +272,13 @@ def _evaluate_state(
     """Return the worst that holds."""
     check = view.cluster.consistency
     if check is not None and check.analysis.verdict is Verdict.VIOLATED:
-        return State(Impact.VIOLATED, StateValue.VIOLATED, "data violated")
+        return State(Impact.VIOLATED, StateValue.VIOLATED, "consistency violated")
     if view.level is Level.BLIND:
         return State(Impact.UNKNOWN, StateValue.UNKNOWN, "state unknown")
     if client_state is not None and client_state.impact is Impact.STALLED:
         return client_state
     if find_lost_majority(view.cluster) is not None:
-        return State(Impact.STALLED, StateValue.MAJORITY_LOST, "majority lost")
+        return State(Impact.STALLED, StateValue.MAJORITY_LOST, "quorum lost")
     if transaction_state is not None:
         return transaction_state
     if client_state is not None:
@@ -303,7 +301,7 @@ def _evaluate_servers(cluster: Cluster, unhealthy_components: Mapping[str, Compo
     }
     confirmed_names = {name for name, component_status in present.items() if component_status.is_sure}
     groups = (
-        (StateValue.SERVERS_LOST, "lost", {name for name in confirmed_names if present[name].is_lost}),
+        (StateValue.SERVERS_LOST, "down", {name for name in confirmed_names if present[name].is_lost}),
         (StateValue.SERVERS_IMPAIRED, "impaired", confirmed_names),
         (StateValue.SERVERS_SUSPECT, "suspect", set(present)),
     )
@@ -313,6 +311,6 @@ def _evaluate_servers(cluster: Cluster, unhealthy_components: Mapping[str, Compo
             for role in roles:
                 count = sum(health.name in names for health in evaluate_components(cluster, role, voters=False))
                 if count:
-                    summary = f"a {role.traits.title} {word}" if count == 1 else f"{count} {role.plural} {word}"
+                    summary = f"1 {role.traits.title} {word}" if count == 1 else f"{count} {role.plural} {word}"
                     return State(Impact.DEGRADED, template.fill_servers(role, count), summary)
     return None

@@ -36,9 +36,9 @@ _TLS_ERRORS = ("SpeaksTls", "BadTls")  # the process is there, and does not talk
 class Condition(LabeledEnum):
     """The condition of one component."""
 
-    WELL = "well"
-    ILL = "ill"  # it answers, and another component that depends on it reports a problem
-    LOST = "lost"  # its process is gone or frozen, or its port refuses or stays silent
+    WELL = "well", "healthy"
+    ILL = "ill", "unhealthy"  # it answers, and another component that depends on it reports a problem
+    LOST = "lost", "down"  # its process is gone or frozen, or its port refuses or stays silent
     UNKNOWN = "unknown"  # nothing was heard of it
     LEAVING = "leaving"  # it serves, and is being taken out of the cluster on purpose
     REMOVED = "removed"  # PD lists it as a tombstone: it holds no replica and never will
@@ -63,16 +63,16 @@ class ComponentHealth(Struct, frozen=True):
         return self.condition in (Condition.LOST, Condition.ILL)
 
 
-_NEVER_HEARD = (Condition.UNKNOWN, "nothing was heard of it")
+_NEVER_HEARD = (Condition.UNKNOWN, "no data received")
 
 
 def evaluate_store(cluster: Cluster, name: str) -> ComponentHealth:
     """Evaluate one store by its instance, its own port and PD."""
     store = cluster.stores.get(name) or Store(name)
     if is_tombstone(store.pd):
-        return ComponentHealth(name, Role.STORE, Condition.REMOVED, "it has left the cluster")
+        return ComponentHealth(name, Role.STORE, Condition.REMOVED, "removed from the cluster")
     if is_joining(store.pd) and _evaluate_instance(cluster, name) is None:
-        return ComponentHealth(name, Role.STORE, Condition.UNKNOWN, "it is new, and PD has not heard from it yet")
+        return ComponentHealth(name, Role.STORE, Condition.UNKNOWN, "new store, no heartbeat yet")
     state = store.pd.state if store.pd is not None else None
     port = _evaluate_store_port(cluster, store)
     if port is None and name not in cluster.instances:
@@ -83,14 +83,14 @@ def evaluate_store(cluster: Cluster, name: str) -> ComponentHealth:
     if condition is Condition.LOST:
         return ComponentHealth(name, Role.STORE, condition, why)
     if state is None:  # a port that answers does not make a store that serves
-        return ComponentHealth(name, Role.STORE, Condition.UNKNOWN, f"{why}, PD says nothing of it")
+        return ComponentHealth(name, Role.STORE, Condition.UNKNOWN, f"{why}, no status from PD")
     if store.pd is not None and is_leaving(store.pd):
         return ComponentHealth(name, Role.STORE, Condition.LEAVING, f"{store.pd.regions or 0} regions to move")
     instance = cluster.instances.get(name)
     started_at = instance.started_at - MAX_EVENT_DELAY_S if instance and instance.started_at is not None else None
     if missing := find_missing_sign(StoreSigns(state, started_at, store.pd.beat_at if store.pd else None)):
         return ComponentHealth(name, Role.STORE, Condition.ILL, missing)
-    return ComponentHealth(name, Role.STORE, Condition.WELL, "PD calls it Up")
+    return ComponentHealth(name, Role.STORE, Condition.WELL, "PD reports it as Up")
 
 
 def is_unable_to_lead(cluster: Cluster, name: str) -> bool:
@@ -113,7 +113,7 @@ def evaluate_member(cluster: Cluster, name: str) -> ComponentHealth:
     instance = _evaluate_instance(cluster, name) or _evaluate_unobservable(cluster, name, port)
     condition, why = instance or port or _evaluate_by_others(cluster, name) or _NEVER_HEARD
     if condition is Condition.WELL and _never_answered_as_pd(cluster.get_probes(name)):
-        return ComponentHealth(name, Role.PD, Condition.UNKNOWN, "its port answers, and not as PD does")
+        return ComponentHealth(name, Role.PD, Condition.UNKNOWN, "its port responds, but not as PD")
     if condition is not Condition.LOST and (doubting_members := _list_members_reporting_unhealthy(cluster, name)):
         return ComponentHealth(name, Role.PD, Condition.ILL, _format_views(doubting_members, "unhealthy"))
     return ComponentHealth(name, Role.PD, condition, why)
@@ -129,7 +129,7 @@ def evaluate_component(cluster: Cluster, name: str, role: Role) -> ComponentHeal
     health = _evaluate_instance(cluster, name) or _evaluate_unobservable(cluster, name, port) or port
     pd = cluster.stores[name].pd if name in cluster.stores else None  # of a TiFlash
     if (health is None or health[0] is Condition.WELL) and pd is not None and pd.state in ("Disconnected", "Down"):
-        health = Condition.ILL, f"PD calls it {pd.state}"
+        health = Condition.ILL, f"PD reports it as {pd.state}"
     return ComponentHealth(name, role, *(health or _evaluate_unprobed(cluster, name, role)))
 
 
@@ -138,12 +138,14 @@ def _evaluate_unprobed(cluster: Cluster, name: str, role: Role) -> tuple[Conditi
     instance = cluster.instances.get(name)
     server = cluster.sql_servers.get(name)
     if server is not None and server.has_lease is not None:
-        return (Condition.WELL, "PD holds its lease") if server.has_lease else (Condition.LOST, "its lease in PD ended")
+        return (
+            (Condition.WELL, "its PD lease is active") if server.has_lease else (Condition.LOST, "its PD lease expired")
+        )
     if instance is not None and instance.state == "restarting":
         return Condition.LOST, "its container is restarting"
     is_settled = role.traits.is_port_guessed or cluster.t >= FIRST_PROBE_S
     if instance is not None and instance.state == "running" and is_settled:
-        return Condition.WELL, "it runs, and its port cannot be reached from here"
+        return Condition.WELL, "running, but its port is unreachable from this host"
     return _NEVER_HEARD
 
 
@@ -161,9 +163,9 @@ def _evaluate_by_heartbeats(store: PdStore | None) -> tuple[Condition, str] | No
     if store is None or store.state in SERVING_STATES:
         return None
     if store.state == "Down":
-        return Condition.LOST, "PD calls it Down"
+        return Condition.LOST, "PD reports it as Down"
     age = store.at - store.beat_at if store.beat_at is not None else 0.0
-    return (Condition.LOST, f"PD has not heard from it for {age:.0f} s") if age > MAX_HEARTBEAT_AGE_S else None
+    return (Condition.LOST, f"no heartbeat to PD for {age:.0f}s") if age > MAX_HEARTBEAT_AGE_S else None
 
 
 def _evaluate_unobservable(
@@ -230,7 +232,7 @@ def _has_worked_since(name: str, t: float, cluster: Cluster) -> bool:
 def _evaluate_store_port(cluster: Cluster, store: Store) -> tuple[Condition, str] | None:
     probe = _choose_probe(cluster, store.name)
     if probe.reach is Reach.SILENT and is_waiting_for_scrape(store.name, probe, cluster):
-        return Condition.WELL, "its port answers late"
+        return Condition.WELL, "its port responds slowly"
     return _evaluate_port(probe)
 
 
@@ -271,7 +273,7 @@ def _evaluate_by_others(cluster: Cluster, name: str) -> tuple[Condition, str] | 
 
 
 def _format_views(members: list[str], view: str) -> str:
-    return f"{', '.join(members)} call{'s' if len(members) == 1 else ''} it {view}"
+    return f"{', '.join(members)} report{'s' if len(members) == 1 else ''} it as {view}"
 
 
 def _list_members_reporting_unhealthy(cluster: Cluster, name: str) -> list[str]:

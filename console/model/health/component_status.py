@@ -57,13 +57,13 @@ def build_down_status(word: str) -> ComponentStatus:
     return ComponentStatus(word, links=Links.ALL, link_state=LinkState.UNUSED)
 
 
-DEAD = build_down_status("dead")
-FROZEN = build_down_status("frozen")
+DEAD = build_down_status("down")
+FROZEN = build_down_status("paused")
 SILENT = build_down_status("silent")
 STOPPING = ComponentStatus("stopping")  # it was asked to end, and may still serve
-CUT_OFF = ComponentStatus("cut off", "entirely", Links.ALL, LinkState.CUT)
+CUT_OFF = ComponentStatus("isolated", "from all", Links.ALL, LinkState.CUT)
 IMPAIRED = ComponentStatus("impaired")
-UNSEEN = ComponentStatus("no sign", "for now", is_sure=False)  # its signs have ended, and its fault has not
+UNSEEN = ComponentStatus("no symptom", "now", is_sure=False)  # its signs have ended, and its fault has not
 RECOVERING = ComponentStatus("recovering", is_over=True)
 # These two are no problem, so they count like a cause that is over.
 JOINING = ComponentStatus("joining", is_over=True)

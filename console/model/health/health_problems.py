@@ -27,8 +27,8 @@ LEAVING_STATES = ("Offline", "Removing")
 TOMBSTONE_STATE = "Tombstone"
 # PD's checks of regions that name a lost replica. The others find replicas that are on their way.
 _REPLICA_CHECKS = (
-    ("miss-peer", "lacks a replica", "lack a replica"),
-    ("down-peer", "has a replica that does not answer", "have replicas that do not answer"),
+    ("miss-peer", "is missing a replica", "are missing a replica"),
+    ("down-peer", "has a down peer", "have down peers"),
 )
 
 
@@ -52,7 +52,7 @@ def find_health_problems(cluster: Cluster) -> list[HealthProblem]:
             text = f"{count} of {'the' if total is None else total} regions {singular if count == 1 else several}"
             problems.append(HealthProblem(check, "", text))
     if count := cluster.regions.leaderless:
-        problems.append(HealthProblem("leaderless", "", f"PD knows no leader of {count} of {total} regions"))
+        problems.append(HealthProblem("leaderless", "", f"PD reports no leader for {count} of {total} regions"))
     return problems + _find_restarting(cluster, stores) + _find_instance_problems(cluster)
 
 
@@ -94,7 +94,7 @@ def _name_server(instance: Instance) -> str:
 def _describe_death(instance: Instance) -> str:
     if instance.state != "exited":
         return f"is {instance.state}"
-    return f"has exited with code {instance.exit_code}{', out of memory' if instance.oom else ''}"
+    return f"exited with code {instance.exit_code}{', out of memory' if instance.oom else ''}"
 
 
 @lru_cache(maxsize=4096)
@@ -105,11 +105,11 @@ def _find_store_problems(
     available = parse_size(free_space)
     capacity = parse_size(size)
     if available is not None and capacity and available < (reserve := find_reserve(capacity)):
-        space_text = f"{format_size(available)} of its disk left" if available else "no space left on its disk"
-        text = f"{name} has {space_text}; TiKV refuses writes below its reserve, by default {format_size(reserve)}"
+        space_text = f"{format_size(available)} of disk space left" if available else "no disk space left"
+        text = f"{name} has {space_text}; TiKV rejects writes below its reserve (default {format_size(reserve)})"
         problems.append(HealthProblem("low-space", name, text))
     if (slow_score or 0) >= SLOW_SCORE:
-        problems.append(HealthProblem("slow-store", name, f"PD calls {name} slow, by the worst score there is"))
+        problems.append(HealthProblem("slow-store", name, f"PD reports the maximum slow score for {name}"))
     return tuple(problems)
 
 
@@ -155,10 +155,10 @@ def list_notes(cluster: Cluster) -> list[str]:
         *leaving_stores,
         *cluster.platform_notes,
         *filter(None, (describe_unlisted(cluster, role) for role in VOTING_ROLES)),
-        *(f"{name}: the health check of its container fails" for name in unhealthy),
+        *(f"{name}: container health check failing" for name in unhealthy),
         *(f"{c.service}, in the same project, {_describe_death(c)}" for c in dead),
         *(
-            f"PD remembers the SQL server {n}, which no longer runs"
+            f"PD still lists SQL server {n}, which is not running"
             for n, s in cluster.sql_servers.items()
             if s.is_former
         ),
@@ -178,7 +178,7 @@ def describe_unlisted(cluster: Cluster, role: Role) -> str:
         return ""
     total = len(_list_pd_voters(cluster, role))
     count_text = f"{total - len(unlisted_components)} of the {total} {role.plural}"
-    return f"the console has the processes of {count_text} that PD lists: {cluster.traits.unlisted_reason}"
+    return f"found processes for only {count_text} that PD lists: {cluster.traits.unlisted_reason}"
 
 
 def _list_pd_voters(cluster: Cluster, role: Role) -> set[str]:

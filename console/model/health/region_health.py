@@ -81,7 +81,7 @@ class PeerState(LabeledEnum):
 class RegionState(LabeledEnum):
     """The state of a region, the worst first."""
 
-    NO_MAJORITY = "no majority"
+    NO_MAJORITY = "no majority", "no quorum"
     NO_LEADER = "no leader"
     PEER_DOWN = "peer down"
     PEER_MISSING = "peer missing"

@@ -1,1 +1,1 @@
-"""Replays flight records, as a session and as an evaluation. It needs no cluster and reads only the record."""
+"""Replays recordings for sessions and evaluation, without a cluster."""

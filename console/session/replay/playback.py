@@ -40,7 +40,7 @@ SLICE_S = 0.008  # of the event loop at a time, while the frames are built
 MAX_FRAMES = 6000  # 8 kB each; if a record needs more, every second frame is dropped, repeatedly if necessary
 MAX_STEP_S = 5.0  # longest step through a time without observations
 OFFERED_SPEEDS = (0.25, 0.5, 1.0, 2.0, 5.0, 10.0, 30.0, 60.0)
-READ_ONLY_REASON = "this is a flight record, so nothing can be changed"
+READ_ONLY_REASON = "a recording is read-only"
 
 
 class ShownSession:
@@ -62,7 +62,7 @@ class ShownSession:
     def set_own_reads(self, is_wanted: bool) -> str:
         """Refuse: the reads are those that were recorded."""
         del is_wanted
-        return "this is a record: it has the reads of its session"
+        return "read probes cannot be changed in a replay"
 
     @cached_property
     def lookups(self) -> Lookups:
@@ -150,7 +150,7 @@ class ReplaySession(ShownSession):
         """Report why the replay stopped early: a still picture would look like a still cluster."""
         if not task.cancelled() and (error := task.exception()) is not None:
             at = self.ready
-            reason = f"the record cannot be shown beyond {at:.1f} s: {type(error).__name__}: {error}"
+            reason = f"failed to replay past {at:.1f}s: {type(error).__name__}: {error}"
             self._timeline.add_event(at, "console", clean_line(reason, 300), "bad")
             self._add_frame(at)
 
@@ -326,7 +326,7 @@ class ReplaySession(ShownSession):
             ),
             marks=tuple(m for m in self._list_marks() if m[0] <= self._position),
             load_on=is_load_running(frame.cluster),
-            starting="" if len(self._frames) > 1 else "the record",
+            starting="" if len(self._frames) > 1 else "the recording",
             record_path=str(self._record.path),
             was_simulated=read_mapping(self._record.header.get("cluster")).get("mode") == Mode.SIMULATED,
         )
@@ -372,11 +372,11 @@ class ReplaySession(ShownSession):
     def diagnose(self, incident: str = "") -> str:
         """Refuse: the rules' diagnosis of this moment is already on the screen."""
         del incident
-        return "a replay shows the rules' opinion as it was at each moment"
+        return "a replay shows the rule-based diagnosis at each point in time"
 
     async def run_deciding_test(self) -> str:
         """Refuse: a record cannot be probed."""
-        return "a flight record cannot be probed; the test is named beside the hypotheses"
+        return "cannot run tests in a replay; the test is listed with the hypotheses"
 
     async def inspect_component(self, component: str) -> ComponentDetails:
         """Return the client's log lines about the component; a record has no engine's description of it."""
@@ -385,7 +385,7 @@ class ReplaySession(ShownSession):
             for o in self._record.iterate_source(YCSB)
             if o.t <= self._position and component in str(o.data)
         )
-        return ComponentDetails(component, "", lines[-100:], error="a flight record holds no inspect answer")
+        return ComponentDetails(component, "", lines[-100:], error="a recording has no inspect output")
 
 
 def _iterate_steps(start: float, end: float) -> Iterator[float]:

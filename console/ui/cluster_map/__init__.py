@@ -1,1 +1,1 @@
-"""The map of the cluster: `nodes.py` decides what it shows, and `boxes.py` or `stack.py` draws that on a `Canvas`."""
+"""Cluster map: `nodes.py` builds the content; `boxes.py` or `stack.py` draws it on a `Canvas`."""

@@ -9,7 +9,7 @@ LINE_STYLE = "faint"
 # The mark that stands on a link which is not well, and its word in the legend.
 LINK_MARKS: dict[LinkState, tuple[Span, str]] = {
     LinkState.CUT: (("✖", "bad"), "cut"),
-    LinkState.UNUSED: (("×", "bad"), "no answer"),
+    LinkState.UNUSED: (("×", "bad"), "no response"),
     LinkState.LOSSY: (("%", "warn"), "lossy"),
     LinkState.SLOW: (("≈", "warn"), "slow"),
 }

@@ -387,10 +387,10 @@ def _describe_service(view: View, status: ClusterStatus) -> Span:
             words = f"{format_count(round_to_two_digits(series.intervals[-1].ops))} ops/s, {words}"
         return (words, IMPACT_TONES[status.client_state.impact])
     if series.is_by_reads:
-        return ("own reads are served", "dim")
+        return ("read probes OK", "dim")
     state = find_load_state(view)
     if state is LoadState.FLOWS:
         return ("served", "dim")
     if state is LoadState.ZERO:
         return ("0 ops/s", "warn")
-    return ("none runs" if state in (LoadState.OFF, LoadState.DONE) else "not measured", "dim")
+    return ("stopped" if state in (LoadState.OFF, LoadState.DONE) else "not measured", "dim")

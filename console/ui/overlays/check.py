@@ -12,7 +12,7 @@ from console.ui.widgets.listing import Row
 from .base import Overlay
 
 LABEL_WIDTH = 10
-_PENDING_PREVIEW = CheckPreview((("", "asking the cluster…"),))
+_PENDING_PREVIEW = CheckPreview((("", "querying the cluster…"),))
 
 
 class CheckDialog(Overlay):
@@ -35,7 +35,7 @@ class CheckDialog(Overlay):
             self.call_next(self.action_accept)
 
     def get_title(self) -> str:
-        return "Check whether data is lost"
+        return "Consistency check"
 
     def build_rows(self, columns: int) -> list[Row]:
         refusal = [("✖ refused", self._preview.refusal)] if self._preview.refusal else []
@@ -57,7 +57,7 @@ class CheckDialog(Overlay):
     async def accept(self) -> None:
         if self._preview is _PENDING_PREVIEW:
             self._is_accepted = True
-            self.post_message(Notice("the check starts as soon as the cluster has answered; esc cancels", "info"))
+            self.post_message(Notice("the check starts once the cluster responds; esc cancels", "info"))
         elif not self._preview.refusal:
             self._start_check(self._request)
             self.close()

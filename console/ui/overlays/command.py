@@ -92,7 +92,7 @@ class CommandPrompt(Prompt):
     def build_rows(self, columns: int) -> list[Row]:
         if not self.suggestions:
             problem = parse_command(self.input.value, self.view)
-            message = problem.reason if isinstance(problem, Problem) else "enter runs it"
+            message = problem.reason if isinstance(problem, Problem) else "enter to run"
             return [Row(fit_words(message, columns, "warn" if isinstance(problem, Problem) else "ok"))]
         return [
             Row(
@@ -184,10 +184,10 @@ class FilterPrompt(Prompt):
         return "Filter"
 
     def build_footer(self) -> Line:
-        return line(("enter", "key"), (" keep", "dim"), (" · ", "faint"), ("esc", "key"), (" clear", "dim"))
+        return line(("enter", "key"), (" apply", "dim"), (" · ", "faint"), ("esc", "key"), (" clear", "dim"))
 
     def build_rows(self, columns: int) -> list[Row]:
-        help_line = "show rows that contain this text; !text: rows without it; for events also from:docker, on:tikv1"
+        help_line = "filter rows by text; !text excludes; events also accept from:docker, on:tikv1"
         return [Row(fit_words(help_line, columns, "dim"))]
 
     def on_input_changed(self) -> None:

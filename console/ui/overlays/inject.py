@@ -112,9 +112,7 @@ class KindPicker(Picker):
     def build_rows(self, columns: int) -> list[Row]:
         entries = [entry for entry in self.view.faults if self.typed in entry.fault.kind]
         if not entries:
-            reason = (
-                f"no kind has {self.typed!r} in its name" if self.typed else "the kinds of faults are not known yet"
-            )
+            reason = f"no fault type matches {self.typed!r}" if self.typed else "fault types are not loaded yet"
             return [Row(line((reason, "dim")))]
         entries.sort(key=lambda entry: not can_inject(self.view, entry.fault, self.target))
         rows: list[Row] = []
@@ -133,7 +131,7 @@ class KindPicker(Picker):
             return
         if not entry.availability.ok:
             reason = " — ".join(filter(None, (entry.availability.reason, entry.availability.remedy)))
-            self.post_message(Notice(f"{entry.fault.kind} cannot work here: {reason}", "warn"))
+            self.post_message(Notice(f"{entry.fault.kind} is unavailable: {reason}", "warn"))
             return
         if not can_inject(self.view, entry.fault, self.target):
             await self.host.open_overlay(TargetPicker(entry.fault))
@@ -161,9 +159,9 @@ class TargetPicker(Picker):
         rows = []
         names = list_targets(self.view, self.fault)
         for name in (n for n in names if self.typed in n):
-            note = "chosen at the time of injection" if name in ROLES_BY_SELECTOR else ""
+            note = "resolved at injection time" if name in ROLES_BY_SELECTOR else ""
             rows.append(Row(line((f"{name:<26}", "t"), *fit_words(note, max(0, columns - 26), "dim")), name))
-        why_none = f"no target has {self.typed!r} in its name" if names else "there is no target for this kind"
+        why_none = f"no target matches {self.typed!r}" if names else "no targets for this fault type"
         return rows or [Row(EMPTY_LINE), Row(line((why_none, "dim")))]
 
     async def accept(self) -> None:

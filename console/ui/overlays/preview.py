@@ -17,9 +17,7 @@ from console.util.private_text import hide_private
 from .base import Overlay
 
 LABEL_WIDTH = 14
-DURATION_PARAM = Param(
-    "duration", default=300.0, low=5.0, high=600.0, unit="s", help="the fault ends by itself after this time"
-)
+DURATION_PARAM = Param("duration", default=300.0, low=5.0, high=600.0, unit="s", help="time until automatic revert")
 PREVIEW_DELAY_S = 0.15  # so that typing "120" requests one preview, not three
 
 
@@ -139,22 +137,24 @@ class PreviewForm(Overlay):
     def _build_preview_rows(self, columns: int) -> list[Row]:
         preview = self.preview
         if preview is None:
-            return [Row(line(("checking the injection…", "dim")))]
+            return [Row(line(("running safety checks…", "dim")))]
         names = (
             t.service if t.container_name == t.service else f"{t.service} ({t.container_name})" for t in preview.targets
         )
         targets = ", ".join(names) or self.target
-        offer = preview.effect.offer_text and f"o sets {preview.effect.offer_text}, which has one"
+        offer = preview.effect.offer_text and f"o sets {preview.effect.offer_text} for an effect"
         return [
             *self._build_text_rows("targets", targets, columns),
             *self._build_text_rows("mechanism", preview.mechanism, columns),
-            *self._build_text_rows("expected signs", preview.signature, columns),
+            *self._build_text_rows("symptoms", preview.signature, columns),
             *self._build_text_rows("current load", preview.current_load, columns),
             *self._build_text_rows("effect", preview.effect.text, columns, "t" if preview.effect.is_felt else "warn"),
             *self._build_text_rows("", offer, columns, "act"),
             *self._build_text_rows("quorum", preview.quorum, columns, "warn"),
             *self._build_text_rows("reverted by", preview.undo, columns),
-            *self._build_text_rows("expires", f"by itself after {format_value(preview.expires_s)} s", columns, "dim"),
+            *self._build_text_rows(
+                "expires", f"automatically after {format_value(preview.expires_s)}s", columns, "dim"
+            ),
         ]
 
     def _build_text_rows(
@@ -253,7 +253,7 @@ class PreviewForm(Overlay):
             self.request_preview()  # its reason may have passed
         elif self.preview is None:
             self._is_accepted = True
-            self.post_message(Notice("the fault is injected as soon as it has been checked; esc cancels", "info"))
+            self.post_message(Notice("injecting once safety checks pass; esc cancels", "info"))
         else:
             self.injecting = True
             self._earlier_ids = {injection.id for injection in self.view.injections}

@@ -25,9 +25,9 @@ class ArmPrompt(Prompt):
 
     def build_rows(self, columns: int) -> list[Row]:
         if self.view.disarmed:
-            text = f"Disarmed: {self.view.disarmed}. Type the reason for arming again; it goes to the audit log."
+            text = f"Disarmed: {self.view.disarmed}. Enter a reason to re-arm; it is saved in the audit log."
         else:
-            text = "The console is armed already."
+            text = "The console is already armed."
         return [Row(line((r, "t"))) for r in wrap(text, columns)]
 
     def build_footer(self) -> Line:
@@ -36,7 +36,7 @@ class ArmPrompt(Prompt):
     async def accept(self) -> None:
         reason = self.input.value.strip()
         if not reason and self.view.disarmed:
-            self.host.post_message(Notice("a reason is needed to arm the console", "warn"))
+            self.host.post_message(Notice("arming requires a reason", "warn"))
             return
         self.close()
         if reason:  # right after the kill switch the view may not yet say that the console is disarmed
@@ -109,7 +109,7 @@ class RevertOverlay(Overlay):
         progress = self.progress
         if progress.finished and not progress.results:
             return [
-                Row(line(("● ", "ok"), ("nothing was injected, so there is nothing to revert", "t"))),
+                Row(line(("● ", "ok"), ("no active faults to revert", "t"))),
                 *self.build_ending(columns),
             ]
         part = progress.done / progress.total if progress.total else 0.0
@@ -132,9 +132,9 @@ class RevertOverlay(Overlay):
         """Return the rows with the next steps, once the revert has finished."""
         if not self.can_arm:
             return []
-        text = "The console is disarmed: A arms it again, with a reason."
+        text = "The console is disarmed. Press A to re-arm."
         if not self.all_reverted:
-            text = "Not everything was reverted, see above: run `chaos-console revert`, or revert it by hand. " + text
+            text = "Revert incomplete (see above): run `chaos-console revert` or revert manually. " + text
         return [Row(EMPTY_LINE), *(Row(line((r, "dim" if self.all_reverted else "bad"))) for r in wrap(text, columns))]
 
     def build_footer(self) -> Line:
@@ -147,7 +147,7 @@ class RevertOverlay(Overlay):
         if self.finished:
             self.close()
         else:
-            self.post_message(Notice("a revert cannot be stopped", "warn"))
+            self.post_message(Notice("a revert cannot be canceled", "warn"))
 
 
 class QuitOverlay(RevertOverlay):
@@ -161,13 +161,13 @@ class QuitOverlay(RevertOverlay):
 
     def build_rows(self, columns: int) -> list[Row]:
         if not self.finished and not self.progress.total:
-            return [Row(line(("closing the session and its record…", "t")))]
+            return [Row(line(("closing the session and recording…", "t")))]
         return super().build_rows(columns)
 
     def build_ending(self, columns: int) -> list[Row]:
         if not self.finished or self.all_reverted:
             return []
-        text = "Not everything was reverted. The watchdog keeps trying after this console has exited."
+        text = "Revert incomplete. The watchdog keeps retrying after the console exits."
         return [Row(EMPTY_LINE), *(Row(line((r, "bad"))) for r in wrap(text, columns))]
 
     def build_footer(self) -> Line:
@@ -177,4 +177,4 @@ class QuitOverlay(RevertOverlay):
         if self.finished:
             self.console.exit_console()
         else:
-            self.post_message(Notice("reverting before the exit; this cannot be stopped", "warn"))
+            self.post_message(Notice("reverting before exit; this cannot be canceled", "warn"))

@@ -13,7 +13,7 @@ from console.ui.widgets.chart import AXIS_WIDTH, TimeAxis
 LOOK_BY_CELL = {
     consistency.EVIDENCE_CELL: ("!", "alarm", "contradiction"),
     consistency.UNKNOWN_CELL: ("?", "act", "unknown"),
-    consistency.FAILED_CELL: ("x", "warn", "not done"),
+    consistency.FAILED_CELL: ("x", "warn", "failed"),
     consistency.WAITING_CELL: ("─", "dim", "waiting"),
     consistency.IDLE_CELL: (" ", "t", ""),
 }
@@ -43,7 +43,7 @@ def describe_check(check: CheckState) -> list[Line]:
     elif analysis.checked or not check.is_running:
         verdict = line((format_counts(analysis), "t" if analysis.verdict is Verdict.VALID else "warn"))
     else:
-        verdict = line(("the check is starting", "dim"))
+        verdict = line(("starting the check", "dim"))
     limit = check.error or (check.describe_unled() if check.is_running else "")
     stale = "stale reads" if check.stale_reads and check.is_running else ""
     keys = line(("C", "key"), (" lanes", "dim"))

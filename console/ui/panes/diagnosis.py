@@ -79,7 +79,7 @@ def list_unseen_faults(view: View) -> list[str]:
         return []
     present = [timer for timer in view.timers if timer.running] or view.timers[-1:]
     return [
-        f"Nothing seen yet of {timer.title}." if timer.running else f"Nothing was seen of {timer.title}."
+        f"Not detected yet: {timer.title}." if timer.running else f"Not detected: {timer.title}."
         for timer in present
         if not timer.incident
     ]
@@ -93,9 +93,7 @@ def find_open_diagnosis(view: View) -> Diagnosis | None:
     status = build_cluster_status(view)
     cause = next((cause for cause in status.causes if cause.incident.id == run.incident), None)
     if cause is not None and cause.is_in_force and cause.diagnosis.is_over:
-        return replace(
-            cause.diagnosis, narrative=f"{cause.diagnosis.headline}. No sign for now, though the fault lasts."
-        )
+        return replace(cause.diagnosis, narrative=f"{cause.diagnosis.headline}. No symptoms now; fault still active.")
     if cause is None or cause.diagnosis.is_over:
         return _choose_author(view)
     if cause.reverted is None:
@@ -105,7 +103,7 @@ def find_open_diagnosis(view: View) -> Diagnosis | None:
     headline = cause.diagnosis.past_headline.replace(
         LASTED_BLANK, format_duration(cause.reverted - cause.incident.began)
     )
-    narrative = f"{headline} Reverted; watching for the recovery.{clients}"
+    narrative = f"{headline} Reverted; waiting for recovery.{clients}"
     return replace(cause.diagnosis, narrative=narrative, is_over=True, ambiguity=None)
 
 
@@ -221,7 +219,7 @@ class DiagnosisView(Pane):
     def build_footer(self) -> Line:
         if self.streaming:
             is_paused = self._is_writing and not self.follow
-            return super().build_footer() if is_paused else line(("esc", "key"), (" cancels", "dim"))
+            return super().build_footer() if is_paused else line(("esc", "key"), (" cancel", "dim"))
         below = len(self._all_rows) - self.first_row - self.body_height
         more_line = line((f"{below} more below", "dim")) if below > 0 else EMPTY_LINE
         has_evidence = find_shown_run(self.view) is not None and not self.shows_evidence
@@ -240,7 +238,7 @@ class DiagnosisView(Pane):
         rows = [*self._build_status_lines(run, columns), EMPTY_LINE] if is_model else []
         has_stalled = diagnosis is not None and bool(diagnosis.stalled_s)
         if not has_stalled and any(i.flicker for i in self.view.incidents if i.id == run.incident):
-            rows.append(line(("withdrawn: a false alarm, no action is needed", "warn")))
+            rows.append(line(("withdrawn: false alarm, no action needed", "warn")))
         other_lines = [*unseen, *build_other_incidents(self.view, run, columns)]
         rows += other_lines  # above the narrative, whose length would push them out of sight
         if diagnosis is not None:
@@ -273,12 +271,12 @@ class DiagnosisView(Pane):
 
     def _build_no_diagnosis(self, columns: int) -> list[Line]:
         if self.view.is_opinion_hidden:
-            text = "The diagnosis comes after your own answer."
+            text = "Diagnosis hidden until you answer."
         elif build_cluster_status(self.view).state.impact is Impact.NONE:
-            text = "No incident. One is diagnosed here as soon as it is detected."
+            text = "No incidents. A diagnosis appears here when one is detected."
         elif build_cluster_status(self.view).is_unknown:
-            reason = next(iter(list_reasons(self.view.cluster, self.view.incidents)), "the state is unknown")
-            text = f"{reason[:1].upper()}{reason[1:]}. The diagnosis waits until the console can observe again."
+            reason = next(iter(list_reasons(self.view.cluster, self.view.incidents)), "state unknown")
+            text = f"{reason[:1].upper()}{reason[1:]}. Diagnosis is paused until the cluster is observable."
         else:
             reasons = list_reasons(self.view.cluster, self.view.incidents)[:MAX_OTHER_INCIDENTS]
             text = "\n".join(["No incident has been diagnosed yet.", *reasons])
@@ -288,7 +286,7 @@ class DiagnosisView(Pane):
         word, style = _describe_status(run)
         duration = "" if run.finished is None else f" in {format_seconds(run.finished - run.started)}"
         if _is_reading(run):
-            duration = f" the evidence for {max(0.0, self.view.now - run.started):.0f} s"
+            duration = f" the evidence for {max(0.0, self.view.now - run.started):.0f}s"
         parts = [line((run.author, "strong")), line((word, style), (duration, "dim"))]
         if run.first_text is not None:
             parts.append(line(("first token ", "dim"), format_seconds(run.first_text - run.started)))
@@ -331,7 +329,7 @@ class DiagnosisView(Pane):
         if result:
             rows += _wrap_paragraph(result, columns, "t", line(("result", "head")), LABEL_WIDTH)
         if ambiguity.probe:
-            hint = " runs the test again" if result else " runs this read-only test"
+            hint = " reruns the test" if result else " runs this read-only test"
             rows.append(line(*pad(EMPTY_LINE, LABEL_WIDTH), ("enter", "key"), (hint, "dim")))
         return rows
 
@@ -348,7 +346,7 @@ class DiagnosisView(Pane):
                 return line(("recovering", "dim"))
             return line(("watching" if run.incident in self.view.causes else "ended", "dim"))
         if run.author == RULES_AUTHOR and diagnosis is not None:
-            return line(("by rules " if self.body_width > NAME_WIDTH * 2 else "", "dim"), _build_severity(diagnosis))
+            return line(("rule-based " if self.body_width > NAME_WIDTH * 2 else "", "dim"), _build_severity(diagnosis))
         word, style = _describe_status(run)
         return line((run.author, "dim"), (f" {word}", style))
 
@@ -356,7 +354,7 @@ class DiagnosisView(Pane):
         run = find_shown_run(self.view)
         diagnosis = find_open_diagnosis(self.view)
         if build_cluster_status(self.view).is_unknown:
-            return [line(("the state is unknown", "dim"))]
+            return [line(("state unknown", "dim"))]
         if run is None:
             return [line((next(iter(list_unseen_faults(self.view)), "no incident to diagnose"), "dim"))]
         if diagnosis is None:
@@ -405,7 +403,7 @@ def build_action(diagnosis: Diagnosis, cause: Injection | None, view: View, colu
         if view.playback is not None or cause.state is InjectionState.REVERTING:
             return []
         if view.read_only:
-            return [EMPTY_LINE, *_wrap_paragraph("Revert this injected fault where it was injected.", columns)]
+            return [EMPTY_LINE, *_wrap_paragraph("Revert this fault from where it was injected.", columns)]
         revert_hint = ("x", "key") if len(list_shown_injections(view)) == 1 else (f":revert {cause.place}", "key")
         hint = line(revert_hint, (" reverts the fault.", "t"))
         return [EMPTY_LINE, hint if measure_width(hint) <= columns else line(revert_hint, (" reverts it.", "t"))]
@@ -413,11 +411,11 @@ def build_action(diagnosis: Diagnosis, cause: Injection | None, view: View, colu
     for n, command in enumerate(diagnosis.commands):
         rows += _wrap_paragraph(command, columns, "info", line(("" if n else "commands", "head")), LABEL_WIDTH)
     if diagnosis.commands:
-        hint = ("never run by the console; ", "dim"), ("c", "key"), (" copies", "dim")
+        hint = ("never run automatically; ", "dim"), ("c", "key"), (" copy", "dim")
         rows.append(line((" " * LABEL_WIDTH, "t"), *hint))
     for n, suggested in enumerate(diagnosis.suggested):
         label = line(("" if n else "model", "head"))
-        rows += _wrap_paragraph(f"suggests, unchecked: {suggested}", columns, "dim", label, LABEL_WIDTH)
+        rows += _wrap_paragraph(f"suggested (unverified): {suggested}", columns, "dim", label, LABEL_WIDTH)
     for n, risk in enumerate(diagnosis.risks):
         rows += _wrap_paragraph(risk, columns, "warn", line(("" if n else "risks", "head")), LABEL_WIDTH)
     return [EMPTY_LINE, *rows]
@@ -437,7 +435,7 @@ def _build_hypothesis(rank: int, h: Hypothesis, columns: int) -> list[Line]:
     """Return one hypothesis: its confidence as a bar, the evidence for and against it, and the deciding test."""
     tone = "accent" if rank == 1 else "dim"
     name = line((f"{rank} ", "dim"), (f"{h.fault} ", "strong"), (h.component, "strong"))
-    right = line(*draw_bar(h.confidence, BAR_WIDTH, tone), (f" {100 * h.confidence:2.0f} %", tone))
+    right = line(*draw_bar(h.confidence, BAR_WIDTH, tone), (f" {100 * h.confidence:2.0f}%", tone))
     room = columns - measure_width(right) - 1
     rows = [line(*pad(name, room), " ", *right)]
     for text in h.supporting:

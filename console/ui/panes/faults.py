@@ -40,11 +40,11 @@ _STATE_STYLES = {
 _STATE_WORDS = {
     InjectionState.INTENT: "preparing",
     InjectionState.APPLYING: "injecting",
-    InjectionState.APPLIED: "checking its effect",
-    InjectionState.VERIFIED: "in effect",
+    InjectionState.APPLIED: "verifying",
+    InjectionState.VERIFIED: "active",
     InjectionState.PARTIAL: "PARTLY REVERTED",
     InjectionState.FAILED: "REVERT FAILED",
-    InjectionState.WATCHED: "reverted, still watched",
+    InjectionState.WATCHED: "reverted, monitoring",
 }
 _SERIES_WORDS = {
     InjectionState.INTENT: "preparing",
@@ -52,12 +52,12 @@ _SERIES_WORDS = {
     InjectionState.APPLIED: "recovering",
 }
 _BRIEF_WORDS = {
-    "seen in": "seen",
+    "detected in": "detected",
     "clients stalled": "stalled",
-    "clients kept their speed": "full speed",
+    "clients unaffected": "no impact",
     "clients slowed": "slowed",
-    "own reads": "reads",
-    "no transaction could begin for": "no transactions",
+    "read probes": "reads",
+    "transactions blocked for": "txns blocked",
 }
 KIND_WIDTH = 18
 TIME_LEFT_WIDTH = 12
@@ -114,7 +114,7 @@ class Faults(Pane):
         if view.disarmed:
             rows = [*map(Row, build_disarmed_bar(view.disarmed, columns)), *rows]
         if not rows:
-            empty_text = "nothing is injected" if view.cluster.instances else "this console has injected nothing"
+            empty_text = "No active faults" if view.cluster.instances else "No faults from this console"
             rows = [Row(line((f"○ {empty_text}", "dim")))]
         active = {injection.id for injection in view.active}
         ended_timers = (
@@ -151,7 +151,7 @@ class Faults(Pane):
             return EMPTY_LINE
         is_checked = bool(view.faults) and all(entry.availability.known for entry in view.faults)
         usable = sum(entry.availability.ok for entry in view.faults)
-        return line(("f", "key"), (" injects", "dim"), (f" one of {usable} kinds" if is_checked else "", "dim"))
+        return line(("f", "key"), (" inject", "dim"), (f" ({usable} types)" if is_checked else "", "dim"))
 
     def build_footer(self) -> Line:
         return build_revert_hint(self.view)
@@ -176,7 +176,7 @@ class Faults(Pane):
         if (last := next((timer for timer in reversed(view.timers) if timer.injection), None)) is not None:
             outcome = build_outcome(last, view)
             return [line(("last: ", "dim"), outcome.title), line(outcome.clients), self.build_status()]
-        return [line(("nothing is injected", "dim")), self.build_status()]
+        return [line(("No active faults", "dim")), self.build_status()]
 
 
 def build_revert_hint(view: View) -> Line:
@@ -184,7 +184,7 @@ def build_revert_hint(view: View) -> Line:
     if view.read_only or all(injection.state is InjectionState.REVERTING for injection in view.active):
         return EMPTY_LINE
     is_one = len(list_shown_injections(view)) == 1
-    return line(("x", "key"), (" reverts it" if is_one else " reverts the selected one", "dim"))
+    return line(("x", "key"), (" revert" if is_one else " revert selected", "dim"))
 
 
 def name_injection(injection: Injection) -> Line:

@@ -99,7 +99,7 @@ class RegionTable(Listing):
 
     def build_footer(self) -> Line:
         if error := self.view.cluster.region_list.error:
-            return join_parts([line((f"no new list from {error}", "warn"))], self.body_width - 4)
+            return join_parts([line((f"refresh failed: {error}", "warn"))], self.body_width - 4)
         if not self.view.cluster.region_list.is_whole and self.evaluated:
             return line((f"{len(self.evaluated)} of the unhealthy, hot and moving regions", "dim"))
         legend = (line(glyph, (f" {state.label}", "dim")) for state, glyph in _PEER_GLYPHS.items())
@@ -168,10 +168,10 @@ def _has_list(view: View) -> bool:
 
 def _explain_missing_list(view: View) -> str:
     if build_cluster_status(view).is_unknown:
-        return "The state of the regions is unknown, because the console cannot observe the cluster."
+        return "Region state is unknown: the console cannot observe the cluster."
     if view.playback is not None:
-        return "This record has no list of regions at this time. Records of older consoles seldom have one."
-    return "PD has not listed its regions." if view.cluster.region_list.error else "Asking PD for its regions…"
+        return "The recording has no region list at this point. Older recordings rarely include one."
+    return "PD returned no region list." if view.cluster.region_list.error else "Loading regions from PD…"
 
 
 def _build_note(text: str, columns: int) -> list[Row]:
@@ -308,7 +308,7 @@ class RegionText(Listing, can_focus=False):
         self.rebuild()
 
     def build_heading(self) -> Line:
-        return line((f"Region {self._health.region.id}" if self._health else "No region is selected", "title"))
+        return line((f"Region {self._health.region.id}" if self._health else "No region selected", "title"))
 
     def build_status(self) -> Line:
         if self._health is None:
@@ -323,12 +323,12 @@ class RegionText(Listing, can_focus=False):
         region = self._health.region
         peers = ", ".join(f"{name} {state.label}" for name, state in self._health.peers.items())
         if self._health.leader is None and region.leader is not None:
-            peers += f"; PD still names {name_store(self._view.cluster, region.leader)} as the leader"
+            peers += f"; PD still reports {name_store(self._view.cluster, region.leader)} as leader"
         fields = (
             ("peers", peers),
             ("from", format_key(region.start) or "the first key"),
             ("up to", format_key(region.end) or "the last key"),
-            ("operator", region.operator or "none is running"),
+            ("operator", region.operator or "none"),
         )
         rows = [
             line(*pad(line((label if n == 0 else "", "head")), LABEL_WIDTH), part)

@@ -32,7 +32,7 @@ _STEP_WORDS: dict[str, str] = {RunEvent.REVERT_STARTED: "reverting", RunEvent.RE
 _PHASE_MESSAGES = {
     "": "starting",
     "baseline": "measuring the steady state",
-    "fault": "the fault is active",
+    "fault": "fault active",
     "recovery": "reverted; waiting for recovery",
 }
 
@@ -71,7 +71,7 @@ class RunProgress(Listing):
 
     def build_footer(self) -> Line:
         if self.needs_confirmation:
-            return line(("enter", "key"), (" runs it now", "warn"))
+            return line(("enter", "key"), (" run", "warn"))
         return EMPTY_LINE
 
     def build_rows(self, columns: int) -> list[Row]:
@@ -83,7 +83,7 @@ class RunProgress(Listing):
 
 def _build_preview(entry: ExperimentEntry, columns: int) -> list[Line]:
     fields = [("hypothesis", entry.hypothesis), *(("method", m) for m in entry.method)]
-    limits = f"{pluralize(entry.targets, 'target')}, {entry.duration_s:g} s, then everything is reverted"
+    limits = f"{pluralize(entry.targets, 'target')}, {entry.duration_s:g}s, then automatic revert"
     fields += [("limits", limits), *(("criteria", c) for c in entry.criteria)] + [
         ("aborts if", a) for a in entry.abort_if
     ]

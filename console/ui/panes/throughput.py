@@ -52,9 +52,9 @@ PRESENT_ERRORS_S = 10.0  # for so long after its last line, a burst of the clien
 MIN_TWO_CHART_ROWS = 20  # rows from which latency gets its own chart
 MIN_CHART_COLUMNS = 20
 TITLE_WIDTH = 18  # of the pane's name in its frame
-_ERROR_WORDS = {FAILED_AT_ONCE: "refused or broken off", TIMED_OUT: "timed out", OTHER_ERROR: "about PD"}
-_LABEL_BY_COUNTER = {"check": "of the check's clients", "application": "probes of the application"}
-WHOSE_READS = "by the console's own reads"
+_ERROR_WORDS = {FAILED_AT_ONCE: "refused or reset", TIMED_OUT: "timed out", OTHER_ERROR: "from PD"}
+_LABEL_BY_COUNTER = {"check": "consistency check", "application": "app probes"}
+WHOSE_READS = "read probes"
 SPARKLINE_WIDTH = 20
 MAX_SCRAPES = 600  # scrapes; there is one every five seconds
 
@@ -97,7 +97,7 @@ class Throughput(Pane):
         view = self.view
         series = build_cluster_status(view).series
         if not series.intervals or columns < MIN_CHART_COLUMNS:
-            return [Row(), Row(line(("What clients get appears here.", "dim"))), Row(self._build_load_hint())]
+            return [Row(), Row(line(("No throughput data yet.", "dim"))), Row(self._build_load_hint())]
         check = view.cluster.consistency
         rows = self.body_height if check is None else self.body_height - 1
         latency_rows = rows // 3 if rows >= MIN_TWO_CHART_ROWS else 0
@@ -109,8 +109,8 @@ class Throughput(Pane):
             lines.append(draw_check_line(check, axis))
         if latency_rows:
             points = self._p99.list_until(view.cluster)
-            legend = (("  ━", "info"), (" 99th percentile at the stores", "dim")) if points else ()
-            lines.append(line(("milliseconds: ", "dim"), ("▆", "area"), (" mean", "dim"), *legend))
+            legend = (("  ━", "info"), (" store p99", "dim")) if points else ()
+            lines.append(line(("latency (ms): ", "dim"), ("▆", "area"), (" mean", "dim"), *legend))
             lines += draw_latencies(series.intervals, points, axis, latency_rows - 1)
         return [Row(each) for each in lines]
 
@@ -124,7 +124,7 @@ class Throughput(Pane):
         state = find_load_state(self.view)
         if state is LoadState.SILENT:
             silence = format_duration(measure_silence_s(self.view) or 0)
-            return [line((f"no new lines for {silence}", "warn")), line(("the client is silent", "dim"))]
+            return [line((f"no output for {silence}", "warn")), line(("workload silent", "dim"))]
         if last is None or state not in (*UNIT_BY_STATE, LoadState.ZERO):
             return [self._build_load_hint()]
         if state in (LoadState.SERVED, LoadState.SQL) or state is LoadState.ZERO:
@@ -146,14 +146,14 @@ class Throughput(Pane):
         baseline_rate = format_count(round_to_two_digits(baseline_ops))
         if status.client_state is not None and status.series.present_loss is not None:
             rate = format_count(round_to_two_digits(status.series.intervals[-1].ops))  # as in map and diagnosis
-            return line((f"{rate} of the usual {baseline_rate} {unit}", IMPACT_TONES[status.client_state.impact]))
+            return line((f"{rate} {unit}, baseline {baseline_rate}", IMPACT_TONES[status.client_state.impact]))
         if is_catching_up(last.ops, baseline_ops):
             word = (
                 "catching up"
                 if status.series.losses and status.series.losses[-1].ended > last.t - CHART_REACH_S
                 else "now"
             )
-            return line(f"{word} at {rate} {unit}", (f", usually {baseline_rate}", "dim"))
+            return line(f"{word} at {rate} {unit}", (f", baseline {baseline_rate}", "dim"))
         return line((rate, "strong"), f" {unit}")
 
     def _list_latencies(self, last: Interval) -> list[Line]:
@@ -163,17 +163,17 @@ class Throughput(Pane):
         parts = [] if mean_ms is None else [line(("mean ", "dim"), format_milliseconds(mean_ms))]
         if (stores_ms := measure_stores_p99_ms(cluster)) is not None:
             steady_ms = self._steady(("p99",), stores_ms, cluster.t, LATENCY_NOISE)
-            parts.append(line(("p99 at the stores ", "dim"), format_milliseconds(steady_ms)))
+            parts.append(line(("store p99 ", "dim"), format_milliseconds(steady_ms)))
         if cluster.workload.counted_by == "client" and last.p99_us is not None:
             parts.append(line(("p99 since start ", "dim"), format_milliseconds(last.p99_us / 1000)))
         return parts
 
     def _list_read_figures(self, latest: ReadRound) -> list[Line]:
-        share = f"{latest.serving_percent:.0f} % of {pluralize(latest.regions, 'region')} serve"
+        share = f"{latest.serving_percent:.0f}% of {pluralize(latest.regions, 'region')} available"
         parts = [line((share, "bad" if latest.is_stall else "strong")), line((WHOSE_READS, "dim"))]
         if latest.slowest_ms is not None and not latest.is_stall:
             steady_ms = self._steady(("read",), latest.slowest_ms, latest.t, LATENCY_NOISE)
-            parts.append(line(("a read takes ", "dim"), format_milliseconds(steady_ms)))
+            parts.append(line(("latency ", "dim"), format_milliseconds(steady_ms)))
         return parts
 
     def _read_last_interval(self) -> Interval | None:
@@ -192,7 +192,7 @@ class Throughput(Pane):
         state = find_load_state(view)
         has_own = view.load_on is None and not view.read_only and bool(view.cluster.instances)
         can_start = view.load_on is False or has_own
-        hint = line((" · ", "dim"), ("y", "key"), (" starts it", "dim")) if can_start else EMPTY_LINE
+        hint = line((" · ", "dim"), ("y", "key"), (" start", "dim")) if can_start else EMPTY_LINE
         return line((state.value, "warn" if state is LoadState.UNREADABLE else "dim"), *hint)
 
     # frame
@@ -220,16 +220,16 @@ class Throughput(Pane):
             last = self._read_last_interval()
             if last is None or not last.count or not load.by_stores:
                 return [self._build_load_hint()]
-            counter, unit = ("TiDB counts", "statements/s") if load.by_sql else ("stores count", "requests/s")
+            counter, unit = ("TiDB reports", "statements/s") if load.by_sql else ("stores report", "requests/s")
             return [line((f"{counter} ", "dim"), format_count(last.ops), (f" {unit}", "dim"))]
         if load.by_stores and cluster.reads.pause_reason:
-            return [line((f"no own reads: {cluster.reads.pause_reason}", "dim"))]
+            return [line((f"read probes off: {cluster.reads.pause_reason}", "dim"))]
         counts = Counter[str]()
         for burst in load.complaints.values():
             if cluster.t - burst.at <= PRESENT_ERRORS_S:
                 counts[ERROR_CLASSES[burst.kind]] += burst.count
         words = ", ".join(f"{count} {_ERROR_WORDS[name]}" for name, count in counts.most_common())
-        return [line(("errors in the client's log: ", "dim"), (words, "warn"))] if counts else []
+        return [line(("client errors: ", "dim"), (words, "warn"))] if counts else []
 
     def build_summary(self) -> list[Line]:
         series = build_cluster_status(self.view).series

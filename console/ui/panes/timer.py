@@ -30,7 +30,7 @@ MIN_TRACK_WIDTH = 5
 SAME_TIME_S = 0.05  # a smaller difference counts as the same time
 _TRACK_SCALES_S = (5, 10, 30, 60, 120, 300, 600)
 PD_NOTICED = "PD noticed"  # PD itself says that something is wrong
-PD_DATA = "PD's data"  # the console finds a sign in what PD reports, whether PD has noticed or not
+PD_DATA = "PD data"  # the console finds a sign in what PD reports, whether PD has noticed or not
 _NAME_BY_LANE = {Vantage.PD.value: PD_DATA, Vantage.WORKLOAD.value: "clients"}
 IDLE_TIMER = Timer("", 0.0, running=False)
 
@@ -87,19 +87,19 @@ def compare_with_pd(timer: Timer) -> Span:
     """Return how the console's detection compares with PD's own notice."""
     detected_at = timer.detected
     if timer.before:
-        return ("it began before this session", "dim")
+        return ("began before this session", "dim")
     if detected_at is None:
         return ("not detected yet" if timer.running else "not detected", "dim")
     if timer.pd_noticed is not None:
         lead_s = timer.pd_noticed - detected_at
         if lead_s < SAME_TIME_S:
-            return ("PD noticed it first", "dim")
+            return ("PD noticed first", "dim")
         return (f"{format_seconds(lead_s)} before PD noticed", "accent")
     if not timer.pd_sees:
-        return ("PD does not see this kind", "dim")
+        return ("not visible to PD", "dim")
     if timer.ended is not None:
         return (OVER_FIRST if timer.reverted is None else REVERTED_FIRST, "dim")
-    return ("PD has not noticed yet", "t") if timer.running else ("PD did not notice it", "dim")
+    return ("PD has not noticed yet", "t") if timer.running else ("PD did not notice", "dim")
 
 
 class DetectionTimer(Pane):
@@ -139,7 +139,7 @@ class DetectionTimer(Pane):
         return [top, (*middle, (" s", style)), bottom]
 
     def _draw_with_lanes(self, timer: Timer, columns: int, height: int) -> list[Line]:
-        words, style = ("the clock starts with the injection", "dim") if timer is IDLE_TIMER else compare_with_pd(timer)
+        words, style = ("timer starts on injection", "dim") if timer is IDLE_TIMER else compare_with_pd(timer)
         left_lines = [*self._draw_figure(timer), line((_name_figure(timer), "dim"))]
         left_lines += [line((row, style)) for row in wrap(words, FIGURE_WIDTH - 2)]
         lanes = list_lanes(timer, self.view)
@@ -152,7 +152,7 @@ class DetectionTimer(Pane):
         """Return the figure with three lines beside it."""
         room = columns - FIGURE_WIDTH
         if timer is IDLE_TIMER:
-            right = [EMPTY_LINE, fit_words("starts with the injection", room, "dim"), EMPTY_LINE]
+            right = [EMPTY_LINE, fit_words("starts on injection", room, "dim"), EMPTY_LINE]
         else:
             parts = [line((_name_figure(timer), "dim"))]
             if timer.diagnosed is not None:
@@ -192,12 +192,12 @@ class DetectionTimer(Pane):
     def _list_parts(self, timer: Timer) -> list[Line]:
         """Return a timer in words."""
         if timer is IDLE_TIMER:
-            return [line(("starts with the injection", "dim"))]
+            return [line(("starts on injection", "dim"))]
         title = line((timer.title, "act"))
         if not timer.injection and not timer.before:
             return [title, line((NOT_INJECTED, "dim")), line(compare_with_pd(timer))]
         if timer.detected is not None and not timer.before:
-            detection_line = line(("detected after ", "dim"), (f"{format_figure(timer, self.view.now)} s", "strong"))
+            detection_line = line(("detected in ", "dim"), (f"{format_figure(timer, self.view.now)}s", "strong"))
             return [detection_line, line(compare_with_pd(timer)), title]
         waited_text = f" ({format_duration(self.view.now - timer.zero)})" if timer.running and not timer.before else ""
         return [line(compare_with_pd(timer), (waited_text, "dim")), title]
@@ -227,4 +227,4 @@ class DetectionTimer(Pane):
             return (NOT_INJECTED, "dim")
         if timer.detected is None:
             return ("not yet", "dim")
-        return (f"{format_figure(timer, self.view.now)} s", "strong")
+        return (f"{format_figure(timer, self.view.now)}s", "strong")

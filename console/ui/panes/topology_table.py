@@ -169,9 +169,7 @@ class TopologyTable(Pane):
         ]
         plain = list(filter(self._is_shown, all_plain))
         if not all_stores and not all_members:
-            return build_empty_state(
-                columns, "PD members and stores appear here with the first answers.", _describe_wait(self.view)
-            )
+            return build_empty_state(columns, "Waiting for PD members and stores…", _describe_wait(self.view))
         first = _build_name_column((*all_stores, *all_members, *all_plain))
         hosts = sorted({c.host for c in cluster.instances.values() if c.host}, key=natural_sort_key)
         place = (fit_column(_HOST_COLUMN, [clean_text(h) for h in hosts], MAX_HOST_WIDTH),) if hosts else ()
@@ -205,7 +203,7 @@ class TopologyTable(Pane):
         problems = find_health_problems(cluster)
         rows += [Row(line(("▲ ", "warn"), (clean_text(t.text), "t"))) for t in problems[:MAX_PROBLEMS]]
         if len(problems) > MAX_PROBLEMS:
-            rows.append(Row(line((f"  and {len(problems) - MAX_PROBLEMS} more like these", "dim"))))
+            rows.append(Row(line((f"  and {len(problems) - MAX_PROBLEMS} more", "dim"))))
         return rows
 
     @property
@@ -373,7 +371,7 @@ class TopologyTable(Pane):
     def _build_region_line(self, columns: int) -> Line:
         regions = self.view.cluster.regions
         if regions.total is None and not regions.counts:
-            return line(("regions ", "head"), ("not answered yet", "dim"))
+            return line(("regions ", "head"), ("no data yet", "dim"))
         full, brief = (self._build_region_counts(words) for words in (_REGION_WORDS, _REGION_BRIEF))
         for parts, gap in ((full, " · "), (full, "  "), (brief, "  ")):
             row = join_parts(parts, 1000, (gap, "faint"))
@@ -415,7 +413,7 @@ class TopologyTable(Pane):
         view = self.view
         cluster = view.cluster
         if not cluster.stores:
-            return [line((_describe_wait(view) or "no store has answered yet", "dim"))]
+            return [line((_describe_wait(view) or "no store data yet", "dim"))]
         up_count = sum(choose_glyph(view, name)[0] == "●" for name in cluster.stores)
         total = len(cluster.stores)
         hurt = sum(cluster.regions.counts.get(kind, 0) for kind in REGION_KINDS)

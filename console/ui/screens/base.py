@@ -372,7 +372,7 @@ class ConsoleScreen(Screen[None], ErrorBoundary, inherit_bindings=False):
 
     def action_suspend(self) -> None:
         if os.getpgrp() == os.getsid(0):  # without a shell, nobody could resume a suspended console
-            self.console.show_notice("this console was not started from a shell, so it cannot be suspended", "warn")
+            self.console.show_notice("cannot suspend: the console was not started from a shell", "warn")
         else:
             self.app.action_suspend_process()
 

@@ -41,7 +41,7 @@ def draw_lanes(view: View, check: CheckState, cell_s: float, columns: int) -> li
     first = int(max(check.began, end - cells * cell_s) // cell_s) + 1
     began = first * cell_s
     indent = -first % AXIS_STEP
-    times = "".join(f"╷{(first + n) * cell_s:.0f} s".ljust(AXIS_STEP) for n in range(indent, cells - 6, AXIS_STEP))
+    times = "".join(f"╷{(first + n) * cell_s:.0f}s".ljust(AXIS_STEP) for n in range(indent, cells - 6, AXIS_STEP))
     axis = line(*_label(""), ((" " * indent + times)[:cells], "dim"))
     rows = [axis, line(*_label("faults"), *_draw_faults(view, began, end, cell_s))]
     for client, lane in enumerate(check.draw_lanes(began, cell_s, cells)):
@@ -100,11 +100,11 @@ def _describe_operation(op: Operation) -> str:
         value_text = value
     outcome = {
         OperationOutcome.DONE: "",
-        OperationOutcome.NOT_DONE: ", not done",
+        OperationOutcome.NOT_DONE: ", failed",
         OperationOutcome.UNKNOWN: ", unknown",
     }[op.outcome]
-    description = f"{op.function} found {value_text}" if op.found else f"{op.function} {value_text}"
-    return f"{description}{f' at {op.node}' if op.node else ''}{outcome}, {op.began:.3f} to {op.ended:.3f} s"
+    description = f"{op.function} returned {value_text}" if op.found else f"{op.function} {value_text}"
+    return f"{description}{f' at {op.node}' if op.node else ''}{outcome}, {op.began:.3f} to {op.ended:.3f}s"
 
 
 class Lanes(Listing):
@@ -135,7 +135,7 @@ class Lanes(Listing):
         return line(("Consistency", "title-focus"))
 
     def build_status(self) -> Line:
-        return line((f"{SECONDS_PER_CELL[self.zoom]:g} s a cell", "dim"))
+        return line((f"{SECONDS_PER_CELL[self.zoom]:g}s per cell", "dim"))
 
     def build_rows(self, columns: int) -> list[Row]:
         check = self.view.cluster.consistency
@@ -149,8 +149,8 @@ class Lanes(Listing):
         if analysis.reason:
             rows.append(EMPTY_LINE)
         facts = (
-            ("result", f"{format_counts(analysis)}; {check.not_done:,} not done"),
-            ("writes", f"stalled for {check.longest_gap_s:.1f} s at the longest, in one of the key ranges"),
+            ("result", f"{format_counts(analysis)}; {check.not_done:,} failed"),
+            ("writes", f"longest stall in any key range: {check.longest_gap_s:.1f}s"),
             ("error", check.error),
             ("history", hide_private(check.history) if self.view.is_presented else check.history),
         )

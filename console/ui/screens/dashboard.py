@@ -242,20 +242,20 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
         elif self.target:
             await self.open_overlay(KindPicker(self.target))
         else:
-            self.console.show_notice("no target yet: wait until stores and PD members appear in the topology", "warn")
+            self.console.show_notice("no targets yet: wait for stores and PD members to appear", "warn")
 
     def action_undo(self) -> None:
         """Revert the only fault. Of several, revert the selected one once the operator can see which that is."""
         active = self.view.active
         if not active:
-            self.console.show_notice("nothing is injected", "info")
+            self.console.show_notice("no active faults", "info")
         elif len(shown_injections := list_shown_injections(self.view)) == 1:
             self.post_message(RevertRequested(shown_injections[0][0].id))
         elif self.pane is self.faults and not self.folded:
             self.post_message(RevertRequested(self.faults.injection))
         else:
             self._show_pane(self.faults)
-            self.console.show_notice("several faults are live: j and k select one, x reverts it", "info")
+            self.console.show_notice("multiple active faults: select with j/k, revert with x", "info")
 
     def action_table(self) -> None:
         self.topology.switch_form()

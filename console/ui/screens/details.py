@@ -38,7 +38,7 @@ RELOAD_PERIOD_S = 2.0
 USAGE_WIDTH = 46
 _LEAD_PATTERN = re.compile(r"(\[\d{4}/[^]]{1,40}\] )(\[[A-Z]{4,5}\])( \[[^] ]{1,60}:\d+\])?")
 VANTAGE_COLUMNS = (
-    Column("who", "VANTAGE POINT", width=16, keep=100),
+    Column("who", "SOURCE", width=16, keep=100),
     Column("says", "STATE", width=16, keep=95),
     Column("since", "AGE", width=5, keep=80, right=True),
 )
@@ -96,7 +96,7 @@ def build_vantage_rows(view: View, component: str, columns: int) -> list[Line]:
     """Return the reports as a table; further details are wrapped at the right."""
     reports = list_vantage_reports(view, component)
     if not reports:
-        return [line(("there are no data about this component", "dim"))]
+        return [line(("no data for this component", "dim"))]
     table = fit_grid(VANTAGE_COLUMNS, columns, 2)
     room = columns - table.width - 2
     rows = [table.build_header()]
@@ -126,11 +126,11 @@ def build_usage_rows(usage: tuple[UsageSeries, ...], columns: int) -> list[Line]
 
 def _format_latest(usage: UsageSeries) -> str:
     value = next((v for v in reversed(usage.values) if v is not None), 0.0)
-    return f"{value:.0f} %" if usage.unit == "%" else format_bytes(int(value)) + usage.unit.removeprefix("bytes")
+    return f"{value:.0f}%" if usage.unit == "%" else format_bytes(int(value)) + usage.unit.removeprefix("bytes")
 
 
 def _report_probe(vantage: str, probe: Probe, now: float) -> VantageReport:
-    baseline = f"usually {format_milliseconds(probe.baseline_rtt_ms)}" if probe.baseline_rtt_ms is not None else ""
+    baseline = f"baseline {format_milliseconds(probe.baseline_rtt_ms)}" if probe.baseline_rtt_ms is not None else ""
     return VantageReport(vantage, describe_probe(probe, now), now - probe.since, probe.detail or baseline)
 
 
@@ -143,7 +143,7 @@ def _describe_instance(instance: Instance) -> str:
         parts += [f"cpu {cpu}", f"mem {format_bytes(stats.mem)}{limit}"]
     if instance.networks is not None:
         parts.append("networks " + (", ".join(instance.networks) or "none"))
-    parts.append(f"started {instance.started}×, died {instance.died}×")
+    parts.append(f"started {instance.started}×, exited {instance.died}×")
     return " · ".join(parts)
 
 
@@ -204,7 +204,7 @@ class LogTail(LogListing):
 
     def build_heading(self) -> Line:
         return line(
-            (f"Log of {self._component}", "title-focus"),
+            (f"Log: {self._component}", "title-focus"),
             (f" /{self.filter_text}" if self.filter_text else "", "accent"),
         )
 

@@ -124,7 +124,7 @@ class ExperimentList(Listing):
 
     def build_rows(self, columns: int) -> list[Row]:
         if not self.entries:
-            return [Row(EMPTY_LINE), Row(line(("No experiment can be run here.", "dim")))]
+            return [Row(EMPTY_LINE), Row(line(("No experiments available.", "dim")))]
         table = fit_grid(EXPERIMENT_COLUMNS, columns, grows="title")
         rows = (Row(table.build_row(_build_cells(e, self.view.experiment)), e.name) for e in self.entries)
         passing_rows = filter_rows(rows, self.filter_text)
@@ -219,7 +219,7 @@ class ExperimentsScreen(ConsoleScreen):
             self.console.show_notice(self.console.read_only_message, "warn")
         elif self._confirming != entry.name:
             self._confirming = entry.name
-            approves = "approves that it changes data, and " if entry.type == "Data" else ""
+            approves = "approves data changes and " if entry.type == "Data" else ""
             self.console.show_notice(
                 f"enter again {approves}runs {entry.name}; ctrl+r stops and reverts it at any time", "warn"
             )

@@ -30,7 +30,7 @@ def _list_key_help(where: Where, keymap: Mapping[str, str]) -> list[tuple[str, s
     bound_keys = [apply_keymap(k, keymap) for k in list_keys(where) if k.keys]
     panes = [k.keys for k in bound_keys if k.id.startswith("pane(")]
     lines = [(k.key_text, k.help, "key") for k in bound_keys if not k.id.startswith("pane(")]
-    return ([(f"{panes[0]} to {panes[-1]}", "go to the pane of this number", "key")] if panes else []) + lines
+    return ([(f"{panes[0]} to {panes[-1]}", "go to pane by number", "key")] if panes else []) + lines
 
 
 def _list_command_help(columns: int) -> list[tuple[str, str, str]]:
@@ -68,10 +68,10 @@ class HelpList(Listing):
         self.shows_all = False
 
     def build_heading(self) -> Line:
-        return line(("Help: all keys" if self.shows_all else "Help: the main keys", "title-focus"))
+        return line(("Help: all keys" if self.shows_all else "Help: common keys", "title-focus"))
 
     def build_footer(self) -> Line:
-        other_page = " the main keys" if self.shows_all else " all keys and commands"
+        other_page = " common keys" if self.shows_all else " all keys and commands"
         return line(("tab", "key"), (other_page, "dim"), (" · ", "dim"), ("esc", "key"), (" back", "dim"))
 
     def build_rows(self, columns: int) -> list[Row]:

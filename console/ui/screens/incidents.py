@@ -53,7 +53,7 @@ _STATE_CELLS: dict[TicketState, Cell] = {
 _SEVERITY_STYLES = {"critical": "bad", "warning": "warn"}
 _LABEL_WIDTH = 12
 FLICKER_KEY = "flickers"
-NO_TICKET = "there is no ticket: withdrawn and informative incidents get none"
+NO_TICKET = "no ticket: withdrawn and info-level incidents do not create one"
 
 
 def build_ticket_cells(ticket: Ticket) -> dict[str, Cell]:
@@ -145,7 +145,7 @@ class Findings(Listing):
 
     def build_rows(self, columns: int) -> list[Row]:
         if not self.incidents and self.ticket is None:
-            return [Row(EMPTY_LINE), Row(line(("The findings of the selected incident appear here.", "dim")))]
+            return [Row(EMPTY_LINE), Row(line(("Select an incident to see its findings.", "dim")))]
         ordered_findings = sorted((f for i in self.incidents for f in i.findings), key=lambda f: f.seen)
         rows = [
             Row(r)
@@ -185,16 +185,16 @@ class NotePrompt(Prompt):
         return f"Note on {self.ticket}"
 
     def build_rows(self, columns: int) -> list[Row]:
-        text = "Information for the next time this happens. The note is stored with the ticket."
+        text = "The note is saved with the ticket for future reference."
         return [Row(line((r, "t"))) for r in wrap(text, columns)]
 
     def build_footer(self) -> Line:
-        return line(("enter", "key"), (" note", "dim"), (" · ", "faint"), ("esc", "key"), (" cancel", "dim"))
+        return line(("enter", "key"), (" save", "dim"), (" · ", "faint"), ("esc", "key"), (" cancel", "dim"))
 
     async def accept(self) -> None:
         text = self.input.value.strip()
         if not text:
-            self.host.post_message(Notice("a note needs a text", "warn"))
+            self.host.post_message(Notice("note cannot be empty", "warn"))
             return
         self.close()
         self.host.post_message(TicketActRequested(self.ticket, TicketAct.NOTE, text))
@@ -228,7 +228,7 @@ def build_incident_cells(
         "id": (incident.id, "t"),
         "component": (incident.component, "strong"),
         "ticket": build_summary_cell(ticket),
-        "said": ("—", "dim") if diagnosis is None else (f"{diagnosis.fault} {100 * diagnosis.confidence:.0f} %", "t"),
+        "said": ("—", "dim") if diagnosis is None else (f"{diagnosis.fault} {100 * diagnosis.confidence:.0f}%", "t"),
         "began": (format_clock(incident.began), "t"),
         "over": ("—" if incident.ended is None else format_clock(incident.ended), "dim"),
         "findings": (str(len(incident.findings)), "dim"),
@@ -325,7 +325,7 @@ class IncidentList(Listing):
         shown_rows = [Row(table.build_row(build_ticket_cells(t)), t.id) for t in self.earlier_tickets]
         return [
             Row(EMPTY_LINE),
-            Row(line(("Earlier tickets of this cluster", "strong"))),
+            Row(line(("Past tickets for this cluster", "strong"))),
             Row(table.build_header()),
             *filter_rows(shown_rows, self.filter_text),
         ]

@@ -19,7 +19,7 @@ from .kinds import LoadedScreen
 WINDOW_DAYS = (1, 7, 30, 90)  # days
 KPI_COLUMNS = (
     Column("result", "", width=7, keep=100),
-    Column("name", "FIGURE", width=28, keep=100),
+    Column("name", "KPI", width=28, keep=100),
     Column("value", "VALUE", width=11, keep=100, right=True),
     Column("target", "TARGET", width=10, keep=80, right=True),
     Column("course", "TREND", width=14, keep=90),
@@ -52,8 +52,8 @@ class KpiList(Listing):
     def build_heading(self) -> Line:
         last = "the last day" if self.days == 1 else f"the last {self.days} days"
         return line(
-            ("Key figures", "title-focus"),
-            (f" of {last}", "dim"),
+            ("KPIs", "title-focus"),
+            (f" for {last}", "dim"),
             (f" /{self.filter_text}" if self.filter_text else "", "accent"),
         )
 
@@ -66,9 +66,7 @@ class KpiList(Listing):
         )
 
     def build_footer(self) -> Line:
-        return line(
-            ("injected faults do not count as outages; the trend runs from the oldest part to the newest", "dim")
-        )
+        return line(("injected faults do not count as outages; trends run from oldest to newest", "dim"))
 
     def build_rows(self, columns: int) -> list[Row]:
         if not self.kpis:
@@ -106,7 +104,7 @@ class KpisScreen(LoadedScreen):
             raise UnavailableError("Not connected yet.")
         listing = self.query_one(KpiList)
         listing.kpis = await session.lookups.figures.list_kpis(listing.days)
-        listing.problem = "Nothing was measured yet."
+        listing.problem = "No data yet."
         listing.rebuild()
 
     def _show_problem(self, problem: str) -> None:

@@ -100,9 +100,9 @@ class RegionsScreen(PlayableScreen, inherit_bindings=False):
             self.post_message(RevertRequested(shown_injections[0][0].id))
         elif shown_injections:
             self.close()
-            self.console.show_notice("several faults are live: x goes to their list", "info")
+            self.console.show_notice("multiple active faults: x opens the list", "info")
         else:
-            self.console.show_notice("nothing is injected", "info")
+            self.console.show_notice("no active faults", "info")
 
     def go_back(self) -> None:
         """Close the text about a region first, then go back as on every screen."""

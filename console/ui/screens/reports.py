@@ -52,7 +52,7 @@ def _draw_plots(comparison: Comparison, columns: int) -> list[Line]:
     measured_values = [v for series in comparison.series for v in series if v is not None]
     top = max(measured_values, default=0.0)
     room = max(10, columns - 9)
-    rows = [line((f"throughput; a full block is {format_count(top)} ops/s", "dim"))]
+    rows = [line((f"throughput (full block = {format_count(top)} ops/s)", "dim"))]
     for name, series in (("first", comparison.series[0]), ("second", comparison.series[1])):
         cells = "".join(_choose_block(v, top) for v in shrink_series(series, room)) or "not stored with this run"
         rows.append(line(*pad(line((name, "head")), 9), (cells, "area")))
@@ -109,7 +109,7 @@ def format_wall_time(wall: float) -> str:
 
 
 def _build_seconds(value: float | None) -> Cell:
-    return ("—", "dim") if value is None else (f"{value:.1f} s", "t")
+    return ("—", "dim") if value is None else (f"{value:.1f}s", "t")
 
 
 def _build_cells(entry: ReportEntry, marked: bool) -> dict[str, Cell]:
@@ -154,7 +154,7 @@ class ReportList(Listing):
 
     def build_rows(self, columns: int) -> list[Row]:
         if not self.entries:
-            message = self.problem or "No experiment has been run on this machine yet; e lists what can be run."
+            message = self.problem or "No experiment runs on this host yet. Press e to list experiments."
             return [Row(EMPTY_LINE), Row(line((message, "dim")))]
         table = fit_grid(REPORT_COLUMNS, columns, grows="experiment")
         rows = (Row(table.build_row(_build_cells(e, e.id in self.marked)), e.id) for e in self.entries)
@@ -221,7 +221,7 @@ class ReportsScreen(LoadedScreen):
         listing = self.query_one(ReportList)
         reading = self.query_one(ReportText)
         if session is None:
-            listing.problem = "Not connected: the reports are read once there is a session."
+            listing.problem = "Not connected yet. Reports load once connected."
             listing.rebuild()
             return
         reports = session.lookups.reports

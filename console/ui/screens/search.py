@@ -129,7 +129,7 @@ class SearchScreen(ConsoleScreen):
             if session is None:
                 raise UnavailableError("not connected yet")
             listing.found = await session.lookups.search.find(self.question, logs=True)
-            listing.message = "No results for these words."
+            listing.message = "No results."
         except UnavailableError as error:
             listing.found = ()
             listing.message = str(error)

@@ -30,8 +30,8 @@ def format_duration(seconds: float) -> str:
     """Format a duration as `12 s`, `5 min`, `3 h` or `9 d`."""
     for limit, size, unit in ((90, 1, "s"), (5400, 60, "min"), (2 * 86400, 3600, "h")):
         if seconds < limit:
-            return f"{seconds / size:.0f} {unit}"
-    return f"{seconds / 86400:.0f} d"
+            return f"{seconds / size:.0f}{unit}"
+    return f"{seconds / 86400:.0f}d"
 
 
 def _build_cells(service: ServiceStatus) -> dict[str, Cell]:
@@ -66,11 +66,11 @@ class ServiceList(Listing):
 
     def build_footer(self) -> Line:
         has_absent = any(s.standing is ServiceState.ABSENT for s in self.services)
-        return line(("docs/settings.md describes the settings file" if has_absent else "", "dim"))
+        return line(("see docs/settings.md for configuration" if has_absent else "", "dim"))
 
     def build_rows(self, columns: int) -> list[Row]:
         if not self.services:
-            message = "Checking the services…" if self.awaiting_answer else "A replay has no services."
+            message = "Checking services…" if self.awaiting_answer else "A replay has no services."
             return [Row(EMPTY_LINE), Row(line((message, "dim")))]
         table = fit_grid(SERVICE_COLUMNS, columns, grows="detail")
         rows = [Row(table.build_row(_build_cells(s)), s.name) for s in self.services]

@@ -1,1 +1,1 @@
-"""Input and output of the terminal. Only this folder uses private parts of Textual, whose version is pinned."""
+"""Terminal I/O. Only this package uses private APIs of Textual, whose version is pinned."""

@@ -175,7 +175,7 @@ class KeyQueue:
                 while await self._follow_messages():  # the action may post messages that move the focus
                     pass
         except TimeoutError:
-            LOG.warning("a key was not handled within %s s", KEY_DEADLINE_S)
+            LOG.warning("key not handled within %ss", KEY_DEADLINE_S)
 
     async def _follow_messages(self) -> bool:
         """Wait until all messages have risen from the focus to the app. Returns whether the focus has moved."""
@@ -332,7 +332,7 @@ class TerminalDriver(LinuxDriver):
             for event in (*(parser.feed(text) if text else ()), *parser.tick()):
                 self.process_message(event)
         except Exception:
-            LOG.warning("the terminal sent what is no key", exc_info=True)
+            LOG.warning("unrecognized terminal input", exc_info=True)
             fresh = XTermParser(self._debug)
             fresh.mouse_pixels = parser.mouse_pixels
             fresh.terminal_size = parser.terminal_size

@@ -93,7 +93,7 @@ class Footer(Board):
 
 def build_disarmed_bar(reason: str, columns: int) -> list[Line]:
     """Return a bar over the whole width with the reason why nothing can be injected."""
-    tail = line(("  A arms again ", "alarm"))
+    tail = line(("  A re-arm ", "alarm"))
     head = line((" DISARMED  ", "alarm"))
     room = columns - measure_width(tail)
     return [(*pad((*head, *fit_words(reason, room - measure_width(head), "alarm")), room, "alarm"), *tail)]
@@ -113,10 +113,10 @@ def build_check_bar(check: CheckState, columns: int) -> list[Line]:
     word = phase if phase and check.history and columns < 100 else f"CHECK {phase}".strip()
     head = line((f" {word} ", f"chip-{tone}"), " ")
     tail = line(("C", "key"), (" lanes ", "dim"))
-    gap = f"{check.longest_gap_s:.1f} s"
+    gap = f"{check.longest_gap_s:.1f}s"
     parts = [
         line((format_counts(analysis), "bad" if tone == "bad" else "strong")),
-        line(("longest without a write " if columns >= 100 else "max gap ", "dim"), gap),
+        line(("longest write gap " if columns >= 100 else "max gap ", "dim"), gap),
     ]
     if check.stale_reads and check.is_running:
         parts.append(line(("stale reads", "warn")))
@@ -133,11 +133,11 @@ def build_check_bar(check: CheckState, columns: int) -> list[Line]:
 
 def build_chapter_bar(chapter: Chapter, columns: int, now: float = 0.0) -> list[Line]:
     """Return the chapter, as `3/7 Fault`, with its caption: beside it in up to two lines, otherwise under it."""
-    goes_on = f" {chapter.following.lower()} " if chapter.following and columns >= 100 else " continues "
+    goes_on = f" {chapter.following.lower()} " if chapter.following and columns >= 100 else " next "
     if chapter.passes:
-        goes_on = " skips "
+        goes_on = " skip "
     elif chapter.number == chapter.total:
-        goes_on = " ends it "
+        goes_on = " finish "
     tail = line(("space", "key"), (goes_on, "dim")) if chapter.waiting else _build_countdown(chapter, now)
     head = line((f" {chapter.number}/{chapter.total} {chapter.title} ", "chip-act"), " ")
     beside = wrap(chapter.caption, columns - measure_width(head) - measure_width(tail) - 4)
@@ -156,7 +156,7 @@ def build_chapter_bar(chapter: Chapter, columns: int, now: float = 0.0) -> list[
 def _build_countdown(chapter: Chapter, now: float) -> Line:
     if chapter.until is None:
         return EMPTY_LINE
-    return line(("space", "key"), (f" skips, {max(0.0, chapter.until - now):.0f} s left ", "dim"))
+    return line(("space", "key"), (f" skip, {max(0.0, chapter.until - now):.0f}s left ", "dim"))
 
 
 def build_playback_bar(playback: Playback, columns: int) -> list[Line]:
@@ -184,7 +184,7 @@ def build_playback_bar(playback: Playback, columns: int) -> list[Line]:
 def _build_playback_status(playback: Playback) -> Line:
     """Return how much of the record is analysed; once it is complete, the mark that was passed last."""
     if playback.evaluated is not None and playback.evaluated < playback.duration:
-        return line((f" judged {int(100 * playback.evaluated / playback.duration):2}%", "info"))
+        return line((f" loaded {int(100 * playback.evaluated / playback.duration):2}%", "info"))
     passed = [label for t, label in playback.marks if t <= playback.position]
     return (
         line((f" {ChartMark.find_label(passed[-1]):<10}"[:11], MARK_STYLES.get(passed[-1], "info")))

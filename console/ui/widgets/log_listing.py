@@ -139,7 +139,7 @@ class LogListing(Listing):
     def action_copy(self) -> None:
         """Copy what is marked."""
         if not cast(BaseApp, self.app).copy_marked():
-            self.post_message(Notice("nothing is marked: v marks the last line, ↑ and ↓ mark more", "warn"))
+            self.post_message(Notice("nothing selected: v selects the last line, ↑ and ↓ extend", "warn"))
 
     def get_selection(self, selection: Selection) -> tuple[str, str] | None:
         """Return the marked text as it was logged, without the breaks of wrapping."""
