@@ -1,3 +1,3 @@
-"""Chaos Console: break a TiKV cluster on purpose, see it first, explain it, put it back."""
+"""Chaos Console: a terminal UI for chaos testing TiKV."""
 
 __version__ = "0.5.0"

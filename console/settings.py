@@ -169,14 +169,14 @@ class ApplicationSettings(msgspec.Struct, forbid_unknown_fields=True):
         if self.url and self.check:
             return "check cannot be combined with a URL: an application has one probe"
         if self.command and not (self.url or self.check):
-            return "url is missing: a program needs a URL or a check, which has it do real work"
+            return "url is missing: a program requires a URL or check that makes it use the cluster"
         if self.command and self.is_simulated:
-            return f"url {self.url} is an application of the simulator, which takes no program"
+            return f"url {self.url} is a simulated app and cannot be combined with a program"
         try:
             if self.url:
                 _check_probe_url(self.url)
             elif self.check and not shlex.split(self.check):
-                return "check holds no command"
+                return "check must contain a command"
         except ValueError as error:
             return f"{'url' if self.url else 'check'}: {error}"
         return ""
@@ -212,7 +212,7 @@ class AlertRoute(msgspec.Struct, forbid_unknown_fields=True):
     unacknowledged: float = 0  # minutes; only incidents that nobody has acknowledged by then are reported
 
 
-NO_APPLICATION = "There is no Discord application in the console's settings. docs/chat.md shows how to add one."
+NO_APPLICATION = "No Discord application is configured. See docs/chat.md to add one."
 
 
 class DiscordSettings(msgspec.Struct, forbid_unknown_fields=True):
@@ -340,7 +340,7 @@ def load_settings(path: Path | None = None) -> Settings:
     except OSError as error:
         raise SettingsError(f"{path}: {error.strerror}") from error
     except caps.ExcessError as error:
-        raise SettingsError(f"{path}: {error}; too large for a settings file") from error
+        raise SettingsError(f"{path}: {error}; too large for a config file") from error
     try:
         tables = toml_text.decode_toml(raw, caps.SETTINGS_FILE)
         _convert_quantities(tables)
@@ -378,10 +378,13 @@ def check_settings(settings: Settings, location: str) -> None:
             all(s is None or 1 <= s <= 3600 for s in (settings.diagnose.timeout, settings.diagnose.silence)),
             "diagnose.timeout and diagnose.silence must be 1 to 3600 seconds",
         ),
-        (MIN_RATE <= settings.load.rate <= MAX_RATE, f"load.rate must be {MIN_RATE} to {MAX_RATE} operations a second"),
-        (0 <= settings.advisor.budget <= 1000, "advisor.budget must be 0 to 1000 USD a day"),
+        (
+            MIN_RATE <= settings.load.rate <= MAX_RATE,
+            (f"load.rate must be {MIN_RATE} to {MAX_RATE} operations per second"),
+        ),
+        (0 <= settings.advisor.budget <= 1000, "advisor.budget must be 0 to 1000 USD per day"),
         (settings.record.keep is None or 1 <= settings.record.keep <= 10_000, "record.keep must be 1 to 10000"),
-        (0 < settings.record.days <= 3650, "record.days must be above 0, and 3650 at most"),
+        (0 < settings.record.days <= 3650, "record.days must be greater than 0 and at most 3650"),
         (1 <= settings.record.total_megabytes <= 1_000_000, "record.total_megabytes must be 1 to 1000000"),
         (1 <= settings.record.megabytes <= MAX_RECORD_MB, f"record.megabytes must be 1 to {MAX_RECORD_MB}"),
         (set(settings.map.roles.values()) <= set(Role), f"map.roles: {_ROLE_RULE}"),
@@ -389,11 +392,11 @@ def check_settings(settings: Settings, location: str) -> None:
         (all(1 <= r.per_hour <= 1000 for r in settings.alerts), "alerts: per_hour must be 1 to 1000"),
         (
             all(0 <= r.unacknowledged <= 1440 for r in settings.alerts),
-            "alerts: unacknowledged must be 0 to 1440 min",
+            "alerts: unacknowledged must be 0 to 1440 minutes",
         ),
         (
             _is_complete_application(settings.discord),
-            "discord needs application, public_key (64 hexadecimal digits) and guild",
+            "discord requires application, public_key (64 hexadecimal digits) and guild",
         ),
         (
             settings.schedule.failure_modes == 0 or 1 <= settings.schedule.failure_modes <= 365,
@@ -404,10 +407,10 @@ def check_settings(settings: Settings, location: str) -> None:
             "schedule.weekly_report must be the name of a route in [[alerts]]",
         ),
         (_is_repository_name(settings.github.repository), "github.repository must have the form OWNER/NAME"),
-        (not settings.github.review or settings.github.repository, "github.review needs github.repository"),
+        (not settings.github.review or settings.github.repository, "github.review requires github.repository"),
         (
             not settings.sql.password or settings.sql.password.startswith(("env:", "secret:", "vault:")),
-            "sql.password must name the place of the password: env:NAME, secret:PATH or vault:PATH#KEY",
+            "sql.password must be a secret reference: env:NAME, secret:PATH or vault:PATH#KEY",
         ),
         (bool(settings.tls.cert) == bool(settings.tls.key), "tls.cert and tls.key must be set together"),
     )

@@ -1,1 +1,1 @@
-"""The boundary for untrusted input: it is read as a stream and limited in bytes, depth, number of items and values."""
+"""Untrusted input handling: streaming reads with limits on size, depth, item count and values."""

@@ -28,7 +28,7 @@ def refuse_compressed(headers: Mapping[str, str]) -> None:
     """Raise ExcessError for a compressed body."""
     encoding = headers.get("content-encoding") or "identity"
     if encoding.strip().lower() != "identity":
-        raise ExcessError(f"compressed ({encoding[:20]!r}), although that was not requested")
+        raise ExcessError(f"unexpectedly compressed ({encoding[:20]!r})")
 
 
 async def read_body(response: HttpResponse, cap: Cap, enough: int | None = None) -> bytes:

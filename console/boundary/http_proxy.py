@@ -114,7 +114,7 @@ async def _negotiate_tunnel(proxy: SplitResult, host: str, port: int) -> socket.
         _, outcome, _, kind = await reader.readexactly(4)
         if outcome:
             raise ValueError(
-                f"it does not connect to {host}:{port}: {_REFUSAL_BY_CODE.get(outcome, f'code {outcome}')}"
+                f"it failed to connect to {host}:{port}: {_REFUSAL_BY_CODE.get(outcome, f'code {outcome}')}"
             )
         await reader.readexactly(({1: 4, 4: 16}.get(kind) or (await reader.readexactly(1))[0]) + 2)
         tunnel: socket.socket = writer.get_extra_info("socket").dup()
@@ -128,11 +128,11 @@ async def _log_in(proxy: SplitResult, reader: asyncio.StreamReader, writer: asyn
     writer.write(bytes((5, len(methods), *methods)))
     version, method = await reader.readexactly(2)
     if version != 5 or method not in methods:
-        raise ValueError("it demands a login" if version == 5 else "it does not speak SOCKS5")
+        raise ValueError("it requires authentication" if version == 5 else "it does not support SOCKS5")
     if method == _PASSWORD_LOGIN:
         writer.write(b"\1" + b"".join(_encode_text(unquote(part or "")) for part in (proxy.username, proxy.password)))
         if (await reader.readexactly(2))[1]:
-            raise ValueError("it refuses the user and password")
+            raise ValueError("it rejected the username and password")
 
 
 def _encode_host(host: str) -> bytes:

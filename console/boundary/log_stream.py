@@ -22,7 +22,7 @@ _OTHER_FORMATS = (  # its name, the pattern of its beginning, and the command th
     ("compressed by lz4", rb"\x04\x22\x4d\x18", "lz4cat FILE"),
     ("a zip archive", rb"PK\x03\x04", "unzip -p FILE"),
     ("a tar archive", rb"(?s).{257}ustar[\x00 ]", "tar -xOf FILE"),
-    ("a journal of systemd", rb"LPKSHHRH", "journalctl --file FILE"),
+    ("a systemd journal", rb"LPKSHHRH", "journalctl --file FILE"),
 )
 
 
@@ -46,7 +46,7 @@ class LogStream:
             )
             if len(partial_line) > caps.MAX_LINE_LENGTH:
                 partial_line = partial_line[: caps.MAX_LINE_LENGTH]
-                self.gaps[f"Of very long lines only the first {caps.MAX_LINE_LENGTH:,} bytes were read."] = None
+                self.gaps[f"Long lines were truncated to {caps.MAX_LINE_LENGTH:,} bytes."] = None
             partial_line += trailing_cr
             if end:
                 yield lines + end
@@ -63,14 +63,14 @@ class LogStream:
             pieces = self._unpack(chain([first], pieces))
             first = next(pieces, b"")
             if not first and self.gaps:
-                raise ValueError("it is marked as gzip and cannot be unpacked")
+                raise ValueError("invalid gzip data")
         for name, mark, command in _OTHER_FORMATS:
             if re.match(mark, first):
                 raise ValueError(f"it is {name}; use `{command} | chaos-console ask --mode logs -`")
         encoding = "utf-8" if first.startswith(bytes(4)) else find_encoding(first[: len(first) // 2 * 2])
         if encoding == "utf-8":
             if len(first) - len(first.translate(None, _CONTROL_BYTES)) > MAX_CONTROL_SHARE * len(first):
-                raise ValueError("it is no text: it holds control bytes")
+                raise ValueError("not a text file: it contains control bytes")
             yield from chain([first], pieces)
             return
         decoder = codecs.getincrementaldecoder(encoding)(errors="replace")
@@ -91,7 +91,7 @@ class LogStream:
             if content := unpacker.flush():
                 yield content
         except zlib.error:
-            self.gaps["The compressed file is damaged, and was read only up to there."] = None
+            self.gaps["The compressed file is corrupt and was only partly read."] = None
             return
         if not unpacker.eof:
-            self.gaps["The end of the compressed file is missing."] = None
+            self.gaps["The compressed file is truncated."] = None

@@ -36,7 +36,7 @@ def resolve_secret(reference: str, environ: Mapping[str, str] | None = None) -> 
             secret = text_file.read_text_file(Path(rest).expanduser(), caps.SECRET_FILE).strip()
         except (OSError, ValueError) as error:
             reason = error.strerror if isinstance(error, OSError) else error
-            raise MissingSecretError(f"{rest} cannot be read: {reason}") from error
+            raise MissingSecretError(f"failed to read {rest}: {reason}") from error
     elif kind == "vault":
         secret = _read_from_vault(rest, environ)
     else:
@@ -56,12 +56,12 @@ def _read_from_vault(reference: str, environ: Mapping[str, str]) -> str:
         raise MissingSecretError(f"vault:{reference} does not have the form vault:PATH#KEY")
     token = environ.get("VAULT_TOKEN", "")
     if not token:
-        raise MissingSecretError(f"vault:{reference} needs VAULT_TOKEN")
+        raise MissingSecretError(f"vault:{reference} requires VAULT_TOKEN")
     address = environ.get("VAULT_ADDR", DEFAULT_VAULT_ADDRESS).rstrip("/")
     try:
         response = call_api("GET", f"{address}/v1/{path.strip('/')}", headers={"X-Vault-Token": token})
     except ApiError as error:
-        message = f"answered {error.status}" if error.status else str(error)
+        message = f"returned HTTP {error.status}" if error.status else str(error)
         raise MissingSecretError(f"vault:{reference}: Vault {message}") from error
     data = read_mapping(read_mapping(response).get("data"))
     fields = read_mapping(data.get("data")) or data  # version 2 has another `data` within

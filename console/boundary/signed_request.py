@@ -115,7 +115,7 @@ def check_hmac(secret: str, message: bytes, given: str) -> None:
     """
     right = hmac.new(secret.encode(), message, "sha256").hexdigest()
     if not secret or not hmac.compare_digest(right.encode(), given.encode()):
-        raise ForbiddenError("a wrong signature")
+        raise ForbiddenError("invalid signature")
 
 
 def check_ed25519(public_key: str, message: bytes, given: str) -> None:
@@ -132,7 +132,7 @@ def check_ed25519(public_key: str, message: bytes, given: str) -> None:
     try:
         Ed25519PublicKey.from_public_bytes(bytes.fromhex(public_key)).verify(bytes.fromhex(given), message)
     except (ValueError, InvalidSignature) as error:
-        raise ForbiddenError("a wrong signature") from error
+        raise ForbiddenError("invalid signature") from error
 
 
 def check_time(stamp: str, now: float | None = None) -> None:
@@ -145,7 +145,7 @@ def check_time(stamp: str, now: float | None = None) -> None:
     """
     sent_at = int(stamp) if stamp.isascii() and stamp.isdecimal() and len(stamp) < 12 else 0
     if abs((time.time() if now is None else now) - sent_at) > MAX_REQUEST_AGE_S:
-        raise ForbiddenError("an old request, or a clock that is wrong")
+        raise ForbiddenError("expired request or clock skew")
 
 
 class RequestMemory:
@@ -158,7 +158,7 @@ class RequestMemory:
     def check_new(self, name: str) -> None:
         """Remember a request by its unique `name`. Raises ForbiddenError for a repeated one."""
         if not name or name in self._names:
-            raise ForbiddenError("a repeated request")
+            raise ForbiddenError("replayed request")
         self._names[name] = None
         if len(self._names) > self._most:
             self._names.popitem(last=False)

@@ -45,7 +45,7 @@ _BINARY_FORMATS = (  # each with the offset and the bytes that it is known by
     ("compressed by zstd", 0, b"\x28\xb5\x2f\xfd"),
     ("compressed by bzip2", 4, b"1AY&SY"),
     ("a SQLite database", 0, b"SQLite format 3\0"),
-    ("a program", 0, b"\x7fELF"),
+    ("an executable", 0, b"\x7fELF"),
 )
 _LOOKED_AT = 400  # bytes, for UTF-16 without a mark
 
@@ -61,19 +61,19 @@ def decode_text(raw: bytes, cap: Cap) -> str:
         raw = _decompress(raw, cap)
     cap.check_size(len(raw))
     if binary_format := name_binary_format(raw):
-        raise ValueError(f"it is no text, but {binary_format}")
+        raise ValueError(f"not a text file: it is {binary_format}")
     encoding = find_encoding(raw)
     try:
         text = raw.decode(encoding)
     except UnicodeDecodeError as error:
         if encoding != "utf-8":
-            raise ValueError(f"it is marked as {encoding.upper()} and is not; save it as UTF-8") from error
+            raise ValueError(f"invalid {encoding.upper()} despite its byte order mark; save it as UTF-8") from error
         line = raw.count(b"\n", 0, error.start) + 1
         raise ValueError(
             f"line {line} is not UTF-8, but probably an old code page such as Windows-1252; save it as UTF-8"
         ) from error
     if "\0" in text:
-        raise ValueError("it is no text: it holds zero bytes")
+        raise ValueError("not a text file: it contains NUL bytes")
     return text.replace("\r\n", "\n").replace("\r", "\n")
 
 
@@ -105,9 +105,9 @@ def _decompress(raw: bytes, cap: Cap) -> bytes:
         try:
             content += unpacker.decompress(raw, cap.most_bytes + 1 - len(content))
         except zlib.error as error:
-            raise ValueError("it is marked as gzip and cannot be unpacked") from error
+            raise ValueError("invalid gzip data") from error
         cap.check_size(len(content))
         if not unpacker.eof:
-            raise ValueError("it is compressed by gzip, and its end is missing")
+            raise ValueError("truncated gzip data")
         raw = unpacker.unused_data
     return content

@@ -76,7 +76,9 @@ def convert_tables(tables: dict[str, Any], kind: type[T]) -> T:
     try:
         return msgspec.convert(tables, kind)
     except msgspec.ValidationError as error:
-        what, _, place = str(error).replace("Object missing required field", "it has no").partition(" - at `$.")
+        what, _, place = (
+            str(error).replace("Object missing required field", "missing required field").partition(" - at `$.")
+        )
         message = f"{place.rstrip('`')}: {what}" if place else what
         raise ValueError(find_unknown_word(tables, kind) or message) from error
 

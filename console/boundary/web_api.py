@@ -61,13 +61,13 @@ def call_api(
                 size += len(part)
                 cap.check_size(size)
                 if time.monotonic() > end:
-                    raise ApiError(f"no complete answer within {deadline_s:g} s")
+                    raise ApiError(f"no complete response within {deadline_s:g}s")
                 parts.append(part)
             raw = b"".join(parts)
     except (httpx.HTTPError, httpx.InvalidURL, httpx.StreamError, SOCKSError) as error:
-        raise ApiError(f"no answer ({type(error).__name__})") from error
+        raise ApiError(f"no response ({type(error).__name__})") from error
     except caps.ExcessError as error:
-        raise ApiError(f"an answer of {error}") from error
+        raise ApiError(f"response rejected: {error}") from error
     if response.status_code >= 300:
         raise _build_error(response.status_code, response.headers, raw)
     try:
@@ -78,8 +78,8 @@ def call_api(
 
 def _build_error(status: int, headers: Mapping[str, str], raw: bytes) -> ApiError:
     if status == 429 or status >= 500:
-        return ApiError(f"answered {status}", status, parse_retry_after(headers.get("retry-after", "")))
-    return ApiError(f"answered {status}: {raw[:200].decode(errors='replace')}", status, final=True)
+        return ApiError(f"returned HTTP {status}", status, parse_retry_after(headers.get("retry-after", "")))
+    return ApiError(f"returned HTTP {status}: {raw[:200].decode(errors='replace')}", status, final=True)
 
 
 def parse_retry_after(text: str) -> float:

@@ -37,7 +37,7 @@ def decode_yaml(text: str, cap: Cap) -> tuple[Any, Any]:
     """
     documents = decode_yaml_documents(text, cap)
     if len(documents) > 1:
-        raise YamlError("expected a single document, but another one begins", documents[1][1].start_mark.line + 1)
+        raise YamlError("expected a single document, found several", documents[1][1].start_mark.line + 1)
     return documents[0] if documents else (None, None)
 
 
@@ -88,7 +88,7 @@ def _adapt_to_compose(node: Any, seen: set[int]) -> None:
         for item in node.value:
             if node.id == "mapping" and item[0].id == "scalar":
                 if item[0].value in keys:
-                    raise YamlError(f"the key {item[0].value[:80]!r} is there twice", item[0].start_mark.line + 1)
+                    raise YamlError(f"duplicate key {item[0].value[:80]!r}", item[0].start_mark.line + 1)
                 keys.add(item[0].value)
             _adapt_to_compose(item[1] if node.id == "mapping" else item, seen)
 

@@ -82,10 +82,10 @@ def app() -> None:
 @app.command("test", cls=ApplicationCommand)
 @application_options
 @click.option(
-    "--only", multiple=True, metavar="FAULT[,FAULT]", help=f"Play only these faults: {', '.join(_FAULT_NAMES)}."
+    "--only", multiple=True, metavar="FAULT[,FAULT]", help=f"Run only these faults: {', '.join(_FAULT_NAMES)}."
 )
 @place_options
-@click.option("--version", metavar="V", default="", help="Start the scratch lab with this version of PD and TiKV.")
+@click.option("--version", metavar="V", default="", help="PD and TiKV version for the scratch lab.")
 @click.option("--json", "as_json", is_flag=True, help="Print only the result, as one JSON object.")
 @result_options
 @cluster_options
@@ -93,12 +93,12 @@ def app() -> None:
 def test_application(
     junit: Path | None, html: Path | None, args: _TestArgs, cluster_args: ClusterArgs, application_args: ApplicationArgs
 ) -> int:
-    """Play the faults that break clients, and say whether your application survives each.
+    """Inject faults that commonly break clients and report whether your app survives each.
 
-    It starts a scratch lab unless a cluster is named, and PROGRAM with PD's addresses in PD_ENDPOINTS. Without a
-    PROGRAM it probes one that runs already. All faults take about ten minutes.
+    Starts a scratch lab unless you specify a cluster, then runs PROGRAM with the PD addresses in PD_ENDPOINTS. Without
+    PROGRAM, probes a running app. A full test takes about ten minutes.
 
-    Exit 0 it survived, 1 it did not, 3 refused by a safety rule, 4 a revert is not COMPLETE, 6 not ready or not judged.
+    Exit 0 passed, 1 failed, 3 refused by a safety rule, 4 revert not COMPLETE, 6 not ready or inconclusive.
 
     \b
     Examples:
@@ -117,9 +117,9 @@ def _test_and_print(
     faults = _choose_faults(args.only)
     options = add_application(build_options(cluster_args, own=True), application_args, is_required=True)
     if options.pd:
-        raise CommandError("--pd observes only; a test needs something to act through", ExitCode.USAGE)
+        raise CommandError("--pd is observe-only; a test requires a platform that can inject faults", ExitCode.USAGE)
     if options.read_only:
-        raise CommandError("READ_ONLY: a read-only console injects nothing", ExitCode.REFUSED)
+        raise CommandError("READ_ONLY: cannot inject faults in read-only mode", ExitCode.REFUSED)
     lab = _request_lab(options, args.programs, args.version, in_docker=args.in_docker)
     result = run_async(_run_test(options, lab, faults, results, is_chosen=bool(args.only)))
     code = choose_exit_code(result.trials)
@@ -134,7 +134,7 @@ def _choose_faults(only: Sequence[str]) -> list[ApplicationFault]:
     """Return the faults that `--only` names, in their usual order; all without it. Raises CommandError."""
     names = {name.strip() for value in only for name in value.split(",")}
     for name in sorted(names.difference(_FAULT_NAMES)):
-        raise build_not_found_failure("fault of `app test` called", name, _FAULT_NAMES)
+        raise build_not_found_failure("`app test` fault", name, _FAULT_NAMES)
     return [fault for fault in APPLICATION_FAULTS if fault.name in names or not names]
 
 
@@ -147,12 +147,12 @@ def _request_lab(options: Options, programs: str | None, version: str, *, in_doc
     is_wanted = programs is not None or in_docker or bool(version)
     is_named = options.sim is not None or bool(options.project or options.wanted_address)
     if is_wanted and (options.sim is not None or options.project or options.address):
-        raise CommandError("the test starts a scratch lab of its own, so no other cluster can be named", ExitCode.USAGE)
+        raise CommandError("cannot specify a cluster: the test starts its own scratch lab", ExitCode.USAGE)
     if not is_wanted and (is_named or find_running_record() is not None):
         return None
     if not options.application.command:
-        remedy = "name its cluster (--live, --project, --local, --tiup, --kube), or give its command after `--`"
-        raise CommandError(f"an application that runs already cannot use a new scratch lab: {remedy}", ExitCode.USAGE)
+        remedy = "specify its cluster (--live, --project, --local, --tiup, --kube), or pass its command after `--`"
+        raise CommandError(f"a running app cannot use a new scratch lab: {remedy}", ExitCode.USAGE)
     return build_request(ScratchSpec(version=version), programs, in_docker=in_docker)
 
 
@@ -171,7 +171,7 @@ async def _run_test(
     async with contextlib.AsyncExitStack() as stack:
         if lab is not None:
             options = await stack.enter_async_context(open_own_lab(lab, options))
-        session = await stack.enter_async_context(run_session(options, "the test has ended"))
+        session = await stack.enter_async_context(run_session(options, "test finished"))
         harness = require_harness(session, options.home)
         if disarmed := session.view().disarmed:
             raise CommandError(f"DISARMED: {describe_disarmed(disarmed)}", ExitCode.REFUSED)
@@ -183,7 +183,7 @@ async def _run_test(
         test = ApplicationTest(harness, print_step)
         trials = list[FaultTrial]()
         try:
-            print_step("waiting", f"for the application, on the {harness.mode.value} cluster")
+            print_step("waiting", f"for the app on the {harness.mode.value} cluster")
             await test.prepare()
             async for trial in test.play_faults(faults, is_chosen=is_chosen):
                 print_step("verdict", f"{trial.verdict.label}: {trial.reason}")
@@ -195,7 +195,7 @@ async def _run_test(
         except NotReadyError as error:
             raise build_unready_failure(error) from error
         except StorageError as error:
-            raise CommandError(f"the test could not be stored: {error}", ExitCode.NOT_RUN) from error
+            raise CommandError(f"failed to save the test: {error}", ExitCode.NOT_RUN) from error
         return _TestResult(trials, session.view())
 
 
@@ -225,27 +225,27 @@ def _print_result(result: _TestResult) -> None:
     columns = shutil.get_terminal_size().columns
     if (card := ClosingCard(result.view)).has_content:
         click.echo(f"\n{card.format_text(columns)}\n")
-    print_table(map(_build_row, result.trials), ("fault", "cluster back", "app back", "app stall", "verdict"))
+    print_table(map(_build_row, result.trials), ("fault", "cluster up", "app up", "app stall", "verdict"))
     for trial in result.trials:
         _print_details(trial, columns)
     if advice := list_advice(result.trials):
-        click.echo("\nWhat to try")
+        click.echo("\nSuggestions")
         for sentence in advice:
             _print_wrapped(sentence, columns, "- ")
 
 
 def _build_row(trial: FaultTrial) -> tuple[str, ...]:
-    verdict = trial.verdict.label + (", with a panic" if trial.panics and trial.verdict is Survival.SURVIVED else "")
+    verdict = trial.verdict.label + (", panicked" if trial.panics and trial.verdict is Survival.SURVIVED else "")
     if trial.reverted_s is None:
         return trial.fault, "-", "-", "-", verdict
-    stall = f"{trial.longest_stall_s:.0f} s" if trial.stalls else "none"
+    stall = f"{trial.longest_stall_s:.0f}s" if trial.stalls else "none"
     return trial.fault, _format_return(trial.cluster_back_s), _format_return(trial.application_back_s), stall, verdict
 
 
 def _format_return(seconds: float | None) -> str:
     if seconds is None:
-        return "not back"
-    return f"after {max(1, round(seconds))} s" if seconds else "no outage"
+        return "still down"
+    return f"after {max(1, round(seconds))}s" if seconds else "no outage"
 
 
 def _print_details(trial: FaultTrial, columns: int) -> None:
@@ -253,14 +253,14 @@ def _print_details(trial: FaultTrial, columns: int) -> None:
     if trial.verdict is Survival.SURVIVED and not trial.panics:
         return
     click.echo()
-    reason = "it lived on after a panic" if trial.verdict is Survival.SURVIVED else trial.reason
+    reason = "it kept running after a panic" if trial.verdict is Survival.SURVIVED else trial.reason
     _print_wrapped(f"{trial.fault}: {'; '.join(filter(None, (reason, trial.control)))}.", columns)
     if trial.error and trial.verdict.is_blame and not trial.output:
         _print_wrapped(f"last failed probe: {trial.error}", columns, "  ")
     for panic in trial.panics:
-        _print_wrapped(f"it printed: {panic}", columns, "  ")
+        _print_wrapped(f"output: {panic}", columns, "  ")
     if trial.output:
-        click.echo("\n  | ".join(("  the end of its output:", *trial.output)))
+        click.echo("\n  | ".join(("  last output:", *trial.output)))
     if trial.run:
         click.echo(f"  report: chaos-console experiment report {trial.run}")
 

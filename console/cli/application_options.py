@@ -56,13 +56,13 @@ def application_options(command: Callback) -> Callback:
     for option in reversed(
         (
             click.option(
-                "--url", metavar="URL", help="Probe your application by a GET of this address, which must do real work."
+                "--url", metavar="URL", help="Probe the app with a GET of this URL, which must use the cluster."
             ),
-            click.option("--check", metavar="COMMAND", help="Probe your application by the exit code of this command."),
+            click.option("--check", metavar="COMMAND", help="Probe the app with this command's exit code."),
             click.option(
                 "--within",
                 type=Seconds(MIN_WITHIN_S, MAX_WITHIN_S),
-                help="Call the application late if it serves again so long after the cluster; 10 s by default.",
+                help="Maximum time the app may take to recover after the cluster does (default 10s).",
             ),
         )
     ):
@@ -94,12 +94,12 @@ def add_application(
         raise CommandError(f"--{mistake}", ExitCode.USAGE)
     if not (application.url or application.check):
         if is_required or is_named or args.within is not None:
-            raise CommandError("the application has no probe: give --url URL or --check COMMAND", ExitCode.USAGE)
+            raise CommandError("no app probe specified: pass --url URL or --check COMMAND", ExitCode.USAGE)
         return options
     is_default = not (is_required or is_named or args.program)
     if application.is_simulated:
         if options.sim is False or options.pd or options.project or (options.address and not options.sim):
-            remedy = "on another one, name your own with --url or --check"
+            remedy = "for other clusters, specify your app with --url or --check"
             raise CommandError(f"{application.url} runs only on the simulated cluster; {remedy}", ExitCode.USAGE)
         options = replace(options, sim=True)
     elif options.speed != 1 and not is_default:
@@ -120,5 +120,5 @@ async def require_ready(session: Session) -> None:
 def build_unready_failure(error: NotReadyError) -> CommandError:
     """Print the end of the application's output, and return the failure of the command."""
     if error.output:
-        click.echo("\n  | ".join(("the end of the application's output:", *error.output)), err=True)
+        click.echo("\n  | ".join(("last app output:", *error.output)), err=True)
     return CommandError(f"{error}; nothing was injected", ExitCode.NOT_RUN)

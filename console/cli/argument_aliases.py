@@ -51,7 +51,8 @@ def describe_misplaced(arguments: Sequence[str], commands: Collection[str]) -> s
     for option, value in pairwise(arguments[1:]):
         if option in ("--local", "--kube") and value in commands:
             return (
-                f"{value!r} was read as the value of {option}; for the command, write `chaos-console {value} {option}`"
+                f"{value!r} was parsed as the value of {option}; to run the command, use `chaos-console {value} "
+                f"{option}`"
             )
     return None
 

@@ -18,19 +18,21 @@ from console.util.formatting import format_utc_second
 
 from .common import CommandError, emit_json, print_table, query_database, run_async
 
-_last = click.option("--last", type=click.IntRange(1, 100_000), default=30, help="List at most so many rows.")
+_last = click.option("--last", type=click.IntRange(1, 100_000), default=30, help="Maximum number of rows.")
 _json = click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
 
 
 @click.group()
 def audit() -> None:
-    """Read the audit log. It has every intent, refusal, injection, revert, lever, load, note, ticket and model call."""
+    """Read the audit log. It records every intent, refusal, injection, revert, operator action, workload change, note,
+    ticket and model call.
+    """
 
 
 @audit.command("verify")
 @_json
 def verify_log(as_json: bool) -> int:
-    """Check that the log is complete: exit 0 when it is, 1 when a row was changed, forged, moved or removed."""
+    """Verify audit log integrity. Exit 0 if intact, 1 if a row was modified, forged, moved or removed."""
     check = run_async(query_database(log.verify))
     if as_json:
         emit_json({"rows": check.rows, "intact": check.fault is None, "fault": check.fault, "unsealed": check.unsealed})
@@ -44,7 +46,7 @@ def verify_log(as_json: bool) -> int:
 
 @audit.command("list")
 @_last
-@click.option("--action", metavar="WORD", help="Only rows of this kind: inject, refused, revert, arm, load, note ...")
+@click.option("--action", metavar="WORD", help="Filter by action: inject, refused, revert, arm, load, note ...")
 @_json
 def list_rows(last: int, action: str | None, as_json: bool) -> int:
     """List the newest rows."""
@@ -57,13 +59,13 @@ def list_rows(last: int, action: str | None, as_json: bool) -> int:
 @_last
 @_json
 def show_row(row: int | None, last: int, as_json: bool) -> int:
-    """Show one ROW in full, with all rows of the same intent or injection; without a number list the newest rows."""
+    """Show a ROW and all rows for the same intent or injection. Without ROW, list the newest rows."""
     if row is None:
         return _print_rows(run_async(_read_rows(last)), as_json)
     rows = run_async(_read_rows())
     selected = next((r for r in rows if r.seq == row), None)
     if selected is None:
-        raise CommandError(f"there is no row {row} (the log has {len(rows)})", ExitCode.USAGE)
+        raise CommandError(f"row {row} not found (the log has {len(rows)})", ExitCode.USAGE)
 
     related_rows = find_related(selected, rows)
     if as_json:
@@ -82,7 +84,7 @@ def show_row(row: int | None, last: int, as_json: bool) -> int:
 @_last
 @_json
 def search_rows(words: tuple[str, ...], last: int, as_json: bool) -> int:
-    """List the newest rows that contain all WORDS: a name, an id, a correlation id, an action."""
+    """List the newest rows that contain all WORDS, such as a name, ID, correlation ID or action."""
     lowercase_words = [w.lower() for w in words]
     rows = run_async(_read_rows())
     matching_rows = [r for r in rows if all(w in f"{r.actor} {r.action} {r.data}".lower() for w in lowercase_words)]
@@ -91,7 +93,7 @@ def search_rows(words: tuple[str, ...], last: int, as_json: bool) -> int:
 
 @audit.command("export")
 def export_log() -> int:
-    """Print the whole log as JSON lines with every hash, to keep where this machine cannot write."""
+    """Export the log with all hashes as JSON lines, for off-host storage."""
     for row in run_async(_read_rows()):
         click.echo(json.dumps(to_builtins(row), ensure_ascii=True))
     return ExitCode.OK
@@ -100,12 +102,12 @@ def export_log() -> int:
 @audit.command("accept")
 @click.argument("reason", nargs=-1, required=True)
 def accept_loss(reason: tuple[str, ...]) -> int:
-    """Accept a loss in the log after you have examined it. The remaining rows stay, and a new row records the damage
-    and your REASON. The key and anchor files beside the database are set aside, not deleted."""
+    """Accept audit log damage after reviewing it. Keeps the remaining rows and records the damage and your REASON in
+    a new row. The key and anchor files are renamed, not deleted."""
     from console.util.own_process import describe_operator
 
     check = run_async(query_database(lambda db: log.accept_loss(db, describe_operator(), " ".join(reason))))
-    click.echo("nothing is wrong with the log" if check.fault is None else f"accepted: {check.fault}")
+    click.echo("the audit log is intact" if check.fault is None else f"accepted: {check.fault}")
     return ExitCode.OK
 
 

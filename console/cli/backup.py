@@ -23,10 +23,10 @@ from .common import CommandError, emit_json, query_database, run_async
 @click.command()
 @click.argument("file", required=False, type=click.Path(path_type=Path))
 def backup(file: Path | None) -> int:
-    """Copy the database to FILE, also while consoles run. The default is a new file under `backups` in the state
-    directory.
+    """Back up the database to FILE. Safe while consoles are running. Defaults to a new file under `backups` in the
+    state directory.
 
-    The copy is checked, and only its owner can read it. An existing FILE is not overwritten: exit 2.
+    The backup is verified and readable only by its owner. Exit 2 if FILE already exists.
     """
     if file is None:
         try:
@@ -49,11 +49,9 @@ def _choose_free_name(name: Path) -> Path:
 
 
 @click.command()
-@click.option("--out", type=click.Path(path_type=Path), help="Write to this new file, instead of standard output.")
+@click.option("--out", type=click.Path(path_type=Path), help="Write to this new file instead of stdout.")
 def export(out: Path | None) -> int:
-    """Print the whole database as JSON. It has injections, steps, audit log, runs and campaigns; secrets are
-    redacted.
-    """
+    """Export the database as JSON. Includes injections, steps, audit log, runs and campaigns; secrets are redacted."""
     if out is not None:
         _require_new_file(out)
 
@@ -74,4 +72,4 @@ def export(out: Path | None) -> int:
 
 def _require_new_file(target: Path) -> None:
     if target.exists() or target.is_symlink():
-        raise CommandError(f"{target} exists already and is not overwritten", ExitCode.USAGE)
+        raise CommandError(f"{target} already exists; refusing to overwrite it", ExitCode.USAGE)

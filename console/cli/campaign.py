@@ -96,7 +96,7 @@ async def _run_campaign(
             and stored_campaign.lab != harness.actor.lab.id
         ):
             raise CommandError(
-                f"campaign {stored_campaign.id} runs on another cluster than this one ({stored_campaign.lab})",
+                f"campaign {stored_campaign.id} belongs to a different cluster ({stored_campaign.lab})",
                 ExitCode.REFUSED,
             )
         if not quiet:
@@ -113,16 +113,16 @@ async def _run_campaign(
         assert record is not None, "its row was written before it ran"
         return record
     except asyncio.CancelledError:
-        click.echo(f"interrupted: `chaos-console experiment campaign resume {campaign_id}` continues it", err=True)
+        click.echo(f"interrupted: continue with `chaos-console experiment campaign resume {campaign_id}`", err=True)
         if campaign_id and (record := await load_campaign_record(session.resources.database, campaign_id)):
             results.add_campaign(record)
         raise
     except CampaignError as error:
         raise CommandError(str(error), ExitCode.REFUSED) from error
     except StorageError as error:
-        raise CommandError(f"the campaign could not be stored: {error}", ExitCode.NOT_RUN) from error
+        raise CommandError(f"failed to save the campaign: {error}", ExitCode.NOT_RUN) from error
     finally:
-        await session.close("the campaign has ended")
+        await session.close("campaign finished")
 
 
 def _build_listener(session: Session, quiet: bool) -> CampaignListener:
@@ -161,7 +161,7 @@ def print_summary(record: CampaignRecord) -> None:
 
 @click.group()
 def campaign() -> None:
-    """Campaigns: many experiments with one budget, which stop by themselves and can be resumed."""
+    """Run campaigns: resumable sets of experiments that stop when their shared budget is spent."""
 
 
 def load_named_campaign(name: str) -> Campaign:
@@ -176,7 +176,7 @@ def load_named_campaign(name: str) -> Campaign:
 @click.argument("file")
 @click.option("--json", "as_json", is_flag=True, help="Print the plan as one JSON object.")
 def validate_campaign(file: str, as_json: bool) -> int:
-    """Check FILE and print its runs in order: exit 0 it can be run, 2 a mistake, 3 refused by a safety rule."""
+    """Validate FILE and print its runs in order. Exit 0 valid, 2 invalid, 3 refused by a safety rule."""
     campaign_plan = load_named_campaign(file)
     rows = [
         (
@@ -195,10 +195,10 @@ def validate_campaign(file: str, as_json: bool) -> int:
         return ExitCode.OK
     print_table(
         [
-            (n, name, axes or "-", targets, f"{least:.0f} s", f"{most:.0f} s")
+            (n, name, axes or "-", targets, f"{least:.0f}s", f"{most:.0f}s")
             for n, name, axes, targets, least, most in rows
         ],
-        ("n", "experiment", "axes", "targets", "at least", "at most"),
+        ("n", "experiment", "axes", "targets", "min time", "max time"),
     )
     _print_plan(campaign_plan)
     return ExitCode.OK
@@ -207,30 +207,28 @@ def validate_campaign(file: str, as_json: bool) -> int:
 def _print_plan(planned: Campaign) -> None:
     budget = planned.budget
     least, most = (sum(f(i.experiment) for i in planned.items) for f in (calculate_min_seconds, calculate_max_seconds))
-    limit_text = "no limit" if budget.time_s is None else f"budget {budget.time_s:g} s"
-    click.echo(f"{planned.title}: {len(planned.items)} run(s), {least:.0f} to {most:.0f} s ({limit_text})")
+    limit_text = "no limit" if budget.time_s is None else f"budget {budget.time_s:g}s"
+    click.echo(f"{planned.title}: {len(planned.items)} run(s), {least:.0f} to {most:.0f}s ({limit_text})")
     if budget.time_s is not None and least > budget.time_s:
-        click.echo("  not all of them fit into the time; the rest will be skipped")
+        click.echo("  runs that exceed the time budget will be skipped")
     targets = sum(calculate_max_target_seconds(i.experiment) for i in planned.items)
     if budget.target_s is not None and targets > budget.target_s:
-        click.echo(f"  up to {targets:g} target-seconds, {budget.target_s:g} are allowed; the rest will be skipped")
+        click.echo(f"  up to {targets:g} target-seconds, budget {budget.target_s:g}; the rest will be skipped")
     if budget.slo is not None and budget.bad_s is not None:
-        click.echo(f"  error budget: {budget.bad_s:g} s outside {budget.slo.availability_percent:g}%")
+        click.echo(f"  error budget: {budget.bad_s:g}s outside {budget.slo.availability_percent:g}%")
     titles = [i.experiment.title for i in planned.items]
     for i in {i.name: i for i in planned.items if i.experiment.max_targets > 1}.values():
         required_title = i.experiment.widens or i.experiment.title
         if required_title not in titles[: titles.index(i.experiment.title)]:
-            click.echo(f"  {i.name} is refused unless {required_title!r} was confirmed before")
+            click.echo(f"  {i.name} requires a confirmed run of {required_title!r}")
 
 
 @campaign.command("run", cls=ApplicationCommand)
 @click.argument("file")
 @cluster_options
 @application_options
-@click.option("--yes", is_flag=True, help="Go on without asking for confirmation.")
-@click.option(
-    "--limit", type=click.IntRange(1, 50), help="Allow so many targets to have a fault at once in this campaign."
-)
+@click.option("--yes", is_flag=True, help="Skip the confirmation prompt.")
+@click.option("--limit", type=click.IntRange(1, 50), help="Maximum number of concurrent fault targets.")
 @click.option("--json", "as_json", is_flag=True, help="Print only the result, as one JSON object.")
 @result_options
 def run_campaign(
@@ -243,10 +241,10 @@ def run_campaign(
     cluster_args: ClusterArgs,
     application_args: ApplicationArgs,
 ) -> int:
-    """Run a campaign (a FILE or a name of the library).
+    """Run a campaign from a FILE or the library.
 
-    Exit 0 all confirmed, 1 some rejected or stopped by the budget, 3 refused, 4 a rollback not COMPLETE, 6 some failed,
-    130 interrupted (`resume` goes on).
+    Exit 0 all confirmed, 1 some rejected or over budget, 3 refused, 4 rollback not COMPLETE, 6 some failed,
+    130 interrupted (continue with `resume`).
     """
     return collect_results(
         file,
@@ -271,7 +269,9 @@ def _start_campaign(
     campaign_plan = load_named_campaign(file)
     options = add_application(build_options(cluster_args, own=True), application_args)
     if options.pd:
-        raise CommandError("--pd observes only; a campaign needs something to act through", ExitCode.USAGE)
+        raise CommandError(
+            "--pd is observe-only; a campaign requires a platform that can inject faults", ExitCode.USAGE
+        )
     if limit is not None:
         options.settings.safety.limit = limit
     _check_blast_radius(campaign_plan, options.settings.safety.limit)
@@ -284,7 +284,7 @@ def _start_campaign(
 def _check_blast_radius(planned: Campaign, limit: int) -> None:
     too_wide = next((i for i in planned.items if i.experiment.max_targets > limit), None)
     if too_wide is not None:
-        excess = f"{too_wide.name} takes {too_wide.experiment.max_targets} targets; the limit here is {limit} (--limit)"
+        excess = f"{too_wide.name} requires {too_wide.experiment.max_targets} targets; the limit is {limit} (--limit)"
         raise CommandError(f"BLAST_RADIUS: {excess}", ExitCode.REFUSED)
 
 
@@ -292,7 +292,7 @@ def _confirm_run(planned: Campaign, yes: bool) -> None:
     if yes:
         return
     if not sys.stdin.isatty():
-        raise CommandError("there is no terminal to ask for a confirmation; --yes confirms in advance", ExitCode.USAGE)
+        raise CommandError("confirmation requires a terminal; pass --yes to skip it", ExitCode.USAGE)
     _print_plan(planned)
     if not click.confirm("Run it?"):
         raise CommandError("nothing was run", ExitCode.USAGE)
@@ -301,9 +301,7 @@ def _confirm_run(planned: Campaign, yes: bool) -> None:
 @campaign.command("resume", cls=ApplicationCommand)
 @click.argument("campaign_id", metavar="ID")
 @application_options
-@click.option(
-    "--docker-host", metavar="URL", help="Use this address of the Docker engine, if it has changed since the run."
-)
+@click.option("--docker-host", metavar="URL", help="Docker engine address, if it changed since the run.")
 @click.option("--json", "as_json", is_flag=True, help="Print only the result, as one JSON object.")
 @result_options
 def resume_campaign(
@@ -331,7 +329,7 @@ def _continue_campaign(
     record = _find_campaign(campaign_id)
     stored_campaign = record.campaign
     if stored_campaign.state is CampaignState.RUNNING:
-        raise CommandError(f"campaign {stored_campaign.id} is being run by another process", ExitCode.REFUSED)
+        raise CommandError(f"campaign {stored_campaign.id} is running in another process", ExitCode.REFUSED)
     if not stored_campaign.state.resumable:
         raise CommandError(
             f"campaign {stored_campaign.id} is {stored_campaign.state.label}: there is nothing left to run",
@@ -365,7 +363,7 @@ def _ask_about_remaining_runs(record: CampaignRecord) -> str:
 @campaign.command("list")
 @click.option("--json", "as_json", is_flag=True, help="Print a JSON list.")
 def list_campaigns(as_json: bool) -> int:
-    """List the campaigns on this machine, newest first, and the files that come with the console."""
+    """List the campaigns on this host, newest first, and the built-in campaign files."""
     recorded_campaigns = run_async(query_database(_read_campaigns))
     if as_json:
         emit_json([to_data(record) for record in recorded_campaigns])
@@ -400,7 +398,7 @@ async def _read_campaigns(db: Database) -> list[CampaignRecord]:
 @click.argument("campaign_id", metavar="ID")
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
 def show_campaign(campaign_id: str, as_json: bool) -> int:
-    """Show a campaign (its id, or the beginning of it) with the state of every run. Exits as the campaign would."""
+    """Show a campaign and its runs, by ID or ID prefix. Exits with the campaign's exit code."""
     record = _find_campaign(campaign_id)
     if as_json:
         emit_json(to_data(record))
@@ -418,7 +416,7 @@ def show_campaign(campaign_id: str, as_json: bool) -> int:
 def _build_row(record: CampaignRecord, i: StoredItem) -> Sequence[object]:
     result = record.find_run(i)
     status = shorten_status(result.status) if result else "-"
-    took = f"{i.spent.time_s:.0f} s" if i.began_wall else "-"
+    took = f"{i.spent.time_s:.0f}s" if i.began_wall else "-"
     if result and result.status == Status.CONFIRMED:
         reason = ""
     elif result:
@@ -434,7 +432,7 @@ def _build_row(record: CampaignRecord, i: StoredItem) -> Sequence[object]:
 @click.argument("campaign_id", metavar="ID")
 @result_options
 def print_report(campaign_id: str, junit: Path | None, html: Path | None) -> int:
-    """Print the report of a campaign (Markdown): budget, matrix, trend against earlier runs, skipped runs."""
+    """Print a campaign report (Markdown): budget, matrix, trend and skipped runs."""
 
     def print_record(results: Results) -> int:
         record = _find_campaign(campaign_id)
@@ -449,6 +447,6 @@ def _find_campaign(campaign_id: str) -> CampaignRecord:
     record = run_async(query_database(lambda db: load_campaign_record(db, campaign_id)))
     if record is None:
         raise CommandError(
-            f"no campaign {campaign_id!r}; `chaos-console experiment campaign list` has them", ExitCode.USAGE
+            f"campaign {campaign_id!r} not found; see `chaos-console experiment campaign list`", ExitCode.USAGE
         )
     return record

@@ -46,7 +46,7 @@ MAX_SIMULATED_STORES = 100  # that share a process with the screen
 MAX_SIMULATED_ZONES = 9
 T = TypeVar("T")
 F = TypeVar("F", bound=Callable[..., Any])
-read_only_option = click.option("--read-only", is_flag=True, help="Refuse every injection, with exit 3.")
+read_only_option = click.option("--read-only", is_flag=True, help="Refuse all injections (exit 3).")
 
 
 @contextlib.contextmanager
@@ -63,7 +63,7 @@ def show_progress(title: str, total: float) -> Iterator[Callable[[float], None]]
         next_update = time.monotonic() + UPDATE_PERIOD_S
         is_shown = True
         share = int(100 * done / total) if total else 100
-        print(f"\r{title}: {share:3}% (ctrl+c ends it)", end="", file=sys.stderr, flush=True)
+        print(f"\r{title}: {share:3}% (ctrl+c cancels)", end="", file=sys.stderr, flush=True)
 
     try:
         yield update
@@ -138,7 +138,7 @@ address_option = click.option(
     "docker_host",
     cls=RenamedOption,
     metavar="URL",
-    help="Use the Docker engine at this address.",
+    help="Docker engine address.",
 )
 
 
@@ -185,44 +185,44 @@ def cluster_options(command: Callback) -> Callback:
     command = collect_options("platform", [option.name for option in list_platform_options()], dict)(command)
     for option in reversed(
         (
-            click.option("--project", metavar="NAME", help="Use the cluster in this project of Docker Compose."),
+            click.option("--project", metavar="NAME", help="Docker Compose project of the cluster."),
             click.option(
                 "--pd",
                 "pd",
                 metavar="URL[,URL]",
-                help="Watch the cluster through these addresses of PD alone. No fault can be injected then.",
+                help="Observe through these PD addresses only. Disables fault injection.",
             ),
             address_option,
             platform_options(),
-            click.option("--sim/--live", "sim", default=None, help="Use a simulated cluster, or only a live one."),
+            click.option("--sim/--live", "sim", default=None, help="Use a simulated cluster, or require a live one."),
             click.option(
                 "--seed",
                 type=click.IntRange(0, 2**31),
                 metavar="N",
-                help="Repeat the simulation and the random targets that this number stands for.",
+                help="Seed for the simulation and random targets.",
             ),
             click.option(
                 "--speed",
                 type=Number(0.1, 100),
                 default=1.0,
-                help="Run the simulation so many times as fast as real time.",
+                help="Simulation speed multiplier.",
             ),
             click.option(
                 "--stores",
                 type=click.IntRange(3, MAX_SIMULATED_STORES),
                 metavar="N",
-                help="With --sim: simulate so many stores.",
+                help="With --sim: number of stores.",
             ),
             click.option(
                 "--zones",
                 type=click.IntRange(1, MAX_SIMULATED_ZONES),
                 metavar="N",
-                help="With --sim: spread the stores over so many zones.",
+                help="With --sim: number of zones.",
             ),
             click.option(
                 "--blind",
                 is_flag=True,
-                help="Diagnose without the platform's events; it tells only whether a server runs.",
+                help="Diagnose without platform events, except whether a server is running.",
             ),
         )
     ):
@@ -235,9 +235,9 @@ def read_simulated_size(*, sim: bool | None, stores: int | None, zones: int | No
     from console.session.options import SIMULATED_STORES
 
     if not sim and (stores or zones):
-        raise CommandError(f"{'--stores' if stores else '--zones'} needs --sim", ExitCode.USAGE)
+        raise CommandError(f"{'--stores' if stores else '--zones'} requires --sim", ExitCode.USAGE)
     if stores and zones and zones > stores:
-        raise CommandError(f"--zones {zones} needs at least {zones} stores, not {stores}", ExitCode.USAGE)
+        raise CommandError(f"--zones {zones} requires at least {zones} stores, got {stores}", ExitCode.USAGE)
     return stores or max(SIMULATED_STORES, zones or 0), zones or 0
 
 
@@ -260,7 +260,7 @@ def build_options(
     from console.session.options import Options
 
     if args.pd and (args.sim or args.project):
-        raise CommandError("--pd observes PD alone; it cannot be combined with --sim or --project", ExitCode.USAGE)
+        raise CommandError("--pd cannot be combined with --sim or --project", ExitCode.USAGE)
     stores, zones = read_simulated_size(sim=args.sim, stores=args.stores, zones=args.zones)
     try:
         settings = load_settings()
@@ -275,7 +275,7 @@ def build_options(
     cluster = args.platform.get("cluster")
     urls = tuple(u for u in (args.pd or "").split(",") if u.strip())
     if args.pd is not None and not urls:
-        raise CommandError(f"--pd {args.pd!r} holds no address (http://HOST:PORT[,...])", ExitCode.USAGE)
+        raise CommandError(f"--pd {args.pd!r} contains no address (http://HOST:PORT[,...])", ExitCode.USAGE)
     return Options(
         sim=args.sim,
         project=args.project,
@@ -414,8 +414,8 @@ def check_answered(view: View) -> None:
     cluster = view.cluster
     has_answered = any(p.reach.answered for name in cluster.members for p in cluster.get_probes(name).values())
     if not (cluster.stores or cluster.instances or has_answered):
-        reason = "; ".join(list_source_errors(cluster)) or "no store, no container"
-        raise CommandError(clean_line(f"nothing answered with cluster data ({reason})", 600), ExitCode.UNREACHABLE)
+        reason = "; ".join(list_source_errors(cluster)) or "no stores or containers"
+        raise CommandError(clean_line(f"no cluster data received ({reason})", 600), ExitCode.UNREACHABLE)
 
 
 def list_source_errors(cluster: Cluster) -> list[str]:
@@ -444,13 +444,13 @@ def build_unobserved_failure(session: Observer) -> CommandError:
     cluster = session.cluster
     source_errors = [f"{s.name}: {s.error}" for s in cluster.sources.values() if not s.ok and s.error]
     unobserved_stores = _list_unobserved_stores(session)
-    missing = f"there is no data yet from {', '.join(unobserved_stores[:3])}" if unobserved_stores else ""
+    missing = f"no data yet from {', '.join(unobserved_stores[:3])}" if unobserved_stores else ""
     reason = (
         describe_console_delay(cluster)
         or "; ".join(filter(None, (missing, *source_errors[:2])))
-        or "not all components have answered yet"
+        or "some components have not responded yet"
     )
-    message = f"monitoring is not working, and faults are injected only into a monitored cluster ({reason})"
+    message = f"monitoring is unavailable, and fault injection requires it ({reason})"
     return CommandError(clean_line(message, 600), ExitCode.UNREACHABLE)
 
 

@@ -47,7 +47,7 @@ def _iterate_mistakes(screen: ScreenSettings) -> Iterator[str]:
         if action not in list_rebindable_actions():
             yield f"screen.keys: {describe_not_found('action', action, list_rebindable_actions())}"
         if action != "kill" and KILL_KEY in (key.strip() for key in keys.split(",")):
-            yield f"screen.keys: {action} cannot have {KILL_KEY}, which is the kill switch"
+            yield f"screen.keys: cannot bind {action} to {KILL_KEY}, which is the kill switch"
 
 
 def require_terminal() -> None:
@@ -55,11 +55,13 @@ def require_terminal() -> None:
     if os.environ.get("TEXTUAL_DRIVER"):  # a page in a browser
         return
     if os.environ.get("TERM") == "dumb":
-        reason = "this terminal (TERM=dumb) cannot place the cursor"
-        raise CommandError(f"{reason}; `status`, `inject` and `demo --auto --plain` print plain lines", ExitCode.USAGE)
+        reason = "this terminal (TERM=dumb) does not support cursor positioning"
+        raise CommandError(
+            f"{reason}; use `status`, `inject` or `demo --auto --plain` for plain output", ExitCode.USAGE
+        )
     if not (sys.stdin.isatty() and sys.stderr.isatty()):
         raise CommandError(
-            "the console needs a terminal; `status`, `inject`, `revert` and `replay --json` do not", ExitCode.USAGE
+            "the console requires a terminal; `status`, `inject`, `revert` and `replay --json` do not", ExitCode.USAGE
         )
 
 

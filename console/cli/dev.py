@@ -16,7 +16,7 @@ from .evaluate import evaluate
 
 @click.group()
 def dev() -> None:
-    """Measure diagnoses and advice, or build the helper image."""
+    """Evaluate diagnoses and advice, or build the helper image."""
 
 
 dev.add_command(load_extra("dev advice command"))
@@ -26,14 +26,14 @@ dev.add_command(load_extra("dev advice command"))
 @click.argument("faults", nargs=-1, metavar="[FAULT]...")
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
 def signatures(faults: tuple[str, ...], as_json: bool) -> int:
-    """Print the weights of the clues for these faults side by side, or for all that are inferred.
+    """Compare clue weights for the given faults (default: all inferred faults).
 
-    A number in brackets counts if the clue is missing.
+    A weight in brackets applies when the clue is absent.
     """
     inferred_signatures = {name: s for name, s in load_signatures().items() if s.weights}
     if unknown := [name for name in faults if name not in inferred_signatures]:
         raise CommandError(
-            f"{unknown[0]!r} has no weights (these have: {', '.join(inferred_signatures)})", ExitCode.USAGE
+            f"{unknown[0]!r} has no weights (available: {', '.join(inferred_signatures)})", ExitCode.USAGE
         )
     chosen_signatures = {name: inferred_signatures[name] for name in faults or inferred_signatures}
     if as_json:

@@ -44,14 +44,14 @@ _INJECTED_MARKS = {True: "yes", False: "-", None: "?"}
 @click.command()
 @click.argument("incident", required=False, default="")
 @cluster_options
-@click.option("--wait", "seconds", type=Seconds(1, 600), default=20.0, help="Wait at most this time for an incident.")
-@click.option("--last-request", is_flag=True, help="Only print what the model was sent last, as JSON.")
+@click.option("--wait", "seconds", type=Seconds(1, 600), default=20.0, help="Maximum time to wait for an incident.")
+@click.option("--last-request", is_flag=True, help="Only print the last model request, as JSON.")
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
 def diagnose(incident: str, seconds: float, last_request: bool, as_json: bool, cluster_args: ClusterArgs) -> int:
-    """Watch for an incident and diagnose it. Exit 0: nothing is wrong, 1: something is.
+    """Watch for an incident and diagnose it. Exit 0: no incident, 1: incident found.
 
-    INCIDENT is an id as `incidents` lists them, or a component; the default is the newest open incident.
-    The rules answer first. A model, if one is set, answers after them; if it fails, their diagnosis stands.
+    INCIDENT is an ID from `incidents` or a component name (default: the newest open incident).
+    The rule-based diagnosis comes first, then the model's if one is configured. If the model fails, the first applies.
     """
     if last_request:
         return _print_last_request()
@@ -61,10 +61,12 @@ def diagnose(incident: str, seconds: float, last_request: bool, as_json: bool, c
         if as_json:
             emit_json({"incident": None})
         else:
-            click.echo(f"no incident in {seconds:g} s")
+            click.echo(f"no incident in {seconds:g}s")
         return ExitCode.OK
     rules, run = result
-    failure = "" if run.diagnosis else f"{run.author} failed: {run.error or 'no answer'}; the rules' diagnosis stands"
+    failure = (
+        "" if run.diagnosis else (f"{run.author} failed: {run.error or 'no response'}; using the rule-based diagnosis")
+    )
     if failure:
         click.echo(failure, err=True)
     if as_json:
@@ -96,7 +98,7 @@ async def _diagnose_incident(
 ) -> tuple[Diagnosis, DiagnosisRun] | None:
     """Return the rules' diagnosis and the finished run. The former is printed at once if a model is asked."""
     options.settings.diagnose.auto = "off"  # only the chosen incident is diagnosed, and no other interrupts that
-    async with run_session(options, "the diagnosis is done") as session:
+    async with run_session(options, "diagnosis finished") as session:
         await wait_until_observed(session)
         if not await session.wait_until(lambda: bool(session.diagnosed), seconds):
             return None
@@ -105,14 +107,14 @@ async def _diagnose_incident(
         incident_id = next((i.id for i in reversed(incidents) if name in (i.id, i.component)), "")
         if name and not incident_id:
             known_incidents = ", ".join(f"{i.id} ({i.component})" for i in incidents)
-            raise CommandError(f"no incident {name!r} (there are: {known_incidents})", ExitCode.USAGE)
+            raise CommandError(f"incident {name!r} not found (available: {known_incidents})", ExitCode.USAGE)
         session.diagnose(incident_id)
         if (run := session.diagnoser.run) is None:
             return None
         rules = session.view().verdicts[run.incident]
         if run.author != RULES_AUTHOR and not as_json:
             _print_diagnosis(RULES_AUTHOR, rules)
-            click.echo(f"\n{run.author} is reading the evidence (ctrl+c ends the wait)", err=True)
+            click.echo(f"\n{run.author} is analyzing the evidence (ctrl+c cancels)", err=True)
         await session.wait_until(
             lambda: not session.diagnoser.streaming, session.policy.max_answer_s + EVIDENCE_TIMEOUT_S
         )
@@ -155,25 +157,22 @@ def _print_diagnosis(author: str, d: Diagnosis, note: str = "") -> None:
             click.echo(f"       - {line}")
     if d.is_over:
         return
-    click.echo(f"do: {d.action}")
+    click.echo(f"action: {d.action}")
     for command in d.commands:
         click.echo(f"    {command}")
     for command in d.suggested:
-        click.echo(f"    {author} suggests, unchecked: {command}")
+        click.echo(f"    {author} suggests (unverified): {command}")
 
 
 @click.command()
 @cluster_options
-@click.option(
-    "--wait", "seconds", type=Seconds(1, 600), default=5.0, help="Watch the cluster for this time before listing."
-)
+@click.option("--wait", "seconds", type=Seconds(1, 600), default=5.0, help="How long to observe before listing.")
 @click.option("--json", "as_json", is_flag=True, help="Print a JSON list.")
 def incidents(seconds: float, as_json: bool, cluster_args: ClusterArgs) -> int:
-    """List the open incidents. Exit 0: the cluster is healthy, 1: it is not, 5: unreachable.
+    """List the open incidents. Exit 0: healthy, 1: unhealthy, 5: unreachable.
 
-    An incident that began before this command is marked `found`. Its age comes from the journal or from an open
-    console's ticket; without either it is not `dated`. `injected` says whether a fault in this machine's journal
-    explains it.
+    An incident that predates this command is marked `found`. Its age comes from the journal or a running console's
+    ticket; without either it is not `dated`. `injected` shows whether a fault in the local journal explains it.
     """
     open_incidents, view = run_async(_list_incidents(build_options(cluster_args, read_only=True, brief=True), seconds))
     check_answered(view)
@@ -191,7 +190,7 @@ def incidents(seconds: float, as_json: bool, cluster_args: ClusterArgs) -> int:
         click.echo("no incident")
     if not as_json:
         problems = list_reasons(view.cluster, view.incidents)
-        for text in (*(f"trouble: {t}" for t in problems), *list_notes(view.cluster)):
+        for text in (*(f"problem: {t}" for t in problems), *list_notes(view.cluster)):
             click.echo(text)
     return ExitCode.OK if view.level is Level.GREEN else ExitCode.CHECK_FAILED
 
@@ -201,7 +200,7 @@ def _format_place(incident: Mapping[str, Any]) -> str:
 
 
 def _format_onset(incident: Mapping[str, Any]) -> str:
-    return f"{incident['ago_s']:.0f} s ago" if incident["dated"] else "before"
+    return f"{incident['ago_s']:.0f}s ago" if incident["dated"] else "before"
 
 
 def _find_host(session: Session, component: str) -> str | None:
@@ -230,7 +229,7 @@ async def _is_injected(session: Session, diagnosed: DiagnosedIncident) -> bool |
 
 
 async def _list_incidents(options: Any, seconds: float) -> tuple[list[dict[str, Any]], View]:
-    async with run_session(options, "the incidents are listed") as session:
+    async with run_session(options, "incidents listed") as session:
         complete = await wait_until_observed(session)
         await asyncio.sleep(seconds)
         if complete:

@@ -33,7 +33,7 @@ from .console_screen import find_mistake
 @click.option(
     "--kube", metavar="[CONTEXT]", is_flag=False, flag_value="", help="Check a cluster on Kubernetes instead."
 )
-@click.option("--namespace", metavar="NS", help="Look in this namespace of Kubernetes, instead of the context's own.")
+@click.option("--namespace", metavar="NS", help="Kubernetes namespace (default: from the context).")
 @click.option("--cluster", metavar="NAME", help="Check this cluster, if the namespace has several.")
 @platform_options("processes")
 @click.option("--json", "as_json", is_flag=True, help="Print a JSON list.")
@@ -46,7 +46,7 @@ def doctor(
     tiup: str | None,
     as_json: bool,
 ) -> int:
-    """Check what the console needs. Exit 0: all is there, 1: something is missing."""
+    """Check prerequisites. Exit 0: all met, 1: something is missing."""
     address = build_platform_address(kube=kube, namespace=namespace, cluster=cluster) or docker_host
     address = build_platform_address(local=local, tiup=tiup, docker_host=address) or address
     if not address and (scratch := find_running_record()) is not None:
@@ -65,16 +65,16 @@ def doctor(
 def _check_machine() -> list[DoctorCheck]:
     size = shutil.get_terminal_size()
     python = f"the console runs on Python {sys.version.split()[0]}"
-    lines = [DoctorCheck("python", sys.version_info >= (3, 11), python, "3.11 or newer is needed")]
+    lines = [DoctorCheck("python", sys.version_info >= (3, 11), python, "requires 3.11 or later")]
     forced_variables = [v for v in ("COLUMNS", "LINES") if v in os.environ]
     if forced_variables:
-        message = f"the environment overrides the real size with {' and '.join(forced_variables)}"
+        message = f"terminal size is overridden by {' and '.join(forced_variables)}"
         lines.append(DoctorCheck("terminal", None, message, f"run `unset {' '.join(forced_variables)}`"))
     if sys.stdout.isatty():
         colours = os.environ.get("COLORTERM") or f"TERM={os.environ.get('TERM', 'unset')}"
         fits = size.columns >= 80 and size.lines >= 24
-        message = f"the terminal has {size.columns}x{size.lines} characters ({colours})"
-        lines.append(DoctorCheck("terminal", fits, message, "the screen needs at least 80x24"))
+        message = f"terminal size is {size.columns}x{size.lines} ({colours})"
+        lines.append(DoctorCheck("terminal", fits, message, "requires at least 80x24"))
     return lines
 
 
@@ -88,7 +88,7 @@ async def _check_platform(address: str) -> list[DoctorCheck]:
     except (OpenError, PlatformError) as error:
         return [DoctorCheck("platform", ok=False, message=str(error))]
     except TlsError as error:
-        return [DoctorCheck("tls", ok=False, message=str(error), remedy="correct [tls] in the settings")]
+        return [DoctorCheck("tls", ok=False, message=str(error), remedy="fix [tls] in the config file")]
 
 
 async def _check_storage() -> list[DoctorCheck]:
@@ -96,12 +96,12 @@ async def _check_storage() -> list[DoctorCheck]:
     try:
         wrong = find_mistake(load_settings().screen)
         path = get_config_path()
-        origin = f"{path} was read" if path.exists() else f"there is no {path}, so the defaults apply"
+        origin = f"loaded {path}" if path.exists() else f"{path} not found; using defaults"
         lines.append(DoctorCheck("settings", not wrong, wrong or origin))
     except SettingsError as error:
         lines.append(DoctorCheck("settings", ok=False, message=str(error)))
     if can_others_write(get_state_dir()):
-        message = f"others can write to {get_state_dir()}, and so control what is done to your clusters"
+        message = f"{get_state_dir()} is writable by other users, who could use it to control your clusters"
         lines.append(
             DoctorCheck(
                 "data folder", ok=False, message=message, remedy=f"chmod go-w {shlex.quote(str(get_state_dir()))}"
@@ -111,18 +111,18 @@ async def _check_storage() -> list[DoctorCheck]:
         async with open_database(get_state_dir()) as db:
             lines += await _check_journal(db)
     except StorageError as error:
-        lines.append(DoctorCheck("journal", ok=False, message=str(error), remedy="without it nothing can be injected"))
+        lines.append(DoctorCheck("journal", ok=False, message=str(error), remedy="required for fault injection"))
     return lines
 
 
 async def _check_journal(db: Database) -> list[DoctorCheck]:
-    state = f"{db.path}: {db.unwritable}" if db.unwritable else f"{db.path} can be written"
-    lines = [DoctorCheck("journal", not db.unwritable, state, "nothing can be injected")]
+    state = f"{db.path}: {db.unwritable}" if db.unwritable else f"{db.path} is writable"
+    lines = [DoctorCheck("journal", not db.unwritable, state, "fault injection is disabled")]
     wrong = await db.check_integrity()
     drive = find_network_type(db.path.parent)
-    message = "it has passed its integrity check"
+    message = "integrity check passed"
     if drive:
-        message += f"; it lies on a network drive ({drive}), so it is slower"
+        message += f"; it is on a network drive ({drive}), which is slower"
     lines.append(DoctorCheck("database", not wrong, wrong or message, "restore a `chaos-console backup`"))
     for damage in await list_unacknowledged_damages(db):
         lines.append(
@@ -139,7 +139,7 @@ async def _check_journal(db: Database) -> list[DoctorCheck]:
             DoctorCheck(
                 "injected",
                 ok=False,
-                message=f"something may still be injected in {names}",
+                message=f"faults may still be active in {names}",
                 remedy="chaos-console revert",
             )
         )
@@ -150,8 +150,8 @@ def _check_model() -> DoctorCheck:
     try:
         model = build_model_settings(load_settings().diagnose)
     except SettingsError:
-        return DoctorCheck("model", None, "unknown until the settings can be read")
+        return DoctorCheck("model", None, "unknown until the config file loads")
     if not model.is_available:
-        return DoctorCheck("model", None, f"rules diagnose incidents: {NO_MODEL_REASON}")
-    key = "it is sent no key of Anthropic" if model.is_local else "a key is in the environment"
+        return DoctorCheck("model", None, f"using rule-based diagnosis: {NO_MODEL_REASON}")
+    key = "no Anthropic API key is sent" if model.is_local else "API key found in the environment"
     return DoctorCheck("model", None, clean_line(f"{model.model} at {model.base_url}; {key}"))

@@ -34,32 +34,30 @@ SEQUENCES_PER_SEED = 12
 
 
 @click.command("eval")
-@click.option("--seed", type=click.IntRange(0, 10**6), default=1, show_default=True, help="Begin with this seed.")
-@click.option("--seeds", type=click.IntRange(1, 1000), help="How many seeds (default 3; with --quick 1).")
-@click.option(
-    "--scenario", "ids", multiple=True, metavar="ID", help="Play only this scenario. The option may be repeated."
-)
-@click.option("--blind", is_flag=True, help="Judge only the diagnoses that are made without the platform's events.")
-@click.option("--quick", is_flag=True, help="Play one case of each scenario, and fail if a figure is below its floor.")
+@click.option("--seed", type=click.IntRange(0, 10**6), default=1, show_default=True, help="First random seed.")
+@click.option("--seeds", type=click.IntRange(1, 1000), help="Number of seeds (default 3; 1 with --quick).")
+@click.option("--scenario", "ids", multiple=True, metavar="ID", help="Run only this scenario. Repeatable.")
+@click.option("--blind", is_flag=True, help="Evaluate only diagnoses made without platform events.")
+@click.option("--quick", is_flag=True, help="Run one case per scenario; fail if a metric is below its threshold.")
 @click.option(
     "--steady",
     type=Number(0, 10_000),
     default=0.0,
     metavar="HOURS",
-    help="Also simulate hours without a fault, to count false alarms.",
+    help="Fault-free hours to simulate, to count false alarms.",
 )
 @click.option(
     "--sequences",
     "sequence_count",
     type=click.IntRange(0, 10_000),
-    help="How many sequences of faults at a presenter's pace (default 12 a seed; with --scenario or --blind none).",
+    help="Number of demo-paced fault sequences (default 12 per seed; 0 with --scenario or --blind).",
 )
-@click.option("--recorder", "style", flag_value="recorder", help="Observe as the recorder of flight records does.")
+@click.option("--recorder", "style", flag_value="recorder", help="Use the recorder's polling rate.")
 @click.option(
     "--at-rest",
     "style",
     flag_value="at-rest",
-    help="Observe at the slow pace of a console on which nobody presses a key.",
+    help="Use the slower polling rate of an idle console.",
 )
 @click.option(
     "--records",
@@ -68,20 +66,20 @@ SEQUENCES_PER_SEED = 12
     cls=RenamedOption,
     multiple=True,
     type=click.Path(path_type=Path, exists=True),
-    help="Judge flight records instead: a file, or a folder with an expected.toml.",
+    help="Evaluate recordings instead: a file, or a directory with expected.toml.",
 )
 @click.option(
     "--diagnostician",
     type=click.Choice(["rules", "anthropic"]),
     default="rules",
     show_default=True,
-    help="Diagnose by the rules, or by the model.",
+    help="Use rule-based or model diagnosis.",
 )
 @click.option(
-    "--processes", type=click.IntRange(1, 64), default=2, show_default=True, help="Work in so many processes."
+    "--processes", type=click.IntRange(1, 64), default=2, show_default=True, help="Number of worker processes."
 )
 @click.option("--json", "as_json", is_flag=True, help="Print JSON instead of Markdown.")
-@click.option("--out", type=click.Path(path_type=Path), help="Write eval.json and eval.md into this folder.")
+@click.option("--out", type=click.Path(path_type=Path), help="Output directory for eval.json and eval.md.")
 def evaluate(
     seed: int,
     seeds: int | None,
@@ -97,7 +95,7 @@ def evaluate(
     as_json: bool,
     out: Path | None,
 ) -> int:
-    """Simulate scenarios and controls, evaluate them without the truth, and compare the answers with it."""
+    """Simulate scenarios and controls, diagnose them, and score the results against ground truth."""
     from console.sim.evaluate import eval_report, harness
     from console.sim.evaluate.flight import DETECTION_MODES
 
@@ -130,7 +128,7 @@ def evaluate(
         click.echo(page)
     missed_floors = eval_report.list_violations(result) if quick and not ids and not style else []
     for line in missed_floors:
-        click.echo(f"below the floor: {line}", err=True)
+        click.echo(f"below threshold: {line}", err=True)
     return ExitCode.CHECK_FAILED if missed_floors else ExitCode.OK
 
 
@@ -140,7 +138,7 @@ def _build_cases(ids: tuple[str, ...], seeds: list[int], *, quick: bool, steady:
     by_id = load_scenarios()
     unknown = next((i for i in ids if i not in by_id), None)
     if unknown is not None:
-        raise CommandError(f"no scenario {unknown!r}; `chaos-console catalogue list` shows them", ExitCode.USAGE)
+        raise CommandError(f"scenario {unknown!r} not found; see `chaos-console catalogue list`", ExitCode.USAGE)
     selected = [by_id[i] for i in ids] if ids else list(by_id.values())
     not_checkable = next((s for s in selected if ids and s.not_checkable), None)
     if not_checkable is not None:
@@ -157,13 +155,13 @@ def _build_cases(ids: tuple[str, ...], seeds: list[int], *, quick: bool, steady:
 
 def _print_progress(done: int, total: int, flown: FlightResult) -> None:
     if done % 10 == 0 or done == total:
-        click.echo(f"  {done} of {total} flights; last {flown.case.title}", err=True)
+        click.echo(f"  {done} of {total} runs; last {flown.case.title}", err=True)
 
 
 def _require_model() -> ModelSettings:
     model = build_model_settings(build_options().settings.diagnose)
     if not model.is_available:
-        raise CommandError(f"the model cannot be asked: {NO_MODEL_REASON}", ExitCode.UNREACHABLE)
+        raise CommandError(f"the model is unavailable: {NO_MODEL_REASON}", ExitCode.UNREACHABLE)
     return model
 
 
@@ -213,7 +211,7 @@ def _score_records(places: tuple[Path, ...], blind: bool, as_json: bool) -> int:
 def _list_record_files(place: Path) -> list[Path]:
     files = sorted(place.glob("*.jsonl*")) if place.is_dir() else [place]
     if not files:
-        raise CommandError(f"{place}: no flight record (*.jsonl, *.jsonl.gz) there", ExitCode.USAGE)
+        raise CommandError(f"{place}: no recordings found (*.jsonl, *.jsonl.gz)", ExitCode.USAGE)
     return files
 
 

@@ -87,18 +87,16 @@ class _RunArgs(Struct, frozen=True, kw_only=True):
 
 @click.group()
 def experiment() -> None:
-    """Run and check experiments. Each is a hypothesis, a steady state, a fault and proof, in Chaos Toolkit's file
-    format.
-    """
+    """Run and check experiments. Each is a Chaos Toolkit file with a hypothesis, steady state, fault and evidence."""
 
 
 @experiment.command("validate")
 @click.argument("files", nargs=-1, required=True)
 @variable_options
 def validate_files(files: Sequence[str], runtime_args: RuntimeArgs) -> int:
-    """Check FILES: exit 0 all can be run, 2 a mistake, 3 refused by a safety rule.
+    """Validate FILES. Exit 0 all valid, 2 invalid, 3 refused by a safety rule.
 
-    All that `chaos validate` checks is checked too, which imports the modules that a file names.
+    Includes all `chaos validate` checks, which import the modules that a file references.
     """
     worst = ExitCode.OK
     runtime_fields = build_runtime_fields(runtime_args)
@@ -109,20 +107,22 @@ def validate_files(files: Sequence[str], runtime_args: RuntimeArgs) -> int:
             click.echo(f"chaos-console: {failure.message}", err=True)
             worst = max(worst, ExitCode(failure.exit_code))
         else:
-            click.echo(f"{name}: {chosen_experiment.title}: can be run")
+            click.echo(f"{name}: {chosen_experiment.title}: valid")
             for step in list_manual_steps(chosen_experiment):
                 if not is_marked_manual(step):
-                    remedy = f"name an activity of `rollbacks`, or begin the step with {MANUAL_MARK!r}"
-                    click.echo(f"{name}: rollback_plan: nothing does {clean_line(step, 200)!r}; {remedy}", err=True)
+                    remedy = f"reference an activity in `rollbacks`, or prefix the step with {MANUAL_MARK!r}"
+                    click.echo(
+                        f"{name}: rollback_plan: no activity implements {clean_line(step, 200)!r}; {remedy}", err=True
+                    )
     return worst
 
 
 @experiment.command("list")
-@click.option("--scope", type=click.Choice(EXPERIMENT_SCOPES), help="List only the experiments of this scope.")
-@click.option("--type", "kind", type=click.Choice(EXPERIMENT_TYPES), help="List only the experiments of this type.")
+@click.option("--scope", type=click.Choice(EXPERIMENT_SCOPES), help="Filter experiments by scope.")
+@click.option("--type", "kind", type=click.Choice(EXPERIMENT_TYPES), help="Filter experiments by type.")
 @click.option("--json", "as_json", is_flag=True, help="Print a JSON list.")
 def list_experiments(scope: str | None, kind: str | None, as_json: bool) -> int:
-    """List the library."""
+    """List built-in experiments."""
     rows = []
     for path in (*library.list_files(), *library.list_finding_files()):
         e = load_experiment(str(path))
@@ -139,7 +139,7 @@ def list_experiments(scope: str | None, kind: str | None, as_json: bool) -> int:
 @experiment.command("show")
 @click.argument("name")
 def show_experiment(name: str) -> int:
-    """Print an experiment's file."""
+    """Print an experiment file."""
     click.echo(read_clean_text(Path(load_experiment(name).source)), nl=False)
     return ExitCode.OK
 
@@ -160,24 +160,24 @@ def read_clean_text(path: Path) -> str:
     "--repeat",
     type=click.IntRange(1, 100),
     default=1,
-    help="Run the experiment so many times, and show how much the results vary.",
+    help="Number of runs; also reports how much the results vary.",
 )
-@click.option("--limit", type=click.IntRange(1, 50), help="Allow so many targets to have a fault at once in this run.")
+@click.option("--limit", type=click.IntRange(1, 50), help="Maximum number of concurrent fault targets.")
 @click.option(
     "--approve",
     metavar="NAME",
     default="",
-    help="Name the person who approves an experiment that changes data. The audit log records it.",
+    help="Approver of an experiment that modifies data. Recorded in the audit log.",
 )
 @click.option(
     "--no-canary",
     is_flag=True,
-    help="Run without the canary records that show damaged data. They need a go-ycsb container.",
+    help="Skip the data-integrity canary records, which require a go-ycsb container.",
 )
-@click.option("--consistency", is_flag=True, help="Check that no write is lost and no read is stale meanwhile.")
+@click.option("--consistency", is_flag=True, help="Check for lost writes and stale reads during the run.")
 @raw_option
 @place_options
-@click.option("--version", metavar="V", default="", help="Run it in a scratch lab of this version of PD and TiKV.")
+@click.option("--version", metavar="V", default="", help="Run in a scratch lab with this PD and TiKV version.")
 @click.option("--json", "as_json", is_flag=True, help="Print a JSON list with the journal of each run.")
 @result_options
 @runtime_options
@@ -191,9 +191,9 @@ def run_named_experiment(
     cluster_args: ClusterArgs,
     application_args: ApplicationArgs,
 ) -> int:
-    """Run an experiment (a FILE or a name of the library) with all steps of the protocol.
+    """Run an experiment from a FILE or the library, with all protocol steps.
 
-    If the file describes a scratch lab, or an option asks for one, each run starts its own and removes it.
+    If the file or an option requests a scratch lab, each run creates and removes its own.
 
     Exit 0 confirmed, 1 rejected, 6 failed and rolled back, 4 rollback not COMPLETE, 3 refused by a safety rule.
     """
@@ -230,7 +230,9 @@ def _run_and_print(
     options = add_application(build_options(cluster_args, read_only=args.read_only, own=True), application_args)
     options.settings.safety.raw |= args.is_raw
     if options.pd:
-        raise CommandError("--pd observes only; an experiment needs something to act through", ExitCode.USAGE)
+        raise CommandError(
+            "--pd is observe-only; an experiment requires a platform that can inject faults", ExitCode.USAGE
+        )
     own_lab = request_own_lab(chosen_experiment, options, args.programs, args.version, in_docker=args.in_docker)
     # Nobody else uses a lab of its own, so there the file alone limits the targets.
     default_limit = options.settings.safety.limit if own_lab is None else chosen_experiment.max_targets
@@ -321,9 +323,9 @@ async def _execute_runs(
             if ended_run.exit_code in (3, 4):
                 break
     except StorageError as error:
-        raise CommandError(f"the run could not be stored: {error}", ExitCode.NOT_RUN) from error
+        raise CommandError(f"failed to save the run: {error}", ExitCode.NOT_RUN) from error
     finally:
-        await session.close("the experiment has ended")
+        await session.close("experiment finished")
     return finished_runs, ""
 
 
@@ -333,17 +335,17 @@ def _print_result(run: Run, home: Path) -> None:
         click.echo(f"          {word:<14} {v.criterion} (measured {v.actual})")
     for g in run.gates:
         if g.mandatory and not g.passed:
-            click.echo(f"          gate closed    {g.name}: {clean_line(g.message, 300)}")
+            click.echo(f"          gate failed    {g.name}: {clean_line(g.message, 300)}")
     click.echo(f"{run.status.value}, rollback {run.rollback.value}: {clean_line(run.why, 400)}")
     if run.outage:
         click.echo(f"{run.outage}.")
     for step in run.manual_steps:
-        click.echo(f"left for a person: {clean_line(step, 300)}")
+        click.echo(f"manual step: {clean_line(step, 300)}")
     if run.exit_code != ExitCode.OK and run.experiment.on_call:
         click.echo(f"on call: {clean_line(run.experiment.on_call, 200)}")
     click.echo(f"report: {home / 'experiments' / run.id / 'report.md'}")
     if run.status is Status.REJECTED:
-        click.echo(f"for TiKV's maintainers: {home / 'experiments' / run.id / ARCHIVE_NAME}")
+        click.echo(f"for TiKV maintainers: {home / 'experiments' / run.id / ARCHIVE_NAME}")
 
 
 def _print_variance(done: Sequence[Run]) -> None:
@@ -356,17 +358,15 @@ def _print_variance(done: Sequence[Run]) -> None:
         values = [seconds for seconds in figures if seconds is not None]
         if values:
             spread = statistics.stdev(values) if len(values) > 1 else 0.0
-            click.echo(f"{name}: mean {statistics.mean(values):.2f} s, deviation {spread:.2f} s, n = {len(values)}")
+            click.echo(f"{name}: mean {statistics.mean(values):.2f}s, deviation {spread:.2f}s, n = {len(values)}")
 
 
 @experiment.command("report")
 @click.argument("run_id", metavar="RUN")
-@click.option(
-    "--json", "as_json", is_flag=True, help="Print the run's journal instead, in Chaos Toolkit's JSON format."
-)
+@click.option("--json", "as_json", is_flag=True, help="Print the run journal instead, as Chaos Toolkit JSON.")
 @result_options
 def print_report(run_id: str, as_json: bool, junit: Path | None, html: Path | None) -> int:
-    """Print the report of a RUN (its id, or the beginning of it)."""
+    """Print the report for a RUN (ID or ID prefix)."""
     return collect_results(run_id, junit, html, lambda results: _print_stored_report(results, run_id, as_json))
 
 
@@ -381,7 +381,7 @@ def _print_stored_report(results: Results, run_id: str, as_json: bool) -> int:
         return ExitCode.OK
     path = Path(stored_run.folder) / "report.md"
     if not path.exists():
-        raise CommandError(f"{path} does not exist any more; `--json` still prints the journal", ExitCode.NOT_RUN)
+        raise CommandError(f"{path} no longer exists; `--json` still prints the journal", ExitCode.NOT_RUN)
     click.echo(read_clean_text(path), nl=False)
     return ExitCode.OK
 
@@ -389,10 +389,10 @@ def _print_stored_report(results: Results, run_id: str, as_json: bool) -> int:
 def _build_no_report_failure(run_id: str) -> CommandError:
     begun_run = run_async(query_database(lambda db: started_runs.find_begun_run(db, run_id)))
     if begun_run is None:
-        return CommandError(f"no run {run_id!r}; `chaos-console experiment runs` lists them", ExitCode.USAGE)
-    record = f"; its flight record: {begun_run.place.record}" if begun_run.place.record else ""
+        return CommandError(f"run {run_id!r} not found; see `chaos-console experiment runs`", ExitCode.USAGE)
+    record = f"; recording: {begun_run.place.record}" if begun_run.place.record else ""
     return CommandError(
-        f"{begun_run.id} is {begun_run.status}, it has no report: {begun_run.why}{record}", ExitCode.NOT_RUN
+        f"{begun_run.id} is {begun_run.status} and has no report: {begun_run.why}{record}", ExitCode.NOT_RUN
     )
 
 
@@ -419,13 +419,11 @@ def print_brief(name: str, previous: str | None) -> int:
 
 @experiment.command("new")
 @click.argument("prompt", type=click.Path(dir_okay=False))
-@click.option(
-    "--out", type=click.Path(dir_okay=False), help="Write the experiment to this new file, instead of standard output."
-)
+@click.option("--out", type=click.Path(dir_okay=False), help="Write the experiment to this new file instead of stdout.")
 def write_draft(prompt: str, out: str | None) -> int:
-    """Draft an experiment's file from a PROMPT (Markdown) that asks for one, as `brief` prints them.
+    """Draft an experiment file from a Markdown PROMPT in the format that `brief` prints.
 
-    Fields that the prompt leaves open are marked FILL IN in the file and listed, one a line; exit 1 if there are any.
+    Missing fields are marked FILL IN in the file and listed one per line; exit 1 if there are any.
     """
     try:
         text = text_file.read_text_file(Path(prompt), caps.EXPERIMENT_FILE)
@@ -448,24 +446,22 @@ def write_draft(prompt: str, out: str | None) -> int:
 
 @experiment.command("import")
 @click.argument("file", type=click.Path(dir_okay=False))
-@click.option(
-    "--out", type=click.Path(dir_okay=False), help="Write the experiment to this new file, instead of standard output."
-)
+@click.option("--out", type=click.Path(dir_okay=False), help="Write the experiment to this new file instead of stdout.")
 def import_experiment(file: str, out: str | None) -> int:
-    """Import a FILE of another tool.
+    """Import a FILE from another tool.
 
-    Chaos Toolkit: this console's block is added, with every field that you still have to fill in marked.
+    Chaos Toolkit: adds the console's block and marks the fields you must fill in.
 
-    Chaos Mesh, LitmusChaos, Toxiproxy: the file is converted into an experiment that can be run. One line for each
-    difference says where it is and what happens instead.
+    Chaos Mesh, LitmusChaos, Toxiproxy: converts the file to a runnable experiment and prints the location and effect
+    of each difference.
     """
     text, differences = read_or_fail(load_extra("import_file"), Path(file))
     if text:
         _write_output(text, out)
     for line in differences:
-        click.echo(f"different: {line}", err=True)
+        click.echo(f"difference: {line}", err=True)
     if not text:
-        raise CommandError(f"{file}: it has no fault that could be converted", ExitCode.USAGE)
+        raise CommandError(f"{file}: no convertible faults found", ExitCode.USAGE)
     return ExitCode.OK
 
 
@@ -474,7 +470,7 @@ def _write_output(text: str, out: str | None) -> None:
     if out is None:
         click.echo(text, nl=False)
     elif Path(out).exists():
-        raise CommandError(f"{out} exists already and is not overwritten", ExitCode.USAGE)
+        raise CommandError(f"{out} already exists; refusing to overwrite it", ExitCode.USAGE)
     else:
         Path(out).write_text(text, encoding="utf-8")
 

@@ -23,7 +23,7 @@ from console.util.safe_output import clean_line
 
 from .common import CommandError, T, query_database, run_async
 
-NO_TERMINAL = "safety.ask_person is set, and there is no terminal to ask a person; start the run from a terminal"
+NO_TERMINAL = "safety.ask_person requires interactive approval; start the run from a terminal"
 
 
 def ask_for_approval(experiments: Iterable[Experiment], *, required: bool) -> str:
@@ -37,13 +37,13 @@ def ask_for_approval(experiments: Iterable[Experiment], *, required: bool) -> st
     if not named_by_title:
         return ""
     if not (has_terminal or required):
-        click.echo(f"note: nobody was asked to approve {titles}; --approve NAME records who does", err=True)
+        click.echo(f"note: no approval was requested for {titles}; record an approver with --approve NAME", err=True)
         return ""
     if not has_terminal:
         record_refusal(titles, NO_TERMINAL)
         raise CommandError(f"{titles}: {NO_TERMINAL}", ExitCode.REFUSED)
     for title, named in named_by_title.items():
-        click.echo(f"{title}: it changes data or concerns security. Approved by: {named}.", err=True)
+        click.echo(f"{title}: modifies data or affects security. Approved by: {named}.", err=True)
     if not click.confirm("Do you approve this run?", err=True):
         record_refusal(titles, "not approved at the terminal")
         raise CommandError("not approved, so nothing was run", ExitCode.REFUSED)
@@ -62,7 +62,7 @@ def record_refusal(name: str, why: str) -> None:
     try:
         run_async(query_database(lambda db: audit.append(db, describe_operator(), "refused", row)))
     except (StorageError, CommandError) as error:
-        click.echo(f"chaos-console: the refusal is not in the audit log: {error}", err=True)
+        click.echo(f"chaos-console: failed to write the refusal to the audit log: {error}", err=True)
 
 
 def load_experiment(
@@ -89,7 +89,7 @@ def _list_complaints(data: Mapping[str, Any], runtime_fields: Mapping[str, Any])
     try:
         return run_async(list_complaints(data, Runtime(variables=runtime_fields.get("variables") or {})))
     except RuntimeError as error:
-        return [("", f"Chaos Toolkit's library could not check it: {error}")]
+        return [("", f"failed to run Chaos Toolkit validation: {error}")]
 
 
 def find_file(name: str, find: Callable[[str], Path | None], what: str, list_command: str) -> Path:
@@ -99,9 +99,7 @@ def find_file(name: str, find: Callable[[str], Path | None], what: str, list_com
         return path
     library_file = find(name)
     if library_file is None and path.suffix == "":
-        raise CommandError(
-            f"{name}: no such file, and no {what} of that name; `{list_command}` lists them", ExitCode.USAGE
-        )
+        raise CommandError(f"{name}: no such file or {what}; see `{list_command}`", ExitCode.USAGE)
     return library_file or path
 
 

@@ -22,23 +22,23 @@ from .common import CommandError, emit_json, print_table, query_database, run_as
 @click.command()
 @click.argument("first", metavar="RUN")
 @click.argument("second", metavar="RUN")
-@click.option("--all", "with_details", is_flag=True, help="Print every figure, also those that do not differ.")
+@click.option("--all", "with_details", is_flag=True, help="Print all metrics, including unchanged ones.")
 @click.option(
     "--fail-if-worse",
     is_flag=True,
-    help="Exit with 1 if the second RUN is worse than the first, and with 6 if that cannot be judged.",
+    help="Exit 1 if the second RUN is worse than the first, 6 if inconclusive.",
 )
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
 def compare(first: str, second: str, with_details: bool, fail_if_worse: bool, as_json: bool) -> int:
-    """Compare two runs, as before and after an upgrade: versions, outage, recovery, and what really differs.
+    """Compare two runs, such as before and after an upgrade: versions, outage, recovery and significant changes.
 
-    A RUN stands for all runs of its `--repeat`; join other runs by commas. Figures are evaluated from three runs a side
-    on, and only beyond the noise among those. The earlier run comes first, except with --fail-if-worse.
+    A RUN includes all its `--repeat` runs; join others with commas. A change counts only with at least three runs per
+    side, and only if it exceeds their noise. The earlier run comes first, except with --fail-if-worse.
     """
     try:
         comparison = run_async(query_database(lambda db: Reports(db).compare(first, second, keeps_order=fail_if_worse)))
     except UnavailableError as error:
-        raise CommandError(f"{error}; `chaos-console experiment runs` lists them", ExitCode.USAGE) from error
+        raise CommandError(f"{error}; see `chaos-console experiment runs`", ExitCode.USAGE) from error
     if as_json:
         emit_json(to_builtins(comparison))
     else:
@@ -51,7 +51,7 @@ def compare(first: str, second: str, with_details: bool, fail_if_worse: bool, as
 @click.command()
 @click.option("--json", "as_json", is_flag=True, help="Print a JSON list.")
 def runs(as_json: bool) -> int:
-    """List the runs on this machine, newest first. INTERRUPTED: its process ended before the run did."""
+    """List the runs on this host, newest first. INTERRUPTED means the process exited mid-run."""
     ended_runs = run_async(list_stored_runs())
     unfinished_runs = run_async(query_database(started_runs.list_unfinished_runs))
     rows: list[StoredRun | BegunRun] = sorted([*ended_runs, *unfinished_runs], key=lambda r: -r.began_wall)
@@ -62,7 +62,7 @@ def runs(as_json: bool) -> int:
         [
             (r.id, r.status, "-", "-", r.place.mode, r.experiment)
             if isinstance(r, BegunRun)
-            else (r.id, r.status, r.rollback, f"{r.ended_wall - r.began_wall:.0f} s", r.mode, r.experiment)
+            else (r.id, r.status, r.rollback, f"{r.ended_wall - r.began_wall:.0f}s", r.mode, r.experiment)
             for r in rows
         ],
         ("run", "status", "rollback", "took", "mode", "experiment"),

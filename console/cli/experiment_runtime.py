@@ -46,7 +46,7 @@ def variable_options(command: Callback) -> Callback:
         "variables",
         multiple=True,
         metavar="NAME[:TYPE]=VALUE",
-        help="Set a value of the file's configuration.",
+        help="Set an experiment configuration value.",
     )(command)
 
 
@@ -57,25 +57,23 @@ def runtime_options(command: Callback) -> Callback:
             click.option(
                 "--dry",
                 type=click.Choice(DRY_RUNS),
-                help="Leave these activities out, as `chaos run --dry` does. The console's faults count as actions.",
+                help="Skip these activities, like `chaos run --dry`. Console faults count as actions.",
             ),
             click.option(
                 "--hypothesis-strategy",
                 type=click.Choice(HYPOTHESIS_STRATEGIES),
-                help="Choose when the file's hypothesis is checked.",
+                help="When to check the hypothesis.",
             ),
             click.option(
                 "--hypothesis-frequency",
                 type=Seconds(0.1, 600),
-                help="Wait so many seconds between two checks of the hypothesis.",
+                help="Seconds between hypothesis checks.",
             ),
-            click.option(
-                "--fail-fast", is_flag=True, help="End the method at the first check of the hypothesis that fails."
-            ),
+            click.option("--fail-fast", is_flag=True, help="Stop the method at the first failed hypothesis check."),
             click.option(
                 "--rollback-strategy",
                 type=click.Choice(ROLLBACK_STRATEGIES),
-                help="When to play the file's own rollbacks; what the console injected is always reverted.",
+                help="When to run the file's rollbacks; console faults are always reverted.",
             ),
         )
     ):
@@ -113,9 +111,7 @@ def _read_variables(variables: Sequence[str], files: Sequence[str]) -> dict[str,
         raise CommandError(f"--var: {error}", ExitCode.USAGE) from error
     bytes_variable = next((name for name, value in configuration.items() if isinstance(value, bytes)), None)
     if bytes_variable is not None:
-        raise CommandError(
-            f"--var {bytes_variable}:bytes: bytes cannot be passed to an activity here; pass it as str", ExitCode.USAGE
-        )
+        raise CommandError(f"--var {bytes_variable}:bytes: the bytes type is not supported; use str", ExitCode.USAGE)
     return {"configuration": configuration, "secrets": secrets, "words": words}
 
 

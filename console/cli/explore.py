@@ -58,7 +58,7 @@ EXPLORED_KINDS = (
 @cluster_options
 @read_only_option
 @click.option(
-    "--for", "seconds", type=Seconds(20, 86_400), default=600.0, help="Begin new rounds for this time; 10m by default."
+    "--for", "seconds", type=Seconds(20, 86_400), default=600.0, help="How long to keep starting rounds (default 10m)."
 )
 @click.option(
     "--fault",
@@ -66,11 +66,11 @@ EXPLORED_KINDS = (
     type=click.Choice(EXPLORED_KINDS),
     metavar="KIND",
     multiple=True,
-    help="Choose only from faults of this kind. The option may be repeated.",
+    help="Use only this fault type. Repeatable.",
 )
-@click.option("--budget", metavar="CAMPAIGN", help="Also keep to the budget in the file of this campaign.")
+@click.option("--budget", metavar="CAMPAIGN", help="Also enforce this campaign's budget.")
 @click.option(
-    "--out", type=click.Path(dir_okay=False, path_type=Path), help="Copy a schedule that fails to this new file."
+    "--out", type=click.Path(dir_okay=False, path_type=Path), help="Save a failing schedule to this new file."
 )
 @raw_option
 @click.option(
@@ -81,8 +81,8 @@ EXPLORED_KINDS = (
     multiple=True,
     help=f"Only these oracles: {', '.join(Oracle)}, or {NO_ORACLE}.",
 )
-@click.option("--no-shrink", is_flag=True, help="Save a round that fails as it is, and start no crashed server.")
-@click.option("--stale-reads", is_flag=True, help="Let followers answer from their own data; a round then fails.")
+@click.option("--no-shrink", is_flag=True, help="Do not shrink a failing round or restart crashed servers.")
+@click.option("--stale-reads", is_flag=True, help="Allow stale follower reads, which makes a round fail.")
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
 def explore(
     seconds: float,
@@ -97,12 +97,12 @@ def explore(
     read_only: bool,
     cluster_args: ClusterArgs,
 ) -> int:
-    """Play random faults above PD's shuffling and merging, under the consistency check and its oracles.
+    """Inject random faults during PD shuffling and merging, with the consistency check and its oracles.
 
-    A round that fails is cut down to the fewest faults that still fail, and saved as an experiment. That takes time
-    beyond --for. --seed repeats the schedule. Regions that random-merge has merged stay merged.
+    A failing round is shrunk to a minimal set of faults and saved as an experiment; this time is not counted in
+    --for. --seed reproduces the schedule. Merges by random-merge are not reverted.
 
-    Exit 0 nothing was found, 1 a round was rejected, 3 refused, 4 rollback not COMPLETE, 6 nothing could be tested.
+    Exit 0 no findings, 1 a round was rejected, 3 refused, 4 rollback not COMPLETE, 6 nothing could be tested.
 
     \b
     Examples:
@@ -112,7 +112,7 @@ def explore(
     from console.experiments.runs.exploration import ExplorationPlan
 
     if out is not None and (out.exists() or not out.parent.is_dir()):
-        raise CommandError(f"--out {out}: expected a new file in a folder that exists", ExitCode.USAGE)
+        raise CommandError(f"--out {out}: must be a new file in an existing directory", ExitCode.USAGE)
     limits = load_named_campaign(budget).budget if budget else Budget()
     seed = random.randrange(1_000_000) if cluster_args.seed is None else cluster_args.seed
     plan = ExplorationPlan(
@@ -125,7 +125,9 @@ def explore(
     )
     options = build_options(replace(cluster_args, seed=seed), read_only=read_only, own=True)
     if options.pd:
-        raise CommandError("--pd observes only; an exploration needs something to act through", ExitCode.USAGE)
+        raise CommandError(
+            "--pd is observe-only; exploration requires a platform that can inject faults", ExitCode.USAGE
+        )
     options.settings.safety.raw |= is_raw
     result = run_async(_play_rounds(options, plan, as_json))
     saved_file = result.finding.experiment.source if result.finding else None
@@ -153,13 +155,13 @@ def _print_result(seed: int, result: ExplorationResult, saved: str | None, archi
     rounds = f"{pluralize(len(result.rounds), 'round')}, {confirmed_count} confirmed"
     click.echo(f"seed {seed}: {rounds}; {clean_line(result.ended, 500)}")
     if result.tries:
-        click.echo(f"the fewest faults that failed: {clean_line(describe_schedule(result.finding_schedule), 500)}")
+        click.echo(f"smallest failing schedule: {clean_line(describe_schedule(result.finding_schedule), 500)}")
     if result.shrinking_ended:
         click.echo(f"fewer faults may be enough; {clean_line(result.shrinking_ended, 500)}")
     if saved:
-        click.echo(f"repeat it: chaos-console experiment run {saved}")
+        click.echo(f"reproduce: chaos-console experiment run {saved}")
     if archive and result.exit_code == ExitCode.CHECK_FAILED:  # else a fault that remained may be the cause
-        click.echo(f"for TiKV's maintainers: {archive}")
+        click.echo(f"for TiKV maintainers: {archive}")
 
 
 async def _play_rounds(options: Options, plan: ExplorationPlan, quiet: bool) -> ExplorationResult:
@@ -167,7 +169,7 @@ async def _play_rounds(options: Options, plan: ExplorationPlan, quiet: bool) -> 
     from console.experiments.runs.exploration import Exploration
     from console.experiments.runs.harness import RunHarness
 
-    async with run_session(options, "the exploration has ended") as session:
+    async with run_session(options, "exploration finished") as session:
 
         def print_step(what: str, detail: str) -> None:
             if not quiet:
@@ -186,4 +188,4 @@ async def _play_rounds(options: Options, plan: ExplorationPlan, quiet: bool) -> 
         except RefusedError as error:
             raise CommandError(f"{RefusalCode.READ_ONLY}: {error}", ExitCode.REFUSED) from error
         except StorageError as error:
-            raise CommandError(f"the run could not be stored: {error}", ExitCode.NOT_RUN) from error
+            raise CommandError(f"failed to save the run: {error}", ExitCode.NOT_RUN) from error

@@ -25,7 +25,7 @@ MAX_SHOWN_ELEMENTS = 1_000  # of a set in the evidence
 
 @click.group()
 def history() -> None:
-    """Check what clients read and wrote: was any data lost?"""
+    """Check client read/write histories for data loss."""
 
 
 history.add_command(record)
@@ -37,7 +37,9 @@ def _parse_initial(_context: click.Context, _option: click.Parameter, text: str 
     try:
         return decode_json(text.encode(), HISTORY_EVENT)
     except ValueError as error:
-        raise click.BadParameter(f"{text[:40]!r} is no JSON; write 0, [1, 2], or a text in double quotes") from error
+        raise click.BadParameter(
+            f"{text[:40]!r} is not valid JSON; use 0, [1, 2], or a double-quoted string"
+        ) from error
 
 
 @history.command("check")
@@ -47,22 +49,22 @@ def _parse_initial(_context: click.Context, _option: click.Parameter, text: str 
     type=click.Choice([model.value for model in Model]),
     default=Model.REGISTER.value,
     show_default=True,
-    help="register: read, write and cas are linearizable. set: no added element is lost. bank: the total stays.",
+    help="register: read, write and cas are linearizable. set: no lost elements. bank: constant total.",
 )
-@click.option("--initial", metavar="JSON", callback=_parse_initial, help="The value of a register before any write.")
-@click.option("--negative-balances", "may_overdraw", is_flag=True, help="Allow negative balances in a bank's history.")
+@click.option("--initial", metavar="JSON", callback=_parse_initial, help="Initial register value.")
+@click.option("--negative-balances", "may_overdraw", is_flag=True, help="Allow negative balances in a bank history.")
 @click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
 def check_file(file: Path, model: str, initial: Any, may_overdraw: bool, as_json: bool) -> int:
-    """Evaluate the history in FILE: Jepsen's history.edn, or its events in JSON, up to 2 GB and 10 million events.
+    """Check the history in FILE: a Jepsen history.edn or its JSON equivalent, up to 2 GB and 10 million events.
 
-    FILE may be the folder of a run, such as store/latest.
+    FILE may be a run directory, such as store/latest.
 
-    Exit 0 valid, 1 violated, 2 the file cannot be read or is of another model, 6 unknown or not tested.
+    Exit 0 valid, 1 violated, 2 unreadable file or wrong model, 6 unknown or not tested.
     """
     if initial is not None and model != Model.REGISTER:
-        raise CommandError(f"--initial is the first value of a register, and a {model} has none", ExitCode.USAGE)
+        raise CommandError(f"--initial applies only to the register model, not {model}", ExitCode.USAGE)
     if may_overdraw and model != Model.BANK:
-        raise CommandError("--negative-balances needs --model bank", ExitCode.USAGE)
+        raise CommandError("--negative-balances requires --model bank", ExitCode.USAGE)
     with pause_garbage_collection():  # it would walk through millions of operations again and again
         try:
             if (history_file := find_history_file(file)) != file:
@@ -95,7 +97,7 @@ def _to_row(operation: Operation, recorded: History) -> tuple[object, ...]:
     moments = []
     for moment in (operation.began, operation.ended):
         seconds = recorded.locate(moment)[1]
-        moments.append(recorded.name_place(moment) + ("" if seconds is None else f", {seconds:.3f} s"))
+        moments.append(recorded.name_place(moment) + ("" if seconds is None else f", {seconds:.3f}s"))
     key = "-" if operation.key is None else operation.key
     return operation.client, key, describe_act(operation), operation.outcome.label, *moments
 

@@ -17,7 +17,7 @@ from .common import CommandError, Seconds, build_options, cluster_options, emit_
 from .option_groups import ClusterArgs
 
 EXIT_CODE_BY_VERDICT = {Verdict.VALID: ExitCode.OK, Verdict.VIOLATED: ExitCode.CHECK_FAILED}
-raw_option = click.option("--raw", "is_raw", is_flag=True, help="Say that the cluster holds no transactional data.")
+raw_option = click.option("--raw", "is_raw", is_flag=True, help="Confirm the cluster has no transactional data.")
 
 
 class _Recording(NamedTuple):
@@ -27,16 +27,16 @@ class _Recording(NamedTuple):
 
 @click.command()
 @cluster_options
-@click.option("--for", "seconds", type=Seconds(1, 3600), default=60.0, help="Record for this time; 60 s by default.")
+@click.option("--for", "seconds", type=Seconds(1, 3600), default=60.0, help="Recording duration (default 60s).")
 @raw_option
-@click.option("--stale-reads", is_flag=True, help="Let followers answer from their own data; the check then fails.")
-@click.option("--dry-run", is_flag=True, help="Show what would happen, and change nothing.")
+@click.option("--stale-reads", is_flag=True, help="Allow stale follower reads, which makes the check fail.")
+@click.option("--dry-run", is_flag=True, help="Preview without making changes.")
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
 def record(
     seconds: float, is_raw: bool, stale_reads: bool, dry_run: bool, as_json: bool, cluster_args: ClusterArgs
 ) -> int:
-    """Read and write keys of our own, and check that nothing is lost; inject faults meanwhile from another terminal.
-    With a TiDB it uses SQL. Exit 0: valid, 1: violated or a server crashed, 3: refused, 6: unknown or not
+    """Read and write test keys and check for data loss while you inject faults from another terminal.
+    Uses SQL if the cluster has TiDB. Exit 0: valid, 1: violated or a server crashed, 3: refused, 6: unknown or not
     tested.
 
     \b
@@ -57,12 +57,12 @@ def record(
         figures["trouble"] = state.error
         emit_json({**msgspec.to_builtins(analysis), **figures, "crashes": [crash.to_data() for crash in crashes]})
     else:
-        lines = (format_counts(analysis), analysis.reason, f"longest without a write: {state.longest_gap_s:.1f} s")
+        lines = (format_counts(analysis), analysis.reason, f"longest write gap: {state.longest_gap_s:.1f}s")
         click.echo("\n".join(filter(None, (*lines, state.describe_unled(), f"history: {state.history}", state.error))))
         for crash in crashes:
             click.echo("\n    ".join((crash.summary, *crash.log.excerpt)))
         if crashes:
-            click.echo("rejected: keep the log and a copy of the data of each server that crashed")
+            click.echo("rejected: save the log and data of each crashed server")
     if crashes:
         return ExitCode.CHECK_FAILED
     return EXIT_CODE_BY_VERDICT.get(analysis.verdict, ExitCode.NOT_RUN)

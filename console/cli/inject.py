@@ -78,7 +78,7 @@ _USAGE_REFUSALS = (
 @cluster_options
 @click.option("--json", "as_json", is_flag=True, help="Print a JSON list.")
 def faults(as_json: bool, cluster_args: ClusterArgs) -> int:
-    """List every fault kind, and whether it works here."""
+    """List fault types and their availability."""
     entries = run_async(_list_faults(build_options(cluster_args, read_only=True, record=False, simulate=True)))
     rows = [
         {
@@ -110,13 +110,13 @@ def faults(as_json: bool, cluster_args: ClusterArgs) -> int:
             )
             for r in rows
         ],
-        ("kind", "family", "targets", "works", "mechanism, or why not"),
+        ("fault", "family", "targets", "works", "mechanism or reason"),
     )
     return ExitCode.OK
 
 
 async def _list_faults(options: Options) -> Any:
-    async with run_session(options, "the catalogue was shown") as session:
+    async with run_session(options, "fault types listed") as session:
         if session.why_simulated:
             click.echo(f"chaos-console: using a simulated cluster: {session.why_simulated}", err=True)
         await session.operations.check_availability()
@@ -154,29 +154,29 @@ def parse_params(pairs: tuple[str, ...], fault: Fault) -> dict[str, float]:
     "duration",
     cls=RenamedOption,
     type=Seconds(),
-    help="Revert the fault after this time: 1 to 600 s.",
+    help="Fault duration, 1s to 600s.",
 )
 @click.option(
     "--param",
     "params",
     multiple=True,
     metavar="NAME=VALUE",
-    help="Set a parameter of the fault; NAME=VALUE behind the target does the same.",
+    help="Set a fault parameter; same as NAME=VALUE after the target.",
 )
-@click.option("--watch", is_flag=True, help="Stay until the fault has ended; ctrl+c reverts it.")
+@click.option("--watch", is_flag=True, help="Wait until the fault ends; ctrl+c reverts it.")
 @click.option(
     "--abort-if",
     multiple=True,
     metavar="CONDITION",
-    help="Stay, and revert the fault as soon as this is true, such as 'errors > 5%'.",
+    help="Wait, and revert when this condition is met, such as 'errors > 5%'.",
 )
 @click.option(
     "--allow-quorum-loss",
     is_flag=True,
-    help="Allow PD or a region to lose its majority. The limit on targets still holds.",
+    help="Allow PD or a region to lose quorum. The target limit still applies.",
 )
 @read_only_option
-@click.option("--dry-run", is_flag=True, help="Show what would happen; inject nothing.")
+@click.option("--dry-run", is_flag=True, help="Preview without injecting.")
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
 def inject(
     kind: str,
@@ -192,11 +192,11 @@ def inject(
     read_only: bool,
     cluster_args: ClusterArgs,
 ) -> int:
-    """Inject KIND on TARGET and exit. The watchdog reverts the fault when its time is up.
+    """Inject KIND on TARGET and exit. The watchdog reverts the fault when it expires.
 
-    TARGET is a service or container name, a pattern (tikv*), several names (tikv0,tikv1), pd-leader, pd-follower,
+    TARGET is a service or container name, a pattern (tikv*), a list (tikv0,tikv1), pd-leader, pd-follower,
     store-with-most-leaders, hottest-store, store-of-region:7, load, host:NAME, zone:NAME, a label (zone=a), n-1,
-    n-2, a share (40%) or random: random, random:2, random:2@SEED. Numbers may have a unit: 30s, 5m, 100ms, 10%, 1GiB.
+    n-2, a percentage (40%), random, random:2 or random:2@SEED. Numbers accept units: 30s, 5m, 100ms, 10%, 1GiB.
 
     \b
     Examples:
@@ -214,8 +214,8 @@ def inject(
     stay = watch or bool(abort_if)
     if cluster_args.sim and not stay and not dry_run:
         raise CommandError(
-            "--sim: the simulated cluster ends with this command; add --watch or --dry-run, "
-            "or serve a cluster with `sim` and use --docker-host",
+            "--sim: the simulated cluster stops when this command exits; add --watch or --dry-run, or serve a "
+            "cluster with `sim` and use --docker-host",
             ExitCode.USAGE,
         )
     request = InjectionRequest(
@@ -278,7 +278,7 @@ def _describe_end(injection: Injection) -> str:
     """Return when a fault will end, or the result of one that ended with its call, as a restart does."""
     if not injection.state.live:
         return f"done: {clean_line(injection.note, 300)}"
-    return f"reverted by itself after {injection.expires_wall - injection.began_wall:.0f} s"
+    return f"auto-reverts after {injection.expires_wall - injection.began_wall:.0f}s"
 
 
 def _find_option_with_kind(cluster_args: ClusterArgs) -> str | None:
@@ -295,11 +295,11 @@ def _read_duration(words: Sequence[str], of_option: float | None) -> float | Non
     try:
         times = [parse_quantity(text, "s") for text in texts]
     except ValueError as error:
-        raise CommandError(f"behind the target stand a time and NAME=VALUE: {error}", ExitCode.USAGE) from error
+        raise CommandError(f"expected a duration or NAME=VALUE after the target: {error}", ExitCode.USAGE) from error
     if of_option is not None:
         times.append(of_option)
     if len(times) > 1:
-        raise CommandError("the time of the fault is given twice", ExitCode.USAGE)
+        raise CommandError("the fault duration is specified twice", ExitCode.USAGE)
     return next(iter(times), None)
 
 
@@ -311,11 +311,11 @@ def _find_fault(kind: str, target: str) -> Fault:
 
     known_kinds = {**FAULTS, GAME_MASTER: GAME_MASTER_SPEC}
     if kind not in known_kinds and target in known_kinds:
-        remedy = f"write `chaos-console inject {target} {kind}`"
-        raise CommandError(f"UNKNOWN_KIND: the kind comes before the target; {remedy}", ExitCode.USAGE)
+        remedy = f"use `chaos-console inject {target} {kind}`"
+        raise CommandError(f"UNKNOWN_KIND: the fault type must precede the target; {remedy}", ExitCode.USAGE)
     if kind not in known_kinds:
         raise CommandError(
-            f"UNKNOWN_KIND: {describe_not_found('fault kind', kind, sorted(known_kinds))}", ExitCode.USAGE
+            f"UNKNOWN_KIND: {describe_not_found('fault type', kind, sorted(known_kinds))}", ExitCode.USAGE
         )
     return known_kinds[kind]
 
@@ -357,7 +357,7 @@ async def _require_observed(session: Observer) -> None:
 async def _inject_and_leave(
     options: Options, request: InjectionRequest, dry_run: bool
 ) -> tuple[Injection, ...] | Refusal | Preview:
-    async with run_session(options, "injected and left to the watchdog") as session:
+    async with run_session(options, "injected and handed off to the watchdog") as session:
         if not dry_run and session.resources.actor is not None:
             session.resources.actor.prepare_injection(request.kind)
         await _require_observed(session)
@@ -429,9 +429,9 @@ async def _inject_and_stay(options: Options, request: InjectionRequest, as_json:
         _print_reverts(await _end_watch(session, "the watch was interrupted"))
         raise
     except BaseException:
-        await _end_watch(session, "the watch was ended")
+        await _end_watch(session, "watch stopped")
         raise
-    await _end_watch(session, "the watch was ended")
+    await _end_watch(session, "watch stopped")
     return _print_outcome(session, ids, as_json)
 
 
@@ -486,7 +486,7 @@ def _print_outcome(session: Session, ids: Sequence[str], as_json: bool) -> int:
 
 
 _PREVIEW_LABELS = {  # the words of the preview on screen, for the keys of the JSON answer
-    "signature": "expected signs",
+    "signature": "symptoms",
     "carries": "current load",
     "undo": "reverted by",
     "offer": "",
@@ -511,13 +511,13 @@ def _print_preview(preview: Preview, as_json: bool) -> int:
     if as_json:
         emit_json(data)
     else:
-        offer = preview.effect.offer_text and f"--param {preview.effect.offer_text} would have one"
+        offer = preview.effect.offer_text and f"try --param {preview.effect.offer_text}"
         for key, value in {**data, "felt": None, "offer": offer}.items():
             if value not in (None, [], "", 0.0):
                 value_text = ", ".join(value) if isinstance(value, list) else value
                 text = value_text["sentence"] if isinstance(value_text, dict) else value_text
                 if key == "expires_s":
                     key = "expires"
-                    text = f"by itself after {text:g} s"
+                    text = f"automatically after {text:g}s"
                 click.echo(f"{_PREVIEW_LABELS.get(key, key):<14}  {text}")
     return _choose_refusal_code(preview.refusal) if preview.refusal else ExitCode.OK

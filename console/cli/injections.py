@@ -48,7 +48,7 @@ def format_outcome(r: Revert) -> str:
 @click.option("--keep-armed", is_flag=True, help="Revert everything without disarming.")
 @click.option("--json", "as_json", is_flag=True, help="Print a JSON list.")
 def revert(injection: str | None, keep_armed: bool, as_json: bool) -> int:
-    """Revert one INJECTION, or everything, whoever injected it. Reverting everything disarms each lab that had one."""
+    """Revert one INJECTION, or all faults from any console. Reverting all faults disarms each affected lab."""
     with pause_garbage_collection():
         from console.session.offline_revert import revert_labs
     result = _run_with_journal(revert_labs(injection, disarm=not keep_armed))
@@ -65,11 +65,11 @@ def revert(injection: str | None, keep_armed: bool, as_json: bool) -> int:
         if injection is None and not (
             result.results or result.failed or result.unreachable or result.swept or result.damages
         ):
-            click.echo("nothing is injected")
+            click.echo("no active faults")
     for project in result.disarmed:
-        remedy = "`chaos-console arm REASON` allows faults again, and `revert --keep-armed` does not disarm"
-        click.echo(f"{clean_line(project)} is disarmed now: {remedy}", err=True)
-    unchecked_lines = [f"leftovers could not be searched for in {lab}" for lab in result.unchecked]
+        remedy = "run `chaos-console arm REASON` to allow faults again; `revert --keep-armed` avoids disarming"
+        click.echo(f"{clean_line(project)} is now disarmed: {remedy}", err=True)
+    unchecked_lines = [f"failed to check for leftovers in {lab}" for lab in result.unchecked]
     for why in (*result.failed, *result.unreachable, *result.write_errors, *result.damages, *unchecked_lines):
         click.echo(f"chaos-console: {clean_line(why, 600)}", err=True)
     if injection is not None and not (result.results or result.failed or result.unreachable):
@@ -82,9 +82,7 @@ def _report_ended(injection: str, as_json: bool) -> None:
     from console.session.offline_revert import find_injection
 
     if (ended_injection := _run_with_journal(find_injection(injection))) is None:
-        raise CommandError(
-            f"no live injection {injection!r}; `chaos-console injections --all` lists all", ExitCode.USAGE
-        )
+        raise CommandError(f"no active injection {injection!r}; see `chaos-console injections --all`", ExitCode.USAGE)
     message = (
         f"{ended_injection.id}: {ended_injection.kind} on {ended_injection.component} has already ended: "
         f"{ended_injection.note}"
@@ -125,7 +123,7 @@ def _revert_to_data(r: Revert) -> dict[str, Any]:
 @click.option("--all", "everything", is_flag=True, help="Include past injections.")
 @click.option("--json", "as_json", is_flag=True, help="Print a JSON list.")
 def injections(everything: bool, as_json: bool) -> int:
-    """List the live injections in every lab that this machine knows."""
+    """List active injections in all known labs."""
     from console.session.offline_revert import list_injections, read_damage_warnings
 
     rows = [to_data(i) for i in _run_with_journal(list_injections(everything))]
@@ -135,10 +133,10 @@ def injections(everything: bool, as_json: bool) -> int:
     elif rows:
         print_table(
             [(r["id"], r["kind"], r["target"], InjectionState.find_label(r["state"]), r["note"]) for r in rows],
-            ("id", "kind", "target", "state", "note"),
+            ("id", "fault", "target", "state", "note"),
         )
     elif not damages:
-        click.echo("nothing is injected")
+        click.echo("no active faults")
     for damage in damages:
         click.echo(f"chaos-console: {clean_line(damage, 600)}", err=True)
     return ExitCode.CHECK_FAILED if damages else ExitCode.OK

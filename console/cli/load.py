@@ -23,25 +23,23 @@ MAX_SECONDS = 86_400
 @click.option(
     "--workload",
     type=click.Choice(list(READ_SHARE_BY_WORKLOAD), case_sensitive=False),
-    help="Run YCSB's workload a (50 % reads), b (95 %) or c (only reads). The default is in the settings.",
+    help="YCSB workload: a (50% reads), b (95%) or c (read-only). Default: from the config file.",
 )
 @click.option(
     "--rate",
     type=click.IntRange(MIN_RATE, MAX_RATE),
-    help="Send so many operations a second. The default is in the settings.",
+    help="Operations per second. Default: from the config file.",
 )
 @click.option(
     "--for",
     "seconds",
     type=Seconds(1, MAX_SECONDS),
     default=60.0,
-    help="Keep the load up for this time; 60 s by default.",
+    help="Workload duration (default 60s).",
 )
 @raw_option
-@click.option("--dry-run", is_flag=True, help="Show what would happen, and change nothing.")
-@click.option(
-    "--json", "as_json", is_flag=True, help="Print one JSON object at the end, with the figures of every second."
-)
+@click.option("--dry-run", is_flag=True, help="Preview without making changes.")
+@click.option("--json", "as_json", is_flag=True, help="Print one JSON object at the end, with per-second metrics.")
 def load(
     workload: str | None,
     rate: int | None,
@@ -51,10 +49,10 @@ def load(
     as_json: bool,
     cluster_args: ClusterArgs,
 ) -> int:
-    """Put a load on the cluster, and print what was served each second.
+    """Run the built-in workload and print throughput every second.
 
-    Other consoles of this user show it, and can inject
-    faults meanwhile. With a TiDB it uses SQL. Exit 3: refused, 5: it could not begin, go on or clean up.
+    Your other consoles show the workload and can inject faults while it runs. Uses SQL if the cluster has TiDB.
+    Exit 3: refused, 5: failed to start, run or clean up.
 
     \b
     Examples:
@@ -75,12 +73,12 @@ def load(
     else:
         click.echo(_format_row("all", total))
     if state.error:
-        raise CommandError(f"the load has ended: {state.error}", ExitCode.UNREACHABLE)
+        raise CommandError(f"the workload stopped: {state.error}", ExitCode.UNREACHABLE)
     return ExitCode.OK
 
 
 async def _print_preview(options: Options, request: LoadRequest, *, as_json: bool) -> None:
-    async with run_session(options, "the load was previewed") as session:
+    async with run_session(options, "workload previewed") as session:
         preview = await session.own_load.preview(request)
     if as_json:
         emit_json({**dict(preview.rows), "refused": preview.refusal or None})
@@ -98,12 +96,12 @@ async def _run_load(
     from console.session.load_controller import LoadFailedError
 
     ticks: list[LoadTick] = []
-    async with run_session(options, "the load has ended") as session:
+    async with run_session(options, "workload finished") as session:
         load = session.own_load
         try:
             description = await load.start(request)
         except LoadFailedError as error:
-            raise CommandError(f"the load did not begin: {error}", ExitCode.UNREACHABLE) from error
+            raise CommandError(f"failed to start the workload: {error}", ExitCode.UNREACHABLE) from error
         except RefusedError as error:
             raise CommandError(f"refused: {error}", ExitCode.REFUSED) from error
         began = session.now()

@@ -24,66 +24,66 @@ from .argument_aliases import correct_order, describe_misplaced
 from .standard_streams import SIGPIPE_CODE, ExitDecision, OutputLostError, open_standard_streams
 
 CORE_SECTION = "Core"
-MORE_HELP = "`help --all` lists every command, and `help COMMAND` the options of one."
+MORE_HELP = "Use `help --all` to list all commands, `help COMMAND` for options."
 IN_EXTRA = ""  # the table of the extras has the place
 # section of the help -> command -> its "module:attribute" below `console`, and the first sentence of its help
 COMMANDS_BY_SECTION = {
     CORE_SECTION: {
         "run": ("cli.run:run", "Open the console."),
-        "demo": (IN_EXTRA, "Play a failure in chapters, from health to report."),
-        "up": ("platforms.docker.commands:up", "Start the lab and wait until it can take a fault."),
-        "down": ("platforms.docker.commands:down", "Revert what is injected, then stop and remove the lab."),
-        "doctor": ("cli.doctor:doctor", "Check what the console needs."),
-        "status": ("cli.status:status", "Show the state of the cluster."),
-        "faults": ("cli.inject:faults", "List every fault kind, and whether it works here."),
+        "demo": (IN_EXTRA, "Run a guided failure demo, step by step."),
+        "up": ("platforms.docker.commands:up", "Start the lab and wait until it is ready."),
+        "down": ("platforms.docker.commands:down", "Revert active faults, then stop and remove the lab."),
+        "doctor": ("cli.doctor:doctor", "Check prerequisites."),
+        "status": ("cli.status:status", "Show cluster status."),
+        "faults": ("cli.inject:faults", "List fault types and their availability."),
         "inject": ("cli.inject:inject", "Inject KIND on TARGET and exit."),
-        "revert": ("cli.injections:revert", "Revert one INJECTION, or everything, whoever injected it."),
+        "revert": ("cli.injections:revert", "Revert one INJECTION, or all faults from any console."),
         "experiment": ("cli.experiment:experiment", "Run and check experiments."),
         "app": ("cli.app:app", "Test whether your application survives faults."),
     },
-    "Look at a cluster": {
+    "Inspect a cluster": {
         "regions": ("cli.regions:regions", "List regions with their leaders and peers."),
         "incidents": ("cli.diagnose:incidents", "List the open incidents."),
         "diagnose": ("cli.diagnose:diagnose", "Watch for an incident and diagnose it."),
         "spof": ("cli.spof:spof", "List single points of failure."),
     },
-    "Break it, and put it back": {
-        "allow": ("platforms.processes.commands:allow", "Allow faults in a cluster of bare processes."),
-        "load": ("cli.load:load", "Put a load on the cluster, and print what was served each second."),
-        "injections": ("cli.injections:injections", "List the live injections in every lab that this machine knows."),
+    "Inject and revert": {
+        "allow": ("platforms.processes.commands:allow", "Allow faults in a bare-process cluster."),
+        "load": ("cli.load:load", "Run the built-in workload and print throughput every second."),
+        "injections": ("cli.injections:injections", "List active injections in all known labs."),
         "arm": ("cli.injections:arm", "Allow injections again after the kill switch."),
-        "verify": ("cli.verify:verify", "Check that all is well again after a RUN."),
+        "verify": ("cli.verify:verify", "Verify recovery after a RUN."),
     },
-    "Look back": {
-        "tickets": ("cli.tickets:tickets", "List and change the tickets of incidents."),
-        "record": ("cli.replay:record", "List the flight records."),
-        "replay": ("cli.replay:replay", "Replay a flight record."),
-        "search": ("cli.search:search", "Find WORDS in everything that is kept."),
+    "Review": {
+        "tickets": ("cli.tickets:tickets", "Manage incident tickets."),
+        "record": ("cli.replay:record", "List recordings."),
+        "replay": ("cli.replay:replay", "Replay a recording."),
+        "search": ("cli.search:search", "Search all stored data for WORDS."),
         "audit": ("cli.audit:audit", "Read the audit log."),
-        "history": ("cli.history:history", "Check what clients read and wrote: was any data lost?"),
+        "history": ("cli.history:history", "Check client read/write histories for data loss."),
     },
     "Run as a service": {
         "watch": (IN_EXTRA, "Observe, explain and alert until interrupted."),
         "alerts": (IN_EXTRA, "List and test the routes by which `watch` sends alerts."),
         "schedule": (IN_EXTRA, "List the jobs that `watch` repeats."),
-        "services": ("cli.status:services", "Check the services that the settings name."),
+        "services": ("cli.status:services", "Check the configured services."),
     },
     "Extras": {
-        "tutorial": (IN_EXTRA, "Learn the console in five minutes, on a simulated cluster."),
+        "tutorial": (IN_EXTRA, "Learn the console in five minutes on a simulated cluster."),
         "drill": (IN_EXTRA, "Find out what is wrong with a simulated cluster."),
         "ask": (IN_EXTRA, "Ask about the cluster, a ticket, a fault or the manual."),
         "synth": (IN_EXTRA, "Sum up a run or a discussion: contradictions and decision."),
-        "report": ("cli.period_report:report", "Print the report of a period, as Markdown."),
-        "kpi": ("cli.period_report:kpi", "Print key figures."),
+        "report": ("cli.period_report:report", "Print a Markdown report for a period."),
+        "kpi": ("cli.period_report:kpi", "Print KPIs."),
         "bot": (IN_EXTRA, "Set up the slash commands of Discord and Slack."),
         "catalogue": (IN_EXTRA, "Test the console against the known failure modes of a cluster."),
     },
-    "Maintain": {
-        "backup": ("cli.backup:backup", "Copy the database to FILE, also while consoles run."),
-        "export": ("cli.backup:export", "Print the whole database as JSON."),
+    "Maintenance": {
+        "backup": ("cli.backup:backup", "Back up the database to FILE."),
+        "export": ("cli.backup:export", "Export the database as JSON."),
         "completion": ("cli.completion:completion", "Print the completion script for a shell."),
         "sim": ("cli.sim:sim", "Serve a simulated TiKV cluster until interrupted."),
-        "dev": ("cli.dev:dev", "Measure diagnoses and advice, or build the helper image."),
+        "dev": ("cli.dev:dev", "Evaluate diagnoses and advice, or build the helper image."),
     },
 }
 # The older spelling of commands in the group `dev`, which goes on working.
@@ -151,23 +151,23 @@ class LazyGroup(click.Group):
     "4 rollback PARTIAL or FAILED, 5 a dependency is unreachable, 6 could not run but rolled back, 130 interrupted.",
 )
 @click.version_option(__version__, prog_name="chaos-console")
-@click.option("--debug", is_flag=True, help="Write every step to console.log in the data folder.")
+@click.option("--debug", is_flag=True, help="Log debug output to console.log in the data directory.")
 @click.option("--all", "shows_all", is_flag=True, is_eager=True, help="With --help: list every command.")
 @click.pass_context
 def cli(ctx: click.Context, debug: bool, shows_all: bool) -> None:
-    """Break a TiKV cluster on purpose, see it before the cluster does, revert it.
+    """Chaos testing for TiKV: inject a fault, watch the diagnosis, revert it.
 
-    Without a command the console opens: on a scratch lab or the lab in Docker if one is up, else on a simulated one.
+    Without a command, opens the console on a running scratch or Docker lab, or else on a simulated cluster.
     """
     from console import log
 
     if shows_all:
-        raise click.UsageError("--all belongs to the help: `chaos-console help --all`")
+        raise click.UsageError("--all applies only to help: `chaos-console help --all`")
     try:
         log.start_logging(get_state_dir(), debug=debug)
     except OSError as error:
         if debug:
-            raise click.UsageError(f"--debug: the log cannot be written: {error}") from error
+            raise click.UsageError(f"--debug: failed to write the log: {error}") from error
     if ctx.invoked_subcommand is None:
         from .run import run as command
 
@@ -219,7 +219,7 @@ def _run_click(arguments: list[str], decision: ExitDecision) -> int:
         message = _describe_system_error(error)
         if message is None:
             raise
-        logging.getLogger(__name__).error("ended by the system", exc_info=error)
+        logging.getLogger(__name__).error("exiting on a system error", exc_info=error)
         _print_error(message)
         return ExitCode.NOT_RUN
 
@@ -232,7 +232,7 @@ def _describe_system_error(error: BaseException | None) -> str | None:
         elif isinstance(error, OSError):
             file_suffix = f": {error.filename}" if error.filename else ""
             limit = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
-            remedy = f"; this shell allows {limit} open files (`ulimit -n`)" if error.errno == errno.EMFILE else ""
+            remedy = f"; the open file limit is {limit} (`ulimit -n`)" if error.errno == errno.EMFILE else ""
             return f"{error.strerror or error}{file_suffix}{remedy}"
         else:
             error = error.__cause__ or error.__context__

@@ -41,14 +41,16 @@ class Window(click.ParamType[float]):
         match = re.fullmatch(r"([0-9]{1,5})([hdw])", str(value).strip())
         seconds = int(match[1]) * _SECONDS_BY_UNIT[match[2]] if match else 0.0
         if not 0 < seconds <= MAX_WINDOW_S:
-            self.fail(f"{value!r} is not a window: use a number and h, d or w, as in 7d, up to ten years.", param, ctx)
+            self.fail(
+                f"{value!r} is not a valid window: use a number with h, d or w, such as 7d, up to ten years.",
+                param,
+                ctx,
+            )
         return seconds
 
 
 @click.command()
-@click.option(
-    "--window", type=Window(), default="7d", show_default=True, help="Look back over this time, such as 12h, 7d or 4w."
-)
+@click.option("--window", type=Window(), default="7d", show_default=True, help="Time window, such as 12h, 7d or 4w.")
 @click.option(
     "--sim",
     "--simulated",
@@ -57,21 +59,21 @@ class Window(click.ParamType[float]):
     is_flag=True,
     help="Report on simulated clusters instead of live ones.",
 )
-@click.option("--route", metavar="NAME", help="Also send the figures by this alert route of the settings.")
+@click.option("--route", metavar="NAME", help="Also send the KPIs to this alert route.")
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
 def kpi(window: float, simulated: bool, route: str | None, as_json: bool) -> int:
-    """Print key figures. These are uptime, detection, recovery, open critical tickets, time between incidents,
-    confirmed hypotheses, answers to clients, drills, and the people on this machine.
+    """Print KPIs. Covers uptime, detection, recovery, open critical tickets, time between incidents, confirmed
+    hypotheses, client responses, drills, and users on this host.
 
-    Exit code 1 where a target is missed. Injected faults do not count as outages.
+    Exit 1 if a target is missed. Injected faults do not count as outages.
     """
     if route is not None:
         find_route(route)
     until = time.time()
     mode = "SIMULATED" if simulated else "LIVE"
     rows = run_async(query_database(lambda db: load_period_figures(db, until - window, until, mode))).kpis
-    window_text = f"{window / 86400:g} days" if window >= 2 * 86400 else f"{window / 3600:g} h"
-    title = f"{mode.lower()} clusters, the last {window_text}"
+    window_text = f"{window / 86400:g} days" if window >= 2 * 86400 else f"{window / 3600:g}h"
+    title = f"{mode.lower()} clusters, last {window_text}"
     if as_json:
         emit_json({"since": until - window, "until": until, "mode": mode, "kpis": [to_builtins(r) for r in rows]})
     else:
@@ -86,23 +88,23 @@ def kpi(window: float, simulated: bool, route: str | None, as_json: bool) -> int
 
 
 @click.group(invoke_without_command=True)
-@click.option("--from", "since", metavar="YYYY-MM-DD", help="Begin the report with this day (UTC).")
-@click.option("--to", "until", metavar="YYYY-MM-DD", help="End the report with this day (UTC), which is included.")
+@click.option("--from", "since", metavar="YYYY-MM-DD", help="Start date (UTC).")
+@click.option("--to", "until", metavar="YYYY-MM-DD", help="End date (UTC), inclusive.")
 @click.pass_context
 def report(ctx: click.Context, since: str | None, until: str | None) -> int:
-    """Print the report of a period, as Markdown.
+    """Print a Markdown report for a period.
 
     \b
     Examples:
       chaos-console report --from 2026-01-01 --to 2026-01-31
       chaos-console report weekly --out week.eml
-      chaos-console report weekly --route board        by an [[alerts]] route of the settings
+      chaos-console report weekly --route board        send to an [[alerts]] route
     """
     if ctx.invoked_subcommand is not None:
         return ExitCode.OK
 
     if since is None or until is None:
-        raise CommandError("report needs --from and --to, or `weekly`", ExitCode.USAGE)
+        raise CommandError("report requires --from and --to, or `weekly`", ExitCode.USAGE)
     first = _parse_day(since, "--from")
     last = _parse_day(until, "--to")
     if last < first:
@@ -125,7 +127,7 @@ def _parse_day(text: str, option: str) -> float:
     try:
         return datetime.datetime.strptime(text, "%Y-%m-%d").replace(tzinfo=datetime.UTC).timestamp()
     except ValueError as error:
-        raise CommandError(f"{option} {text!r}: expected a day as YYYY-MM-DD", ExitCode.USAGE) from error
+        raise CommandError(f"{option} {text!r}: expected a date as YYYY-MM-DD", ExitCode.USAGE) from error
 
 
 @report.command("weekly")
@@ -135,11 +137,9 @@ def _parse_day(text: str, option: str) -> float:
     "output",
     cls=RenamedOption,
     metavar="FILE",
-    help="Write the report to this file as an e-mail (.eml); - prints it.",
+    help="Write the report as an email file (.eml); - for stdout.",
 )
-@click.option(
-    "--route", metavar="NAME", help="Send the report by this alert route of the settings, such as e-mail or a chat."
-)
+@click.option("--route", metavar="NAME", help="Send the report to this alert route, such as email or chat.")
 @click.option(
     "--sim",
     "--simulated",
@@ -149,10 +149,10 @@ def _parse_day(text: str, option: str) -> float:
     help="Report on simulated clusters instead of live ones.",
 )
 @click.option(
-    "--whole-days", is_flag=True, help="Report the seven days before today (UTC), so that weeks leave no gap."
+    "--whole-days", is_flag=True, help="Cover the seven full days before today (UTC), so reports have no gaps."
 )
 def write_weekly_letter(output: str | None, route: str | None, simulated: bool, whole_days: bool) -> int:
-    """Report today and the six days before it: runs, findings, targets and a plot, as text and HTML in one letter."""
+    """Report on the last seven days, including today: runs, findings, targets and a chart, as a text and HTML email."""
     if route is not None:
         find_route(route)  # fails before anything is read
     until = time.time()

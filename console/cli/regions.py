@@ -32,8 +32,8 @@ OBSERVE_TIMEOUT_S = 6.0
 @cluster_options
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
 def regions(as_json: bool, cluster_args: ClusterArgs) -> int:
-    """List regions with their leaders and peers. Of more than 200, only unhealthy, hot and moving ones are listed.
-    Exit 0: all are well, 1: some are not, 5: PD does not answer.
+    """List regions with their leaders and peers. Above 200 regions, lists only unhealthy, hot and moving ones.
+    Exit 0: all healthy, 1: some unhealthy, 5: PD unreachable.
 
     \b
     Examples:
@@ -70,7 +70,7 @@ async def _read_cluster(options: Any) -> Cluster:
         await session.sources.regions.emit_list()
         cluster = session.view().cluster
         if cluster.region_list.at is None:
-            raise CommandError(f"PD does not list its regions ({cluster.region_list.error})", ExitCode.UNREACHABLE)
+            raise CommandError(f"failed to list regions from PD ({cluster.region_list.error})", ExitCode.UNREACHABLE)
         return cluster
 
 

@@ -47,11 +47,9 @@ if TYPE_CHECKING:
     type=Seconds(0.5, 60),
     default=2.0,
     show_default=True,
-    help="Hold each fault for this time.",
+    help="Duration of each fault.",
 )
-@click.option(
-    "--limit", type=click.IntRange(1, 50), help="Allow so many targets to have a fault at once in this rehearsal."
-)
+@click.option("--limit", type=click.IntRange(1, 50), help="Maximum number of concurrent fault targets.")
 @click.option(
     "--dry-run",
     "--dry",
@@ -62,10 +60,10 @@ if TYPE_CHECKING:
 )
 @click.option("--json", "as_json", is_flag=True, help="Print the steps as a JSON list.")
 def rehearse(name: str, hold: float, limit: int | None, dry: bool, as_json: bool, cluster_args: ClusterArgs) -> int:
-    """Rehearse an experiment (a FILE or a name of the library): inject each fault briefly, revert it twice, verify it.
+    """Rehearse an experiment from a FILE or the library: inject each fault briefly, revert it twice, and verify.
 
-    Exit 0 every revert is COMPLETE and the second one changed nothing, 3 refused, 4 a rollback not COMPLETE,
-    6 a fault could not be applied and was reverted.
+    Exit 0 all reverts COMPLETE and idempotent, 3 refused, 4 rollback not COMPLETE, 6 a fault failed to apply and was
+    reverted.
     """
     from console.experiments.runs.rehearsal import choose_exit_code
 
@@ -73,7 +71,9 @@ def rehearse(name: str, hold: float, limit: int | None, dry: bool, as_json: bool
         cluster_args, own=True, detached=dry
     )  # detached: take no lease and revert nobody else's faults
     if options.pd:
-        raise CommandError("--pd observes only; a rehearsal needs something to act through", ExitCode.USAGE)
+        raise CommandError(
+            "--pd is observe-only; a rehearsal requires a platform that can inject faults", ExitCode.USAGE
+        )
     if limit is not None:
         options.settings.safety.limit = limit
     experiment = load_experiment(name)
@@ -112,7 +112,7 @@ async def _rehearse_experiment(
     except StorageError as error:
         raise CommandError(str(error), ExitCode.NOT_RUN) from error
     finally:
-        await session.close("the rehearsal has ended")
+        await session.close("rehearsal finished")
 
 
 def _format_row(d: RehearsedStep) -> tuple[object, ...]:

@@ -35,18 +35,12 @@ if TYPE_CHECKING:
 
 @click.command()
 @click.argument("file", type=click.Path(path_type=Path))
-@click.option("--json", "as_json", is_flag=True, help="Judge the record and print one JSON object.")
-@click.option(
-    "--blind", is_flag=True, help="Diagnose without the platform's events; it tells only whether a server runs."
-)
-@click.option(
-    "--without", default="", metavar="A,B", help="Hide what these sources saw: docker, probe, pd or workload."
-)
-@click.option("--reveal", is_flag=True, help="Show the secret faults too, and score the diagnosis.")
-@click.option(
-    "--speed", type=Number(0.25, 60), default=1.0, help="Play the record so many times as fast as it was recorded."
-)
-@click.option("--theme", type=click.Choice(THEME_NAMES), help="Begin with this colour theme.")
+@click.option("--json", "as_json", is_flag=True, help="Analyze the recording and print JSON.")
+@click.option("--blind", is_flag=True, help="Diagnose without platform events, except whether a server is running.")
+@click.option("--without", default="", metavar="A,B", help="Ignore these sources: docker, probe, pd or workload.")
+@click.option("--reveal", is_flag=True, help="Reveal hidden faults and score the diagnosis.")
+@click.option("--speed", type=Number(0.25, 60), default=1.0, help="Playback speed multiplier.")
+@click.option("--theme", type=click.Choice(THEME_NAMES), help="Initial color theme.")
 @click.option(
     "--record",
     "tape",
@@ -54,12 +48,10 @@ if TYPE_CHECKING:
     is_flag=False,
     flag_value="",
     default=None,
-    help="Write a tape (asciicast) instead of showing it; no terminal is needed.",
+    help="Write an asciicast file instead; requires no terminal.",
 )
-@click.option("--size", default="120x40", show_default=True, metavar="COLUMNSxROWS", help="Give the tape this size.")
-@click.option(
-    "--format", "version", type=click.Choice(["2", "3"]), default="2", help="Write this version of asciicast."
-)
+@click.option("--size", default="120x40", show_default=True, metavar="COLUMNSxROWS", help="Asciicast terminal size.")
+@click.option("--format", "version", type=click.Choice(["2", "3"]), default="2", help="Asciicast format version.")
 def replay(
     file: Path,
     as_json: bool,
@@ -72,13 +64,13 @@ def replay(
     size: str,
     version: str,
 ) -> int:
-    """Replay a flight record.
+    """Replay a recording.
 
     \b
     Examples:
-      chaos-console replay session.jsonl --reveal             on the screen
-      chaos-console replay session.jsonl --json               its incidents, evaluated anew
-      chaos-console replay session.jsonl --record out.cast    a tape for `asciinema play`
+      chaos-console replay session.jsonl --reveal             interactive
+      chaos-console replay session.jsonl --json               reanalyze incidents
+      chaos-console replay session.jsonl --record out.cast    for `asciinema play`
     """
     from console.reports.incident_report import find_vantage
     from console.session.replay.json_report import ALL_VANTAGES, build_report
@@ -87,11 +79,11 @@ def replay(
     unknown = [v for v in hidden if v not in ALL_VANTAGES]
     if unknown:
         raise CommandError(
-            f"--without: {unknown[0]!r} is not a vantage point (choose from: {', '.join(ALL_VANTAGES)})", ExitCode.USAGE
+            f"--without: unknown source {unknown[0]!r} (choose from: {', '.join(ALL_VANTAGES)})", ExitCode.USAGE
         )
     record = _read_record(file)
     if as_json:
-        with show_progress("judging the record", record.duration) as passed:
+        with show_progress("analyzing the recording", record.duration) as passed:
             report = build_report(record, blind=blind, without=hidden, reveal=reveal, passed=passed)
         emit_json(report)
         return ExitCode.OK
@@ -136,12 +128,12 @@ def _show_record(record: FlightRecord, *, blind: bool, reveal: bool, speed: floa
     "seconds",
     cls=RenamedOption,
     type=Seconds(1, 86_400),
-    help="Record the cluster for this time, without a screen.",
+    help="Record headlessly for this duration.",
 )
-@click.option("--project", metavar="NAME", help="Record the cluster in this project of Docker Compose.")
-@click.option("--sim/--live", "sim", default=None, help="Use a simulated cluster, or only a live one.")
+@click.option("--project", metavar="NAME", help="Docker Compose project to record.")
+@click.option("--sim/--live", "sim", default=None, help="Use a simulated cluster, or require a live one.")
 def record(as_json: bool, seconds: float | None, project: str | None, sim: bool | None) -> int:
-    """List the flight records. With --for, make one without a screen."""
+    """List recordings. With --for, create one headlessly."""
     from console.observe.record import list_records
 
     if seconds is not None:
@@ -153,7 +145,7 @@ def record(as_json: bool, seconds: float | None, project: str | None, sim: bool 
     if as_json:
         emit_json(records)
     elif not records:
-        click.echo(f"no flight records in {folder}")
+        click.echo(f"no recordings in {folder}")
     else:
         print_table([(f["file"], f["bytes"]) for f in records], ("file", "bytes"))
     return ExitCode.OK

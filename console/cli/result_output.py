@@ -20,13 +20,13 @@ if TYPE_CHECKING:
     from console.reports.results import Results
     from console.session.options import Options
 
-UNFINISHED = "the command has not ended: it still runs, or it was killed"
+UNFINISHED = "the command has not finished: it is still running or was killed"
 
 
 def result_options(command: F) -> F:
     """Add `--junit` and `--html`."""
     file = click.Path(dir_okay=False, path_type=Path)
-    click.option("--html", type=file, help="Also write one page with verdict, chart and timeline.")(command)
+    click.option("--html", type=file, help="Also write an HTML report: verdict, chart, timeline.")(command)
     return click.option("--junit", type=file, help="Also write the result as JUnit XML, for CI.")(command)
 
 
@@ -38,7 +38,7 @@ def collect_results(title: str, junit: Path | None, html: Path | None, work: Cal
     from console.reports.results import Results
 
     if junit is not None and html is not None and junit.resolve() == html.resolve():
-        raise CommandError(f"--junit and --html both name {junit}", ExitCode.USAGE)
+        raise CommandError(f"--junit and --html both point to {junit}", ExitCode.USAGE)
     try:
         _write_files(Results(title, problem=UNFINISHED), junit, html)
     except OSError as error:
@@ -81,7 +81,7 @@ def _write_files(results: Results, junit: Path | None, html: Path | None) -> Non
                 path.parent.mkdir(parents=True, exist_ok=True)
                 path.write_text(build(results), encoding="utf-8")
         except OSError as error:
-            errors.append(f"{path} cannot be written: {error.strerror or error}")
+            errors.append(f"failed to write {path}: {error.strerror or error}")
     if errors:
         raise OSError("; ".join(errors))
 
@@ -102,7 +102,7 @@ def send_run_report(run: Run, options: Options) -> list[str]:
     if not (routes := _list_run_routes(options)):
         return []
     if not has_passed_mandatory_gates(run):
-        return [f"the report is not sent to {r.name}: a mandatory gate has not passed" for r in routes]
+        return [f"report not sent to {r.name}: a mandatory gate did not pass" for r in routes]
     title = f"{run.status.value}: {run.experiment.title}"
     plot = options.home / "experiments" / run.id / "plot.svg"
     if run.outage:
@@ -116,7 +116,7 @@ def send_to_run_routes(options: Options, title: str, text: str, files: Sequence[
     for route in _list_run_routes(options):
         error = load_extra("deliver_to_route")(route, redact_known_secrets(title), redact_known_secrets(text), files)
         messages.append(
-            f"the report was not sent to {route.name}: {error}" if error else f"the report was sent to {route.name}"
+            f"failed to send the report to {route.name}: {error}" if error else f"the report was sent to {route.name}"
         )
     return messages
 
@@ -129,4 +129,4 @@ def send_report(name: str, title: str, text: str, files: Sequence[Path] = ()) ->
     """Send a report (Markdown) to a route now. Raises CommandError."""
     if error := load_extra("deliver_to_route")(find_route(name), title, text, files):
         raise CommandError(f"{name}: {error}", ExitCode.UNREACHABLE)
-    click.echo(f"{name} has accepted it", err=True)
+    click.echo(f"sent to {name}", err=True)

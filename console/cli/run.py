@@ -27,19 +27,17 @@ if TYPE_CHECKING:
 @click.command(cls=ApplicationCommand)
 @cluster_options
 @application_options
-@click.option("--read-only", is_flag=True, help="Show everything, and refuse every injection.")
-@click.option("--theme", type=click.Choice(THEME_NAMES), help="Begin with this colour theme.")
-@click.option("--no-mouse", is_flag=True, help="Leave the mouse to the terminal.")
+@click.option("--read-only", is_flag=True, help="Observe only; refuse all injections.")
+@click.option("--theme", type=click.Choice(THEME_NAMES), help="Initial color theme.")
+@click.option("--no-mouse", is_flag=True, help="Disable mouse capture.")
 @click.option(
     "--fps",
     type=Number(0.2, 10),
     default=4.0,
-    help="Draw at most so many frames a second. A slow connection gets fewer.",
+    help="Maximum frames per second. Reduced on slow connections.",
 )
-@click.option("--web", is_flag=True, help="Serve the console to a browser on this machine.")
-@click.option(
-    "--port", type=click.IntRange(1, 65535), default=8321, show_default=True, help="Serve --web at this port."
-)
+@click.option("--web", is_flag=True, help="Serve the console to a local browser.")
+@click.option("--port", type=click.IntRange(1, 65535), default=8321, show_default=True, help="Port for --web.")
 def run(
     read_only: bool,
     theme: str | None,
@@ -54,7 +52,7 @@ def run(
 
     \b
     Examples:
-      chaos-console                         on the lab that runs here, else on a simulated cluster
+      chaos-console                         on the running lab, or the simulator
       chaos-console run --project mylab     on this Compose project
       chaos-console run --pd http://pd:2379 --read-only
       chaos-console run --web               in a browser
@@ -117,7 +115,7 @@ def _serve_browser(port: int) -> int:
     try:
         serve_console(remove_web_options(sys.argv[1:]), port, click.echo)
     except OSError as error:
-        raise CommandError(f"--web: port {port} cannot be used: {error.strerror}", ExitCode.NOT_RUN) from error
+        raise CommandError(f"--web: failed to listen on port {port}: {error.strerror}", ExitCode.NOT_RUN) from error
     return ExitCode.OK
 
 

@@ -42,7 +42,7 @@ def place_options(command: F) -> F:
         metavar="[DIR]",
         is_flag=False,
         flag_value="",
-        help="Run the scratch lab as bare processes, from pd-server and tikv-server in DIR or of TiUP.",
+        help="Run the scratch lab as bare processes, using pd-server and tikv-server from DIR or TiUP.",
     )(command)
 
 
@@ -55,23 +55,23 @@ def read_config_file(path: Path, kind: str) -> list[str]:
         raise CommandError(f"{name}: {error}", ExitCode.USAGE) from error
     except (OSError, ValueError) as error:
         cause = clean_line(getattr(error, "strerror", None) or error, 300)
-        remedy = f"{CONFIG_OPTIONS[kind]} takes the {kind}.toml of a server, and --set a single key"
+        remedy = f"{CONFIG_OPTIONS[kind]} expects a {kind}.toml file; use --set for a single key"
         raise CommandError(f"{name}: {cause} ({remedy})", ExitCode.USAGE) from error
-    click.echo(f"{name}: took {pluralize(len(converted_config.settings), 'setting')}", err=True)
-    _print_left_out(name, converted_config.outward_keys, "a scratch lab chooses its own files, addresses and security")
-    _print_left_out(name, converted_config.unsupported_keys, "--set could not express them")
+    click.echo(f"{name}: loaded {pluralize(len(converted_config.settings), 'setting')}", err=True)
+    _print_left_out(name, converted_config.outward_keys, "a scratch lab manages its own paths, addresses and security")
+    _print_left_out(name, converted_config.unsupported_keys, "--set does not support them")
     return converted_config.settings
 
 
 def _print_left_out(file: str, keys: Sequence[str], reason: str) -> None:
     if keys:
-        click.echo(f"{file}: left out, because {reason}: {clean_line(', '.join(keys), MAX_KEY_LIST_LENGTH)}", err=True)
+        click.echo(f"{file}: skipped because {reason}: {clean_line(', '.join(keys), MAX_KEY_LIST_LENGTH)}", err=True)
 
 
 def build_request(spec: ScratchSpec, programs: str | None, *, in_docker: bool) -> ScratchRequest:
     """Return the lab that the options ask for. Raises CommandError."""
     if programs is not None and in_docker:
-        raise CommandError("--programs and --docker exclude each other", ExitCode.USAGE)
+        raise CommandError("--programs and --docker are mutually exclusive", ExitCode.USAGE)
     try:
         spec.check()
     except ScratchSpecError as error:
@@ -91,9 +91,9 @@ def request_own_lab(
     if experiment.lab is None and programs is None and not in_docker and not version:
         return None
     if options.sim or options.project or options.address:
-        raise CommandError("the run starts a scratch lab of its own, so no other cluster can be named", ExitCode.USAGE)
+        raise CommandError("cannot specify a cluster: the run starts its own scratch lab", ExitCode.USAGE)
     if options.read_only:
-        raise CommandError("READ_ONLY: a read-only console starts no scratch lab", ExitCode.REFUSED)
+        raise CommandError("READ_ONLY: cannot start a scratch lab in read-only mode", ExitCode.REFUSED)
     spec = experiment.lab or ScratchSpec()
     return build_request(replace(spec, version=version or spec.version), programs, in_docker=in_docker)
 
@@ -102,11 +102,11 @@ def request_own_lab(
 async def open_own_lab(request: ScratchRequest, options: Options) -> AsyncIterator[Options]:
     """Start a scratch lab for a block, and yield the options of a session on it. Raises CommandError."""
     request = replace(request, needs_host_access=options.application is not None)
-    with report_failure("the scratch lab of the run has failed"):
+    with report_failure("the run's scratch lab failed"):
         async with scratch_labs.run_temporary_lab(request, build_progress_printer(err=True)) as record:
             click.echo(f"the scratch lab {describe_lab(record)} is ready", err=True)
             yield replace(options, address=record.address, project=record.name)
-    click.echo(f"the scratch lab {record.name} is removed, with its data", err=True)
+    click.echo(f"removed scratch lab {record.name} and its data", err=True)
 
 
 @contextlib.contextmanager
@@ -127,19 +127,19 @@ def build_progress_printer(*, err: bool = False) -> ProgressListener:
 def describe_lab(record: ScratchRecord) -> str:
     """Return a lab's name and what it consists of."""
     stores = pluralize(record.spec.stores, "store")
-    return clean_line(f"{record.name} ({stores} of {record.programs['tikv']}, PD at {record.pd_urls['pd0']})", 400)
+    return clean_line(f"{record.name} ({stores} running {record.programs['tikv']}, PD at {record.pd_urls['pd0']})", 400)
 
 
 async def start_kept_lab(request: ScratchRequest, timeout_s: float) -> int:
     """Carry out `up --scratch`. Raises CommandError."""
     if (existing := find_running_record()) is not None:
-        message = f"the scratch lab {existing.name} is there already; `chaos-console down` removes it with its data"
+        message = f"scratch lab {existing.name} already exists; `chaos-console down` removes it and its data"
         raise CommandError(message, ExitCode.REFUSED)
-    with report_failure("no scratch lab was started"):
+    with report_failure("failed to start the scratch lab"):
         await scratch_labs.remove_abandoned_labs()
         record = await scratch_labs.start_lab(request, build_progress_printer(), timeout_s)
     click.echo(f"the scratch lab {describe_lab(record)} is ready")
-    click.echo("every command that names no other cluster now opens it; `chaos-console down` removes it with its data")
+    click.echo("commands now use this lab by default; `chaos-console down` removes it and its data")
     return ExitCode.OK
 
 
@@ -151,7 +151,7 @@ async def remove_scratch_labs(name: str | None) -> bool:
     Args:
         name: None for the lab of `up --scratch`.
     """
-    with report_failure("the scratch lab was not removed"), keep_owner(get_state_dir()):
+    with report_failure("failed to remove the scratch lab"), keep_owner(get_state_dir()):
         names = await scratch_labs.remove_abandoned_labs()
         if (record := read_record(name) if name else find_running_record()) is not None:
             for line in await scratch_labs.remove_lab(record.name):
@@ -160,5 +160,5 @@ async def remove_scratch_labs(name: str | None) -> bool:
         if not names:  # The caller would go on to remove another lab.
             check_records(name)
     for removed in names:
-        click.echo(f"the scratch lab {removed} is removed, with its data")
+        click.echo(f"removed scratch lab {removed} and its data")
     return bool(names)

@@ -33,15 +33,15 @@ INSTANCES_TIMEOUT_S = 15.0
 
 @click.command(cls=ClusterCommand)
 @click.argument("words", nargs=-1, required=True)
-@click.option("--logs", is_flag=True, help="Search the components' logs too; naming a cluster implies it.")
+@click.option("--logs", is_flag=True, help="Also search component logs; implied by any cluster option.")
 @cluster_options
 @click.option("--json", "as_json", is_flag=True, help="Print a JSON list.")
 def search(words: tuple[str, ...], logs: bool, as_json: bool, cluster_args: ClusterArgs) -> int:
-    """Find WORDS in everything that is kept. It looks for all of them in tickets, their history, reports, the audit
-    log, events in repositories, earlier questions with their answers, faults and scenarios, newest first.
+    """Search all stored data for WORDS. Covers tickets and their history, reports, the audit log, repository events,
+    past questions and answers, faults and scenarios, newest first.
 
-    The beginning of a word is enough. A line on stderr says which logs were searched. Exit code 1 where nothing is
-    found, 5 if the cluster of the logs cannot be reached.
+    All words must match, by prefix. Searched logs are listed on stderr. Exit 1 if nothing matches, 5 if the cluster
+    is unreachable for a log search.
 
     \b
     Examples:
@@ -49,7 +49,7 @@ def search(words: tuple[str, ...], logs: bool, as_json: bool, cluster_args: Clus
       chaos-console search --logs --project tikvlab leader changed
     """
     lines: Mapping[str, Sequence[str]] = {}
-    note = "the components' logs were not searched; --logs searches them too"
+    note = "component logs were not searched; add --logs to include them"
     if logs or cluster_args.names_cluster:
         lines, note = run_async(_read_logs(build_options(cluster_args, read_only=True, record=False)))
 
@@ -80,14 +80,14 @@ async def _read_logs(options: Options) -> tuple[Mapping[str, Sequence[str]], str
     from console.session.instance_details import LOG_LINES
 
     if options.pd:
-        return {}, "the components' logs were not searched: --pd gives no access to them"
-    async with run_session(options, "the logs are read") as session:
+        return {}, "component logs were not searched: unavailable with --pd"
+    async with run_session(options, "log search finished") as session:
         await session.wait_until(lambda: bool(session.view().cluster.instances), INSTANCES_TIMEOUT_S)
         view = session.view()
         check_answered(view)
         lines = await session.lookups.search.read_logs()
     if not lines:
-        return {}, "the components' logs were not searched: none could be read"
+        return {}, "component logs were not searched: none could be read"
     unread = ", ".join(sorted(view.cluster.instances.keys() - lines.keys()))
-    search_note = f"searched the last {LOG_LINES} lines of the logs of {', '.join(sorted(lines))}"
+    search_note = f"searched the last {LOG_LINES} log lines of {', '.join(sorted(lines))}"
     return lines, f"{search_note}; not searched: {unread}" if unread else search_note

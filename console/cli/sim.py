@@ -20,44 +20,42 @@ MOST_WARM_STORES = 200  # more stores than that have less of a past
     type=int,
     default=1,
     show_default=True,
-    help="Repeat the cluster and the noise that this number stands for.",
+    help="Random seed for the cluster and its noise.",
 )
 @click.option(
     "--speed",
     type=Number(0.01, 1000),
     default=1.0,
     show_default=True,
-    help="Run the simulation so many times as fast as real time.",
+    help="Simulation speed multiplier.",
 )
-@click.option("--stores", type=click.IntRange(1, 1000), default=3, show_default=True, help="Simulate so many stores.")
+@click.option("--stores", type=click.IntRange(1, 1000), default=3, show_default=True, help="Number of stores.")
 @click.option(
-    "--regions", type=click.IntRange(1, 200_000), default=None, help="Simulate so many regions.  [default: 4 per store]"
+    "--regions", type=click.IntRange(1, 200_000), default=None, help="Number of regions.  [default: 4 per store]"
 )
 @click.option(
     "--target",
     type=click.IntRange(0, 1_000_000),
     default=3000,
     show_default=True,
-    help="Let the load send so many operations a second; with 0, as many as it can.",
+    help="Workload operations per second; 0 for unlimited.",
 )
-@click.option(
-    "--project", default="tikvlab", show_default=True, help="Give the simulated project of Docker Compose this name."
-)
+@click.option("--project", default="tikvlab", show_default=True, help="Simulated Docker Compose project name.")
 @click.option(
     "--engine",
     type=click.Choice(["20.10", "23.0", "24.0", "25.0", "27.5", "28.5", "29.1", "podman"]),
     default="27.5",
     show_default=True,
-    help="Imitate this version of a container engine.",
+    help="Container engine version to emulate.",
 )
 @click.option(
     "--hosts",
     type=click.IntRange(1, 20),
     default=1,
     show_default=True,
-    help="Spread the cluster over so many machines, each with a Docker engine.",
+    help="Number of hosts, each with its own Docker engine.",
 )
-@click.option("--kube", is_flag=True, help="Serve it as pods, by a simulated Kubernetes API with Chaos Mesh.")
+@click.option("--kube", is_flag=True, help="Serve pods through a simulated Kubernetes API with Chaos Mesh.")
 @click.option(
     "--bug",
     type=click.Choice(
@@ -86,7 +84,7 @@ def sim(
     kube: bool,
     bug: str | None,
 ) -> None:
-    """Serve a simulated TiKV cluster until interrupted. It prints the addresses, one NAME=VALUE a line."""
+    """Serve a simulated TiKV cluster until interrupted. Prints its addresses, one NAME=VALUE per line."""
     from console.sim.physics.kernel.kernel import PlantedBug
     from console.sim.server import SimServer
 

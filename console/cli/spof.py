@@ -31,12 +31,12 @@ from .option_groups import ClusterArgs
 @cluster_options
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
 def spof(as_json: bool, cluster_args: ClusterArgs) -> int:
-    """List single points of failure. These are PD members, stores and zones whose loss alone would interrupt service.
-    Exit 1 if there is any.
+    """List single points of failure. These are PD members, stores and zones whose loss alone would cause an outage.
+    Exit 1 if any are found.
 
     \b
     Examples:
-      chaos-console spof                    of the lab that runs here
+      chaos-console spof                    for the running lab
       chaos-console spof --project mylab --json
     """
     redundancy, machines = run_async(_read_redundancy(build_options(cluster_args, read_only=True, record=False)))
@@ -55,7 +55,7 @@ def spof(as_json: bool, cluster_args: ClusterArgs) -> int:
         else:
             click.echo("no component is a single point of failure")
         if len(machines) == 1:
-            click.echo(f"everything runs on one machine ({machines[0]}), which is a single point of failure, too")
+            click.echo(f"all components run on one host ({machines[0]}), which is itself a single point of failure")
         if redundancy.unread:
             click.echo(f"there may be more: {redundancy.unread}")
     return ExitCode.CHECK_FAILED if single_points else ExitCode.OK
@@ -66,7 +66,7 @@ async def _read_redundancy(options: Any) -> tuple[ClusterRedundancy, list[str]]:
     try:
         actor = session.resources.actor
         if actor is None:
-            raise CommandError("--pd alone is not enough: this needs a Docker engine", ExitCode.USAGE)
+            raise CommandError("--pd is not supported: this command requires a Docker engine", ExitCode.USAGE)
         complete = await wait_until_observed(session)
         cluster = session.view().cluster
         lab = actor.lab
@@ -90,6 +90,6 @@ async def _read_redundancy(options: Any) -> tuple[ClusterRedundancy, list[str]]:
             zones={name: c.zone for name, c in cluster.instances.items() if c.zone},
         ), [m.name for m in await lab.list_machines()]
     except PlatformError as error:
-        raise CommandError(f"the engine cannot be asked: {error}", ExitCode.UNREACHABLE) from error
+        raise CommandError(f"failed to query the engine: {error}", ExitCode.UNREACHABLE) from error
     finally:
-        await session.close("single points of failure were looked for")
+        await session.close("single point of failure check finished")

@@ -35,7 +35,7 @@ class OutputLostError(Exception):
     """Standard output cannot be written. `reader_gone`: the reader closed it, as `| head` does, which is no failure."""
 
     def __init__(self, error: OSError) -> None:
-        super().__init__(f"standard output cannot be written: {error.strerror or error}")
+        super().__init__(f"failed to write to standard output: {error.strerror or error}")
         self.reader_closed = error.errno == errno.EPIPE
 
 

@@ -55,17 +55,17 @@ ENGINE_WAIT_S = 10.0  # a frozen engine is known only when its first request has
 @click.command()
 @click.option("--json", "as_json", is_flag=True, help="Print a JSON list.")
 def services(as_json: bool) -> int:
-    """Check the services that the settings name. Each is up, down or not configured: Prometheus, Grafana, Loki,
-    Traefik, Vault, chats, mail, GitHub and the model.
+    """Check the configured services. Reports up, down or not configured for Prometheus, Grafana, Loki, Traefik,
+    Vault, chat, email, GitHub and the model.
 
-    Exit code 1 where one that is configured does not answer.
+    Exit 1 if a configured service does not respond.
     """
     options = build_options()
     found = run_async(ServiceChecks(options.settings, options.home).check_all())
     if as_json:
         emit_json([to_builtins(s) for s in found])
     else:
-        rows = [(s.name, s.standing.label, "" if s.for_s is None else f"{s.for_s:.0f} s", s.detail) for s in found]
+        rows = [(s.name, s.standing.label, "" if s.for_s is None else f"{s.for_s:.0f}s", s.detail) for s in found]
         print_table(rows, ("service", "state", "for", "details"))
     return ExitCode.CHECK_FAILED if any(s.standing is ServiceState.DOWN for s in found) else ExitCode.OK
 
@@ -73,19 +73,17 @@ def services(as_json: bool) -> int:
 @click.command()
 @cluster_options
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
-@click.option("--workload", is_flag=True, help="Wait until the client's throughput is known too (up to 30 s).")
-@click.option(
-    "--wait", "seconds", type=Seconds(0.5, 120), default=6.0, help="Wait at most this time for the cluster's answers."
-)
+@click.option("--workload", is_flag=True, help="Also wait for client throughput (up to 30s).")
+@click.option("--wait", "seconds", type=Seconds(0.5, 120), default=6.0, help="Timeout for cluster responses.")
 @click.option(
     "--for",
     "least_s",
     type=Seconds(0, 600),
     default=0.0,
-    help="Observe the cluster for this time first, to find a problem that comes and goes.",
+    help="Observe for this long first, to catch intermittent problems.",
 )
 def status(as_json: bool, workload: bool, seconds: float, least_s: float, cluster_args: ClusterArgs) -> int:
-    """Show the state of the cluster. Exit 0: healthy, 1: degraded, 5: unreachable."""
+    """Show cluster status. Exit 0: healthy, 1: degraded, 5: unreachable."""
     view, complete = run_async(
         _observe_cluster(build_options(cluster_args, read_only=True, record=False), least_s, seconds, workload)
     )
@@ -282,12 +280,12 @@ def _print_status(view: View) -> None:
         fault, component = (verdict.fault, verdict.component) if verdict else ("unknown", incident.component)
         click.echo(f"incident: {fault} on {component}")
     for text in data["troubles"]:
-        click.echo(f"trouble: {text}")
+        click.echo(f"problem: {text}")
     for text in data["notes"]:
         click.echo(text)
     for error in list_source_errors(view.cluster):
         if not any(error in text for text in data["troubles"]):
-            click.echo(f"no answer: {error}")
+            click.echo(f"no response: {error}")
     if data["machine"]:
         click.echo(data["machine"])
     for injection in data["injections"]:

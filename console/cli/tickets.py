@@ -25,13 +25,13 @@ from console.util.formatting import format_utc_minute, format_utc_second, plural
 from .argument_aliases import RenamedOption
 from .common import CommandError, emit_json, print_table, query_database, run_async
 
-STILL_INJECTED = "yes; the ticket names the fault after its revert"
+STILL_INJECTED = "yes; the fault is revealed after it is reverted"
 _json = click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
 
 
 @click.group()
 def tickets() -> None:
-    """List and change the tickets of incidents. There is one for each cause, with its evidence and history."""
+    """Manage incident tickets. Each cause has one ticket, with evidence and history."""
 
 
 async def _list_current_tickets(db: Database, everything: bool) -> list[Ticket]:
@@ -47,7 +47,7 @@ def _list_injected_ids(found: list[Ticket]) -> set[str]:
 
 @tickets.command("list")
 @click.option("--all", "everything", is_flag=True, help="List resolved tickets too.")
-@click.option("--project", metavar="NAME", help="List only the tickets of this project.")
+@click.option("--project", metavar="NAME", help="Filter tickets by project.")
 @_json
 def print_tickets(everything: bool, project: str | None, as_json: bool) -> int:
     """List the unresolved tickets, newest first."""
@@ -87,7 +87,7 @@ def print_tickets(everything: bool, project: str | None, as_json: bool) -> int:
             ),
         )
     else:
-        click.echo("no tickets" if everything else "no ticket is open; --all shows resolved ones")
+        click.echo("no tickets" if everything else "no open tickets; --all shows resolved ones")
     return ExitCode.OK
 
 
@@ -126,7 +126,7 @@ def show_ticket(ticket: str, as_json: bool) -> int:
 @click.argument("text", nargs=-1)
 @_json
 def acknowledge_ticket(ticket: str, text: tuple[str, ...], as_json: bool) -> int:
-    """Acknowledge a ticket: somebody is working on it."""
+    """Acknowledge a ticket to mark it in progress."""
     return _apply_act(ticket, TicketAct.ACK, text, as_json)
 
 
@@ -135,7 +135,7 @@ def acknowledge_ticket(ticket: str, text: tuple[str, ...], as_json: bool) -> int
 @click.argument("reason", nargs=-1)
 @_json
 def hold_ticket(ticket: str, reason: tuple[str, ...], as_json: bool) -> int:
-    """Keep a ticket open until somebody resolves it, even if its incident has ended."""
+    """Keep a ticket open until it is resolved manually, even after the incident ends."""
     return _apply_act(ticket, TicketAct.HOLD, reason, as_json)
 
 
@@ -144,7 +144,7 @@ def hold_ticket(ticket: str, reason: tuple[str, ...], as_json: bool) -> int:
 @click.argument("how", nargs=-1)
 @_json
 def resolve_ticket(ticket: str, how: tuple[str, ...], as_json: bool) -> int:
-    """Resolve a ticket; it opens again by itself if the incident returns."""
+    """Resolve a ticket. It reopens if the incident recurs."""
     return _apply_act(ticket, TicketAct.RESOLVE, how, as_json)
 
 
@@ -153,7 +153,7 @@ def resolve_ticket(ticket: str, how: tuple[str, ...], as_json: bool) -> int:
 @click.argument("text", nargs=-1, required=True)
 @_json
 def add_note(ticket: str, text: tuple[str, ...], as_json: bool) -> int:
-    """Write a note on a ticket."""
+    """Add a note to a ticket."""
     return _apply_act(ticket, TicketAct.NOTE, text, as_json)
 
 
@@ -165,11 +165,11 @@ def add_note(ticket: str, text: tuple[str, ...], as_json: bool) -> int:
     "output",
     cls=RenamedOption,
     metavar="FILE",
-    help="Write the draft to this file instead of the data folder; - prints it.",
+    help="Output file (default: in the data directory); - for stdout.",
 )
 @_json
 def save_postmortem(ticket: str, output: str | None, as_json: bool) -> int:
-    """Write a draft of its post-mortem (Markdown): the known facts, the consequences, the open questions.
+    """Draft a postmortem (Markdown) with known facts, impact and open questions.
 
     \b
     Examples:
@@ -192,7 +192,7 @@ def save_postmortem(ticket: str, output: str | None, as_json: bool) -> int:
     except TicketError as error:
         raise CommandError(str(error), ExitCode.USAGE) from error
     except OSError as error:
-        raise CommandError(f"the draft cannot be written: {error.strerror or error}", ExitCode.NOT_RUN) from error
+        raise CommandError(f"failed to write the draft: {error.strerror or error}", ExitCode.NOT_RUN) from error
     if as_json:
         emit_json({**_to_data([done])[0], "text" if output == "-" else "file": text})
     else:
@@ -204,11 +204,11 @@ def save_postmortem(ticket: str, output: str | None, as_json: bool) -> int:
 @click.argument("ticket")
 @_json
 def open_issue(ticket: str, as_json: bool) -> int:
-    """Open an issue for the ticket on GitHub: the draft of its post-mortem, with the gaps as questions. One a ticket.
+    """Open a GitHub issue with the ticket's draft postmortem and open questions. One issue per ticket.
 
     \b
     Example:
-      GITHUB_TOKEN=... chaos-console tickets issue T3      in [github] repository of the settings
+      GITHUB_TOKEN=... chaos-console tickets issue T3      uses the [github] repository setting
     """
     try:
         settings = load_settings().github
@@ -252,9 +252,7 @@ def _apply_act(ticket: str, what: TicketAct, words: tuple[str, ...], as_json: bo
 async def _read_ticket(db: Database, ticket: str) -> tuple[Ticket, list[TicketEntry]]:
     stored_ticket = await find_ticket(db, ticket)
     if stored_ticket is None:
-        raise CommandError(
-            f"there is no ticket {ticket!r}; `chaos-console tickets list --all` shows them", ExitCode.USAGE
-        )
+        raise CommandError(f"ticket {ticket!r} not found; see `chaos-console tickets list --all`", ExitCode.USAGE)
     return stored_ticket, await list_entries(db, stored_ticket.id)
 
 

@@ -43,16 +43,14 @@ _RESULT_WORDS = {True: "PASS", False: "FAIL", None: "NOT CHECKED"}
 
 @click.command()
 @click.argument("run_id", metavar="RUN")
-@click.option(
-    "--docker-host", metavar="URL", help="Use this address of the Docker engine, if it has changed since the run."
-)
-@click.option("--confirm", is_flag=True, help="If no check fails, confirm the rollback in your name in the audit log.")
+@click.option("--docker-host", metavar="URL", help="Docker engine address, if it changed since the run.")
+@click.option("--confirm", is_flag=True, help="If no check fails, sign off on the rollback in the audit log.")
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
 def verify(run_id: str, docker_host: str | None, confirm: bool, as_json: bool) -> int:
-    """Check that all is well again after a RUN. It is named by its id, or the beginning of it.
+    """Verify recovery after a RUN. RUN is an ID or ID prefix.
 
-    Checked are the cluster's components, leftovers of this console in it, error lines in its logs since the run began,
-    and the run's own files, rows and hashes. Exit 0 nothing failed, 1 something did, 5 its cluster is unreachable.
+    Checks cluster components, fault leftovers, errors logged since the run started, and the run's files, rows and
+    hashes. Exit 0 no failures, 1 a check failed, 5 cluster unreachable.
     """
     lines = run_async(query_database(lambda db: _check_run(db, run_id, docker_host)))
     failed = sum(x.passed is False for x in lines)
@@ -67,7 +65,7 @@ def verify(run_id: str, docker_host: str | None, confirm: bool, as_json: bool) -
             click.echo(f"{_RESULT_WORDS[x.passed]:<11}  {x.name:<14} {clean_line(x.message, 400)}")
         click.echo(f"{len(lines)} checks: {failed} failed, {unknown} not checked")
         if confirm:
-            click.echo("confirmed in the audit log" if is_confirmed else "not confirmed, as a check has failed")
+            click.echo("confirmed in the audit log" if is_confirmed else "not confirmed: a check failed")
     return ExitCode.CHECK_FAILED if failed else ExitCode.OK
 
 
@@ -82,7 +80,7 @@ async def _check_run(db: Database, run_id: str, docker_host: str | None) -> list
     run = await runs.find_run(db, run_id)
     begun = await started_runs.find_begun_run(db, run.id if run is not None else run_id)
     if run is None and begun is None:
-        raise CommandError(f"no run {run_id!r}; `chaos-console experiment runs` lists them", ExitCode.USAGE)
+        raise CommandError(f"run {run_id!r} not found; see `chaos-console experiment runs`", ExitCode.USAGE)
     lines = await check_evidence(db, run, begun)
 
     # A simulated cluster that a separate process serves can still be asked; an embedded one ended with its console.
@@ -90,7 +88,7 @@ async def _check_run(db: Database, run_id: str, docker_host: str | None) -> list
         begun.place.lab.startswith(EMBEDDED_PREFIX) if begun is not None else run is None or run.mode != "LIVE"
     )
     if has_lab_ended:
-        return [*lines, CheckResult("cluster", None, "it was simulated, and ended with its console")]
+        return [*lines, CheckResult("cluster", None, "the simulated cluster no longer exists")]
     return [*lines, *await _check_cluster(db, run, begun, docker_host)]
 
 
@@ -121,13 +119,13 @@ async def _check_session(
     actor = session.resources.actor
     assert actor is not None, "a session on an engine has an actor, if only to look"
     if begun is not None and begun.place.lab != actor.lab.id:
-        return [CheckResult("cluster", None, f"this is not the run's engine ({clean_line(begun.place.lab, 80)})")]
+        return [CheckResult("cluster", None, f"the run used a different engine ({clean_line(begun.place.lab, 80)})")]
     complete = await wait_until_observed(session)
     await session.wait_until(lambda: session.view().cluster.regions.total is not None, REGION_COUNT_TIMEOUT_S)
     cluster = session.view().cluster
     lines: list[Any] = check_cluster(cluster)
     if not complete:
-        lines.append(CheckResult("cluster", passed=False, message="not all components answered within 15 s"))
+        lines.append(CheckResult("cluster", passed=False, message="some components did not respond within 15s"))
     if run is not None:
         began = run.began_wall
     elif begun is not None:
@@ -139,5 +137,5 @@ async def _check_session(
         lines.append(await check_traces(db, actor.lab))
         lines += await check_logs(actor.lab, began, run.ended_wall if run is not None else now, now)
     except PlatformError as error:
-        raise CommandError(f"the engine cannot be asked: {error}", ExitCode.UNREACHABLE) from error
+        raise CommandError(f"failed to query the engine: {error}", ExitCode.UNREACHABLE) from error
     return lines

@@ -132,7 +132,7 @@ class Actor(LabControl):
             assert kind is not None, "it was planned by its kind"
             errors = await self._applier.apply_all(kind, plan, is_halted)
             if errors:
-                results = await self.revert_injections(ids, "it could not be applied")
+                results = await self.revert_injections(ids, "injection failed")
                 return Refusal(RefusalCode.NOT_APPLIED, f"{errors[0]}; {_describe_failed_start(results)}")
             return tuple(self.registry[i] for i in ids)
 
@@ -152,7 +152,7 @@ class Actor(LabControl):
         except (StorageError, OSError) as error:
             for injection in planned:
                 with contextlib.suppress(StorageError):
-                    await self.journal.move(injection, InjectionEvent.WITHDRAWN, "never begun")
+                    await self.journal.move(injection, InjectionEvent.WITHDRAWN, "never started")
                 self.registry.forget(injection.id)
             return Refusal(
                 RefusalCode.NO_JOURNAL,
@@ -243,5 +243,5 @@ def _is_stale(planned: Sequence[Injection] | Refusal) -> bool:
 def _describe_failed_start(results: Sequence[Revert]) -> str:
     worst = find_worst_outcome(results)
     if worst is Outcome.COMPLETE:
-        return "everything that was injected has been reverted"
-    return f"reverting what was injected: {worst.value}, {next(r.detail for r in results if r.outcome is worst)}"
+        return "all injected faults were reverted"
+    return f"revert: {worst.value}, {next(r.detail for r in results if r.outcome is worst)}"

@@ -60,7 +60,7 @@ class Applier:
             await apply_one(injection)
             if errors:
                 remaining_names = ", ".join(i.component for i in injections[number:])
-                return [f"{errors[0]}; {remaining_names}: left alone"] if remaining_names else errors
+                return [f"{errors[0]}; {remaining_names}: skipped"] if remaining_names else errors
         return []
 
     async def _apply(self, kind: FaultKind[Any, Any], injection: Injection, is_halted: Callable[[], bool]) -> None:
@@ -74,14 +74,14 @@ class Applier:
                 raise NotAppliedError("the kill switch was pressed")
             injection, call = await self._call_engine(kind, injection)
             if call.cancelled():
-                raise NotAppliedError(f"{injection.kind} on {injection.component} was cancelled")
+                raise NotAppliedError(f"{injection.kind} on {injection.component} was canceled")
             call.result()
             injection = await self._advance_state(injection, InjectionEvent.CALL_ANSWERED)
             effect = await self._wait_for_effect(kind, self._lab.at_host(injection.host), read_undo(injection))
             event = InjectionEvent.ENDED_ITSELF if kind.spec.momentary else InjectionEvent.EFFECT_FOUND
             await self._advance_state(injection, event, effect)
         except (PlatformError, StorageError, NoEffectError, TargetGoneError, TimeoutError) as error:
-            reason = str(error) or f"{self._lab.controller} did not answer in time"
+            reason = str(error) or f"{self._lab.controller} timed out"
             raise NotAppliedError(f"{injection.kind} on {injection.component}: {reason}") from error
         finally:
             self._registry.forget_ended_call(injection.id)

@@ -18,7 +18,7 @@ from console.util.structs import replace
 OFFERED_SHARE = 0.25  # of the present use: a process does with less by batching
 MIN_LOOPS_A_CORE = 2  # of the CPU limit: they use it up in half of each period
 # TiKV 8.5.7: with appends of 400 ms on a store that led half of the regions, the clients' latency stayed the same.
-HIDDEN_DISK = "Clients may not notice one slow disk at all, because the other replicas commit without it"
+HIDDEN_DISK = "One slow disk may have no client impact, because the other replicas commit without it"
 BYTES_PER_MIB = 1 << 20
 _SLOWING_FAULTS = (
     FaultWord.CPU,
@@ -76,7 +76,7 @@ def predict_effect(fault: Fault, params: Mapping[str, float], use: TargetUse) ->
     if fault.kind == FaultWord.DISK_SLOW and effect.text and use.capacity_bytes:
         effect = replace(effect, text=f"{effect.text}. {HIDDEN_DISK}")
     if use.leads_nothing and fault.kind in _SLOWING_FAULTS:
-        idle = f"{use.name} leads no region, so clients will hardly feel this"
+        idle = f"{use.name} has no region leaders, so expect little client impact"
         return Effect("; ".join(filter(None, (idle, effect.text))), is_felt=False, offer=effect.offer)
     return effect
 
@@ -93,11 +93,11 @@ def _compare_limit(fault: Fault, params: Mapping[str, float], component: str, us
     param = fault.params[0]
     present = f"{component} {usage:,.0f} {param.unit} now"
     if params[param.name] <= usage:
-        return Effect(f"{present}, so it will feel the limit")
+        return Effect(f"{present}, so it will hit the limit")
     two_digits = float(f"{usage * OFFERED_SHARE:.2g}")
     offered_value = max(param.low, two_digits // 1)
     if offered_value > usage:
-        return Effect(f"{present}, so no value is expected to have an effect; raise the load first", is_felt=False)
+        return Effect(f"{present}, so expect no effect at any value; increase the load first", is_felt=False)
     return Effect(f"{present}, so little or no effect is expected", is_felt=False, offer={param.name: offered_value})
 
 
@@ -110,12 +110,12 @@ def _predict_stress(fault: Fault, params: Mapping[str, float], use: TargetUse) -
     present = f"{use.name} may use {limit:g} of {use.cores} cores"
     needed_loops = math.ceil(limit * MIN_LOOPS_A_CORE)
     if use.cores < needed_loops:
-        return Effect(f"{present}, so no value is expected to have an effect; the fault `cpu` has one", is_felt=False)
+        return Effect(f"{present}, so expect no effect at any value; use the `cpu` fault", is_felt=False)
     if workers >= needed_loops:
-        return Effect(f"{present}, so it will feel {workers:g} loops, if the host has idle cores for them")
+        return Effect(f"{present}, so {workers:g} workers will slow it if the host has idle cores for them")
     offer = {"workers": float(min(2 * needed_loops, fault.params[0].high))}
     return Effect(
-        f"{present}, and {workers:g} loops leave it enough; little or no effect is expected", is_felt=False, offer=offer
+        f"{present}, and {workers:g} workers leave it enough; expect little or no effect", is_felt=False, offer=offer
     )
 
 
@@ -125,20 +125,20 @@ def _predict_fill(_fault: Fault, params: Mapping[str, float], use: TargetUse) ->
     size = params["megabytes"] * BYTES_PER_MIB
     free = use.free_bytes
     if use.capacity_bytes <= SMALL_VOLUME_BYTES:
-        reason = f"a store refuses writes only when its disk is full, and {MIN_FREE_MB} MB always stay free"
+        reason = f"a store rejects writes only when its disk is full, and {MIN_FREE_MB} MB is always left free"
         return Effect(
-            f"no value is expected to have an effect: with a capacity of {format_size(use.capacity_bytes)} {reason}",
+            f"expect no effect at any value: with a capacity of {format_size(use.capacity_bytes)} {reason}",
             is_felt=False,
         )
     reserve = find_reserve(use.capacity_bytes)
-    present = f"this fills {min(1.0, size / free):.0%} of the {format_size(free)} that {use.name} has free"
+    present = f"this fills {min(1.0, size / free):.0%} of the {format_size(free)} free on {use.name}"
     if free - size < reserve:
-        return Effect(f"{present}, so it will refuse writes within a minute")
+        return Effect(f"{present}, so it will reject writes within a minute")
     # The offer leaves a size halfway between the reserve of the store and what always has to stay free.
     left_bytes = (reserve + MIN_FREE_MB * BYTES_PER_MIB) / 2
     offer = {"megabytes": float(math.ceil((free - left_bytes) / BYTES_PER_MIB))}
     return Effect(
-        f"{present}, and it refuses writes only below {format_size(reserve)}; no effect is expected",
+        f"{present}, and it rejects writes only below {format_size(reserve)}; no effect is expected",
         is_felt=False,
         offer=offer,
     )

@@ -74,7 +74,7 @@ def describe_disarmed(reason: str) -> str:
 
     The reason comes last, because a screen cuts a long message.
     """
-    return f"the console is disarmed; arm it first with the key A or `chaos-console arm REASON` (cause: {reason})"
+    return f"the console is disarmed; press A or run `chaos-console arm REASON` (cause: {reason})"
 
 
 def _check_read_only(situation: GuardInput) -> str | None:
@@ -86,15 +86,13 @@ def _check_armed(situation: GuardInput) -> str | None:
 
 
 def _check_journal_writable(situation: GuardInput) -> str | None:
-    reason = f"the journal cannot be written ({situation.unwritable}), so a fault could not be reverted after a crash"
+    reason = f"the journal is not writable ({situation.unwritable}), so a fault could not be reverted after a crash"
     return reason if situation.unwritable else None
 
 
 def _check_availability(situation: GuardInput) -> str | None:
     return (
-        None
-        if situation.availability.ok
-        else f"{situation.fault.kind} cannot work here: {situation.availability.reason}"
+        None if situation.availability.ok else f"{situation.fault.kind} is unavailable: {situation.availability.reason}"
     )
 
 
@@ -103,7 +101,7 @@ def _check_any_target(situation: GuardInput) -> str | None:
     return (
         None
         if situation.targets
-        else f"{situation.selector!r} selects nothing in this project; there are: {candidate_names or 'none'}"
+        else f"{situation.selector!r} matches no target in this project; available: {candidate_names or 'none'}"
     )
 
 
@@ -115,7 +113,7 @@ def describe_forbidden(instances: Sequence[InstanceFacts], targets: Sequence[Ins
     """
     for instance in instances:
         if instance.labels.get(ENVIRONMENT_LABEL, "").strip().lower() in ("production", "prod"):
-            return f"{instance.service} is labelled {ENVIRONMENT_LABEL}=production; nothing is ever injected there"
+            return f"{instance.service} is labeled {ENVIRONMENT_LABEL}=production; fault injection is forbidden"
     unlabelled_services = [t.service for t in targets if t.labels.get(ALLOW_LABEL, "").strip().lower() != "true"]
     return f"{', '.join(unlabelled_services)}: {missing}" if unlabelled_services else ""
 
@@ -133,18 +131,16 @@ def _check_target_role(situation: GuardInput) -> str | None:
     wrong = [t for t in situation.targets if t.role not in roles]
     if wrong:
         fits = " or ".join(situation.fault.target_words)
-        return f"{situation.fault.kind} works on a {fits}; {wrong[0].service} is a {wrong[0].role.value}"
+        return f"{situation.fault.kind} requires a {fits}; {wrong[0].service} is a {wrong[0].role.value}"
     if stranger := next(
         (t for t in situation.targets if t.running and is_stranger(situation.cluster, t.service)), None
     ):
-        return f"PD does not list {stranger.service}, so it is no member of this cluster"
+        return f"{stranger.service} is not a cluster member: PD does not list it"
     if situation.fault.majority:
         group = [c for role in roles for c in _list_voters(situation, role)]
         majority = len(group) // 2 + 1
         if len(situation.targets) < majority:
-            return (
-                f"{situation.fault.kind} needs {majority} of {len(group)} targets at once; use the selector 'majority'"
-            )
+            return f"{situation.fault.kind} requires {majority} of {len(group)} targets; use the selector 'majority'"
     return None
 
 
@@ -154,17 +150,15 @@ def _check_network_owner(situation: GuardInput) -> str | None:
         return None
     for target in situation.targets:
         if target.network_mode == "host":
-            return (
-                f"{target.service} has the network of its host: {situation.fault.kind} would affect the whole machine"
-            )
+            return f"{target.service} uses host networking: {situation.fault.kind} would affect the entire host"
         owner_id = target.network_mode.removeprefix("container:")
         if owner_id != target.network_mode:
             owner = next(
                 (c.service for c in situation.instances if c.id == owner_id or c.name == owner_id), owner_id[:12]
             )
-            return f"{target.service} has the network of {owner}: {situation.fault.kind} would affect both"
+            return f"{target.service} shares a network namespace with {owner}: {situation.fault.kind} would affect both"
         if not target.networks:
-            return f"{target.service} is on no network, so there is none to disrupt"
+            return f"{target.service} is not connected to any network"
     return None
 
 
@@ -178,7 +172,7 @@ def describe_wrong_parameter(fault: Fault, given_values: Mapping[str, float]) ->
     for name, value in given_values.items():
         if name not in parameters:
             takes = ", ".join(parameters) or "none"
-            return f"{fault.kind} has no parameter {name!r} (it takes: {takes})"
+            return f"{fault.kind} has no parameter {name!r} (available: {takes})"
         if not math.isfinite(value):
             return f"{name} is not a number"
         if message := parameters[name].check(value):
@@ -193,13 +187,13 @@ def _check_duration(situation: GuardInput) -> str | None:
 def describe_wrong_duration(seconds: float) -> str | None:
     """Return a message about a duration that no fault may have, or None."""
     if not math.isfinite(seconds) or not MIN_DURATION_S <= seconds <= MAX_DURATION_S:
-        return f"a duration of {seconds:g} s is outside {MIN_DURATION_S:g} to {MAX_DURATION_S:g} s"
+        return f"duration must be {MIN_DURATION_S:g}s to {MAX_DURATION_S:g}s, got {seconds:g}s"
     return None
 
 
 def _check_running(situation: GuardInput) -> str | None:
     down_targets = [t for t in situation.targets if not t.running or t.paused]
-    return f"{down_targets[0].service} is {down_targets[0].state_text} already" if down_targets else None
+    return f"{down_targets[0].service} is already {down_targets[0].state_text}" if down_targets else None
 
 
 def _check_stuck_injections(situation: GuardInput) -> str | None:
@@ -241,7 +235,9 @@ def _check_blast_radius(situation: GuardInput) -> str | None:
     after = len(faulted_ids | {t.id for t in at_once})
     if after > situation.limit:
         already = f" ({len(faulted_ids)} already faulted)" if faulted_ids else ""
-        return f"{pluralize(after, 'target')} would have a fault{already}; the blast radius is {situation.limit}"
+        return (
+            f"{pluralize(after, 'target')} would have a fault{already}; the limit is {situation.limit} (`safety.limit`)"
+        )
     return None
 
 
@@ -252,10 +248,10 @@ def _check_monitoring(situation: GuardInput) -> str | None:
         max_age_s = MAX_MISSED_PERIODS * (source.period_s or DEFAULT_PERIOD_S) + LATE_ANSWER_S
         if source.ok and situation.now - source.at <= max_age_s:
             continue
-        reason = source.error or f"no data for {situation.now - source.at:.0f} s"
-        return f"monitoring is stale ({source.name}: {reason}); faults are injected only into a monitored cluster"
+        reason = source.error or f"no data for {situation.now - source.at:.0f}s"
+        return f"monitoring is stale ({source.name}: {reason}); fault injection requires monitoring"
     if not any(map(is_instance_source, situation.cluster.sources)):
-        return "monitoring has not begun; faults are injected only into a monitored cluster"
+        return "monitoring has not started; fault injection requires monitoring"
     return None
 
 
@@ -282,18 +278,16 @@ def _check_last_replicas(situation: GuardInput, targets: Sequence[InstanceFacts]
     for region, holders in sorted(holders_by_region.items()):
         if target_stores & holders and len(holders - target_stores) < majority:
             other_count = len(holders_by_region) - 1
-            detail = f" (and {other_count} more regions are short of replicas)" if other_count else ""
+            detail = f" ({other_count} more regions are under-replicated)" if other_count else ""
             return (
                 f"region {region} has {len(holders)} of {replicas} replicas up to date, on "
-                f"{', '.join(sorted(holders))}: without {', '.join(sorted(target_stores & holders))} it "
-                f"loses its majority{detail}"
+                f"{', '.join(sorted(holders))}: without {', '.join(sorted(target_stores & holders))} it loses "
+                f"quorum{detail}"
             )
     if target_stores and situation.placement.doubt:
-        return f"{situation.placement.doubt}: a region may lose its majority without {', '.join(sorted(target_stores))}"
+        return f"{situation.placement.doubt}: a region may lose quorum without {', '.join(sorted(target_stores))}"
     if target_stores and situation.shortage.unread:
-        return (
-            f"{situation.shortage.unread}: one of them may lose its majority without {', '.join(sorted(target_stores))}"
-        )
+        return f"{situation.shortage.unread}: one of them may lose quorum without {', '.join(sorted(target_stores))}"
     return None
 
 
@@ -313,13 +307,13 @@ def _check_majority(situation: GuardInput, targets: Sequence[InstanceFacts], rol
         if votes and layout.count_among(target_names) and layout.count_among(lost_voters) > spare:
             already_lost = sorted(lost_voters - target_names)
             verb = "is" if len(already_lost) == 1 else "are"
-            already = f"; {', '.join(already_lost)} {verb} lost already" if already_lost else ""
+            already = f"; {', '.join(already_lost)} {verb} already down" if already_lost else ""
             subject = "any region" if role is Role.STORE else role.name
             if unlisted_text := describe_unlisted(situation.cluster, role):
                 already += f"; {unlisted_text}"
             return (
-                f"{', '.join(sorted(target_names))}: {subject} would lose its majority; at most {spare} of "
-                f"{votes} may be lost{already}"
+                f"{', '.join(sorted(target_names))}: {subject} would lose quorum; at most {spare} of {votes} may be "
+                f"lost{already}"
             )
     return None
 
@@ -371,17 +365,17 @@ REFUSAL_CODES = tuple(code.value for code, _ in GUARD_RULES)
 def describe_quorum_effect(situation: GuardInput) -> str:
     """Return one sentence for the preview: whether PD and the regions keep their majority."""
     if not situation.fault.removes_target or not situation.targets:
-        return "no majority is touched"
+        return "quorum is unaffected"
     # The preview names a lost majority even where the request allows that.
     if message := _check_quorum(replace(situation, allow_quorum_loss=False)):
         return message
     if situation.fault.one_by_one:
-        return "one at a time; the majority holds"
+        return "one at a time; quorum holds"
     parts = []
     for role in VOTING_ROLES:
         target_names = {t.service for t in situation.targets if t.role is role}
         if target_names:
             voters = len(_list_voters(situation, role))
             staying_count = voters - len(_find_lost_voters(situation, role) | target_names)
-            parts.append(f"{staying_count} of {voters} {role.plural} stay")
-    return "; ".join(parts) + "; the majority holds" if parts else "no majority is touched"
+            parts.append(f"{staying_count} of {voters} {role.plural} remain")
+    return "; ".join(parts) + "; quorum holds" if parts else "quorum is unaffected"

@@ -123,16 +123,14 @@ class InjectionPlanner:
         """Return the effect on the target that will feel it least. Raises PlatformError."""
         stores = sum(c.role is Role.STORE for c in situation.instances)
         if situation.fault.kind == FaultWord.SHUFFLE_REGION and stores <= situation.placement.fewest_voters:
-            return Effect(
-                f"No effect is to be expected: each of the {stores} stores holds every region.", is_felt=False
-            )
+            return Effect(f"No effect expected: each of the {stores} stores holds every region.", is_felt=False)
         if (
             len(situation.targets) == len(situation.far_side) == 1
             and stores > 2
             and situation.targets[0].role is Role.STORE
         ):
             return Effect(
-                "Usually nothing shows: both sides reach the other stores, so every region has a majority.",
+                "Usually no symptoms: both sides reach the other stores, so every region keeps quorum.",
                 is_felt=False,
             )
         effects = []
@@ -162,7 +160,7 @@ class InjectionPlanner:
         except (PlatformError, StorageError) as error:
             return Refusal(
                 RefusalCode.CANNOT_CHECK,
-                f"the state of the cluster could not be read, so nothing was injected: {error}",
+                f"failed to read cluster state, so nothing was injected: {error}",
             )
         refusal = guard.find_refusal(situation)
         if refusal is not None:
@@ -182,9 +180,9 @@ class InjectionPlanner:
     def _refuse_unknown_kind(self, kind: str) -> Refusal:
         if kind in FAULTS:
             reason = self._platform.missing[kind]
-            return Refusal(RefusalCode.UNAVAILABLE, f"{kind} cannot be had here: {reason}")
+            return Refusal(RefusalCode.UNAVAILABLE, f"{kind} is unavailable: {reason}")
         return Refusal(
-            RefusalCode.UNKNOWN_KIND, f"there is no fault kind {kind!r}; there are: {', '.join(sorted(self._kinds))}"
+            RefusalCode.UNKNOWN_KIND, f"unknown fault type {kind!r}; available: {', '.join(sorted(self._kinds))}"
         )
 
     async def _close_removed(self) -> None:

@@ -28,7 +28,7 @@ T = TypeVar("T")
 LabT = TypeVar("LabT", bound=Lab)
 NOT_IN_SCRATCH = Availability(
     ok=False,
-    reason="it can destroy data, so it is offered only in a scratch lab, which the console has made for itself",
+    reason="it can destroy data, so it requires a scratch lab",
     remedy="chaos-console up --scratch",
 )
 _ROLES_BY_CUT: Mapping[str, tuple[Role, ...]] = {
@@ -103,7 +103,7 @@ class NotConfirmedError(PlatformError):
     """The platform has accepted a revert, but does not say that the fault has ended."""
 
     def __init__(self, reason: str) -> None:
-        super().__init__(f"asked, not confirmed: {reason}")
+        super().__init__(f"requested but not confirmed: {reason}")
 
 
 class RevertUnderWayError(PlatformError):
@@ -277,14 +277,14 @@ async def find_lost_effect(kind: FaultKind[LabT, UndoT], lab: LabT, undo: UndoT)
     try:
         await kind.check_effect(lab, undo)
     except NoEffectError as error:
-        return f"something else has undone it: {error}"
+        return f"it was reverted externally: {error}"
     return ""
 
 
 async def find_restart(lab: Lab, undo: InstanceUndo) -> str:
     """Return the end of a fault that a new process of its target does not have; see `FaultKind.find_end`."""
     facts = await require_instance(lab, undo)
-    return f"{facts.service} was started anew" if facts.running and facts.started_at != undo["started_at"] else ""
+    return f"{facts.service} was restarted" if facts.running and facts.started_at != undo["started_at"] else ""
 
 
 async def _read_start_on_pd_clock(lab: Lab, facts: InstanceFacts) -> float | None:
@@ -303,13 +303,13 @@ async def _read_start_on_pd_clock(lab: Lab, facts: InstanceFacts) -> float | Non
 async def _check_with_pd(lab: Lab, facts: InstanceFacts) -> Check:
     row = await lab.pd_queries.find_store(facts.service)
     if row is None:
-        return Check(ok=True, message=f"PD's state of {facts.service} could not be read, so it was not checked")
+        return Check(ok=True, message=f"failed to read {facts.service}'s state from PD; not checked")
     beat_ns = parse_int(row["last_heartbeat"])
     heard_at = beat_ns / 1e9 if beat_ns else None
     signs = StoreSigns(str(row["state"]), await _read_start_on_pd_clock(lab, facts), heard_at)
     if missing := find_missing_sign(signs):
         return Check(ok=False, message=f"{facts.service}: {missing}", final=False)
-    heard = f", heard at {datetime.fromtimestamp(signs.heard_at, UTC):%H:%M:%S}Z" if signs.heard_at else ""
+    heard = f", last heartbeat {datetime.fromtimestamp(signs.heard_at, UTC):%H:%M:%S}Z" if signs.heard_at else ""
     return Check(ok=True, message=f"PD reports {facts.service} as {signs.pd_state}{heard}")
 
 

@@ -191,7 +191,7 @@ class Lab(ABC):
             return host, port
         if instance.own_addresses:
             return instance.own_addresses[0], port
-        raise PlatformError(f"{instance.service} neither publishes its port {port} nor has an address here")
+        raise PlatformError(f"{instance.service} does not publish port {port} and has no reachable address")
 
     def load_tls(self, settings: Settings) -> TlsAccess:
         """Return the certificates for `open_port`, in a context that no other client shares. Raises TlsError."""
@@ -201,7 +201,7 @@ class Lab(ABC):
         """Return the facts of an instance, and the platform's whole description of it."""
         facts = await self.inspect_instance(instance)
         if facts is None:
-            raise PlatformError(f"there is no container {instance[:12]}", 404)
+            raise PlatformError(f"container {instance[:12]} not found", 404)
         return facts, to_builtins(facts)
 
     async def repair_instance(self, repair: str, instance: InstanceFacts) -> str:
@@ -216,7 +216,7 @@ class Lab(ABC):
             "restart": partial(control.restart, grace_s=GRACE_S),
         }
         if repair not in calls:
-            raise PlatformError(f"{repair} {instance.service}: not possible here")
+            raise PlatformError(f"{repair} {instance.service}: not supported")
         await calls[repair](instance.id)
         return f"{repair} {instance.service}: done"
 
@@ -234,7 +234,7 @@ class Lab(ABC):
 
     async def execute(self, instance: str, command: list[str]) -> tuple[int, str]:
         """Run a command in a running instance, if `can_execute`. Returns its exit code and output."""
-        raise PlatformError("the console runs no commands in containers on this platform")
+        raise PlatformError("container exec is not supported on this platform")
 
     async def list_machines(self) -> list[Machine]:
         """Return the machines that the instances run on."""
@@ -315,13 +315,13 @@ class Lab(ABC):
         path = instance.role.traits.path
         base = self.build_url(instance, port) if port else None
         if base is None:
-            return True, f"{instance.service}: no health port that can be reached from here, not checked"
+            return True, f"{instance.service}: no reachable health port, not checked"
         response = await self.pd.request_member(instance.service, base, "GET", path)
         if response.status == PROXY_FORBIDS:
-            return True, f"{instance.service}: no right to ask its health port, not checked"
+            return True, f"{instance.service}: no permission to query its health port, not checked"
         if not response.status:
-            return False, f"{instance.service} does not answer {path}"
-        return response.status < 500, f"{instance.service} answers {path} with {response.status}"
+            return False, f"{instance.service} is not responding on {path}"
+        return response.status < 500, f"{instance.service} returned {response.status} for {path}"
 
     async def _list_members(self) -> dict[str, str]:
         """Return the base addresses of the running PD members."""

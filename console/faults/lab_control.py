@@ -72,7 +72,7 @@ class Preflights:
                     return NOT_IN_SCRATCH
                 return await kind.check_availability(self._lab.at_host(host))
         except (PlatformError, TimeoutError) as error:
-            reason = str(error) or f"{self._lab.controller} did not answer in time"
+            reason = str(error) or f"{self._lab.controller} timed out"
             return _FailedPreflight(ok=False, reason=f"preflight failed: {reason}")
 
 
@@ -187,7 +187,7 @@ class LabControl:
         self._disarmed_by = arming.who if arming.disarmed else ""
         is_new = self.lab.id.startswith(EMBEDDED_PREFIX)  # an embedded cluster is new, so nothing is left in it
         if damages and not is_new:
-            self._disarm_reason = f"{damages[-1]}; look at the cluster, then arm"
+            self._disarm_reason = f"{damages[-1]}; check the cluster, then arm"
             self._disarmed_by = ""
         await self.registry.read_journal()
 
@@ -205,7 +205,7 @@ class LabControl:
     async def arm(self, reason: str) -> Refusal | None:
         """Allow injections again. A reason is required; stuck injections stay stuck."""
         if not reason.strip():
-            return Refusal(RefusalCode.NO_REASON, "arming needs a reason; it goes to the audit log")
+            return Refusal(RefusalCode.NO_REASON, "arming requires a reason for the audit log")
         if self.read_only:
             return Refusal(RefusalCode.READ_ONLY, f"this console is read-only: {self.read_only}")
         try:

@@ -88,7 +88,7 @@ async def set_load(lab: Lab, on: bool, live_injections: Sequence[Injection]) -> 
     if generator.labels.get(ALLOW_LABEL, "").lower() != "true":
         return False, f"{generator.service}: {lab.missing_permission}"
     if any(generator.id == t.container_id for i in live_injections for t in i.targets):
-        return False, f"{generator.service} has an injection; revert it first"
+        return False, f"{generator.service} has an active fault; revert it first"
     if on and not generator.running:
         await lab.find_control(generator.id).start(generator.id)
     elif not on and generator.running:

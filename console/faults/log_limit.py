@@ -41,9 +41,9 @@ async def plan_log_limit(
     if not entries:
         return {}
     if entries < MIN_ENTRIES or any(target.role is not Role.STORE for target in targets):
-        raise PlatformError(f"{LOG_LIMIT} is for a store, and is 0 or at least {MIN_ENTRIES} entries")
+        raise PlatformError(f"{LOG_LIMIT} applies only to stores and must be 0 or at least {MIN_ENTRIES} entries")
     if other_injection := next((i for i in live_injections if LOG_LIMIT in i.undo), None):
-        raise PlatformError(f"injection {other_injection.id} has shortened the Raft logs already")
+        raise PlatformError(f"injection {other_injection.id} already lowered the Raft log limit")
     absent = {target.service for target in targets}
     stores = [c for c in await lab.list_reachable() if c.role is Role.STORE and c.running and not c.paused]
     await require_volatile_settings(lab, (store for store in stores if store.service not in absent))
@@ -56,7 +56,7 @@ def describe_log_limit(undo: SettingsUndo) -> list[str]:
     """Return what the revert does about the limit, for the preview."""
     if LOG_LIMIT not in undo:
         return []
-    return [f"the other stores' {STORE_SETTING} is as before, and the result says whether a snapshot was sent"]
+    return [f"{STORE_SETTING} is restored on the other stores, and the result shows whether a snapshot was sent"]
 
 
 async def shorten_logs(lab: Lab, undo: SettingsUndo) -> None:
@@ -93,7 +93,7 @@ async def describe_snapshots(lab: Lab, undo: SettingsUndo, service: str, wait_s:
             if error.retryable and read_loop_time() < deadline:
                 await asyncio.sleep(SNAPSHOT_POLL_S)
                 continue
-            return f"it is not known whether a snapshot was sent: {error}"
+            return f"failed to check whether a snapshot was sent: {error}"
         has_settled = gains.get(service) and gains == before
         if has_settled or read_loop_time() >= deadline:
             break
@@ -102,13 +102,10 @@ async def describe_snapshots(lab: Lab, undo: SettingsUndo, service: str, wait_s:
     applied_count = gains.pop(service, 0)
     sent_text = pluralize(sum(gains.values()), "snapshot")
     if applied_count or any(gains.values()):
-        return (
-            f"by their own counters the other stores have sent {sent_text} so far, "
-            f"and {service} has applied {applied_count}"
-        )
+        return f"metrics show the other stores have sent {sent_text} so far, and {service} has applied {applied_count}"
     return (
-        f"no snapshot was sent within {wait_s:.0f} s of the return of {service}: "
-        f"that takes well over {plan['entries']} writes to one region while it is away"
+        f"no snapshot was sent within {wait_s:.0f}s of {service} rejoining: that requires well over {plan['entries']} "
+        "writes to one region while it is down"
     )
 
 
@@ -132,7 +129,7 @@ async def _read_count(lab: Lab, store: InstanceFacts, is_absent: bool) -> Snapsh
 async def _read_limit(lab: Lab, store: InstanceFacts) -> int:
     limit = parse_int((await read_raft_settings(lab, store)).get(STORE_SETTING))
     if not limit:
-        raise PlatformError(f"{store.service} does not tell its {STORE_SETTING}, so that could not be restored")
+        raise PlatformError(f"{store.service} does not report {STORE_SETTING}, so it could not be restored")
     return limit
 
 

@@ -21,7 +21,7 @@ from .kind import Check, FaultKind, InjectionSpec, NoEffectError, TargetGoneErro
 from .lab import Lab, read_loop_time
 from .platform import get_platform
 
-NEEDS_OWN_LOAD = "it needs the console's own load; start that with `y` or `chaos-console load`"
+NEEDS_OWN_LOAD = "it requires the built-in workload; press `y` or run `chaos-console load`"
 OBEY_TIMEOUT_S = 30.0  # A second client is a new process, and the machine may be busy.
 POLL_S = 0.1
 
@@ -80,17 +80,17 @@ class OwnLoadKind(FaultKind[Lab, OwnLoadUndo]):
         try:
             _open_files(lab, undo).write_fault(fault)
         except OSError as error:
-            raise PlatformError(f"the load cannot be told: {error}") from error
+            raise PlatformError(f"failed to signal the workload: {error}") from error
         deadline = read_loop_time() + OBEY_TIMEOUT_S
         while not _is_in_force(lab, undo):
             if read_loop_time() > deadline:
-                raise PlatformError(f"the load did not obey within {OBEY_TIMEOUT_S:g} s")
+                raise PlatformError(f"the workload did not respond within {OBEY_TIMEOUT_S:g}s")
             await asyncio.sleep(POLL_S)
 
     async def check_effect(self, lab: Lab, undo: OwnLoadUndo) -> str:
         if not _is_in_force(lab, undo):
-            raise NoEffectError("the load works as usual")
-        return "a second client is at work" if undo["threads"] else "the load sends nothing"
+            raise NoEffectError("the workload is unaffected")
+        return "a second client is running" if undo["threads"] else "the workload is paused"
 
     async def find_end(self, lab: Lab, undo: OwnLoadUndo) -> str:
         return await find_lost_effect(self, lab, undo)
@@ -99,17 +99,15 @@ class OwnLoadKind(FaultKind[Lab, OwnLoadUndo]):
         try:
             _open_files(lab, undo).remove_fault(undo["id"])
         except OSError as error:
-            raise PlatformError(f"the load cannot be told: {error}") from error
+            raise PlatformError(f"failed to signal the workload: {error}") from error
 
     async def verify(self, lab: Lab, undo: OwnLoadUndo) -> list[Check]:
         if _is_in_force(lab, undo):
-            return [Check(ok=False, message=f"the load still carries out {self.spec.kind}", final=False)]
-        return [
-            Check(ok=True, message="the second client is gone" if undo["threads"] else "the load sends requests again")
-        ]
+            return [Check(ok=False, message=f"{self.spec.kind} is still active in the workload", final=False)]
+        return [Check(ok=True, message="the second client is gone" if undo["threads"] else "the workload has resumed")]
 
     def describe_revert(self, undo: OwnLoadUndo) -> str:
-        return "the second client is ended" if undo["threads"] else "the load is told to go on"
+        return "stopping the second client" if undo["threads"] else "resuming the workload"
 
 
 class SecondClientKind(OwnLoadKind):
@@ -132,16 +130,16 @@ def _is_in_force(lab: Lab, undo: OwnLoadUndo) -> bool:
     """Return whether the load reports that it carries out this fault. Raises TargetGoneError."""
     heartbeat = _open_files(lab, undo).read_heartbeat()
     if heartbeat is None or heartbeat.state.run != undo["run"]:
-        raise TargetGoneError("the load has ended, and the fault with it")
+        raise TargetGoneError("the workload stopped, which ended the fault")
     return bool(heartbeat.fault == undo["id"])
 
 
-_SECOND_PROCESS = "a second process of the console's load, which uses at most one core"
+_SECOND_PROCESS = "a second built-in workload process (one core at most)"
 OWN_LOAD_KINDS: Mapping[str, FaultKind[Any, Any]] = {
     kind.spec.kind: kind
     for kind in (
         SecondClientKind(FAULTS[FaultWord.OVERLOAD].with_mechanism(f"{_SECOND_PROCESS}, with many threads")),
         SecondClientKind(FAULTS[FaultWord.HOT_KEYS].with_mechanism(f"{_SECOND_PROCESS}, on one record")),
-        OwnLoadKind(FAULTS[FaultWord.CLIENT_PAUSED].with_mechanism("the console's load sends and reports nothing")),
+        OwnLoadKind(FAULTS[FaultWord.CLIENT_PAUSED].with_mechanism("pause the built-in workload and its reporting")),
     )
 }

@@ -54,9 +54,9 @@ class PdQueries:
         """Return the stores that hold a peer of the region, and its leader, by service name. Raises PlatformError."""
         response = await self._request_pd(f"/region/id/{region}")
         if response is None:
-            raise PlatformError("no PD member answers, so the region cannot be located")
+            raise PlatformError("failed to locate the region: no PD member is responding")
         if not isinstance(response, dict) or response.get("id") != region:  # PD answers with id 0 for an unknown region
-            raise PlatformError(f"PD knows no region {region}")
+            raise PlatformError(f"region {region} not found in PD")
         names = {s["id"]: s["component"] for s in await self.list_stores()}
         holders = [names.get(p.get("store_id"), "") for p in response.get("peers") or () if isinstance(p, dict)]
         leader = response.get("leader") or {}
@@ -115,7 +115,7 @@ class PdQueries:
         if len(numbers) == 1:
             return int(numbers[0])
         known_addresses = ", ".join(sorted(str(row["addr"]) for row in rows)) or "none"
-        raise PlatformError(f"PD knows no store at {component} (it knows: {known_addresses})")
+        raise PlatformError(f"PD has no store at {component} (known: {known_addresses})")
 
     async def read_placement(self) -> Placement:
         """Return the voters that PD gives a region. While no member answers, return what PD said last."""
@@ -128,7 +128,7 @@ class PdQueries:
         try:
             self._placement = await self._read_rules() if has_rules else Placement.from_count(replicas)
         except ResponseError as error:
-            return Placement.from_count(replicas, f"PD's placement rules cannot be read ({error})")
+            return Placement.from_count(replicas, f"failed to read PD placement rules ({error})")
         return self._placement
 
     async def _read_rules(self) -> Placement:
@@ -164,7 +164,7 @@ class PdQueries:
         )
         names = {s["id"]: s["component"] for s in await self.list_stores()} if regions else {}
         if regions and not names:
-            unread = unread or "PD does not say where its stores are"
+            unread = unread or "PD did not report store addresses"
         holders = {r: frozenset(names.get(s, f"store {s}") for s in stores) for r, stores in regions.items()}
         return ReplicaShortage(holders, unread)
 

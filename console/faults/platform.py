@@ -23,7 +23,7 @@ from .kind import FaultKind, LabT
 from .lab import Lab
 from .scratch.host import ScratchHost
 
-NOT_OFFERED = "the platform of this cluster has no way to cause it"
+NOT_OFFERED = "this platform does not support it"
 
 
 class LabSelector(Struct, frozen=True):
@@ -57,9 +57,9 @@ class Orphan(Struct, frozen=True):
     def __str__(self) -> str:
         description = {
             "helper": f"helper container {self.name}",
-            "rules": f"rules of this console in the network namespace of {self.name}",
-            "qdisc": f"a queueing discipline of this console on {self.name}",
-            "file": f"a fill file of this console on the volume of {self.name}",
+            "rules": f"fault rules in the network namespace of {self.name}",
+            "qdisc": f"a fault qdisc on {self.name}",
+            "file": f"a fill file on {self.name}'s volume",
             "object": f"the Chaos Mesh object {self.name}",
             "unseen": self.name,
         }[self.what]
@@ -81,9 +81,9 @@ def describe_sweep(swept: Iterable[tuple[Orphan, str]]) -> list[tuple[str, bool]
             unseen[orphan.unchecked_reason].append(orphan.name)
         else:
             end = f"not removed: {error}" if error else "removed"
-            messages.append((f"found {orphan}, which no live injection needs; {end}", bool(error)))
+            messages.append((f"found {orphan}, not used by any active injection; {end}", bool(error)))
     places = ((f"{', '.join(names)}, which could not be checked: {reason}") for reason, names in unseen.items())
-    return [*messages, *((f"rules or files of this console may be left in {place}", True) for place in places)]
+    return [*messages, *((f"fault rules or files may remain in {place}", True) for place in places)]
 
 
 class Platform(ABC, Generic[LabT]):
@@ -126,7 +126,7 @@ class Platform(ABC, Generic[LabT]):
 
     def open_simulated(self, lab_id: str, address: str, project: str) -> LabT:
         """Return the lab that the simulator serves at an address. Raises OpenError."""
-        raise OpenError("the simulator does not serve this platform", ExitCode.USAGE)
+        raise OpenError("the simulator does not support this platform", ExitCode.USAGE)
 
     async def log_in(self, address: str) -> None:
         """Ask the operator for credentials while the terminal is still free. Raises PlatformError."""
@@ -183,4 +183,4 @@ def find_platform(address: str) -> Platform[Any]:
         if platform.owns(address):
             return platform
     scheme = clean_line(address.partition("://")[0], 40)
-    raise PlatformError(f"no platform has addresses that begin with {scheme}://; there are: {', '.join(names)}")
+    raise PlatformError(f"unknown platform scheme {scheme}://; available: {', '.join(names)}")

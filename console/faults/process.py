@@ -247,11 +247,9 @@ class Pause(ProcessKind):
         """
         facts = await require_instance(lab, undo)
         if facts.started_at != undo["started_at"] and not facts.paused:
-            raise TargetGoneError(f"the process that was frozen in {undo['name']} is gone: the container was restarted")
+            raise TargetGoneError(f"the paused process in {undo['name']} is gone: the container was restarted")
         if not facts.running:
-            raise TargetGoneError(
-                f"the process that was frozen in {undo['name']} is gone: {facts.state_text}, not by this console"
-            )
+            raise TargetGoneError(f"the paused process in {undo['name']} is gone: {facts.state_text} (external cause)")
         return facts
 
     def describe_revert(self, undo: ProcessUndo) -> str:
@@ -267,7 +265,7 @@ class CrashLoop(Kill):
         times = int(spec.params["times"])
         every = spec.params["every"]
         if times * every > spec.duration_s:
-            raise PlatformError(f"{times} deaths every {every:g} s do not fit into {spec.duration_s:g} s")
+            raise PlatformError(f"{times} kills at {every:g}s intervals do not fit in {spec.duration_s:g}s")
         return await super().plan(lab, target, spec)
 
     async def send_signal(self, lab: Lab, undo: ProcessUndo) -> None:
@@ -300,10 +298,10 @@ class RollingRestart(Restart):
         while missing := await recovery.find_missing():
             if read_loop_time() > deadline:
                 raise NoEffectError(
-                    f"{undo['service']} has not recovered within {RECOVERY_TIMEOUT_S:g} s: {missing}{note}"
+                    f"{undo['service']} has not recovered within {RECOVERY_TIMEOUT_S:g}s: {missing}{note}"
                 )
             if not note and recovery.is_client_stuck() and await _restart_client(lab):
-                note = "; the load generator did not reconnect and was started again"
+                note = "; the load generator did not reconnect and was restarted"
                 deadline = read_loop_time() + RECOVERY_TIMEOUT_S
             await asyncio.sleep(POLL_S)
         return f"{effect}; it has recovered{note}"
@@ -354,7 +352,7 @@ class _Recovery:
             self._leaders_since = now
         if leaders >= RECOVERED_SHARE * before or now - self._leaders_since > BALANCED_S:
             return ""
-        return f"it leads {leaders} regions, {before} before"
+        return f"it leads {leaders} regions (baseline {before})"
 
     async def _find_missing_clients(self) -> str:
         before = float(self._undo["client_rate"])
@@ -373,7 +371,7 @@ class _Recovery:
                 self._stuck_since = None
             elif self._stuck_since is None:
                 self._stuck_since = read_loop_time()
-        return f"the clients do {rate or 0:.0f} operations/s, {before:.0f} before"
+        return f"throughput is {rate or 0:.0f} ops/s (baseline {before:.0f})"
 
 
 _CLASS_BY_WORD: Mapping[FaultWord, type[ProcessKind]] = {

@@ -37,15 +37,15 @@ async def find_short_regions(pd: PdClient) -> tuple[dict[int, frozenset[int]], s
         path = f"/regions/check/{check}"
         response = await pd.request_any("GET", path, api=PD_API, count_only=True)
         if not response.ok:
-            return short_regions, f"PD does not say which regions lack a replica ({response.failure})"
+            return short_regions, f"failed to list under-replicated regions from PD ({response.failure})"
         try:
             count = reduce_count(response.body)
             if count > MAX_REGIONS_READ:
-                unread = f"{count:,} regions lack a replica ({check}), too many to read one by one"
+                unread = f"{count:,} regions are under-replicated ({check}), too many to inspect"
                 continue
             if count and not response.body.get("regions"):  # only the count was read of a longer list
                 response = await pd.request_any("GET", path, api=PD_API)
             short_regions.update(map_healthy_voters(response.body if response.ok else None))
         except ResponseError:
-            unread = unread or f"PD's list of regions that lack a replica ({check}) cannot be read"
+            unread = unread or f"failed to read under-replicated regions from PD ({check})"
     return short_regions, unread

@@ -38,8 +38,8 @@ VERIFY_TIMEOUT_S = 40.0  # a store's first heartbeat after a start may take 10 s
 STABLE_S = 2.0  # how long a target must stay healthy: one that starts and dies again is PARTIAL
 END_PERIOD_S = 3.0  # between two questions whether a fault is still in force
 END_TIMEOUT_S = 3.0  # for the response to one
-NOT_BEGUN_REASON = "it had not been begun, so nothing was changed"
-REVERTED_ELSEWHERE = "another process has reverted it"
+NOT_BEGUN_REASON = "it never started, so nothing was changed"
+REVERTED_ELSEWHERE = "another process reverted it"
 # Stored format: the prefix of the journal note for a revert that the cluster is still carrying out. The watchdog
 # reads it, including from journals of earlier releases.
 UNDER_WAY = "under way"
@@ -120,10 +120,10 @@ async def revert_one(
             return await recorder.record(InjectionEvent.RECOVERED, NOT_BEGUN_REASON)
     kind = find_kind(lab, injection)
     if not injection.undo:
-        reason = injection.note or "the journal does not say how to revert it"
-        return recorder.build_result(Outcome.FAILED, f"{reason}; revert it by hand")
+        reason = injection.note or "the journal has no revert data for it"
+        return recorder.build_result(Outcome.FAILED, f"{reason}; revert it manually")
     if kind is None:
-        reason = f"this console does not know the kind {injection.kind!r}; revert it by hand"
+        reason = f"unknown fault type {injection.kind!r}; revert it manually"
         return await recorder.record(InjectionEvent.REVERT_FAILED, reason)
     try:
         with prioritize_revert(), expect_cluster(read_undo(injection).get("cluster_id", "")):
@@ -211,8 +211,8 @@ class _ResultRecorder:
             complete = outcome is Outcome.COMPLETE
             event = InjectionEvent.RECOVERED_EARLY if complete else InjectionEvent.REVERT_POSTPONED
             detail += (
-                f"; {self.lab.controller} never answered the injecting call, which may still take "
-                f"effect: watched for {remaining_s:.0f} s more"
+                f"; {self.lab.controller} never responded to the inject request, which may still take effect: "
+                f"watching for another {remaining_s:.0f}s"
             )
         stored = f"{detail}; reason: {self._reason}" if self._reason else detail
         try:
@@ -263,11 +263,11 @@ async def _undo_and_verify(
         async with nullcontext() if kind.spec.destroys_data else lock_lab(lab.project, is_shared=True):
             error = await _try_undo(lab, kind, undo, replace(pace, undo_s=pace.undo_s + kind.extra_revert_s))
         if isinstance(error, RevertUnderWayError):
-            reason = f"{UNDER_WAY}: {error}; an open console goes on with it, and else the watchdog"
+            reason = f"{UNDER_WAY}: {error}; a running console or the watchdog will finish it"
             return replace(await recorder.record(InjectionEvent.REVERT_POSTPONED, reason), outcome=Outcome.PARTIAL)
         if error is not None and error.retryable:
-            end = "ends by itself when its time is up" if kind.ends_by_itself else "does not end by itself"
-            reason = f"{error}; trying again until {lab.controller} answers; this fault {end}"
+            end = "expires automatically" if kind.ends_by_itself else "does not expire automatically"
+            reason = f"{error}; retrying until {lab.controller} responds; this fault {end}"
             return await recorder.record(InjectionEvent.REVERT_POSTPONED, reason)
         if error is not None:
             event = (
@@ -319,7 +319,7 @@ async def close_removed(
 ) -> list[Injection]:
     """Mark the injections whose instance was removed as gone, and return them. Raises StorageError."""
     return [
-        await journal.move(i, InjectionEvent.TARGET_REMOVED, "its container was removed, and the fault with it")
+        await journal.move(i, InjectionEvent.TARGET_REMOVED, "its container was removed, which ended the fault")
         for i in injections
         if await is_instance_removed(lab, i, with_data=with_data)
     ]

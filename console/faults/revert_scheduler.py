@@ -38,7 +38,7 @@ def is_expired(injection: Injection, grace_s: float = 0.0) -> bool:
 
 def describe_expiry(injection: Injection) -> str:
     """Return the reason of a revert that nobody asked for."""
-    return DURATION_OVER if injection.boot == read_boot_id() else "the machine was restarted"
+    return DURATION_OVER if injection.boot == read_boot_id() else "the host rebooted"
 
 
 class RevertScheduler:

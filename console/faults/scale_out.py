@@ -145,9 +145,9 @@ class ScaleOut(FaultKind[LabT, JoinUndoT]):
         identity = await self._identify_store(lab, undo)
         while (store := await _find_store(lab, identity)) is None:
             if end := await self.describe_end(lab, undo):
-                raise PlatformError(f"the new store has not joined: {end}")
+                raise PlatformError(f"the new store failed to join: {end}")
             if read_loop_time() > deadline:
-                raise PlatformError(f"the new store has not joined within {JOIN_TIMEOUT_S:g} s")
+                raise PlatformError(f"the new store did not join within {JOIN_TIMEOUT_S:g}s")
             await asyncio.sleep(POLL_S)
         # The store is there for its replicas. With this weight it leads few regions, but elections ignore weights.
         await pd_admin.request_pd(lab, "POST", f"/store/{store.id}/weight", {"leader": 0, "region": 1})
@@ -159,7 +159,7 @@ class ScaleOut(FaultKind[LabT, JoinUndoT]):
 
     async def find_end(self, lab: LabT, undo: JoinUndoT) -> str:
         end = await self.describe_end(lab, undo)
-        return f"the new store has ended: {end}" if end else ""
+        return f"the new store exited: {end}" if end else ""
 
     async def revert(self, lab: LabT, undo: JoinUndoT) -> None:
         identity = await self._identify_store(lab, undo)
@@ -175,17 +175,17 @@ class ScaleOut(FaultKind[LabT, JoinUndoT]):
         if own_store is not None and own_store.state != TOMBSTONE_STATE:
             return [Check(ok=False, message=f"PD lists store {own_store.id} as {own_store.state}", final=False)]
         if await self.is_store_left(lab, undo):
-            return [Check(ok=False, message="the process or the data of the new store is still there", final=False)]
+            return [Check(ok=False, message="the new store's process or data still exists", final=False)]
         # Only the limit of the store that has left is this fault's.
         strays = set(await _read_limits(lab)) - set(undo["limits"]) - {str(store.id) for store in stores}
-        limits = f"PD has kept the limit of store {min(strays)}" if strays else "PD has kept no store limit for it"
+        limits = f"PD still has a limit for store {min(strays)}" if strays else "PD has no store limit left for it"
         checks = [Check(ok=True, message=_describe_departure(undo, own_store)), Check(not strays, limits, final=False)]
         for other_store in stores:
             if other_store.address == undo["address"] and other_store != own_store:
                 checks.append(
                     Check(
                         ok=True,
-                        message=f"store {other_store.id} at its address stays: nothing shows that it is the same",
+                        message=f"store {other_store.id} at the same address was kept: it may be a different store",
                     )
                 )
         return checks
@@ -200,21 +200,21 @@ class ScaleOut(FaultKind[LabT, JoinUndoT]):
 async def plan_join(lab: Lab, target: InstanceFacts, spec: InjectionSpec, address: str) -> JoinPlan:
     """Return what a store like the target needs to join, and what its revert needs. Raises PlatformError."""
     if len(spec.targets) > 1:
-        raise PlatformError("one store joins at a time; name one target")
+        raise PlatformError("only one store can join at a time; specify one target")
     stores = await _list_stores(lab)
     if tombstones := [str(store.id) for store in stores if store.state == TOMBSTONE_STATE]:
         raise PlatformError(
-            f"PD removes all tombstones at once, and it has that of store {', '.join(tombstones)}; "
-            "`pd-ctl store remove-tombstone` or `tiup cluster prune` removes it"
+            f"PD can only remove all tombstones together, and has one for store {', '.join(tombstones)}; remove it "
+            "with `pd-ctl store remove-tombstone` or `tiup cluster prune`"
         )
     voter_count = (await lab.pd_queries.read_placement()).most_voters
     staying_stores = [store for store in stores if store.state not in LEAVING_STATES]
     if len(staying_stores) < voter_count:
         raise PlatformError(
-            f"it could not leave again: {len(staying_stores)} stores would stay for {voter_count} replicas"
+            f"scale-in would be impossible: {len(staying_stores)} stores would remain for {voter_count} replicas"
         )
     if any(store.address == address for store in stores):
-        raise PlatformError(f"PD has a store at {address} already")
+        raise PlatformError(f"PD already has a store at {address}")
     members = map(
         read_mapping, read_list(read_mapping(await pd_admin.request_pd(lab, "GET", "/members")).get("members"))
     )
@@ -242,7 +242,7 @@ def has_label(undo: JoinUndo) -> bool:
 def _format_config(of_target: Mapping[str, Any], labels: Mapping[str, str]) -> str:
     encryption = read_mapping(read_mapping(of_target.get("security")).get("encryption"))
     if encryption.get("data-encryption-method", "plaintext") != "plaintext":
-        raise PlatformError("the stores encrypt their data, and the new one would keep it in the clear")
+        raise PlatformError("the stores use encryption at rest, and the new store would be unencrypted")
     # TiKV's defaults assume a dedicated host. The target's usage limit is known to fit this one.
     target_bytes = int(min(parse_size(str(of_target.get(USAGE_KEY))) or 0, STORE_LIMIT_BYTES))
     settings = build_store_defaults({}, MemoryBudget(host_bytes=target_bytes))
@@ -270,7 +270,7 @@ async def take_out_store(lab: Lab, identity: StoreIdentity, stop: Callable[[], A
             await pd_admin.request_pd(lab, "DELETE", f"/store/{store.id}")
         if store.replicas:
             raise RevertUnderWayError(f"store {store.id} still holds {pluralize(store.replicas, 'replica')}")
-        raise RevertUnderWayError(f"store {store.id} is empty, and PD has not made it a tombstone yet")
+        raise RevertUnderWayError(f"store {store.id} is empty but not yet a tombstone")
     await asyncio.sleep(NOTICE_S)
     await stop()
     if all(
@@ -280,10 +280,13 @@ async def take_out_store(lab: Lab, identity: StoreIdentity, stop: Callable[[], A
 
 
 def _describe_departure(undo: JoinUndo, tombstone: ListedStore | None) -> str:
-    replica_text = f" gave up {pluralize(undo['replicas'], 'replica')}, and" if "replicas" in undo else ""
+    replica_text = f" was drained of {pluralize(undo['replicas'], 'replica')} and" if "replicas" in undo else ""
     if tombstone is None:
-        return f"the new store{replica_text} is gone with its data and its tombstone"
-    return f"the new store{replica_text} is gone with its data; its tombstone stays, as PD would remove another with it"
+        return f"the new store{replica_text} was removed with its data and tombstone"
+    return (
+        f"the new store{replica_text} was removed with its data; its tombstone remains because PD would also "
+        "remove another"
+    )
 
 
 async def _find_store(lab: Lab, identity: StoreIdentity) -> ListedStore | None:
@@ -295,7 +298,7 @@ async def _list_stores(lab: Lab) -> list[ListedStore]:
     body = read_mapping(await pd_admin.request_pd(lab, "GET", "/stores?state=0&state=1&state=2"))
     stores = [_parse_store(read_mapping(row)) for row in read_list(body.get("stores"))]
     if not stores:
-        raise PlatformError("PD lists no store at all", retryable=True)
+        raise PlatformError("PD lists no stores", retryable=True)
     return stores
 
 

@@ -62,16 +62,16 @@ def plan_end_at_next_sync(lab: Lab) -> SelfEndPlan:
 
 async def describe_ended(lab: Lab, undo: InstanceUndo) -> str:
     """Return that the target has ended, as the effect of its fault; empty while it runs."""
-    return "" if (await require_instance(lab, undo)).running else f"{undo['service']} has ended itself"
+    return "" if (await require_instance(lab, undo)).running else f"{undo['service']} exited"
 
 
 def describe_self_end(undo: SelfEndUndo) -> str:
     """Return the clause of a preview that says what becomes of the process."""
     if "self_end" not in undo:
-        return f"{undo['service']} is not expected to end itself"
+        return f"{undo['service']} is not expected to exit"
     after_s = undo["self_end"]["after_s"]
-    time_text = f"after {after_s:g} s" if after_s else "at its next sync"
-    return f"{undo['service']} ends itself {time_text}, and is then started again"
+    time_text = f"after {after_s:g}s" if after_s else "at its next sync"
+    return f"{undo['service']} exits {time_text} and is then restarted"
 
 
 async def has_ended_itself(lab: Lab, undo: SelfEndUndo) -> bool:

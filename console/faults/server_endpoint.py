@@ -23,6 +23,6 @@ async def open_member_endpoint(lab: Lab, member: str) -> Endpoint:
     instances = await lab.request_once("members' endpoints", lab.list_reachable, MEMBERS_CACHE_S)
     instance = next((instance for instance in instances if instance.service == member and instance.running), None)
     if instance is None:
-        raise PlatformError(f"{member} does not run")
+        raise PlatformError(f"{member} is not running")
     host, port = await lab.open_port(instance, int(PD_PORT.removesuffix("/tcp")))
     return Endpoint(member, host, port, (*instance.addresses, instance.service, instance.name))

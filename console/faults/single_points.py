@@ -57,8 +57,8 @@ def _find_pd_points(cluster: ClusterRedundancy) -> list[SinglePoint]:
     if not cluster.answering_members or len(cluster.answering_members) - 1 >= _count_majority(cluster.members):
         return []
     down_count = cluster.members - len(cluster.answering_members)
-    remedy = f"bring back {down_count} member(s)" if down_count else "run three members, or five"
-    takes = f"PD's majority: {len(cluster.answering_members)} of {cluster.members} members answer"
+    remedy = f"restore {down_count} member(s)" if down_count else "run three or five members"
+    takes = f"PD quorum: {len(cluster.answering_members)} of {cluster.members} members respond"
     return [SinglePoint(name, takes, remedy) for name in sorted(cluster.answering_members, key=natural_sort_key)]
 
 
@@ -67,13 +67,13 @@ def _find_store_points(cluster: ClusterRedundancy) -> list[SinglePoint]:
     if cluster.replicas - 1 < majority:
         takes = f"every region it holds: regions have {cluster.replicas} replica(s)"
         return [
-            SinglePoint(n, takes, "give regions three replicas") for n in sorted(cluster.stores, key=natural_sort_key)
+            SinglePoint(n, takes, "use three replicas per region") for n in sorted(cluster.stores, key=natural_sort_key)
         ]
     # A region may have one replica on a lost store already, so the next loss is its second.
     if cluster.lost and cluster.replicas - 2 < majority:
-        takes = f"every region that it shares with {_format_names(cluster.lost)}, which does not serve"
+        takes = f"every region it shares with {_format_names(cluster.lost)} (unavailable)"
         return [
-            SinglePoint(n, takes, f"bring back {_format_names(cluster.lost)}")
+            SinglePoint(n, takes, f"restore {_format_names(cluster.lost)}")
             for n in sorted(cluster.stores, key=natural_sort_key)
         ]
     thin_regions = Counter(
@@ -82,7 +82,7 @@ def _find_store_points(cluster: ClusterRedundancy) -> list[SinglePoint]:
     return [
         SinglePoint(
             name,
-            f"{thin_regions[name]:,} region(s) that have no more than a majority left",
+            f"{thin_regions[name]:,} region(s) with a bare quorum",
             "wait until PD has created the missing replicas",
         )
         for name in sorted(thin_regions, key=natural_sort_key)
@@ -104,9 +104,9 @@ def _find_location_points(cluster: ClusterRedundancy) -> list[SinglePoint]:
                 replica_count = min(replica_count, math.ceil(cluster.replicas / len(stores_by_location)))
             if len(names) > 1 and cluster.replicas - replica_count < _count_majority(cluster.replicas):
                 if key in cluster.location_labels:
-                    remedy = "add another, so that no place holds a majority"
+                    remedy = "add another so that no location holds a quorum"
                 else:
-                    remedy = f"name {key} in PD's location-labels, so that replicas are kept apart by it"
+                    remedy = f"add {key} to PD location-labels to spread replicas by it"
                 takes = f"up to {replica_count} of {cluster.replicas} replicas of a region ({_format_names(names)})"
                 points.append(SinglePoint(f"{key}={value}", takes, remedy))
     return points
@@ -120,7 +120,7 @@ def _find_place_points(cluster: ClusterRedundancy, kind: str, place_by_name: Map
         stores = [n for n in cluster.stores if place_by_name.get(n) == place]
         remaining_count = len(cluster.answering_members) - len(members)
         if members and remaining_count < _count_majority(cluster.members):
-            takes = f"PD's majority: {_format_names(members)} run there"
+            takes = f"PD quorum: {_format_names(members)} run there"
             points.append(SinglePoint(f"{kind}:{place}", takes, f"spread the members over three {kind}s"))
         replica_count = min(len(stores), cluster.replicas)
         shared_labels = {cluster.stores[n].get(kind) for n in stores}
@@ -130,7 +130,7 @@ def _find_place_points(cluster: ClusterRedundancy, kind: str, place_by_name: Map
             takes = f"up to {replica_count} of {cluster.replicas} replicas of a region ({_format_names(stores)})"
             points.append(
                 SinglePoint(
-                    f"{kind}:{place}", takes, f"label the stores by {kind}, and name the label in PD's location-labels"
+                    f"{kind}:{place}", takes, f"label the stores by {kind} and add the label to PD location-labels"
                 )
             )
     return points

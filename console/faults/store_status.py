@@ -47,12 +47,12 @@ async def require_volatile_settings(lab: Lab, stores: Iterable[InstanceFacts]) -
         needed_version = "{}.{}".format(*MIN_VOLATILE_VERSION)
         if version is None:
             raise PlatformError(
-                f"PD does not tell the version of {store.service}; this fault needs TiKV {needed_version}"
+                f"PD does not report {store.service}'s version; this fault requires TiKV {needed_version}"
             )
         if (int(version[1]), int(version[2])) < MIN_VOLATILE_VERSION:
             raise PlatformError(
                 f"{store.service} runs TiKV {version[0]}, which would write the changed setting into its "
-                f"configuration file; this fault needs TiKV {needed_version}"
+                f"configuration file; this fault requires TiKV {needed_version}"
             )
 
 
@@ -82,7 +82,7 @@ async def finish_all(calls: Iterable[Awaitable[object]]) -> None:
 
 def _build_status_url(lab: Lab, store: InstanceFacts) -> str:
     if (url := lab.build_url(store, Role.STORE.health_port)) is None:
-        raise PlatformError(f"the status port of {store.service} cannot be reached from here; publish it")
+        raise PlatformError(f"{store.service}'s status port is unreachable; publish it")
     return url
 
 

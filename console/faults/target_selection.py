@@ -52,8 +52,8 @@ from .pd_queries import RegionHolders
 
 MIN_ID_LENGTH = 12
 _REASON_WITHOUT_PLACES = {
-    "host": "this cluster runs on a single engine, whose host has no name",
-    "zone": "the zones of this cluster's hosts are not known",
+    "host": "this cluster runs on a single Docker engine with no host name",
+    "zone": "host zones are unknown for this cluster",
 }
 Instances = Sequence[InstanceFacts]
 
@@ -68,7 +68,7 @@ def parse_region(selector: str) -> int | None:
     if match is None:
         return None
     if not match["id"].isdecimal():
-        raise SelectorError(f"{selector!r}: a region is named by its number, as in {match['which']}-of-region:7")
+        raise SelectorError(f"{selector!r}: expected a region ID, as in {match['which']}-of-region:7")
     return int(match["id"])
 
 
@@ -150,7 +150,7 @@ def _select_names(text: str, instances: Instances, fitting_instances: Instances)
         named_instances = [c for c in candidates if fnmatchcase(c.service, name) or c.name == name]
         if not named_instances:
             candidate_names = ", ".join(c.service for c in fitting_instances) or "none"
-            raise SelectorError(f"{name!r} selects nothing; this fault can target {candidate_names}")
+            raise SelectorError(f"{name!r} matches no target; this fault can target {candidate_names}")
         selected |= {c.id: c for c in named_instances}
     return sorted(selected.values(), key=lambda c: natural_sort_key(c.service))
 
@@ -162,7 +162,7 @@ def _select_place(kind: str, place: str, candidates: Instances, rng: random.Rand
     if not places:
         raise SelectorError(f"{kind}:{place}: {_REASON_WITHOUT_PLACES[kind]}")
     if place != ANY_PLACE and place not in places:
-        raise SelectorError(f"{kind}:{place}: there is no such {kind} (there are: {', '.join(places)})")
+        raise SelectorError(f"{kind}:{place}: no such {kind} (available: {', '.join(places)})")
     chosen_place = rng.choice(places) if place == ANY_PLACE else place
     return [c for c in candidates if place_by_id[c.id] == chosen_place]
 
@@ -187,7 +187,7 @@ def _choose_at_random(text: str, candidates: Instances, rng: random.Random) -> l
 def _count_share(match: re.Match[str], among: int) -> int:
     percent = float(match["share"])
     if not 0 < percent <= 100:
-        raise SelectorError(f"{match[0]}: a share is more than 0 % and at most 100 %")
+        raise SelectorError(f"{match[0]}: percentage must be above 0% and at most 100%")
     return max(1, int(among * percent / 100))
 
 
@@ -195,7 +195,7 @@ def _parse_count(match: re.Match[str], among: int) -> int:
     del among
     wanted_count = int(match["n"] or 1)
     if wanted_count < 1:
-        raise SelectorError(f"{match[0]}: at least one target")
+        raise SelectorError(f"{match[0]}: must select at least one target")
     return wanted_count
 
 

@@ -87,7 +87,7 @@ class WatchdogState:
             self.live = await self.journal.list_live()
             self.console = await find_holder(self.db, self.lab.id, CONSOLE_LEASE)
         except StorageError as error:
-            _log.warning("%s; using what was read before", error)
+            _log.warning("%s; using cached data", error)
             self.live = [i for i in map(self.journal.get_latest, self.live) if i.state.live]
 
     def list_overdue(self) -> list[Injection]:
@@ -166,7 +166,7 @@ async def run_watchdog(lab: Lab, db: Database, *, stop: asyncio.Event | None = N
         if unreverted and all(
             i.boot == read_boot_id() and read_boot_clock() - i.expires_boot > GIVE_UP_S for i in unreverted
         ):
-            _log.error("given up: %d injection(s), and the platform has been unreachable for too long", len(unreverted))
+            _log.error("giving up on %d injection(s): the platform has been unreachable for too long", len(unreverted))
             break  # the next console and `revert` continue from the journal
         # A result that is not written yet exists only in this process, so it stays much longer for that.
         max_quiet_s = GIVE_UP_S if state.journal.behind else idle_s
@@ -222,9 +222,9 @@ async def ensure_watchdog_running(db: Database, database: Path, address: str, pr
         if current_watchdog is not None and current_watchdog.alive:
             return
         if process is not None and process.poll():
-            raise OSError(f"the watchdog ended with code {process.returncode}; see {log}")
+            raise OSError(f"the watchdog exited with code {process.returncode}; see {log}")
         if time.monotonic() > deadline:
-            raise OSError(f"the watchdog did not start within {START_TIMEOUT_S:g} s; see {log}")
+            raise OSError(f"the watchdog did not start within {START_TIMEOUT_S:g}s; see {log}")
         if process is None or process.returncode == 0:  # it gave way to another one, which was about to end
             process = await asyncio.to_thread(spawn_watchdog, database, address, project, lab)
         await asyncio.sleep(START_POLL_S)
@@ -264,7 +264,7 @@ def _load_settings() -> Settings:
     try:
         return load_settings()
     except SettingsError as error:
-        _log.error("the settings cannot be read, using the defaults: %s", error)
+        _log.error("failed to read the config file, using defaults: %s", error)
         return Settings()
 
 

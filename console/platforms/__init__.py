@@ -1,1 +1,1 @@
-"""The platforms that can run a cluster, one folder each. `console/model/platform.py` finds them by their names."""
+"""Cluster platforms, one package each. `console/model/platform.py` discovers them by name."""

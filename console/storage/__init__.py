@@ -1,4 +1,4 @@
-"""The data on disk: one SQLite file per user, shared by every console and watchdog on this machine."""
+"""Persistent storage: one SQLite file per user, shared by all consoles and watchdogs on the host."""
 
 from .connection import StorageError
 from .database import Database

@@ -123,7 +123,7 @@ class AuditTrail:
     def __init__(self, db: Database, actor: str) -> None:
         self._db = db
         self._actor = actor
-        self.failed: Callable[[str], None] = lambda why: LOG.error("the audit log could not be written: %s", why)
+        self.failed: Callable[[str], None] = lambda why: LOG.error("failed to write the audit log: %s", why)
 
     async def append(self, action: str, data: Mapping[str, Any]) -> bool:
         """Add one row. Returns whether it was written."""
@@ -163,7 +163,7 @@ async def verify(db: Database) -> AuditCheck:
     try:
         rows = await read_rows(db)
     except StorageError as error:
-        return AuditCheck(0, f"the log cannot be read: {str(error).rpartition(': ')[2]}")
+        return AuditCheck(0, f"failed to read the log: {str(error).rpartition(': ')[2]}")
     try:
         key = await asyncio.to_thread(anchors.read_key)
         if key is None:
@@ -181,7 +181,7 @@ def _check_anchors(rows: list[AuditRow], anchors: Anchors, key: AuditKey) -> str
     head = anchors.read_head(key)
     hashes = [str(r.hash) for r in rows]
     if head is None and len(rows) > key.rows_before:
-        return "audit.head is missing, so the former number of rows is unknown"
+        return "audit.head is missing, so the expected row count is unknown"
     stored_anchors = anchors.read_anchors(key)
     all_anchors = [head, *stored_anchors] if head else stored_anchors
     for anchor in all_anchors:
@@ -189,9 +189,9 @@ def _check_anchors(rows: list[AuditRow], anchors: Anchors, key: AuditKey) -> str
             missing = anchor.count - len(rows)
             cut = "the last one is missing" if missing == 1 else f"the last {missing} are missing"
             message = "the database was deleted or replaced" if not rows else cut
-            return f"there were {anchor.count} rows, there are {len(rows)}: {message}"
+            return f"expected {anchor.count} rows, found {len(rows)}: {message}"
         if not is_same_log(anchor, hashes):
-            return f"row {anchor.count} is not the one that was written: the log was replaced"
+            return f"row {anchor.count} does not match the original: the log was replaced"
     return None
 
 
@@ -208,7 +208,7 @@ def _check_chain(rows: list[AuditRow], key: AuditKey | None) -> str | None:
         if row.previous != previous:
             return f"row {row.seq} does not follow the row before it"
         if row.compute_hash(key if is_sealed else None) != row.hash:
-            return f"row {row.seq} was changed after it was written, or written by somebody else"
+            return f"row {row.seq} was modified or forged"
         previous = row.hash
     return None
 

@@ -68,9 +68,9 @@ class Anchors:
         except FileNotFoundError:
             return None
         except OSError as error:
-            raise AnchorError(f"{KEY_FILE} cannot be read: {error.strerror or error}") from error
+            raise AnchorError(f"failed to read {KEY_FILE}: {error.strerror or error}") from error
         except (ValueError, KeyError, TypeError) as error:
-            raise AnchorError(f"{KEY_FILE} holds no key") from error
+            raise AnchorError(f"{KEY_FILE} contains no key") from error
 
     def ensure_key(self, before: int, accepted: str = "") -> AuditKey:
         """Return the key, and make one if there is none. Raises AnchorError, OSError.
@@ -100,7 +100,7 @@ class Anchors:
         except FileNotFoundError:
             return None
         except OSError as error:
-            raise AnchorError(f"{HEAD_FILE} cannot be read: {error.strerror or error}") from error
+            raise AnchorError(f"failed to read {HEAD_FILE}: {error.strerror or error}") from error
         anchor = _parse_anchor(key, text)
         if anchor is None:
             raise AnchorError(f"{HEAD_FILE} was changed, or belongs to another {KEY_FILE}")
@@ -113,7 +113,7 @@ class Anchors:
         except FileNotFoundError:
             return  # the file may have been deleted together with old records
         except OSError as error:
-            raise AnchorError(f"{ANCHORS_FILE} cannot be read: {error.strerror or error}") from error
+            raise AnchorError(f"failed to read {ANCHORS_FILE}: {error.strerror or error}") from error
         for number, line in enumerate(lines, 1):
             anchor = _parse_anchor(key, line)
             if anchor is not None:

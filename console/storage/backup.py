@@ -74,7 +74,7 @@ async def back_up(db: Database, target: Path) -> int:
             await copy.close()
         if not check_rows or check_rows[0][0] != "ok":
             raise sqlite3.DatabaseError(
-                f"integrity check of the copy: {check_rows[0][0] if check_rows else 'no answer'}"
+                f"integrity check of the copy: {check_rows[0][0] if check_rows else 'no response'}"
             )
     except BaseException as error:
         _delete_file(target)
@@ -99,7 +99,7 @@ def create_private_file(target: Path) -> None:
     try:
         os.close(os.open(target, os.O_CREAT | os.O_EXCL | os.O_WRONLY, 0o600))
     except FileExistsError as error:
-        raise StorageError(f"{target} exists already and is not overwritten") from error
+        raise StorageError(f"{target} already exists; refusing to overwrite it") from error
     except OSError as error:
         raise StorageError(f"{target}: {error.strerror}") from error
 

@@ -167,7 +167,7 @@ async def _correct_state(db: Database, c: StoredCampaign) -> StoredCampaign:
     holder = await find_holder(db, _build_lease_room(c.id), LEASE_NAME)
     if holder is not None and holder.alive:
         return c
-    return replace(c, state=CampaignState.INTERRUPTED, reason="its process ended before the campaign did")
+    return replace(c, state=CampaignState.INTERRUPTED, reason="its process exited before the campaign finished")
 
 
 async def list_items(db: Database, campaign: str) -> list[StoredItem]:

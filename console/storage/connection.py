@@ -97,7 +97,7 @@ def _prepare_file(path: Path) -> None:
             f"{path.name} is a directory, not a file" if path.is_dir() else f"{path.name} is not a regular file"
         )
     if not os.access(path, os.R_OK | os.W_OK):
-        raise PermissionError(f"{path.name} cannot be read and written")
+        raise PermissionError(f"{path.name} must be readable and writable")
 
 
 def _refuse_links(path: Path) -> None:
@@ -124,7 +124,7 @@ def _prepare_connection(connection: sqlite3.Connection, path: Path, *, log: bool
         connection.execute("PRAGMA secure_delete=ON")  # what the journal drops may be a secret
         check = connection.execute("PRAGMA quick_check(1)").fetchall()
         if not check or check[0][0] != "ok":
-            raise DatabaseDamagedError(f"integrity check: {check[0][0] if check else 'no answer'}")
+            raise DatabaseDamagedError(f"integrity check: {check[0][0] if check else 'no response'}")
         _migrate_schema(connection, path)
         ensure_indexes(connection)
     except BaseException:
@@ -146,8 +146,8 @@ def _choose_journal_mode(connection: sqlite3.Connection, path: Path) -> None:
         connection.execute("PRAGMA journal_mode=DELETE")
     except sqlite3.OperationalError as error:  # another process still writes ahead
         raise sqlite3.OperationalError(
-            f"{error}: the data folder is on a network drive ({kind}), where a console of an older version or another "
-            "computer may hold it; close that one"
+            f"{error}: the data directory is on a network drive ({kind}) and may be locked by an older console or one "
+            "on another host; close that console"
         ) from error
 
 
@@ -158,7 +158,7 @@ def _migrate_schema(connection: sqlite3.Connection, path: Path) -> None:
         have = int(connection.execute("PRAGMA user_version").fetchone()[0])  # another process may have migrated it
         if have > len(MIGRATION_STEPS):
             raise StorageError(
-                f"{path} was written by a newer console (schema {have}, this one knows {len(MIGRATION_STEPS)})"
+                f"{path} was written by a newer console (schema {have}, this version supports {len(MIGRATION_STEPS)})"
             )
         for step in MIGRATION_STEPS[have:]:
             for statement in step.split(";"):

@@ -231,7 +231,7 @@ class Database:
 
     def _check_open(self) -> None:
         if self._is_closed:  # a late caller, after a session's end, gets the usual error for an unusable database
-            raise StorageError(f"{self.path}: it is closed")
+            raise StorageError(f"{self.path}: database is closed")
 
     async def copy_into(self, target: aiosqlite.Connection) -> None:
         """Copy the database by SQLite's online backup, consistently while others write. Raises sqlite3.Error."""
@@ -245,7 +245,7 @@ class Database:
         rows = await self.fetch_rows("PRAGMA integrity_check(1)")
         if rows and rows[0][0] == "ok":
             return ""
-        return str(rows[0][0] if rows else "no answer")
+        return str(rows[0][0] if rows else "no response")
 
     async def close(self) -> None:
         """Close the connection. Idempotent."""

@@ -54,7 +54,7 @@ class BegunRun(Struct, frozen=True):
             return self.broke
         if self.status == RUNNING:
             return f"process {self.process.pid} is running it"
-        return f"process {self.process.pid} ended before the run did"
+        return f"process {self.process.pid} exited before the run finished"
 
 
 async def add_begun_run(

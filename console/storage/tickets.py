@@ -40,7 +40,7 @@ class TicketError(Exception):
 
 def build_no_ticket_error(name: str) -> TicketError:
     """Return the error for an unknown ticket."""
-    return TicketError(f"there is no ticket {clean_line(name, 40)!r}; `chaos-console tickets list --all` shows them")
+    return TicketError(f"ticket {clean_line(name, 40)!r} not found; see `chaos-console tickets list --all`")
 
 
 class IncidentSnapshot(Struct, frozen=True):
@@ -179,7 +179,7 @@ async def link_ticket(db: Database, actor: str, ticket: str, *, injection: str =
 
 async def record_escalation(db: Database, actor: str, ticket: str, route: str, minutes: float) -> None:
     """Record that nobody acknowledged a ticket and that another route was alerted. Raises StorageError."""
-    message = f"to {route}: nobody acknowledged it for {minutes:g} min"
+    message = f"to {route}: unacknowledged for {minutes:g}min"
     await db.transact(lambda connection: _add_entry(connection, ticket, actor, "escalated", message))
 
 
@@ -197,13 +197,13 @@ async def apply_act(db: Database, actor: str, ticket: str, act: TicketAct, text:
         if old is None:
             raise build_no_ticket_error(ticket)
         if act is TicketAct.NOTE and not text:
-            raise TicketError("a note needs a text")
+            raise TicketError("a note must not be empty")
         state = _STATE_AFTER.get(act)
         if state is not None:
             if old["state"] == state:
-                raise TicketError(f"{old['id']} is {state} already")
+                raise TicketError(f"{old['id']} is already {state}")
             if old["state"] == TicketState.RESOLVED and act is TicketAct.ACK:
-                raise TicketError(f"{old['id']} is resolved; it reopens by itself when the problem returns")
+                raise TicketError(f"{old['id']} is resolved; it reopens automatically if the problem recurs")
             connection.execute("UPDATE tickets SET state = ? WHERE id = ?", (state, old["id"]))
         _add_entry(connection, old["id"], actor, act.value if state is None else state.value, text)
         return _find_row(connection, old["id"])

@@ -77,7 +77,7 @@ class UnsentAlert(msgspec.Struct, frozen=True):
     at: float  # Unix seconds
 
     def __str__(self) -> str:
-        return f"nobody was told of {self.title}: {self.reason}"
+        return f"alert not sent for {self.title}: {self.reason}"
 
 
 def read_unsent_alerts(home: Path, lab: str) -> tuple[UnsentAlert, ...]:
@@ -102,7 +102,7 @@ def write_unsent_alerts(home: Path, lab: str, alerts: Sequence[UnsentAlert]) -> 
         else:
             path.unlink(missing_ok=True)
     except OSError as error:
-        LOG.warning("consoles cannot be told that an alert was not sent: %s", error)
+        LOG.warning("failed to notify consoles of an unsent alert: %s", error)
 
 
 def _get_path(home: Path, lab: str) -> Path:

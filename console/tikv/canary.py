@@ -78,7 +78,7 @@ class Canary:
         try:
             output = await self._run_shell(access, [f"read {k} field0" for k in self.build_records()])
         except CanaryError as error:
-            return None, f"the canary could not be read: {error}"
+            return None, f"failed to read the canary: {error}"
         intact = sum(value in output for value in self.build_records().values())
         if intact == RECORD_COUNT:
             return True, f"{RECORD_COUNT} canary records read back through the store protocol, checksums correct"
@@ -91,7 +91,7 @@ class Canary:
     async def overwrite_record(self, access: ClientAccess) -> None:
         """Overwrite one record with a value that does not match its checksum. Raises CanaryError."""
         key, value = next(iter(self.build_records().items()))
-        await self._change_records(access, [f"update {key} field0={value[::-1]}"], "the record could not be damaged")
+        await self._change_records(access, [f"update {key} field0={value[::-1]}"], "failed to corrupt the record")
 
     async def _change_records(self, access: ClientAccess, lines: list[str], failure: str) -> None:
         try:
@@ -105,7 +105,7 @@ class Canary:
         """Return how many of the records exist, whatever their values are. Raises CanaryError."""
         output = await self._run_shell(access, [f"read {k} field0" for k in self.build_records()])
         if " failed " in output:
-            raise CanaryError(f"the canary records could not be read: {_get_last_line(output)}")
+            raise CanaryError(f"failed to read the canary records: {_get_last_line(output)}")
         return RECORD_COUNT - sum(f"Read empty for {key}" in output for key in self.build_records())
 
     async def remove(self, access: ClientAccess) -> None:
@@ -118,10 +118,10 @@ class Canary:
         client = await access.find_load_client()
         self.has_client = client is not None
         if client is None:
-            raise CanaryError("no load generator is running, and its client writes the canary records")
+            raise CanaryError("canary records require a running load generator")
         flags = build_client_flags(client)
         if not flags:
-            raise CanaryError("the address of PD is unknown, also to the load generator's command line")
+            raise CanaryError("the PD address is unknown and not in the load generator's command line")
         script = "".join(f"{line}\\n" for line in lines)
         command = f"PATH=$PATH:/; printf '{script}' | go-ycsb shell tikv {flags} 2>&1"
         code, output = await access.run_command(client.id, ["sh", "-c", command])
@@ -147,4 +147,4 @@ def build_client_flags(client: LoadClient) -> str:
 
 def _get_last_line(text: str) -> str:
     lines = [line.strip() for line in text.splitlines() if line.strip()]
-    return lines[-1][:160] if lines else "no word"
+    return lines[-1][:160] if lines else "no output"

@@ -21,7 +21,7 @@ class ClusterReplacedError(PlatformError):
     """Another cluster answers at the addresses of the expected one."""
 
     def __init__(self, evidence: str) -> None:
-        super().__init__(f"the cluster was replaced ({evidence}); the new one was left alone")
+        super().__init__(f"the cluster was replaced ({evidence}); the new one was not modified")
 
 
 async def request_cluster_id(pd: PdClient) -> str:
@@ -31,7 +31,7 @@ async def request_cluster_id(pd: PdClient) -> str:
     is_number = cluster_id.isascii() and cluster_id.isdecimal() and len(cluster_id) <= len(str(MAX_CLUSTER_ID))
     if not is_number or int(cluster_id) > MAX_CLUSTER_ID:
         raise PlatformError(
-            f"PD does not tell the id of its cluster ({response.failure})", retryable=not response.decided
+            f"failed to get the cluster ID from PD ({response.failure})", retryable=not response.decided
         )
     return cluster_id
 
@@ -73,7 +73,7 @@ class ClusterIdentity:
         try:
             await self.prove()
         except PlatformError:
-            self._note_replacement(f"the store at the address of {store} refuses the id {self.cluster_id}")
+            self._note_replacement(f"the store at {store}'s address rejects cluster ID {self.cluster_id}")
 
     async def request_pd(
         self, method: str, path: str, body: Any = None, *, deadline_s: float | None = None
@@ -106,7 +106,7 @@ class ClusterIdentity:
 
     def _note_other_id(self, found: str) -> None:
         self.is_gone = True
-        self._note_replacement(f"its id is {found}, and no longer {self.cluster_id}")
+        self._note_replacement(f"its ID changed from {self.cluster_id} to {found}")
 
     def _note_replacement(self, evidence: str) -> None:
         self._replacement = self._replacement or ClusterReplacedError(evidence)

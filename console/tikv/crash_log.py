@@ -22,7 +22,7 @@ from console.util.safe_output import clean_line, clean_lines
 LOG = logging.getLogger(__name__)
 START_MARK = "Welcome to"  # every server logs it when it starts
 SHUTDOWN_PATTERN = re.compile(r"receive signal|got signal to exit", re.IGNORECASE)  # of TiKV; of PD and TiDB
-DUMP_WITHOUT_REASON = "its output ends in a dump of its goroutines"
+DUMP_WITHOUT_REASON = "its output ends in a goroutine dump"
 MAX_MESSAGE_LENGTH = 200
 MAX_EXCERPT_WIDTH = 500
 LINES_BEFORE = 3
@@ -112,7 +112,7 @@ async def read_logged_end(
         try:
             logged_end = await asyncio.to_thread(find, await read_lines(cap))
         except PlatformError as error:
-            LOG.warning("the beginning of a dump of goroutines cannot be read: %s", error)
+            LOG.warning("failed to read the start of a goroutine dump: %s", error)
             break
     return logged_end
 

@@ -53,5 +53,5 @@ async def _connect(end: Endpoint, tls: TlsAccess, name: str) -> Channel:
 def describe_call_error(error: Exception) -> str:
     """Return one of `CALL_ERRORS` in a few words."""
     if isinstance(error, TimeoutError):
-        return "no answer in time"
+        return "timed out"
     return (str(error) or type(error).__name__)[:200]

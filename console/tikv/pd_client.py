@@ -179,9 +179,9 @@ class PdClient:
             else:
                 response = decode_answer(member, status, content)
         except TimeoutError:
-            response = PdResponse(member, error="ReadTimeout", message=f"no complete answer within {2 * deadline:g} s")
+            response = PdResponse(member, error="ReadTimeout", message=f"no complete response within {2 * deadline:g}s")
         except caps.ExcessError as error:
-            response = PdResponse(member, error=BAD_ANSWER, message=f"{path}: an answer of {error}")
+            response = PdResponse(member, error=BAD_ANSWER, message=f"{path}: response rejected: {error}")
         except HttpError as error:
             response = PdResponse(member, error=error.name, message=str(error)[:200])
         except (OSError, ValueError) as error:
@@ -251,7 +251,7 @@ def decode_answer(member: str, status: int, content: bytes) -> PdResponse:
         return PdResponse(member, status, json_text.decode_json(content, caps.PD_RESPONSE), text)
     except caps.ExcessError as error:
         return PdResponse(
-            member=member, status=status, body=None, text=text, error=BAD_ANSWER, message=f"an answer of {error}"
+            member=member, status=status, body=None, text=text, error=BAD_ANSWER, message=f"response rejected: {error}"
         )
     except ValueError:
         # PD answers commands with a plain sentence.
@@ -259,7 +259,7 @@ def decode_answer(member: str, status: int, content: bytes) -> PdResponse:
         if plain:
             return PdResponse(member, status, text, text)
         return PdResponse(
-            member=member, status=status, body=None, text=text, error=BAD_ANSWER, message="the answer is not JSON"
+            member=member, status=status, body=None, text=text, error=BAD_ANSWER, message="the response is not JSON"
         )
 
 
@@ -275,7 +275,7 @@ async def discover_members(client: PdClient, urls: Iterable[str]) -> dict[str, s
     url_by_cluster = {read_cluster_id(body): url for url, body in reversed(responses.items()) if read_cluster_id(body)}
     if len(url_by_cluster) > 1:
         named_urls = " and ".join(reversed(url_by_cluster.values()))
-        raise ValueError(f"{named_urls} belong to different clusters; name those of one")
+        raise ValueError(f"{named_urls} belong to different clusters; specify only one cluster")
     listed_members = next(filter(None, map(_read_members, responses.values())), {})
     names = {name for name, _ in listed_members.values()}
     given_urls: dict[str, str] = {}
@@ -360,9 +360,9 @@ def parse_pd_url(text: str) -> str:
     except ValueError as error:
         raise ValueError(f"{_remove_credentials(text)!r} is not a valid address: {error}") from error
     if parts.scheme not in ("http", "https") or not parts.hostname or any(c.isspace() for c in url):
-        raise ValueError(f"{_remove_credentials(text)!r} is not a valid address of PD (http://HOST:PORT)")
+        raise ValueError(f"{_remove_credentials(text)!r} is not a valid PD address (http://HOST:PORT)")
     if parts.query or parts.fragment:
-        raise ValueError(f"{_remove_credentials(text)!r}: an address has no query and no fragment")
+        raise ValueError(f"{_remove_credentials(text)!r}: the address must not have a query or fragment")
     return url if port is not None or parts.scheme == "https" else url.replace(parts.netloc, f"{parts.netloc}:2379", 1)
 
 

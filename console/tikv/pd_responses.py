@@ -43,7 +43,7 @@ def reduce_stores(body: Any) -> list[dict[str, Any]]:
     rows = []
     entries = _require_list(_require_mapping(body).get("stores") or [])
     if len(entries) > caps.MAX_STORES:
-        raise ResponseError(f"{len(entries):,} stores; at most {caps.MAX_STORES:,} can be followed")
+        raise ResponseError(f"{len(entries):,} stores; at most {caps.MAX_STORES:,} are supported")
     for item in entries:
         store = _require_mapping(_require_mapping(item).get("store"))
         status = _require_mapping(item.get("status") or {})

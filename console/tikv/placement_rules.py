@@ -126,7 +126,7 @@ def parse_placement(rules_body: Any, groups_body: Any, labels: Mapping[str, Mapp
     layouts = dict.fromkeys(_build_layout(_select_rules(found, groups), labels) for found in _list_ranges(rules))
     with_voters = tuple(layout for layout in layouts if layout.count > 0)
     if not with_voters:
-        raise ResponseError("no rule asks for a voter")
+        raise ResponseError("no rule specifies a voter")
     return Placement(with_voters)
 
 

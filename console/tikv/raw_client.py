@@ -245,7 +245,7 @@ class RawClient:
         """Send one request, once. Returns its outcome, and the response if it was served."""
         region = region or await self.find_region(key)
         if region is None:
-            return RawResult(OperationOutcome.NOT_DONE, error="PD does not say where the key is"), None
+            return RawResult(OperationOutcome.NOT_DONE, error="PD returned no region for the key"), None
         is_to_leader = store is None or store not in region.peers
         store = region.leader if store is None or is_to_leader else store
         peer = {"id": region.peers[store], "store_id": store}

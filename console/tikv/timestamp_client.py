@@ -68,7 +68,7 @@ class TimestampClient:
                 self._channels.pop(member).close()  # The member may come back at another port.
             raise PlatformError(f"{member}: {describe_call_error(error)}") from error
         if not responses or responses[0].header.error.type or not responses[0].HasField("timestamp"):
-            raise TimestampRefusedError(f"{member}: its answer has no timestamp")
+            raise TimestampRefusedError(f"{member}: its response has no timestamp")
         timestamp = responses[0].timestamp
         return int((timestamp.physical << LOGICAL_BITS) + timestamp.logical)
 

@@ -22,7 +22,9 @@ TLS_ALERT = b"\x15\x03"
 SPEAKS_TLS = "SpeaksTls"  # the name of this error in a response
 MAX_NAMES = 16  # names of one URL, tried one after the other
 _NAME_MISMATCH_CODES = (62, 64)  # X509_V_ERR_HOSTNAME_MISMATCH, X509_V_ERR_IP_ADDRESS_MISMATCH
-TLS_ADVICE = "it speaks TLS: give its CA (and a client certificate) under [tls] in the settings, or https:// in --pd"
+TLS_ADVICE = (
+    "it requires TLS: set its CA (and a client certificate) under [tls] in the config file, or use https:// in --pd"
+)
 
 
 class TlsError(Exception):

@@ -1,1 +1,1 @@
-"""Faults that are requests to PD, and so the same on every platform."""
+"""Platform-independent faults injected through the PD API."""

@@ -54,5 +54,5 @@ async def find_leader(lab: Lab) -> str:
     """Return the name of PD's leader. Raises PlatformError."""
     response = await request_pd(lab, "GET", "/leader")
     if not isinstance(response, dict) or not response.get("name"):
-        raise PlatformError("PD has no leader at present")
+        raise PlatformError("PD currently has no leader")
     return str(response["name"])

@@ -78,7 +78,7 @@ class _ControlPlaneFault(FaultKind[Lab, UndoT]):
         reachable = [c for c in await lab.list_reachable() if c.role is Role.PD and c.build_url(PD_PORT)]
         if reachable:
             return Availability(ok=True)
-        return Availability(ok=False, reason="no PD member publishes its port 2379 where this console can reach it")
+        return Availability(ok=False, reason="no PD member publishes port 2379 on a reachable address")
 
 
 class LeaderTransfer(_ControlPlaneFault[TransferUndo]):
@@ -90,11 +90,11 @@ class LeaderTransfer(_ControlPlaneFault[TransferUndo]):
         leader = await pd_admin.find_leader(lab)
         names = await lab.pd_queries.map_member_names()
         if leader != names.get(target.service, target.service):
-            raise PlatformError(f"{target.service} does not lead PD, {leader} does; use the selector pd-leader")
+            raise PlatformError(f"the PD leader is {leader}, not {target.service}; use the selector pd-leader")
         running = [names.get(o.service, o.service) for o in spec.others if o.role is Role.PD and o.running]
         followers = sorted(n for n in running if n != leader)
         if not followers:
-            raise PlatformError("there is no other PD member to lead")
+            raise PlatformError("no other PD member can become leader")
         return {**build_undo(target), "from": leader, "to": followers[0]}
 
     async def apply(self, lab: Lab, undo: TransferUndo) -> None:
@@ -106,8 +106,8 @@ class LeaderTransfer(_ControlPlaneFault[TransferUndo]):
         except PlatformError as error:
             raise NoEffectError(str(error)) from error
         if leader == undo["from"]:
-            raise NoEffectError(f"{leader} still leads PD")
-        return f"{leader} leads PD"
+            raise NoEffectError(f"{leader} is still the PD leader")
+        return f"{leader} is the PD leader"
 
     async def revert(self, lab: Lab, undo: TransferUndo) -> None:
         if await pd_admin.find_leader(lab) != undo["from"]:
@@ -118,7 +118,7 @@ class LeaderTransfer(_ControlPlaneFault[TransferUndo]):
             leader = await pd_admin.find_leader(lab)
         except PlatformError as error:
             return [Check(ok=False, message=str(error), final=False)]
-        return [Check(leader == undo["from"], f"{leader} leads PD", final=leader == undo["from"])]
+        return [Check(leader == undo["from"], f"{leader} is the PD leader", final=leader == undo["from"])]
 
     def describe_revert(self, undo: TransferUndo) -> str:
         return f"POST /leader/transfer/{undo['from']}"
@@ -132,7 +132,7 @@ class Eviction(_ControlPlaneFault[StoreUndo]):
     async def plan(self, lab: Lab, target: InstanceFacts, spec: InjectionSpec) -> StoreUndo:
         number = await lab.pd_queries.find_store_id(target.service)
         if number in await list_evicted_stores(lab):
-            raise PlatformError(f"the leaders of {target.service} are being evicted already, not by this console")
+            raise PlatformError(f"{target.service} already has a leader eviction that this console did not create")
         return {**build_undo(target), "store": number}
 
     async def apply(self, lab: Lab, undo: StoreUndo) -> None:
@@ -141,7 +141,7 @@ class Eviction(_ControlPlaneFault[StoreUndo]):
     async def check_effect(self, lab: Lab, undo: StoreUndo) -> str:
         if undo["store"] not in await list_evicted_stores(lab):
             raise NoEffectError("PD lists no eviction of this store")
-        return f"PD evicts the leaders of store {undo['store']} ({undo['service']})"
+        return f"PD is evicting leaders from store {undo['store']} ({undo['service']})"
 
     async def find_end(self, lab: Lab, undo: StoreUndo) -> str:
         return await find_lost_effect(self, lab, undo)
@@ -168,7 +168,7 @@ class Shuffle(_ControlPlaneFault[InstanceUndo]):
 
     async def plan(self, lab: Lab, target: InstanceFacts, spec: InjectionSpec) -> InstanceUndo:
         if await _is_running(lab, self._scheduler):
-            raise PlatformError(f"PD runs {self._scheduler} already")
+            raise PlatformError(f"PD is already running {self._scheduler}")
         return build_undo(target)
 
     async def apply(self, lab: Lab, undo: InstanceUndo) -> None:
@@ -260,7 +260,7 @@ class SchedulingStopped(_ControlPlaneFault[ScheduleUndo]):
     async def check_effect(self, lab: Lab, undo: ScheduleUndo) -> str:
         # PD's stored configuration never shows a temporary value, so all that can be checked is that PD accepted it.
         await pd_admin.request_pd(lab, "GET", "/config/schedule")
-        return f"PD accepted {len(undo['limits'])} limits of 0 for {undo['seconds']} s"
+        return f"PD accepted {len(undo['limits'])} limits of 0 for {undo['seconds']}s"
 
     async def revert(self, lab: Lab, undo: ScheduleUndo) -> None:
         await pd_admin.request_pd(
@@ -270,9 +270,7 @@ class SchedulingStopped(_ControlPlaneFault[ScheduleUndo]):
     async def verify(self, lab: Lab, undo: ScheduleUndo) -> list[Check]:
         schedule = await pd_admin.request_pd(lab, "GET", "/config/schedule")
         wrong = [k for k, v in undo["limits"].items() if not isinstance(schedule, dict) or schedule.get(k) != v]
-        message = (
-            f"{wrong[0]} is not as before" if wrong else "PD's schedule limits are as before, the temporary ones gone"
-        )
+        message = f"{wrong[0]} was not restored" if wrong else "PD schedule limits restored; temporary limits removed"
         return [Check(not wrong, message, final=not wrong)]
 
     def describe_revert(self, undo: ScheduleUndo) -> str:
@@ -289,7 +287,7 @@ class StoreLimit(_ControlPlaneFault[StoreLimitUndo]):
         limits = await pd_admin.request_pd(lab, "GET", "/stores/limit")
         before = limits.get(str(number)) if isinstance(limits, dict) else None
         if not isinstance(before, dict) or not before:
-            raise PlatformError(f"PD gives no limits for store {number}, so they could not be restored")
+            raise PlatformError(f"PD reports no limits for store {number}, so they could not be restored")
         return {**build_undo(target), "store": number, "before": before, "rate": spec.params["rate"]}
 
     async def apply(self, lab: Lab, undo: StoreLimitUndo) -> None:
@@ -307,7 +305,7 @@ class StoreLimit(_ControlPlaneFault[StoreLimitUndo]):
         limits = await self._read_limits(lab, undo)
         if any(abs(limits.get(k, -1) - undo["rate"]) > RATE_TOLERANCE for k in undo["before"]):
             raise NoEffectError(f"PD's limits for store {undo['store']} are {limits}")
-        return f"store {undo['store']} may move {undo['rate']:g} peers a minute"
+        return f"store {undo['store']} may move {undo['rate']:g} peers per minute"
 
     async def find_end(self, lab: Lab, undo: StoreLimitUndo) -> str:
         return await find_lost_effect(self, lab, undo)
@@ -322,7 +320,7 @@ class StoreLimit(_ControlPlaneFault[StoreLimitUndo]):
 
     async def verify(self, lab: Lab, undo: StoreLimitUndo) -> list[Check]:
         wrong = self._list_changed_limits(await self._read_limits(lab, undo), undo)
-        state = "limits are not as before" if wrong else "limits are as before"
+        state = "limits not restored" if wrong else "limits restored"
         return [Check(not wrong, f"store {undo['store']}: {state}", final=not wrong)]
 
     def describe_revert(self, undo: StoreLimitUndo) -> str:

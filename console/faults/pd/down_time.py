@@ -43,9 +43,9 @@ async def plan_down_time(
     if not seconds:
         return {}
     if seconds < MIN_DOWN_S or any(target.role is not Role.STORE for target in targets):
-        raise PlatformError(f"{DOWN_TIME} is for a store, and is 0 or at least {MIN_DOWN_S} s")
+        raise PlatformError(f"{DOWN_TIME} applies only to stores and must be 0 or at least {MIN_DOWN_S}s")
     if other_injection := next((i for i in live_injections if DOWN_TIME in i.undo), None):
-        raise PlatformError(f"injection {other_injection.id} has shortened the down time already")
+        raise PlatformError(f"injection {other_injection.id} already shortened the down time")
     replicas = (await lab.pd_queries.read_placement()).most_voters
     leaving_stores = {target.service for target in targets}
     up_stores = {
@@ -56,9 +56,8 @@ async def plan_down_time(
     ]
     if len(staying_stores) < replicas:
         raise PlatformError(
-            "a repair needs a spare store: "
-            f"{pluralize(len(staying_stores), 'store')} would stay for {replicas} replicas; "
-            f"start the cluster with {replicas + len(targets)} stores"
+            f"a repair requires a spare store: {pluralize(len(staying_stores), 'store')} would remain for {replicas} "
+            f"replicas; start the cluster with {replicas + len(targets)} stores"
         )
     await require_volatile_settings(lab, staying_stores)
     values = await asyncio.gather(*(_read_store(lab, store) for store in staying_stores))
@@ -70,7 +69,7 @@ def describe_down_time(undo: SettingsUndo) -> list[str]:
     """Return what the revert does about the settings, for the preview."""
     if not (plan := undo.get(DOWN_TIME)):
         return []
-    return [f"PD's {PD_SETTING} is {plan['pd']} again, and the other stores' max-peer-down-duration as before"]
+    return [f"PD {PD_SETTING} is reset to {plan['pd']}, and max-peer-down-duration is restored on the other stores"]
 
 
 async def shorten_down_time(lab: Lab, undo: SettingsUndo) -> None:
@@ -121,5 +120,5 @@ def _read_duration(owner: str, section: Mapping[str, Any], name: str) -> str:
     try:
         parse_quantity(text, "s")
     except ValueError as error:
-        raise PlatformError(f"{owner} does not tell its {name}, so that could not be restored") from error
+        raise PlatformError(f"{owner} does not report {name}, so it could not be restored") from error
     return text

@@ -57,13 +57,13 @@ class _PlacementFault(FaultKind[Lab, UndoT]):
 
     async def check_availability(self, lab: Lab) -> Availability:
         if not any(c.role is Role.PD and c.build_url(PD_PORT) for c in await lab.list_reachable()):
-            return Availability(ok=False, reason="no PD member publishes its port 2379 where this console can reach it")
+            return Availability(ok=False, reason="no PD member publishes port 2379 on a reachable address")
         try:
             replication = await pd_admin.request_pd(lab, "GET", "/config/replicate")
         except PlatformError as error:
             return Availability(ok=False, reason=str(error))
         if isinstance(replication, dict) and str(replication.get("enable-placement-rules")).lower() != "true":
-            return Availability(ok=False, reason="PD's placement rules are switched off (enable-placement-rules)")
+            return Availability(ok=False, reason="PD placement rules are disabled (enable-placement-rules)")
         return Availability(ok=True)
 
 
@@ -71,16 +71,14 @@ class PlacementConflict(_PlacementFault[RuleUndo]):
     """A placement rule that asks for one replica more than there are stores."""
 
     spec = FAULTS[FaultWord.PLACEMENT_CONFLICT].with_mechanism(
-        f"POST /config/rule in a rule group of its own ({RULE_GROUP}): one replica more than there are stores"
+        f"POST /config/rule in a dedicated rule group ({RULE_GROUP}): one more replica than there are stores"
     )
 
     async def plan(self, lab: Lab, target: InstanceFacts, spec: InjectionSpec) -> RuleUndo:
         replicas = int(reduce_rules(await list_rules(lab))["replicas"])
         stores = await _count_candidate_stores(lab)
         if stores > replicas:
-            raise PlatformError(
-                f"{stores} stores for {replicas} replicas: one could take another, and PD would copy data"
-            )
+            raise PlatformError(f"{stores} stores for {replicas} replicas: PD would copy data to a spare store")
         return {**build_undo(target), "id": spec.id, "replicas": replicas + 1, "stores": stores}
 
     async def apply(self, lab: Lab, undo: RuleUndo) -> None:
@@ -90,7 +88,7 @@ class PlacementConflict(_PlacementFault[RuleUndo]):
     async def check_effect(self, lab: Lab, undo: RuleUndo) -> str:
         if not await self._has_rule(lab, undo):
             raise NoEffectError("PD does not list the rule")
-        return f"PD is asked for {undo['replicas']} replicas of every region and has {undo['stores']} stores"
+        return f"the rule requires {undo['replicas']} replicas per region, and PD has {undo['stores']} stores"
 
     async def find_end(self, lab: Lab, undo: RuleUndo) -> str:
         return await find_lost_effect(self, lab, undo)
@@ -101,7 +99,7 @@ class PlacementConflict(_PlacementFault[RuleUndo]):
 
     async def verify(self, lab: Lab, undo: RuleUndo) -> list[Check]:
         exists = await self._has_rule(lab, undo)
-        message = "PD still lists the rule" if exists else "PD's placement rules are as before"
+        message = "PD still lists the rule" if exists else "PD placement rules restored"
         return [Check(not exists, message, final=not exists)]
 
     async def _has_rule(self, lab: Lab, undo: RuleUndo) -> bool:
@@ -124,13 +122,11 @@ class MissingLabel(_PlacementFault[LabelUndo]):
             (name for name in (*await lab.pd_queries.read_location_labels(), *sorted(labels)) if name in labels), None
         )
         if key is None:
-            raise PlatformError(f"{target.service} has no label to take away (`--labels` of tikv-server sets them)")
+            raise PlatformError(f"{target.service} has no label to remove (set one with `tikv-server --labels`)")
         rules = await list_rules(lab)
         spare = await _count_candidate_stores(lab) > reduce_rules(rules)["replicas"]
         if spare and key in _list_constrained_labels(rules):
-            raise PlatformError(
-                f"a placement rule asks for {key}, and there are stores to spare: PD would move replicas"
-            )
+            raise PlatformError(f"a placement rule requires {key} and spare stores exist: PD would move replicas")
         return {
             **build_undo(target),
             "store": await lab.pd_queries.find_store_id(target.service),
@@ -144,7 +140,7 @@ class MissingLabel(_PlacementFault[LabelUndo]):
     async def check_effect(self, lab: Lab, undo: LabelUndo) -> str:
         if await self._read_label(lab, undo) is not None:
             raise NoEffectError(f"PD still has the label {undo['label']} of {undo['service']}")
-        return f"PD does not know the {undo['label']} of store {undo['store']} ({undo['service']})"
+        return f"PD has no {undo['label']} label for store {undo['store']} ({undo['service']})"
 
     async def find_end(self, lab: Lab, undo: LabelUndo) -> str:
         return await find_lost_effect(self, lab, undo)
@@ -155,9 +151,7 @@ class MissingLabel(_PlacementFault[LabelUndo]):
 
     async def verify(self, lab: Lab, undo: LabelUndo) -> list[Check]:
         is_restored = await self._read_label(lab, undo) == undo["value"]
-        state = (
-            f"{undo['label']}={undo['value']} again" if is_restored else f"the label {undo['label']} is not as before"
-        )
+        state = f"{undo['label']}={undo['value']} restored" if is_restored else f"label {undo['label']} not restored"
         return [Check(is_restored, f"store {undo['store']} ({undo['service']}): {state}", final=is_restored)]
 
     async def _read_label(self, lab: Lab, undo: LabelUndo) -> str | None:

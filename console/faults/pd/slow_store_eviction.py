@@ -32,7 +32,7 @@ DEFAULT_RECOVERY_S = 1800
 DEFAULT_SETTINGS = {"recovery-duration": DEFAULT_RECOVERY_S, "batch": 3, "enable-network-slow-store": False}
 SCORE_TIMEOUT_S = 18.0  # the score falls after a whole round of 3 s, and PD learns it with the next heartbeat
 POLL_S = 0.5
-WARNING = "PD may keep all leaders away from a slow store for 30 minutes or more; the revert ends that if it can"
+WARNING = "PD may evict all leaders from a slow store for 30 minutes or more; the revert tries to cancel this"
 
 
 async def plan_release(lab: Lab) -> SettingsUndo:
@@ -59,11 +59,11 @@ async def release_store(lab: Lab, undo: Undo) -> list[Check]:
     try:
         config = await _read_config(lab)
     except PlatformError:  # PD may be away by another fault, which is no failure of this revert
-        return [Check(ok=True, message="PD did not tell whether it keeps leaders away from a slow store")]
+        return [Check(ok=True, message="PD did not report its slow-store eviction status")]
     try:
         if config is None or _has_lost_settings(config, wanted_store):
             await _restore_scheduler(lab, wanted_store)
-            return [Check(ok=True, message=f"{SCHEDULER} runs again with its settings")]
+            return [Check(ok=True, message=f"{SCHEDULER} restored with its settings")]
         if _get_settings(config) != wanted_store:
             return []
         name = await _wait_for_releasable(lab, undo, config)
@@ -91,8 +91,8 @@ async def describe_eviction(lab: Lab, undo: Undo) -> str:
     end = datetime.fromtimestamp(time.time() + seconds, UTC)
     verb = "probably keeps" if _hides_stores(config) else "keeps"
     return (
-        f"PD found {store['component']} slow and {verb} all leaders away from it until {end:%H:%M}Z or some minutes "
-        f"later. To end it sooner: {_build_command(60)}; afterwards {_build_command(seconds)}"
+        f"PD marked {store['component']} as slow and {verb} its leaders evicted until {end:%H:%M}Z or a few minutes "
+        f"later. To cancel sooner: {_build_command(60)}; then {_build_command(seconds)}"
     )
 
 
@@ -178,4 +178,4 @@ async def _restore_scheduler(lab: Lab, settings: dict[str, int]) -> None:
             raise
     await pd_admin.request_pd(lab, "POST", f"{CONFIG_PATH}/config", settings)
     if _get_settings(await _read_config(lab) or {}) != settings:
-        raise PlatformError(f"PD has not taken the settings {json.dumps(settings)}")
+        raise PlatformError(f"PD did not apply the settings {json.dumps(settings)}")

@@ -1,1 +1,1 @@
-"""Scratch labs: clusters that the console has made for itself, and the only ones in which a fault may destroy data."""
+"""Scratch labs: disposable clusters created by the console, the only ones that allow data-destroying faults."""

@@ -71,4 +71,4 @@ async def _read_log(host: ScratchHost, record: ScratchRecord, server: str) -> st
     try:
         return "".join(await host.read_outputs(record, server, LOG_LINES))
     except PlatformError as error:
-        return f"The log could not be read: {error}\n"
+        return f"Failed to read the log: {error}\n"

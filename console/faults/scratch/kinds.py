@@ -80,9 +80,9 @@ class DestructiveFault(FaultKind[Lab, DestructiveUndo]):
         if record is None:
             raise PlatformError(NOT_IN_SCRATCH.reason)
         if not record.is_ready or record.is_ending:
-            raise PlatformError("the scratch lab is being made or removed")
+            raise PlatformError("the scratch lab is being created or removed")
         if not get_host(record).has_made(record, target):
-            raise PlatformError(f"{target.service} is none of the stores that the scratch lab was made with")
+            raise PlatformError(f"{target.service} is not one of the scratch lab's original stores")
         try:
             await get_host(record).check_data(record, target.service)
         except OSError as error:
@@ -104,10 +104,10 @@ class DestructiveFault(FaultKind[Lab, DestructiveUndo]):
     async def check_effect(self, lab: Lab, undo: DestructiveUndo) -> str:
         if note := await _run_script(lab, undo, '[ ! -f "$note" ] || cat "$note"'):
             return f"{undo['service']}: {note}"
-        raise NoEffectError(f"the files of {undo['service']} are as they were")
+        raise NoEffectError(f"{undo['service']}'s files are unchanged")
 
     async def find_end(self, lab: Lab, undo: DestructiveUndo) -> str:
-        return "" if _require_record(undo).generation == undo["generation"] else "the lab was made anew"
+        return "" if _require_record(undo).generation == undo["generation"] else "the lab was recreated"
 
     async def revert(self, lab: Lab, undo: DestructiveUndo) -> None:
         if _is_renewed(_require_record(undo), undo):
@@ -116,7 +116,7 @@ class DestructiveFault(FaultKind[Lab, DestructiveUndo]):
             async with lock_lab(undo["lab"]):
                 await self._renew_lab(_require_record(undo), undo)
         except OSError as error:
-            raise PlatformError(f"the lab could not be made anew: {error}") from error
+            raise PlatformError(f"failed to recreate the lab: {error}") from error
         lab.forget_answers()
 
     async def _renew_lab(self, record: ScratchRecord, undo: DestructiveUndo) -> None:
@@ -124,31 +124,29 @@ class DestructiveFault(FaultKind[Lab, DestructiveUndo]):
         if record.generation == undo["generation"]:
             await save_evidence(record)
         if record.is_ending:
-            raise TargetGoneError(f"the lab is removed with its data; {_describe_evidence(undo)}")
+            raise TargetGoneError(f"the lab and its data were removed; {_describe_evidence(undo)}")
         if not _is_renewed(record, undo):
             await build_lab(record)
 
     async def verify(self, lab: Lab, undo: DestructiveUndo) -> list[Check]:
         record = _require_record(undo)
         if not _is_renewed(record, undo):
-            return [Check(ok=False, message="the lab has not been made anew", final=False)]
+            return [Check(ok=False, message="the lab has not been recreated", final=False)]
         servers = {c.service: c for c in await lab.list_instances() if c.running}
         if missing := [name for name in record.spec.server_names if name not in servers]:
-            return [Check(ok=False, message=f"the fresh lab lacks {join_words(missing)}", final=False)]
-        fresh = Check(
-            ok=True, message=f"the lab is a fresh one, without the data of the old; {_describe_evidence(undo)}"
-        )
+            return [Check(ok=False, message=f"the new lab is missing {join_words(missing)}", final=False)]
+        fresh = Check(ok=True, message=f"the lab was recreated without its old data; {_describe_evidence(undo)}")
         return [fresh, *await check_running(lab, build_undo(servers[undo["service"]]))]
 
     def describe_revert(self, undo: DestructiveUndo) -> str:
-        return "ALL DATA IS LOST: logs and settings are saved, and then a fresh lab replaces this one"
+        return "ALL DATA IS LOST: logs and settings are saved, then the lab is recreated"
 
 
 class LyingDisk(DestructiveFault):
     """A loss of power under a disk that has acknowledged syncs which it had not carried out."""
 
     spec = FAULTS[FaultWord.LYING_DISK].with_mechanism(
-        "a copy of the frozen store's folder; later SIGKILL, the copy in place of the folder, and a start"
+        "copy the paused store's data directory; later SIGKILL, restore the copy, and restart"
     )
 
     async def damage_store(self, lab: Lab, undo: DestructiveUndo) -> None:
@@ -159,7 +157,7 @@ class LyingDisk(DestructiveFault):
             await finish_despite_cancel(self._copy_data(lab, undo))
         await asyncio.sleep(power_loss_at - read_loop_time())
         restore = _PUT_COPY_BACK if seconds else ":"
-        note = quote(f"it was killed and started, with its data set back by {seconds:g} s")
+        note = quote(f"it was killed and restarted with its data rolled back {seconds:g}s")
         await finish_despite_cancel(_change_while_down(lab, undo, f'{restore}; echo {note} >"$note"'))
 
     async def _copy_data(self, lab: Lab, undo: DestructiveUndo) -> None:
@@ -175,7 +173,7 @@ class LyingDisk(DestructiveFault):
 class FullSnapshots(DestructiveFault):
     """A folder of snapshots on a file system that is full, while the rest of the store has room."""
 
-    spec = FAULTS[FaultWord.SNAPSHOTS_FULL].with_mechanism("its folder `snap` becomes a link to a full tmpfs of 4 kB")
+    spec = FAULTS[FaultWord.SNAPSHOTS_FULL].with_mechanism("symlink its `snap` directory to a full 4 kB tmpfs")
 
     async def check_availability(self, lab: Lab) -> Availability:
         record = await lab.find_scratch()
@@ -194,22 +192,20 @@ class FullSnapshots(DestructiveFault):
     async def check_effect(self, lab: Lab, undo: DestructiveUndo) -> str:
         if output := await _run_script(lab, undo, _TRY_SNAPSHOT):
             return f"{undo['service']}: {output}"
-        raise NoEffectError(f"the folder of snapshots of {undo['service']} is not full")
+        raise NoEffectError(f"{undo['service']}'s snapshot directory is not full")
 
 
 class DamagedFile(DestructiveFault):
     """Bytes of a store's file that have changed while it was down."""
 
     spec = FAULTS[FaultWord.DAMAGED_FILE].with_mechanism(
-        f"SIGKILL, {DAMAGE_BYTES} random bytes into one file, and a start"
+        f"SIGKILL, write {DAMAGE_BYTES} random bytes to a file, restart"
     )
 
     async def plan(self, lab: Lab, target: InstanceFacts, spec: InjectionSpec) -> DestructiveUndo:
         undo = await super().plan(lab, target, spec)
         if not await _run_script(lab, undo, self._choose_search(undo)):
-            lacking_text = (
-                "table yet; a `restart` makes it write one" if undo["params"]["table"] else "log of Raft Engine"
-            )
+            lacking_text = "SST file yet; a `restart` flushes one" if undo["params"]["table"] else "Raft Engine log"
             raise PlatformError(f"{target.service} has no {lacking_text}")
         return undo
 
@@ -224,7 +220,7 @@ class DamagedFile(DestructiveFault):
 def _require_record(undo: DestructiveUndo) -> ScratchRecord:
     record = read_record(undo["lab"])
     if record is None:
-        raise TargetGoneError("the scratch lab was removed, and the fault with it")
+        raise TargetGoneError("the scratch lab was removed, which ended the fault")
     return record
 
 
@@ -241,7 +237,7 @@ async def _keep_generation(undo: DestructiveUndo) -> AsyncIterator[ScratchRecord
     """Keep a step of a fault away from a fresh lab, which a revert in another process may make at any time."""
     async with lock_lab(undo["lab"], is_shared=True) as record:
         if record is None or record.generation != undo["generation"]:
-            raise PlatformError("the lab was made anew or removed meanwhile")
+            raise PlatformError("the lab was recreated or removed meanwhile")
         yield record
 
 

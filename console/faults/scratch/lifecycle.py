@@ -126,7 +126,7 @@ async def _quote_error(record: ScratchRecord) -> str:
     """Return a clause with the last error of the first server that has logged one; empty without any."""
     for server in record.spec.server_names:
         if error := find_last_error(await get_host(record).read_outputs(record, server, caps.LAST_OUTPUT.most_items)):
-            return f"; the last error of {server} is {error}"
+            return f"; last error from {server}: {error}"
     return ""
 
 
@@ -146,7 +146,7 @@ async def destroy_lab(name: str) -> list[str]:
         if record is None:
             return []
         links = await asyncio.to_thread(list_outward_links, record.folder, record.folder)
-        link_notes = [clean_line(f"{resolve_link(link)} stays: the lab had only a link to it", 600) for link in links]
+        link_notes = [clean_line(f"kept {resolve_link(link)}: the lab only had a symlink to it", 600) for link in links]
         host = get_host(record)
         await host.destroy_servers(record)
         await host.forget_lab(record)

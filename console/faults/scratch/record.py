@@ -119,7 +119,7 @@ def _load_record(name: str) -> ScratchRecord:
     """Raises OSError and ValueError."""
     record = msgspec.json.decode(read_file(get_lab_folder(name) / RECORD_FILE, caps.OWN_FILE), type=ScratchRecord)
     if record.name != name:
-        raise ValueError("it is the record of another lab")
+        raise ValueError("the record belongs to another lab")
     return record
 
 
@@ -140,7 +140,7 @@ def check_records(only: str | None = None) -> None:
         except PermissionError as error:
             raise PlatformError(f"{file} belongs to another user; run the command as that user") from error
         except (OSError, ValueError) as error:
-            raise PlatformError(f"{file} is damaged; end the servers of {name}, and delete its folder") from error
+            raise PlatformError(f"{file} is corrupt; stop the servers of {name} and delete its directory") from error
 
 
 def list_records() -> list[ScratchRecord]:

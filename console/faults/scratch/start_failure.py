@@ -60,7 +60,7 @@ def explain_end(outputs: Sequence[str]) -> str:
         return clean_line(printed_lines[-1].strip(), MAX_REASON_LENGTH)
     if lines:
         return f"it logged no error; its last line is {clean_line(lines[-1], MAX_REASON_LENGTH)}"
-    return "it said nothing"
+    return "no output"
 
 
 def find_last_error(outputs: Sequence[str]) -> str | None:

@@ -1,4 +1,4 @@
-"""Docker as a platform: a Compose project on one engine or on several."""
+"""Docker platform: a Compose project on one or more engines."""
 
 from __future__ import annotations
 
@@ -40,9 +40,9 @@ TRAITS = Traits(
     place="  # on {host}",
     wording={
         "network": {
-            "confirm": "docker inspect shows that it runs without a network, or packets to its own address are lost."
+            "confirm": "docker inspect shows it running with no network, or packets to its address are dropped."
         },
-        "exit": {"confirm": "docker inspect shows that it exited with code 137, and was not out of memory."},
+        "exit": {"confirm": "docker inspect shows exit code 137 without OOMKilled."},
         "exits": {"confirm": "docker logs shows the last lines before each exit."},
         "memory": {"confirm": "docker stats shows how close it is to the limit."},
         "oom": {"confirm": "docker inspect shows OOMKilled."},
@@ -53,7 +53,7 @@ TRAITS = Traits(
             "--engine",
             "engines",
             "HOST=CONTEXT",
-            "Use this Docker context for this host. Give the option once for each host of the cluster.",
+            "Docker context for a host. Repeat for each cluster host.",
             is_repeatable=True,
         ),
     ),

@@ -53,7 +53,7 @@ async def _check_engine(endpoint: EngineEndpoint) -> list[DoctorCheck]:
         ]
     finally:
         await lab.disconnect()
-    text = f"{version.get('Version')} (API {version.get('ApiVersion')}) at {endpoint.url}, by {endpoint.source}"
+    text = f"{version.get('Version')} (API {version.get('ApiVersion')}) at {endpoint.url}, from {endpoint.source}"
     lines = [
         DoctorCheck(name, ok=True, message=text),
         DoctorCheck("containers", None, f"{info.get('ContainersRunning')} running of {info.get('Containers')}"),
@@ -61,9 +61,9 @@ async def _check_engine(endpoint: EngineEndpoint) -> list[DoctorCheck]:
         *helpers,
     ]
     if abs(lead) > MAX_CLOCK_LEAD_S:
-        lines.append(DoctorCheck("clock", None, f"the engine's clock is {lead:+.0f} s off this machine's"))
+        lines.append(DoctorCheck("clock", None, f"engine clock offset from this host is {lead:+.0f}s"))
     if endpoint.remote:
-        lines.append(DoctorCheck("remote engine", None, "ports published on its loopback cannot be reached from here"))
+        lines.append(DoctorCheck("remote engine", None, "ports published on its loopback are unreachable from here"))
     return lines
 
 

@@ -53,18 +53,18 @@ class _ScratchArgs(Struct, frozen=True, kw_only=True):
 
 @click.command()
 @click.option("--project", default="chaos-console", show_default=True, help="Compose project name.")
-@click.option("--profile", multiple=True, metavar="NAME", help="observability, or tidb: TiDB in place of go-ycsb.")
+@click.option("--profile", multiple=True, metavar="NAME", help="observability, or tidb (TiDB instead of go-ycsb).")
 @click.option("--timeout", type=Seconds(10, 1800), default=240.0, help="Seconds to wait without progress.")
-@click.option("--scratch", is_flag=True, help="Start a lab that may be destroyed; the options below describe it.")
-@click.option("--stores", type=int, metavar="N", help=f"The number of its stores; {DEFAULT_STORES} by default.")
-@click.option("--version", metavar="V", default="", help="Its version of PD and TiKV.")
-@click.option("--set", "settings", multiple=True, metavar=SETTING_FORM, help="A setting of all stores, or of SERVER.")
+@click.option("--scratch", is_flag=True, help="Start a disposable lab, configured by the options below.")
+@click.option("--stores", type=int, metavar="N", help=f"Number of stores (default {DEFAULT_STORES}).")
+@click.option("--version", metavar="V", default="", help="PD and TiKV version.")
+@click.option("--set", "settings", multiple=True, metavar=SETTING_FORM, help="Config value for all stores or SERVER.")
 @click.option("--config", "store_files", multiple=True, metavar="FILE", help="A tikv.toml for all stores.")
 @click.option("--pd-config", "member_files", multiple=True, metavar="FILE", help="A pd.toml for all PD members.")
 @place_options
 @group_options("scratch_args", _ScratchArgs)
 def up(project: str, profile: tuple[str, ...], timeout: float, scratch: bool, scratch_args: _ScratchArgs) -> int:
-    """Start the lab and wait until it can take a fault.
+    """Start the lab and wait until it is ready.
 
     \b
     Examples:
@@ -74,12 +74,12 @@ def up(project: str, profile: tuple[str, ...], timeout: float, scratch: bool, sc
       chaos-console up --scratch --config tikv.toml --pd-config pd.toml
     """
     if scratch and (profile or project != DEFAULT_PROJECT):
-        raise CommandError("a scratch lab has no --profile, and chooses its own --project", ExitCode.USAGE)
+        raise CommandError("--scratch cannot be combined with --profile or --project", ExitCode.USAGE)
     if scratch:
         return run_async(start_kept_lab(_describe_scratch(scratch_args), timeout))
     if scratch_args.programs is not None or scratch_args.stores is not None or any(astuple(scratch_args)):
         options = "--stores, --version, --set, --config, --pd-config, --programs and --docker"
-        raise CommandError(f"{options} need --scratch", ExitCode.USAGE)
+        raise CommandError(f"{options} require --scratch", ExitCode.USAGE)
     return run_async(_start_lab(project, profile, timeout))
 
 
@@ -117,14 +117,14 @@ async def _request_engine(send_request: Callable[[Engine], Awaitable[T]]) -> T:
         finally:
             await engine.close()
     except EngineError as error:
-        raise CommandError(f"no Docker engine can be used: {error}", ExitCode.UNREACHABLE) from error
+        raise CommandError(f"no Docker engine is available: {error}", ExitCode.UNREACHABLE) from error
 
 
 @click.command()
 @click.option("--project", help=f"Compose project name; {DEFAULT_PROJECT} unless a scratch lab is up.")
-@click.option("--volumes", is_flag=True, help="Remove the data, too. That of a scratch lab always goes.")
+@click.option("--volumes", is_flag=True, help="Also remove data. Scratch lab data is always removed.")
 def down(project: str | None, volumes: bool) -> int:
-    """Revert what is injected, then stop and remove the lab."""
+    """Revert active faults, then stop and remove the lab."""
     may_be_scratch = project is None or NAME_PATTERN.fullmatch(project) is not None
     if may_be_scratch and run_async(remove_scratch_labs(project)):
         return ExitCode.OK
@@ -180,7 +180,7 @@ async def _revert_all(project: str) -> None:
     """Revert everything. What cannot be reverted is reported and does not stop `down`: the lab is removed anyway."""
 
     try:
-        result = await revert_labs(None, project=project, disarm=False, reason="the lab is removed")
+        result = await revert_labs(None, project=project, disarm=False, reason="the lab is being removed")
     except StorageError as error:
         click.echo(f"chaos-console: {clean_line(error, 600)}", err=True)
         return
@@ -191,11 +191,9 @@ async def _revert_all(project: str) -> None:
 
 
 @click.command()
-@click.option(
-    "--docker-host", metavar="URL", help="Build on this Docker engine, instead of the one that `docker` uses."
-)
+@click.option("--docker-host", metavar="URL", help="Docker engine to build on (default: the one `docker` uses).")
 def nettools(docker_host: str | None) -> int:
-    """Build the fault helper's image (a few megabytes; its base image has to be present or downloadable)."""
+    """Build the fault helper image (a few megabytes; the base image must be present or pullable)."""
     return run_async(_build_image(docker_host))
 
 

@@ -152,7 +152,7 @@ class DockerLab(Lab):
         for network in missing:
             address = await find_own_address(engine, network, container)
             await engine.connect(network, container.id, aliases=[container.service], ipv4_address=address)
-        message = f"it is on {', '.join(missing)} again" if missing else "it is on every network of the others already"
+        message = f"reconnected to {', '.join(missing)}" if missing else "already connected to all cluster networks"
         return f"connect {container.service}: {message}"
 
     async def read_log_tail(self, container: str, lines: int) -> str:

@@ -32,19 +32,17 @@ from .scratch_host import DockerScratchHost
 _ENGINE_SCHEMES = ("unix", "tcp", "http", "https", "ssh", "npipe", "http+unix")
 _PROCESS_MECHANISMS = {
     FaultWord.KILL: "docker kill (SIGKILL)",
-    FaultWord.STOP: "docker stop (SIGTERM, then SIGKILL after the grace)",
+    FaultWord.STOP: "docker stop (SIGTERM, then SIGKILL after a timeout)",
     FaultWord.PAUSE: "docker pause (freezer)",
-    FaultWord.RESTART: "docker restart (SIGTERM, then SIGKILL after the grace)",
-    FaultWord.CRASH_LOOP: "docker kill and docker start in turn",
+    FaultWord.RESTART: "docker restart (SIGTERM, then SIGKILL after a timeout)",
+    FaultWord.CRASH_LOOP: "repeated docker kill and docker start",
     FaultWord.LONG_ABSENCE: "a low raft-log-gc-count-limit on the other stores, then docker kill",
     FaultWord.CLIENT_PAUSED: "docker pause on the load generator",
-    FaultWord.QUORUM_LOSS: "docker pause on a majority of the PD members at once",
-    FaultWord.ROLLING_RESTART: (
-        "docker restart of each target in turn, the next once leaders and clients have recovered"
-    ),
+    FaultWord.QUORUM_LOSS: "docker pause on a majority of PD members",
+    FaultWord.ROLLING_RESTART: ("docker restart, one target at a time, waiting for leaders and clients to recover"),
 }
 MISSING_KINDS: Mapping[str, str] = {
-    FaultWord.CLOCK_SKEW: "all containers share the clock of their host; on Kubernetes, Chaos Mesh can do it"
+    FaultWord.CLOCK_SKEW: "containers share the host clock; use Chaos Mesh on Kubernetes"
 }
 KINDS: tuple[FaultKind[Any, Any], ...] = (
     *build_process_kinds(DockerLab.platform, _PROCESS_MECHANISMS),

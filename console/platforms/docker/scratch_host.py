@@ -59,7 +59,7 @@ class DockerScratchHost(ScratchHost):
         try:
             async with _open_engine("") as engine:
                 if not engine.where.url.startswith("unix://"):
-                    raise EngineError(f"the ports of a scratch lab are on the loopback, and {engine.where.url} is not")
+                    raise EngineError(f"a scratch lab listens on loopback, and {engine.where.url} is not local")
                 budget = preflight.build_budget(await engine.read_info(), preflight.read_store_limit())
                 return ScratchPlace(engine.where.url, images, budget)
         except EngineError as error:

@@ -44,7 +44,7 @@ async def find_lab(selector: LabSelector) -> DockerLab:
     except Exception as error:
         await asyncio.gather(*(e.close() for e in engines))
         if isinstance(error, PlatformError):
-            raise OpenError(f"the Docker engine cannot be used: {error}") from error
+            raise OpenError(f"the Docker engine is unavailable: {error}") from error
         raise
     return lab
 
@@ -89,9 +89,9 @@ async def _find_projects(selector: LabSelector, engines: Sequence[Engine], timeo
             async with asyncio.timeout(timeout_s):
                 return await find_projects(engine, build_component_map(selector.settings))
         except (PlatformError, TimeoutError) as error:
-            reason = str(error) or f"no answer within {timeout_s:g} s"
+            reason = str(error) or f"no response within {timeout_s:g}s"
             place = f"{clean_line(engine.where.url)} ({engine.where.source})"
-            raise OpenError(f"the Docker engine at {place} cannot be used: {reason}") from error
+            raise OpenError(f"the Docker engine at {place} is unavailable: {reason}") from error
 
     is_allowed_by_project: dict[str, bool] = {}
     failures: list[OpenError] = []
@@ -118,7 +118,7 @@ def _choose_project(
             return selector.project
         known_projects = ", ".join(sorted(projects_allowed)) or "none"
         raise OpenError(
-            f"no project {selector.project!r} with TiKV or PD containers runs on this engine (there are: "
+            f"no project {selector.project!r} with TiKV or PD containers is running on this engine (available: "
             f"{known_projects})"
         )
     candidates = sorted(p for p, ok in projects_allowed.items() if ok)
@@ -126,17 +126,18 @@ def _choose_project(
         candidates = sorted(projects_allowed)
     if len(candidates) > 1:
         candidate_names = ", ".join(candidates)
-        raise OpenError(f"several clusters run here, choose one with --project: {candidate_names}", ExitCode.USAGE)
+        raise OpenError(f"multiple clusters found; choose one with --project: {candidate_names}", ExitCode.USAGE)
     if candidates:
         return candidates[0]
     unlabelled_text = (
-        f" ({', '.join(sorted(projects_allowed))} has no label {ALLOW_LABEL}=true: name it with --project)"
+        f" ({', '.join(sorted(projects_allowed))} has no label {ALLOW_LABEL}=true: select it with --project)"
         if projects_allowed
         else ""
     )
     error_type = OpenError if named else NoClusterError
     raise error_type(
-        f"no project with TiKV or PD containers runs on this engine{unlabelled_text}; `chaos-console up` starts one"
+        f"no project with TiKV or PD containers is running on this engine{unlabelled_text}; `chaos-console up` starts "
+        "one"
     )
 
 
@@ -150,7 +151,7 @@ def _check_local_socket(endpoint: EngineEndpoint) -> None:
             f"permission denied on the Docker socket {place}; join the `docker` group and log in again"
         ) from error
     if not is_listening:
-        raise NoClusterError(f"no Docker engine runs here: nothing is listening on {place}")
+        raise NoClusterError(f"no Docker engine found: nothing is listening on {place}")
 
 
 def _is_engine_listening(endpoint: EngineEndpoint) -> bool:

@@ -1,4 +1,4 @@
-"""Kubernetes as a platform: the pods of one namespace, broken by Chaos Mesh."""
+"""Kubernetes platform: pods in one namespace, with faults injected by Chaos Mesh."""
 
 from __future__ import annotations
 
@@ -22,7 +22,9 @@ def _build_address(options: GivenOptions) -> str:
         return ""
     names_another = any(options.get(name) for name in ("docker_host", "engines", "pd", "project"))
     if names_another or (options.get("sim") and (context or namespace or cluster)):
-        raise OpenError("--kube, --namespace and --cluster name a cluster; no other option may", ExitCode.USAGE)
+        raise OpenError(
+            "--kube, --namespace and --cluster cannot be combined with other cluster options", ExitCode.USAGE
+        )
     if "/" in namespace or "/" in cluster:
         raise OpenError("--namespace and --cluster take plain names", ExitCode.USAGE)
     return format_kube_address(context, namespace, cluster)
@@ -42,13 +44,13 @@ TRAITS = Traits(
     place=" -n {namespace}",
     wording={
         "network": {
-            "action": "Look for a NetworkChaos or a NetworkPolicy on {c}, then at its node's network.",
-            "confirm": "Its port answers inside the pod, and not from another pod.",
+            "action": "Check for a NetworkChaos or NetworkPolicy on {c}, then check the node network.",
+            "confirm": "Its port responds inside the pod, but not from another pod.",
         },
         "exit": {"confirm": "kubectl describe pod shows its last state as Terminated, and not as OOMKilled."},
         "exits": {"confirm": "kubectl logs --previous shows the last lines before the exit."},
         "memory": {"confirm": "kubectl top pod shows how close it is to the limit."},
-        "oom": {"confirm": "kubectl describe pod gives OOMKilled as the reason of its last state."},
+        "oom": {"confirm": "kubectl describe pod shows its last state as OOMKilled."},
         "cpu": {"confirm": "kubectl top pod shows its CPU use, and whether that stays at a limit."},
     },
     options=(
@@ -56,15 +58,11 @@ TRAITS = Traits(
             "--kube",
             "kube",
             "[CONTEXT]",
-            "Use a cluster on Kubernetes; with --sim, a simulated one.",
+            "Use a Kubernetes cluster (simulated with --sim).",
             is_value_optional=True,
         ),
-        ClusterOption(
-            "--namespace", "namespace", "NS", "Look in this namespace of Kubernetes, instead of the context's own."
-        ),
-        ClusterOption(
-            "--cluster", "cluster", "NAME", "Choose this cluster, if the namespace or the project has several."
-        ),
+        ClusterOption("--namespace", "namespace", "NS", "Kubernetes namespace (default: from the context)."),
+        ClusterOption("--cluster", "cluster", "NAME", "Cluster name, if the namespace or project has several."),
     ),
     build_address=_build_address,
 )

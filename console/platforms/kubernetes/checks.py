@@ -27,7 +27,7 @@ DAEMON_NAMESPACE = "chaos-mesh"
 ROLE_FILE = "docs/kubernetes-role.yaml"
 CHAOS_GROUP = "chaos-mesh.org"
 TRIED_DURATION_S = 60.0
-_NO_WEBHOOK = "the API server does not reach Chaos Mesh's webhook, so its faults can neither begin nor end"
+_NO_WEBHOOK = "the API server cannot reach the Chaos Mesh webhook, so its faults cannot be injected or reverted"
 
 
 class Permission(Struct, frozen=True):
@@ -42,12 +42,12 @@ class Permission(Struct, frozen=True):
 OBJECT_KINDS = (*CHAOS_KINDS, PodClockSkew())
 _USED_CHAOS = sorted({RESOURCE_BY_KIND[kind.object_kind] for kind in OBJECT_KINDS})
 NEEDED_PERMISSIONS: tuple[Permission, ...] = (
-    *(Permission(verb, "pods", "nothing is seen") for verb in ("get", "list", "watch")),
-    Permission("delete", "pods", "no stop"),
-    Permission("get", "pods/log", "clients and logs are not read"),
-    Permission("get", "namespaces", f"the label {to_kube_label(ALLOW_LABEL)} is not seen, so no fault is allowed"),
+    *(Permission(verb, "pods", "cannot observe the cluster") for verb in ("get", "list", "watch")),
+    Permission("delete", "pods", "cannot inject stop"),
+    Permission("get", "pods/log", "cannot read client metrics or logs"),
+    Permission("get", "namespaces", f"cannot read the label {to_kube_label(ALLOW_LABEL)}, so faults are not allowed"),
     *(
-        Permission(verb, resource, "no fault of this kind", CHAOS_GROUP)
+        Permission(verb, resource, "cannot inject this fault type", CHAOS_GROUP)
         for resource in _USED_CHAOS
         for verb in ("get", "list", "create", "patch", "delete")
     ),
@@ -59,18 +59,15 @@ WITHDRAWAL_PERMISSIONS = tuple(
     for verb in ("get", "patch")
 )
 PROXY_PERMISSIONS = (
-    Permission("get", "pods/proxy", "PD and the stores are not asked"),
-    Permission("create", "pods/proxy", "no fault of PD's settings"),
-    Permission("delete", "pods/proxy", "no fault of PD's settings can be taken back"),
+    Permission("get", "pods/proxy", "cannot query PD or stores"),
+    Permission("create", "pods/proxy", "cannot inject PD config faults"),
+    Permission("delete", "pods/proxy", "cannot revert PD config faults"),
 )
 # Older API servers ask for `get`, newer ones for `create` as well.
-TUNNEL_PERMISSIONS = tuple(
-    Permission(v, "pods/portforward", "PD and the stores are not asked") for v in ("get", "create")
-)
+TUNNEL_PERMISSIONS = tuple(Permission(v, "pods/portforward", "cannot query PD or stores") for v in ("get", "create"))
 # Without TLS, faults work without these: only the console's own clients need a port-forward.
 CLIENT_PERMISSIONS = tuple(
-    Permission(p.verb, p.resource, "no load, consistency check or reads of the console's own")
-    for p in TUNNEL_PERMISSIONS
+    Permission(p.verb, p.resource, "no built-in workload, consistency check or read probes") for p in TUNNEL_PERMISSIONS
 )
 _OPTIONAL_PERMISSIONS = (*WITHDRAWAL_PERMISSIONS, *CLIENT_PERMISSIONS)
 
@@ -82,7 +79,7 @@ async def check_all(lab: KubeLab) -> list[DoctorCheck]:
     ways = (*PROXY_PERMISSIONS, *CLIENT_PERMISSIONS) if lab.pods.bridge.tls.context is None else TUNNEL_PERMISSIONS
     permissions = (*NEEDED_PERMISSIONS, *WITHDRAWAL_PERMISSIONS, *ways)
     missing = [r for r, is_allowed in zip(permissions, await _review(lab, permissions), strict=True) if not is_allowed]
-    all_there = DoctorCheck("rights", ok=True, message=f"all {len(permissions)} that the console uses")
+    all_there = DoctorCheck("rights", ok=True, message=f"all {len(permissions)} required permissions granted")
     checks = [DoctorCheck("kubernetes", ok=True, message=server_text), *(_describe_permissions(missing) or [all_there])]
     if any(r.resource == "pods" and r.verb != "delete" for r in missing):
         return checks
@@ -129,7 +126,7 @@ def _describe_permissions(missing_permissions: Sequence[Permission]) -> list[Doc
         DoctorCheck(
             "rights",
             None if Permission(verbs[0], resource, purpose, group) in _OPTIONAL_PERMISSIONS else False,
-            f"{purpose}: the right to {', '.join(verbs)} {resource} is missing",
+            f"{purpose}: missing permission to {', '.join(verbs)} {resource}",
             f'{{apiGroups: ["{group}"], resources: [{resource}], verbs: [{", ".join(verbs)}]}}; all: {ROLE_FILE}',
         )
         for (group, resource, purpose), verbs in by_resource.items()
@@ -144,14 +141,14 @@ async def _explain_missing_pods(lab: KubeLab, text: str) -> DoctorCheck:
     except PlatformError as error:
         if error.missing:
             return DoctorCheck(
-                "pods", ok=False, message=f"{location} does not exist", remedy="name another one: --namespace NS"
+                "pods", ok=False, message=f"{location} does not exist", remedy="specify another: --namespace NS"
             )
     cluster_text = f" of the cluster {lab.pods.cluster}" if lab.pods.cluster else ""
     return DoctorCheck(
         "pods",
         ok=False,
         message=f"{location} has {text}{cluster_text}",
-        remedy="name another one: --namespace NS, --cluster NAME",
+        remedy="specify another: --namespace NS, --cluster NAME",
     )
 
 
@@ -160,14 +157,16 @@ def _check_permission(lab: KubeLab) -> DoctorCheck:
     if lab.pods.permissions.get(ALLOW_LABEL, "").lower() == "true":
         return DoctorCheck("permission", ok=True, message=f"the namespace has the label {label}=true")
     remedy = f"kubectl label namespace {lab.pods.namespace} {label}=true"
-    return DoctorCheck("permission", None, f"the namespace has no label {label}=true, so nothing is injected", remedy)
+    return DoctorCheck(
+        "permission", None, f"the namespace has no label {label}=true, so faults are not allowed", remedy
+    )
 
 
 def _check_zones(pods: Sequence[InstanceFacts]) -> DoctorCheck:
     if zones := sorted({p.zone for p in pods if p.zone}):
         return DoctorCheck("zones", ok=True, message=", ".join(zones))
-    remedy = "a ClusterRole with the right to list nodes shows them, if the nodes have the label"
-    return DoctorCheck("zones", None, f"no pod or node shows its {ZONE_LABEL}", remedy)
+    remedy = "label the nodes and grant a ClusterRole that can list nodes"
+    return DoctorCheck("zones", None, f"no {ZONE_LABEL} found on any pod or node", remedy)
 
 
 async def _check_kinds(lab: KubeLab, pods: Sequence[InstanceFacts]) -> list[DoctorCheck]:
@@ -207,7 +206,7 @@ async def _check_runtime(lab: KubeLab) -> DoctorCheck:
         nodes = read_mapping(await lab.pods.api.request("GET", "/api/v1/nodes"))
         daemon = read_mapping(await lab.pods.api.request("GET", path))
     except PlatformError:
-        hint = "without rights on nodes and on its namespace it cannot be compared with the nodes' runtime"
+        hint = "comparing it with the node runtime requires permissions on nodes and its namespace"
         return DoctorCheck("chaos-daemon", None, hint)
     statuses = [read_mapping(read_mapping(n).get("status")) for n in read_list(nodes.get("items"))]
     versions = [str(read_mapping(s.get("nodeInfo")).get("containerRuntimeVersion", "")) for s in statuses]
@@ -235,7 +234,7 @@ async def _check_namespace_filter(lab: KubeLab) -> list[DoctorCheck]:
     remedy = f"kubectl annotate namespace {lab.pods.namespace} {FILTER_ANNOTATION}=enabled"
     return [
         DoctorCheck(
-            "faults", ok=False, message="Chaos Mesh's namespace filter leaves this namespace out", remedy=remedy
+            "faults", ok=False, message="the Chaos Mesh namespace filter excludes this namespace", remedy=remedy
         )
     ]
 

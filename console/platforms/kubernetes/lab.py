@@ -21,7 +21,7 @@ from .namespace import KubePods
 from .pods import parse_pod, to_kube_label
 from .source import PodSource
 
-_NO_PORT_FORWARD = "the right to use pods/portforward is missing; `doctor --kube` prints the rule"
+_NO_PORT_FORWARD = "missing permission for pods/portforward; `doctor --kube` prints the rule"
 
 
 class KubeLab(Lab):
@@ -30,7 +30,7 @@ class KubeLab(Lab):
     platform = "kubernetes"
     forwards_ports: ClassVar[bool] = True
     missing_permission: ClassVar[str] = (
-        f"its namespace has no label {to_kube_label(ALLOW_LABEL)}=true, or the pod refuses"
+        f"its namespace has no label {to_kube_label(ALLOW_LABEL)}=true, or the pod opts out"
     )
 
     def __init__(self, lab_id: str, pods: KubePods) -> None:

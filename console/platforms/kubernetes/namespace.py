@@ -154,7 +154,7 @@ class KubePods:
     def get_pod(self, uid: str) -> Mapping[str, Any]:
         """Return a pod as it was listed last. Raises PlatformError for an unknown one."""
         if uid not in self._pods:
-            raise PlatformError(f"there is no pod with the uid {uid[:40]}", 404)
+            raise PlatformError(f"no pod found with UID {uid[:40]}", 404)
         return self._pods[uid]
 
     def find_name(self, uid: str) -> str | None:
@@ -197,7 +197,7 @@ class KubePods:
             lines.append(line)
             size += len(line) + 1
             if size > limit.most_bytes:
-                raise PlatformError(f"the end of the log has more than {limit.size_text}")
+                raise PlatformError(f"the log tail exceeds {limit.size_text}")
         return lines
 
     def follow_log(self, container: str, tail: int) -> AsyncIterator[str]:
@@ -213,7 +213,7 @@ class KubePods:
         async with self.api.open("GET", f"{self.path}/{name}/log", parameters=query) as response:
             if response.status_code != 200:
                 raise PlatformError(
-                    f"the log of {name} cannot be read: HTTP {response.status_code}", response.status_code
+                    f"failed to read the log of {name}: HTTP {response.status_code}", response.status_code
                 )
             partial_line = b""
             async for piece in response.aiter_raw():

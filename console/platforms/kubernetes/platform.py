@@ -39,7 +39,7 @@ class PodEviction(Eviction):
 
     async def plan(self, lab: Lab, target: InstanceFacts, spec: InjectionSpec) -> StoreUndo:
         if target.labels.get(OPERATOR_2_LABEL):
-            raise PlatformError("TiDB Operator v2 removes every eviction that is not its own")
+            raise PlatformError("TiDB Operator v2 removes evictions that it did not create")
         return await super().plan(lab, target, spec)
 
 
@@ -49,19 +49,19 @@ class PodMissingLabel(MissingLabel):
     async def plan(self, lab: Lab, target: InstanceFacts, spec: InjectionSpec) -> LabelUndo:
         undo = await super().plan(lab, target, spec)
         if target.labels.get(OPERATOR_2_LABEL) and undo["label"] in await lab.pd_queries.read_location_labels():
-            raise PlatformError(f"TiDB Operator v2 sets the label {undo['label']} again from the node")
+            raise PlatformError(f"TiDB Operator v2 restores the label {undo['label']} from the node")
         return undo
 
 
-_OWN_CONTAINER = "it needs a container of the console's own, and the console asks for no right to create pods"
-_LIMITS = "Chaos Mesh changes no limits of a container"
+_OWN_CONTAINER = "it requires a helper container, and the console does not request permission to create pods"
+_LIMITS = "Chaos Mesh cannot change container limits"
 
-_NO_SCRATCH = f"{NOT_IN_SCRATCH.reason}; it makes none on Kubernetes"
+_NO_SCRATCH = f"{NOT_IN_SCRATCH.reason}, which is unavailable on Kubernetes"
 MISSING_KINDS: Mapping[str, str] = {
-    FaultWord.PAUSE: "Chaos Mesh cannot freeze a process; the nearest fault is partition",
-    FaultWord.CRASH_LOOP: "the kubelet decides when a process starts again; the nearest fault is kill",
-    FaultWord.FLAPPING: "Chaos Mesh cuts a pod off once for each object; the nearest fault is partition",
-    FaultWord.CPU: f"{_LIMITS}; the nearest fault is cpu-stress",
+    FaultWord.PAUSE: "Chaos Mesh cannot pause a process; try partition",
+    FaultWord.CRASH_LOOP: "the kubelet controls restart timing; try kill",
+    FaultWord.FLAPPING: "Chaos Mesh partitions a pod only once per object; try partition",
+    FaultWord.CPU: f"{_LIMITS}; try cpu-stress",
     FaultWord.MEMORY: _LIMITS,
     FaultWord.OVERLOAD: NEEDS_OWN_LOAD,
     FaultWord.HOT_KEYS: NEEDS_OWN_LOAD,
@@ -69,9 +69,9 @@ MISSING_KINDS: Mapping[str, str] = {
     FaultWord.DUPLICATE_STORE: _OWN_CONTAINER,
     FaultWord.CORRUPT_RECORD: _OWN_CONTAINER,
     **{kind: _NO_SCRATCH for kind, fault in FAULTS.items() if fault.needs_scratch},
-    FaultWord.SCALE_OUT: "Chaos Mesh adds no pod, and the number of stores is TiDB Operator's to change",
-    FaultWord.QUORUM_LOSS: "TiDB Operator replaces PD members, with their data, that stay ill",
-    FaultWord.ROLLING_RESTART: "the console does not do it to pods; use restart on one after another",
+    FaultWord.SCALE_OUT: "Chaos Mesh cannot add pods, and TiDB Operator manages the store count",
+    FaultWord.QUORUM_LOSS: "TiDB Operator replaces unhealthy PD members and their data",
+    FaultWord.ROLLING_RESTART: "not supported for pods; use restart on one pod at a time",
 }
 
 
@@ -160,7 +160,7 @@ async def _require_one_cluster(lab: KubeLab) -> None:
     if not any(c.role in VOTING_ROLES for c in instances):
         of = f" of the cluster {pods.cluster!r}" if pods.cluster else ""
         raise OpenError(
-            f"the namespace {pods.namespace!r} has no pod of PD or TiKV{of} (context {pods.api.access.context})"
+            f"the namespace {pods.namespace!r} has no PD or TiKV pods{of} (context {pods.api.access.context})"
         )
     if len({p.project for p in instances if p.role is Role.PD}) > 1 and (
         clusters := await list_clusters(lab, instances)

@@ -99,14 +99,14 @@ def _find_reason(
 ) -> str:
     """Return why a container does not run, unless its program has ended with a code of its own."""
     if _PAUSE_IMAGE.search(str(container.get("image"))):  # the code is then that of the kubelet's failure to start it
-        return "was given an image that does nothing"
+        return "was switched to a pause image"
     conditions = [read_mapping(c) for c in read_list(status.get("conditions"))]
     unscheduled_condition = next(
         (c for c in conditions if (c.get("type"), c.get("status")) == ("PodScheduled", "False")), {}
     )
     for verb, cause in (
         ("is Pending", unscheduled_condition),
-        ("was ended", status if status.get("phase") == "Failed" else {}),
+        ("was terminated", status if status.get("phase") == "Failed" else {}),
         ("cannot start", waiting_state if waiting_state.get("reason") not in _BASELINE_WAITS else {}),
         ("cannot start", last_state if last_state.get("reason") in ("StartError", "ContainerCannotRun") else {}),
     ):

@@ -101,7 +101,7 @@ class PodSource:
             if kind == "ERROR":
                 if pod.get("code") == GONE_STATUS:
                     raise OutdatedError
-                raise PlatformError(f"the watch of the pods failed: {pod.get('message')}")
+                raise PlatformError(f"the pod watch failed: {pod.get('message')}")
             version = str(read_mapping(pod.get("metadata")).get("resourceVersion") or version)
             if kind == "DELETED":
                 self._known_pods.pop(_get_name(pod), None)
@@ -120,7 +120,7 @@ class PodSource:
                 return
             if response.status_code != 200:
                 reason = read_status_message(await read_refusal_body(response)) or f"HTTP {response.status_code}"
-                raise PlatformError(f"the pods cannot be watched: {reason}", response.status_code)
+                raise PlatformError(f"failed to watch pods: {reason}", response.status_code)
             partial_line = b""
             async for piece in response.aiter_raw():
                 *lines, partial_line = (partial_line + piece).split(b"\n")

@@ -1,4 +1,4 @@
-"""Bare processes as a platform: those of this machine (`--local`), or the units of a `tiup cluster` (`--tiup`)."""
+"""Bare-process platform: local processes (`--local`) or `tiup cluster` systemd units (`--tiup`)."""
 
 from __future__ import annotations
 
@@ -27,9 +27,11 @@ def _build_address(options: GivenOptions) -> str:
     if "local" not in options and "tiup" not in options:
         return ""
     if len(options) > 1:
-        raise OpenError("--local and --tiup each name a cluster; no other option may", ExitCode.USAGE)
+        raise OpenError("--local and --tiup cannot be combined with other cluster options", ExitCode.USAGE)
     if "local" in options and not _is_local_supported():
-        raise OpenError("--local needs Linux; use --pd URL to watch this cluster, or a lab in Docker", ExitCode.USAGE)
+        raise OpenError(
+            "--local requires Linux; use --pd URL to watch this cluster, or a lab in Docker", ExitCode.USAGE
+        )
     return f"{LOCAL_SCHEME}{options['local']}" if "local" in options else f"{TIUP_SCHEME}{options['tiup']}"
 
 
@@ -40,15 +42,15 @@ TRAITS = Traits(
     shows_usage=True,
     commands={Action.SHOW_USAGE: "top -b -n 1{place}"},
     place="  # on {host}",
-    unlisted_reason="--local sees only this host and the programs' usual names, --tiup only meta.yaml",
+    unlisted_reason="--local sees only this host and standard binary names, --tiup only meta.yaml",
     wording={
         "network": {
             "action": "Look for a firewall rule on the host of {c}: nft list ruleset.",
             "confirm": "Its process runs, and packets to its ports are lost.",
         },
-        "exit": {"confirm": "Its process is gone, and its log ends without a word of a shutdown."},
+        "exit": {"confirm": "The process is gone, and its log has no shutdown message."},
         "exits": {"confirm": "Its log shows the last lines before each start."},
-        "memory": {"confirm": "Its control group shows how close it is to the limit."},
+        "memory": {"confirm": "Its cgroup shows how close it is to the limit."},
         "oom": {"confirm": "dmesg shows that the kernel killed it."},
         "cpu": {"confirm": "top shows its CPU use, and whether that stays at a limit."},
     },
@@ -58,10 +60,10 @@ TRAITS = Traits(
             "--local",
             "local",
             "[TAG]",
-            "Use a cluster that runs as processes of this machine, such as a `tiup playground`.",
+            "Use a cluster of local processes, such as `tiup playground`.",
             is_value_optional=True,
         ),
-        ClusterOption("--tiup", "tiup", "NAME", "Use the cluster that `tiup cluster` knows by this name, over ssh."),
+        ClusterOption("--tiup", "tiup", "NAME", "Use this `tiup cluster` deployment, over SSH."),
     ),
     build_address=_build_address,
 )

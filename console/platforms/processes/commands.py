@@ -31,11 +31,11 @@ from .scratch_lab import ScratchLab
 
 @click.command()
 @platform_options(ProcessLab.platform)
-@click.option("--yes", is_flag=True, help="Go on without asking for confirmation.")
-@click.option("--revoke", is_flag=True, help="Withdraw the consent.")
+@click.option("--yes", is_flag=True, help="Skip the confirmation prompt.")
+@click.option("--revoke", is_flag=True, help="Disallow faults again.")
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
 def allow(local: str | None, tiup: str | None, yes: bool, revoke: bool, as_json: bool) -> int:
-    """Allow faults in a cluster of bare processes. Until PD's cluster id is recorded, the console only observes.
+    """Allow faults in a bare-process cluster. The console is observe-only until you allow the PD cluster ID.
 
     \b
     Examples:
@@ -43,7 +43,7 @@ def allow(local: str | None, tiup: str | None, yes: bool, revoke: bool, as_json:
       chaos-console allow --tiup staging --revoke
     """
     if not (address := build_platform_address(local=local, tiup=tiup)):
-        raise CommandError("name the cluster: --local [TAG] or --tiup NAME", ExitCode.USAGE)
+        raise CommandError("specify the cluster: --local [TAG] or --tiup NAME", ExitCode.USAGE)
     lab, servers = run_async(_find_cluster(address))
     if isinstance(lab, ScratchLab):
         message = f"{lab.project} is a scratch lab, which always allows faults; `chaos-console down` removes it"
@@ -56,7 +56,7 @@ def allow(local: str | None, tiup: str | None, yes: bool, revoke: bool, as_json:
     try:
         lab.set_allowed(not revoke, operator)
     except OSError as error:
-        raise CommandError(f"the consent cannot be recorded: {error}", ExitCode.NOT_RUN) from error
+        raise CommandError(f"failed to record consent: {error}", ExitCode.NOT_RUN) from error
     if as_json:
         emit_json({**row, "allowed": not revoke})
     else:
@@ -68,11 +68,11 @@ def allow(local: str | None, tiup: str | None, yes: bool, revoke: bool, as_json:
 def _request_operator(lab: ProcessLab, servers: list[str]) -> None:
     """Raise CommandError unless the operator confirms that these servers are a test cluster."""
     if not sys.stdin.isatty():
-        raise CommandError("nobody can be asked here; add --yes", ExitCode.USAGE)
-    listing = f"The cluster {lab.project} has the id {lab.cluster_id}: {', '.join(servers)}."
+        raise CommandError("confirmation requires a terminal; add --yes", ExitCode.USAGE)
+    listing = f"Cluster {lab.project} (ID {lab.cluster_id}): {', '.join(servers)}."
     click.echo(clean_line(listing, 2000), err=True)
-    if not click.confirm("The console may kill, freeze and cut off these servers. Is it a test cluster?", err=True):
-        raise CommandError("nothing was allowed", ExitCode.REFUSED)
+    if not click.confirm("The console may kill, pause and partition these servers. Is this a test cluster?", err=True):
+        raise CommandError("canceled; nothing was changed", ExitCode.REFUSED)
 
 
 async def _find_cluster(address: str) -> tuple[ProcessLab, list[str]]:

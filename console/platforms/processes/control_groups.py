@@ -31,7 +31,7 @@ class Unit(NamedTuple):
 def check_group(path: str) -> str:
     """Return the folder of a control group if it is safe in a script and a rule of root. Raises PlatformError."""
     if not is_plain_group(path):
-        raise PlatformError(f"the control group {clean_line(repr(path), 200)} has an unusual name or place")
+        raise PlatformError(f"the cgroup {clean_line(repr(path), 200)} has an unexpected name or path")
     return path
 
 

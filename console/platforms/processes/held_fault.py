@@ -41,8 +41,8 @@ class HostNeed(NamedTuple):
 HOST_NEEDS = {
     "root": HostNeed(
         "[ -r /proc/uptime ]",
-        "gives the console root",
-        "does not give the console root on Linux",
+        "grants root access",
+        "does not grant root access on Linux",
         "run as root, or allow this user `sudo -n sh`",
     ),
     "nftables": HostNeed(
@@ -161,8 +161,8 @@ class HostFault(FaultKind[ProcessLab, HostUndoT]):
     async def check_effect(self, lab: ProcessLab, undo: HostUndoT) -> str:
         holding_hosts = await self._list_holding(lab, undo)
         if len(holding_hosts) < len(undo["hosts"]):
-            raise NoEffectError("the host does not show it")
-        return f"{self.spec.title.lower()} is in effect on {', '.join(shell.title for shell in holding_hosts)}"
+            raise NoEffectError("the fault is not present on the host")
+        return f"{self.spec.title.lower()} is active on {', '.join(shell.title for shell in holding_hosts)}"
 
     async def find_end(self, lab: ProcessLab, undo: HostUndoT) -> str:
         return await find_restart(lab, undo)
@@ -184,10 +184,10 @@ class HostFault(FaultKind[ProcessLab, HostUndoT]):
 
     async def verify(self, lab: ProcessLab, undo: HostUndoT) -> list[Check]:
         if holding_hosts := await self._list_holding(lab, undo):
-            return [Check(ok=False, message=f"it is still there on {holding_hosts[0].title}", final=False)]
+            return [Check(ok=False, message=f"it still exists on {holding_hosts[0].title}", final=False)]
         if not (facts := await require_instance(lab, undo)).running:
-            raise TargetGoneError(f"it is removed, and {facts.service} is {facts.state_text}, not by this console")
-        return [Check(ok=True, message="nothing of it is left on the host"), *await check_running(lab, undo)]
+            raise TargetGoneError(f"it is removed, and {facts.service} is {facts.state_text} (external cause)")
+        return [Check(ok=True, message="no leftovers on the host"), *await check_running(lab, undo)]
 
 
 def _list_shells(lab: ProcessLab, undo: HostUndo) -> list[Shell]:
@@ -198,4 +198,4 @@ async def require_same_process(lab: ProcessLab, undo: InstanceUndo) -> None:
     """Raise PlatformError unless the process that was chosen still runs."""
     facts = await lab.inspect_instance(undo["container"])
     if facts is None or not facts.running or facts.started_at != undo["started_at"]:
-        raise PlatformError(f"the process of {undo['name']} that was chosen has ended")
+        raise PlatformError(f"the selected {undo['name']} process has exited")

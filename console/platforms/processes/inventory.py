@@ -43,7 +43,7 @@ class Inventory:
     def get_server(self, server_id: str) -> DeployedServer:
         """Return a row of the file, also of a server that has left the cluster. Raises PlatformError."""
         if server_id not in self.deployment.servers:
-            raise PlatformError(f"there is no server {server_id}", 404)
+            raise PlatformError(f"server {server_id} not found", 404)
         return self.deployment.servers[server_id]
 
     def get_instance(self, server_id: str) -> ServerSpec:
@@ -72,16 +72,16 @@ class Inventory:
         """Return a message for each difference between the file and the servers that are watched."""
         notes = []
         if unwatched_roles := self.deployment.unwatched:
-            notes.append(f"the console does not watch these servers of meta.yaml: {'; '.join(unwatched_roles)}")
+            notes.append(f"unmonitored servers in meta.yaml: {'; '.join(unwatched_roles)}")
         if self._departed_ids:
-            notes.append(f"PD has taken {self._name_all(self._departed_ids)} out, which meta.yaml still lists")
+            notes.append(f"removed from PD but still in meta.yaml: {self._name_all(self._departed_ids)}")
         if self._unstarted_ids:
             notes.append(f"new in meta.yaml, and not started yet: {self._name_all(self._unstarted_ids)}")
         if self._closed_addresses and not self._open_addresses:
             notes.append(
-                f"units run, and none of their ports is open from this machine "
-                f"(tried: {', '.join(self._closed_addresses)}); "
-                "open them in the firewall, or run the console on one of the hosts"
+                "units are running, but their ports are unreachable from this host (tried: "
+                f"{', '.join(self._closed_addresses)}); open them in the firewall, or run the console on a cluster "
+                "host"
             )
         if self._file_failure:
             notes.append(f"the list of servers may be out of date: {self._file_failure}")

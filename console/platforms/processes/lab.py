@@ -59,7 +59,7 @@ class ProcessLab(Lab, ProcessControl):
 
     platform = "processes"
     option: str  # names it on a command line
-    id_failure = "no PD member runs"  # why PD has not told the cluster id, with the remedy
+    id_failure = "no PD member is running"  # why PD has not told the cluster id, with the remedy
     shells: Mapping[str, Shell]  # by host
     needs_root = False  # to signal and start its servers
     sees_all_users = False  # `allow` looks beyond the users of an earlier consent
@@ -135,7 +135,7 @@ class ProcessLab(Lab, ProcessControl):
     def missing_permission(self) -> str:  # type: ignore[override] # it names this very cluster
         """The reason why nothing may be injected, with the remedy."""
         if not self.cluster_id:
-            return f"the consent is for a cluster id, which is not known: {self.id_failure}"
+            return f"consent requires the cluster ID, which is unknown: {self.id_failure}"
         return f"faults are not allowed in this cluster; `chaos-console allow {self.option}` allows them"
 
     @property
@@ -225,7 +225,7 @@ class ProcessLab(Lab, ProcessControl):
     async def read_log_tail(self, container: str, lines: int) -> str:
         instance = self.get_instance(container)
         if not instance.log:
-            raise PlatformError(f"{instance.name} writes its log to no file")
+            raise PlatformError(f"{instance.name} does not log to a file")
         end = await self._read_file_end(instance, instance.log, 0, MAX_LOG_BYTES)
         if end is None:
             raise PlatformError(f"{instance.log} cannot be read")

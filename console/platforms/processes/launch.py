@@ -60,17 +60,17 @@ def check_start(server: LocalServer) -> None:
 def start_again(server: LocalServer) -> LocalServer:
     """Start a server, and return it with its new process. Raises PlatformError."""
     if not server.is_command_whole:
-        raise PlatformError("its command has a secret, which was not kept")
+        raise PlatformError("its command contains a secret that was not saved")
     pid = _run_like(server, _START, server.command[1:], joins_groups=True)
     try:
         process = psutil.Process(int(pid))
         identity = discovery.identify_process(process)
         # The user can make the script print any number, and root would signal that process.
         if process.uids().real != server.owner.uid:
-            raise PlatformError("its start named a process of another user")
+            raise PlatformError("the returned PID belongs to another user")
         return replace(server, process=identity, started_at=discovery.format_start(process), is_child=False)
     except (ValueError, psutil.Error) as error:
-        raise PlatformError("it has ended at once") from error
+        raise PlatformError("it exited immediately") from error
 
 
 def _run_like(
@@ -107,16 +107,16 @@ def _apply_settings(settings: ProcessSettings, libc: ctypes.CDLL, *, joins_group
     os.umask(settings.umask)
     with _naming(f"its niceness of {settings.niceness}"):
         os.setpriority(os.PRIO_PROCESS, 0, settings.niceness)
-    with _naming("its cores"):
+    with _naming("its CPU affinity"):
         os.sched_setaffinity(0, settings.cores)
     with _naming("its oom_score_adj"):
         Path("/proc/self/oom_score_adj").write_text(str(settings.oom_score_adj))
-    with _naming("its priority for the disk"):
+    with _naming("its I/O priority"):
         disk_class, disk_level = settings.disk_priority
         if disk_class:
             psutil.Process().ionice(disk_class, disk_level)
     if settings.has_no_new_privileges and libc.prctl(_PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0):
-        raise OSError("the console cannot give it NoNewPrivs")
+        raise OSError("the console cannot set NoNewPrivs")
     for number, limit in enumerate(settings.limits):
         with _naming(f"its limit on {limit.name}"):
             resource.setrlimit(number, (limit.soft, limit.hard))
@@ -127,7 +127,7 @@ def _naming(setting: str) -> Iterator[None]:
     try:
         yield
     except (OSError, ValueError, psutil.Error) as error:
-        raise OSError(f"the console cannot give it {setting}") from error
+        raise OSError(f"the console cannot restore {setting}") from error
 
 
 def _list_obstacles(server: LocalServer) -> Iterator[str]:
@@ -147,13 +147,13 @@ def _list_obstacles(server: LocalServer) -> Iterator[str]:
 def _list_losses(server: LocalServer) -> Iterator[str]:
     owner = server.owner
     if os.geteuid() != 0 and (owner.gid, set(owner.groups)) != (os.getegid(), set(os.getgroups())):
-        yield "it has other groups than the console"
+        yield "its groups differ from the console's"
     if not server.instance.log and _is_piped(server.process.pid):
         yield "its log goes to a pipe or a socket"
     groups = server.settings.control_groups if server.settings else ()
     for group in groups:
         if control_groups.would_lose_limits(group):
-            yield f"it could not return to its control group {group}, which has limits"
+            yield f"it could not return to its cgroup {group}, which has limits"
 
 
 def _is_piped(pid: int) -> bool:
@@ -168,11 +168,11 @@ def _list_confinements(pid: int, uid: int) -> Iterator[str]:
     own_status = read_proc_status(os.getpid())
     has_own_view = any(os.readlink(f"/proc/{pid}/ns/{n}") != os.readlink(f"/proc/self/ns/{n}") for n in _NAMESPACES)
     if has_own_view or os.readlink(f"/proc/{pid}/root") != "/":
-        yield "it has a root folder or a namespace of its own"
+        yield "it runs in a chroot or a separate namespace"
     if any(status.get(name) != own_status.get(name) for name in ("Seccomp", "Seccomp_filters")):
-        yield "it has another seccomp filter than the console"
+        yield "its seccomp filter differs from the console's"
     if _has_other_capabilities(status, own_status, uid):
-        yield "it has other capabilities than a new process would"
+        yield "a new process would have different capabilities"
     if own_status.get("NoNewPrivs") == "1" and status.get("NoNewPrivs") == "0":
         yield "the console runs with NoNewPrivs, and it does not"
     if "(enforce)" in (profile := _read_profile(pid)) and profile != _read_profile(os.getpid()):

@@ -99,18 +99,16 @@ class Limit(HostFault[LimitUndo]):
         controller = files.v2.controller
         group_output = await _read_group(lab, target, word)
         if not parse_int(group_output.get("processes")):
-            raise PlatformError(f"the host of {target.service} has no control groups with the controller {controller}")
+            raise PlatformError(f"{target.service}'s host has no {controller} cgroup controller")
         home = check_group(group_output["group"])
         is_v2 = group_output.get("version") == "2"
         is_alone = group_output["processes"] == "1" and "before" in group_output
         if word is FaultWord.MEMORY and not is_alone:
-            raise PlatformError(
-                f"{target.service} shares its control group, and memory that it has cannot be moved to another"
-            )
+            raise PlatformError(f"{target.service} shares its cgroup, and allocated memory cannot be moved to another")
         if word is FaultWord.DISK_SLOW and not DEVICE_PATTERN.fullmatch(group_output.get("disk", "")):
-            raise PlatformError(f"the data of {target.service} is on no block device")
+            raise PlatformError(f"{target.service}'s data is not on a block device")
         if not _LIMIT_PATTERN.fullmatch(group_output.get("before", "")):
-            raise PlatformError(f"the present limit of {target.service} is not understood")
+            raise PlatformError(f"failed to parse {target.service}'s current limit")
         text = _format_limit(word, spec, group_output, is_v2=is_v2, is_alone=is_alone)
         plan: LimitUndo = {
             **self.plan_timer(target, spec),
@@ -131,7 +129,7 @@ class Limit(HostFault[LimitUndo]):
         if "giver" in group_output:
             return {**plan, "group": f"{check_group(group_output['giver'])}/{NAME_PREFIX}{spec.id}"}
         if "known" not in group_output:
-            raise PlatformError(f"the host of {target.service} has no control groups with the controller {controller}")
+            raise PlatformError(f"{target.service}'s host has no {controller} cgroup controller")
         raise PlatformError(
             f"the controller {controller} is not enabled on the host of {target.service}; "
             f"`echo +{controller} >{MOUNT}/cgroup.subtree_control` enables it"
@@ -165,7 +163,7 @@ class Limit(HostFault[LimitUndo]):
 
     async def check_effect(self, lab: ProcessLab, undo: LimitUndo) -> str:
         if self.spec.kind == FaultWord.MEMORY and not (await require_instance(lab, undo)).running:
-            return f"{undo['service']} has died at the limit"
+            return f"{undo['service']} died at the limit"
         return await super().check_effect(lab, undo)
 
     async def revert(self, lab: ProcessLab, undo: LimitUndo) -> None:
@@ -174,10 +172,8 @@ class Limit(HostFault[LimitUndo]):
             await self.start_ended(lab, undo)
 
     def describe_revert(self, undo: LimitUndo) -> str:
-        revert_text = (
-            f"{undo['file']} is set back" if undo["group"] == undo["home"] else "it returns to its control group"
-        )
-        return f"{revert_text}; a timer on the host does that after {undo['seconds']} s in any case"
+        revert_text = f"{undo['file']} is restored" if undo["group"] == undo["home"] else "it returns to its cgroup"
+        return f"{revert_text}; a fallback timer on the host does this after {undo['seconds']}s"
 
 
 async def _read_group(lab: ProcessLab, target: InstanceFacts, word: FaultWord) -> dict[str, str]:
@@ -253,16 +249,16 @@ def _format_limit(
 
 
 LIMIT_KINDS = (
-    Limit(FAULTS[FaultWord.CPU].with_mechanism("a CPU quota on a control group")),
+    Limit(FAULTS[FaultWord.CPU].with_mechanism("cgroup CPU quota")),
     Limit(
         FAULTS[FaultWord.MEMORY].with_mechanism(
-            "a memory limit on its control group",
-            about="The memory limit is lowered, of a process that is alone in its control group.",
+            "cgroup memory limit",
+            about="Lowers the memory limit. The process must be alone in its cgroup.",
         )
     ),
     Limit(
         FAULTS[FaultWord.DISK_SLOW].with_mechanism(
-            "a limit of writes on a control group", about="Direct and synchronous writes are slowed."
+            "cgroup write bandwidth limit", about="Direct and synchronous writes are slowed."
         )
     ),
 )

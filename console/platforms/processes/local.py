@@ -145,7 +145,10 @@ class LocalLab(lab.ProcessLab):
         if not self._inventory.strangers:
             return super().describe_start()
         users = join_words(sorted({server.owner.name for server in self._inventory.strangers}))
-        return f"servers of {users} name this cluster and are left out; `chaos-console allow {self.option}` adds them"
+        return (
+            f"servers owned by {users} reference this cluster but are excluded; `chaos-console allow "
+            f"{self.option}` adds them"
+        )
 
     def list_notes(self) -> list[str]:
         return self._inventory.list_notes()
@@ -268,7 +271,7 @@ class LocalLab(lab.ProcessLab):
         if not server.owner.is_reachable or not server.folder:
             raise PlatformError(f"{target.service} belongs to another user; run the console as that user")
         if server.instance.is_added:
-            raise PlatformError(f"{target.service} is the store that scale-out has added, and leaves with that fault")
+            raise PlatformError(f"{target.service} was added by scale-out and is removed when that fault is reverted")
         return server
 
     async def plan_signal(self, target: InstanceFacts, spec: InjectionSpec, *, ends_process: bool) -> SignalPlan:
@@ -277,7 +280,9 @@ class LocalLab(lab.ProcessLab):
             try:
                 await self._check_return(server)
             except PlatformError as error:
-                raise PlatformError(f"{target.service} could not come back as it is: {error}; use pause") from error
+                raise PlatformError(
+                    f"{target.service} could not be restarted identically: {error}; use pause"
+                ) from error
             self._check_playground(server, spec)
         plan: SignalPlan = {"server": msgspec.to_builtins(remove_secrets(server))}
         return {**plan, UNTIL_REVERTED: list(server.command)} if ends_process else plan
@@ -297,8 +302,8 @@ class LocalLab(lab.ProcessLab):
             kept_servers = [server for server in kept_servers if server.instance.role is role]
         if not kept_servers:
             raise PlatformError(
-                f"the playground ends with {target.instance.name}, its last own {role.traits.title}, "
-                "and deletes its data unless it has a tag; use pause"
+                f"the playground exits with {target.instance.name}, its last managed {role.traits.title}, and deletes "
+                "its data unless it has a tag; use pause"
             )
 
     async def _check_return(self, server: LocalServer) -> None:
@@ -310,7 +315,9 @@ class LocalLab(lab.ProcessLab):
         try:
             await self._run_for(server.supervisor, ":")
         except PlatformError as error:
-            raise PlatformError(f"only root controls it through {server.supervisor.program} ({error})") from error
+            raise PlatformError(
+                f"controlling it through {server.supervisor.program} requires root ({error})"
+            ) from error
 
     async def begin_signal(self, undo: SignalUndo) -> None:
         self.recall_server(undo, will_start=True)
@@ -396,7 +403,7 @@ class LocalLab(lab.ProcessLab):
                 await self._run_for(planned_server.supervisor, planned_server.supervisor.scripts.start)
                 await self._wait_for_successor(ended_server)
         except PlatformError as error:
-            raise PlatformError(f"{ended_server.instance.name} did not start: {error}") from error
+            raise PlatformError(f"{ended_server.instance.name} failed to start: {error}") from error
 
     async def _start_itself(self, server: LocalServer) -> None:
         async with self._inventory.lock:
@@ -408,6 +415,6 @@ class LocalLab(lab.ProcessLab):
         deadline = time.monotonic() + DEADLINE_S
         while self._inventory.get_server(ended_server.instance.id).process == ended_server.process:
             if time.monotonic() > deadline:
-                raise PlatformError(f"its supervisor has started no process within {DEADLINE_S:g} s")
+                raise PlatformError(f"its supervisor did not start a process within {DEADLINE_S:g}s")
             await asyncio.sleep(BEAT_S)
             await self.list_instances()

@@ -50,10 +50,10 @@ async def find_local_lab(tag: str, tls: TlsAccess) -> LocalLab:
         return LocalLab(cluster_id, tags[cluster_id] or name_without_tag, tls)
     if tags:
         names = ", ".join(its_tag or cluster_id for cluster_id, its_tag in tags.items())
-        start = "several clusters run here" if chosen_clusters else f"no cluster {tag!r} runs here"
+        start = "multiple clusters found" if chosen_clusters else f"cluster {tag!r} not found"
         raise OpenError("; ".join([start, *failures[:1], f"--local takes one of: {names}"]), ExitCode.USAGE)
     if failures:
-        raise OpenError(f"the cluster id is not known: {failures[0]}")
+        raise OpenError(f"the cluster ID is unknown: {failures[0]}")
     raise OpenError(_describe_absence(servers))
 
 
@@ -100,8 +100,8 @@ def _choose_clusters(tags: dict[str, str], selector: str) -> list[str]:
 
 
 def _describe_absence(found_servers: Sequence[LocalServer]) -> str:
-    start = "no program with the name pd-server runs on this machine outside containers"
+    start = "no pd-server process is running on this host outside containers"
     if address := next((address for server in found_servers for address in server.pd), ""):
-        remedy = f"`--pd {address}` watches their cluster, and `--tiup NAME` opens one of several hosts"
-        return clean_line(f"{start}, and its other servers name PD at {address}; {remedy}", 600)
+        remedy = f"use `--pd {address}` to observe their cluster, or `--tiup NAME` for a multi-host cluster"
+        return clean_line(f"{start}, and the other servers use PD at {address}; {remedy}", 600)
     return f"{start}; `tiup playground --kv 3 --pd 3 --tag lab` starts a cluster"

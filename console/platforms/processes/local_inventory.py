@@ -37,7 +37,7 @@ class LocalInventory:
     def get_server(self, server_id: str) -> LocalServer:
         """Return a server by its id. Raises PlatformError."""
         if server_id not in self.servers:
-            raise PlatformError(f"there is no server {server_id}", 404)
+            raise PlatformError(f"server {server_id} not found", 404)
         return self.servers[server_id]
 
     def has_departed(self, server_id: str) -> bool:
@@ -50,9 +50,9 @@ class LocalInventory:
         """Return a message for each kind of server that runs here, and that the console cannot watch in full."""
         notes = []
         if self._microservices:
-            notes.append(f"the console does not watch PD's microservices: {', '.join(self._microservices)}")
+            notes.append(f"PD microservices are not monitored: {', '.join(self._microservices)}")
         if portless := [s.instance.name for s in self.servers.values() if self.ports.lacks_status_port(s)]:
-            notes.append(f"judged by process and PD alone, for want of an own status port: {', '.join(portless)}")
+            notes.append(f"no dedicated status port, so monitored by process and PD state only: {', '.join(portless)}")
         return notes
 
     async def store(self) -> None:

@@ -60,16 +60,16 @@ async def request_cluster_id(pd: PdClient, member: ServerSpec) -> ClusterIdRespo
 def _explain_failure(response: PdResponse) -> tuple[str, bool]:
     """Return the cause of a response without an id, and whether it may pass by itself."""
     if response.status >= 500:
-        return f"answers {response.status} ({response.text[:150]}); it may be starting, or have no leader", True
+        return f"returned {response.status} ({response.text[:150]}); it may be starting or have no leader", True
     if response.status >= 300:
-        return f"refuses the question with {response.status} ({response.text[:150]})", False
+        return f"rejected the request with {response.status} ({response.text[:150]})", False
     if response.status:
-        return "answers without a cluster id; it may be starting", True
+        return "returned no cluster ID; it may be starting", True
     if response.error == SPEAKS_TLS or re.search("(?i)tls|ssl|certificate", f"{response.error} {response.message}"):
-        return f"does not accept the connection ({response.message}); see [tls] in the settings", False
+        return f"does not accept the connection ({response.message}); see [tls] in the config file", False
     if "Timeout" in response.error:
-        return "does not answer in time; it may be starting, frozen or busy, or a firewall closes its port", True
-    return f"cannot be reached ({response.message or response.error}); it may be starting, or listen elsewhere", True
+        return "timed out; it may be starting, paused, busy or blocked by a firewall", True
+    return f"is unreachable ({response.message or response.error}); it may be starting or listening elsewhere", True
 
 
 async def wait_for_cluster_ids(pd: PdClient, members: Sequence[ServerSpec]) -> list[ClusterIdResponse]:

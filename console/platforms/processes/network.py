@@ -126,7 +126,7 @@ class NetworkFault(HostFault[NetworkUndo]):
         is_cut = word in _CUT_FAULTS
         others = list_cut_off(word, target, spec) if is_cut else spec.others
         if not others:
-            raise PlatformError(f"there is no server to cut {target.service} off from")
+            raise PlatformError(f"no server to partition {target.service} from")
         # Only its maker's side of a connection tells whose it is, so each one is matched on the host that dials.
         is_one_way = word == FaultWord.ONE_WAY
         is_inbound = is_one_way and spec.params.get("direction") == Direction.INBOUND
@@ -227,7 +227,7 @@ class NetworkFault(HostFault[NetworkUndo]):
         return f'tables=$(nft list tables); echo "$tables" | grep {quote(TABLE_PREFIX + undo["id"])} || :'
 
     def describe_revert(self, undo: NetworkUndo) -> str:
-        return f"removing this fault's table of nftables; the kernel ends it after {undo['seconds']} s in any case"
+        return f"removing this fault's nftables table; the kernel also expires it after {undo['seconds']}s"
 
 
 def _choose_queue(undo: NetworkUndo) -> int:
@@ -361,22 +361,22 @@ def _format_table(
     return "\n".join([*lines, "}", ""])
 
 
-_DROP_MECHANISM = "nftables drops {}, matched by control group and ports"
+_DROP_MECHANISM = "nftables drops {}, matched by cgroup and ports"
 NETWORK_KINDS = (
     NetworkFault(
         FaultWord.PARTITION,
         _DROP_MECHANISM.format("all packets of the process"),
-        "The process loses its network; no other program of its host does.",
+        "Partitions the process; others on its host are unaffected.",
     ),
-    NetworkFault(FaultWord.ISOLATE_PD, _DROP_MECHANISM.format("what it sends to PD")),
-    NetworkFault(FaultWord.ISOLATE_PEERS, _DROP_MECHANISM.format("the connections between it and its peers")),
-    NetworkFault(FaultWord.ONE_WAY, _DROP_MECHANISM.format("the connections that one side makes")),
+    NetworkFault(FaultWord.ISOLATE_PD, _DROP_MECHANISM.format("its traffic to PD")),
+    NetworkFault(FaultWord.ISOLATE_PEERS, _DROP_MECHANISM.format("its peer connections")),
+    NetworkFault(FaultWord.ONE_WAY, _DROP_MECHANISM.format("connections opened by one side")),
     NetworkFault(FaultWord.CUT_BETWEEN, _DROP_MECHANISM.format("its connections with the far side")),
-    NetworkFault(FaultWord.LOSS, _DROP_MECHANISM.format("a random share of its packets")),
-    NetworkFault(FaultWord.FLAPPING, _DROP_MECHANISM.format("all its packets, on and off in turn")),
+    NetworkFault(FaultWord.LOSS, _DROP_MECHANISM.format("a percentage of its packets")),
+    NetworkFault(FaultWord.FLAPPING, _DROP_MECHANISM.format("all its packets intermittently")),
     NetworkFault(
         FaultWord.LATENCY,
-        "nftables marks what the process sends, and a delayer holds it back (about 2,000 packets/s at most)",
-        "Packets leave late, with jitter.",
+        "nftables marks outbound packets and a helper delays them (up to about 2,000 packets/s)",
+        "Adds egress latency and jitter.",
     ),
 )

@@ -85,14 +85,15 @@ def _build_signal_kind(
     return base(FAULTS[word].with_mechanism(mechanism, **texts), ProcessLab.platform, _ProcessHooks())
 
 
-_STOP_MECHANISM = "SIGTERM, then SIGKILL after the grace"
+_STOP_MECHANISM = "SIGTERM, then SIGKILL after a timeout"
 _SIGNAL_KINDS = (
     _build_signal_kind(
         FaultWord.KILL,
         process.Kill,
-        "SIGKILL; a supervisor that would start it again is told to leave it down",
-        signs="the process is gone, connections refused at once; throughput dips only if it led; PD reports it after "
-        "10-20 s",
+        "SIGKILL, with supervisor restarts suspended",
+        signs=(
+            "process exits, connections refused; throughput dips only if it held leaders; PD reports it after 10-20s"
+        ),
     ),
     _build_signal_kind(FaultWord.STOP, process.Stop, _STOP_MECHANISM),
     _build_signal_kind(FaultWord.PAUSE, process.Pause, "SIGSTOP"),
@@ -100,30 +101,30 @@ _SIGNAL_KINDS = (
     _build_signal_kind(
         FaultWord.CRASH_LOOP,
         process.CrashLoop,
-        "SIGKILL and a start in turn",
-        signs="several deaths within a minute; PD flickers or stays Disconnected",
+        "repeated SIGKILL and restart",
+        signs="several crashes in a minute; PD state flaps or stays Disconnected",
     ),
     _build_signal_kind(
         FaultWord.LONG_ABSENCE, process.Kill, "a low raft-log-gc-count-limit on the other stores, then SIGKILL"
     ),
-    _build_signal_kind(FaultWord.QUORUM_LOSS, process.Pause, "SIGSTOP to a majority of the PD members at once"),
+    _build_signal_kind(FaultWord.QUORUM_LOSS, process.Pause, "SIGSTOP to a majority of PD members"),
     _build_signal_kind(
         FaultWord.ROLLING_RESTART,
         process.RollingRestart,
-        "a restart of each target in turn, once the last has its leaders",
+        "restart one target at a time, waiting for leaders to return",
     ),
 )
-_NO_CLIENT = "the clients are not the console's"
-_NO_QDISC = "it needs a queueing discipline, which other programs of the host would share"
+_NO_CLIENT = "it requires clients that the console manages"
+_NO_QDISC = "it requires a qdisc, which would affect other processes on the host"
 MISSING_KINDS: Mapping[str, str] = {
     **dict.fromkeys((FaultWord.OVERLOAD, FaultWord.HOT_KEYS, FaultWord.CLIENT_PAUSED), NEEDS_OWN_LOAD),
     **dict.fromkeys((FaultWord.ISOLATE_CLIENTS, FaultWord.CORRUPT_RECORD), _NO_CLIENT),
     **dict.fromkeys((FaultWord.REORDER, FaultWord.DUPLICATE, FaultWord.CORRUPT, FaultWord.BANDWIDTH), _NO_QDISC),
-    FaultWord.DNS: "the resolver is the whole host's",
-    FaultWord.CLOCK_SKEW: "the clock is the whole host's",
-    FaultWord.DISK_FULL: "the disk is the whole host's",
-    FaultWord.CPU_STRESS: "the cores are the whole host's; the nearest fault is cpu",
-    FaultWord.DUPLICATE_STORE: "it needs a container of the console's own",
+    FaultWord.DNS: "the resolver is shared host-wide",
+    FaultWord.CLOCK_SKEW: "the clock is shared host-wide",
+    FaultWord.DISK_FULL: "the disk is shared host-wide",
+    FaultWord.CPU_STRESS: "CPU cores are shared host-wide; try cpu",
+    FaultWord.DUPLICATE_STORE: "it requires a helper container",
 }
 _HOST_KINDS: tuple[HostFault[Any], ...] = (*NETWORK_KINDS, *LIMIT_KINDS, *SYNC_KINDS)
 KINDS: tuple[FaultKind[Any, Any], ...] = (
@@ -188,7 +189,7 @@ async def _check_cluster(lab: ProcessLab) -> list[DoctorCheck]:
     names = ", ".join(c.service if c.running else f"{c.service} ({c.state_text})" for c in instances)
     await lab.wait_for_cluster_id()
     if not lab.cluster_id:
-        return [DoctorCheck("cluster", ok=False, message=f"the cluster of {names} has no known id: {lab.id_failure}")]
+        return [DoctorCheck("cluster", ok=False, message=f"the cluster of {names} has no known ID: {lab.id_failure}")]
     consent = "faults are allowed" if lab.is_allowed else "the console only observes"
     return [
         DoctorCheck("cluster", ok=True, message=f"the cluster {lab.cluster_id} has {names}"),
@@ -222,7 +223,7 @@ def _describe_need(shell: Shell, need: str, availability: Availability, needs_ro
         return DoctorCheck(
             need,
             ok=False,
-            message=f"{availability.reason}, so no fault of a server works there",
+            message=f"{availability.reason}, so server faults are unavailable there",
             remedy=availability.remedy,
         )
     faults = ", ".join(kind.spec.kind for kind in _HOST_KINDS if need in kind.needs)

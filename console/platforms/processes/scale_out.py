@@ -44,14 +44,12 @@ class ProcessJoinUndo(JoinUndo):
 class ProcessScaleOut(ScaleOut[ProcessLab, ProcessJoinUndo]):
     """The new store has free ports at the target's address. Its files are touched only as the target's user."""
 
-    spec = FAULTS[FaultWord.SCALE_OUT].with_mechanism(
-        "the store's program once more, with an empty folder beside its data"
-    )
+    spec = FAULTS[FaultWord.SCALE_OUT].with_mechanism("another tikv-server process with an empty data directory")
 
     async def check_availability(self, lab: ProcessLab) -> Availability:
         if isinstance(lab, LocalLab):
             return Availability(ok=True)
-        reason = "TiUP keeps the list of this cluster's servers, and would not know of the new one"
+        reason = "TiUP manages this cluster's topology and would not know about the new store"
         return Availability(
             ok=False, reason=reason, remedy="use `tiup cluster scale-out` and `scale-in`, which the console follows"
         )

@@ -45,8 +45,8 @@ RESERVED_DATA_BYTES = 6 << 30  # RLIMIT_DATA also counts thread stacks and arena
 END_POLL_S = 0.05
 MAX_NAMED_VERSIONS = 6
 ROOT_WARNING = (
-    "the servers run as root, and every user of this machine can make TiKV write files through its port; "
-    "on a shared machine, start the lab as an ordinary user or with --docker"
+    "the servers run as root, and any local user can make TiKV write files through its port; on a shared host, start "
+    "the lab as a non-root user or with --docker"
 )
 _KINDS = ("pd", "tikv")
 _DATA_OPTION = re.compile(rf"--data-dir=(?P<lab>/.+)/{DATA_FOLDER}/(?P<server>[^/]+)(?:/data)?", re.DOTALL)
@@ -67,7 +67,7 @@ class ProcessScratchHost(ScratchHost):
 
     async def choose_place(self, name: str, spec: ScratchSpec, folder: str) -> ScratchPlace:
         if sys.platform != "linux":
-            raise PlatformError("a scratch lab of bare processes needs Linux")
+            raise PlatformError("a bare-process scratch lab requires Linux")
         programs = _find_in_folder(Path(folder)) if folder else _find_in_tiup(spec.tag)
         if folder and spec.version:
             await asyncio.to_thread(_check_version, programs["tikv"], spec)
@@ -177,15 +177,17 @@ def _refuse_outward_links(record: ScratchRecord, server: str) -> None:
     places = [folder for folder in (record.folder, data) if folder.is_symlink()] or data.glob(f"{server}*")
     for place in places:
         for link in list_outward_links(place, record.folder):
-            reason = f"{link} is a link to {resolve_link(link)}, and no fault destroys data outside the lab"
-            raise PlatformError(f"{clean_line(reason, 600)}; put the files in place of the link")
+            reason = f"{link} is a symlink to {resolve_link(link)}, and faults must not destroy data outside the lab"
+            raise PlatformError(f"{clean_line(reason, 600)}; replace the symlink with the files")
 
 
 def _find_in_folder(folder: Path) -> dict[str, str]:
     programs = {kind: str(folder.absolute() / f"{kind}-server") for kind in _KINDS}
     for program in programs.values():
         if not _is_program(program):
-            raise PlatformError(f"{program} is no program; --programs names a folder with pd-server and tikv-server")
+            raise PlatformError(
+                f"{program} is not an executable; --programs must be a directory with pd-server and tikv-server"
+            )
     return programs
 
 
@@ -202,12 +204,12 @@ def _find_in_tiup(tag: str) -> dict[str, str]:
     if tag in ("", NIGHTLY) and all(nightlies.values()):
         return {kind: paths[0] for kind, paths in nightlies.items()}
     tag_suffix = f":{tag}" if tag else ""
-    remedy = f"`tiup install pd{tag_suffix} tikv{tag_suffix}` gets them, and --programs DIR names others"
+    remedy = f"run `tiup install pd{tag_suffix} tikv{tag_suffix}`, or use --programs DIR"
     present = [
         f"{kind}:{version}" for kind in _KINDS for version in list(installed_versions[kind])[:MAX_NAMED_VERSIONS]
     ]
     if present:
-        remedy = f"it has {clean_line(', '.join(present), 400)}; {remedy}"
+        remedy = f"installed: {clean_line(', '.join(present), 400)}; {remedy}"
     raise PlatformError(f"TiUP has not installed PD and TiKV {tag or 'of one version'} ({remedy})")
 
 
@@ -225,9 +227,9 @@ def _is_program(path: str) -> bool:
 def _check_version(program: str, spec: ScratchSpec) -> None:
     output = run_as(get_own_user(), '"$1" --version', [program])
     match = re.search(rf"Release Version:\s*({VERSION_PATTERN.pattern})", output)
-    version = match[1].removeprefix("v") if match else "no known version"
+    version = match[1].removeprefix("v") if match else "an unknown version"
     if version != spec.version.removeprefix("v"):
-        raise PlatformError(f"{program} is of {version}, and the lab is to have {spec.version}")
+        raise PlatformError(f"{program} is {version}, but the lab requires {spec.version}")
 
 
 def build_command(record: ScratchRecord, server: str) -> list[str]:
@@ -319,14 +321,14 @@ def _kill_processes(record: ScratchRecord) -> None:
         process for process in (*killed_processes, *_map_processes(record)) if _holds_files(process)
     }:
         if time.monotonic() > deadline:
-            raise PlatformError(f"the process {killed_processes.pop().pid} of {record.name} outlives SIGKILL")
+            raise PlatformError(f"process {killed_processes.pop().pid} of {record.name} survived SIGKILL")
         for process in killed_processes:
             try:
                 with contextlib.suppress(psutil.NoSuchProcess):
                     process.kill()
             except psutil.AccessDenied as error:
                 raise PlatformError(
-                    f"the process {process.pid} of {record.name} is root's; run this as root"
+                    f"process {process.pid} of {record.name} is owned by root; run this as root"
                 ) from error
         time.sleep(END_POLL_S)
 

@@ -68,7 +68,7 @@ class Shell:
             async with asyncio.timeout(deadline_s):
                 code, output, errors = await self._execute(_AS_ROOT if as_root else "exec sh -s", _wrap(script))
         except TimeoutError:
-            raise PlatformError(f"{self.title} does not answer within {deadline_s:g} s", retryable=True) from None
+            raise PlatformError(f"{self.title} did not respond within {deadline_s:g}s", retryable=True) from None
         except OSError as error:
             raise PlatformError(f"{self.title}: {error}") from error
         if code:
@@ -78,7 +78,7 @@ class Shell:
     @property
     def title(self) -> str:
         """The host in a message."""
-        return self.host or "this machine"
+        return self.host or "this host"
 
     async def arm_timer(self, injection: str, seconds: int, undo: str, *, as_root: bool, helper: str = "") -> None:
         """Let the host run `undo` in so many seconds.

@@ -98,7 +98,7 @@ class SshShell(Shell):
                 taken_s = time.monotonic() - began
             except TimeoutError:
                 raise PlatformError(
-                    f"{self.host} does not answer ssh within {FIRST_LOGIN_S} s", retryable=True
+                    f"{self.host} did not respond to ssh within {FIRST_LOGIN_S}s", retryable=True
                 ) from None
             except OSError as error:
                 raise PlatformError(f"{self.host}: {error}") from error
@@ -125,7 +125,7 @@ class SshShell(Shell):
         try:
             return await run(words, f"{_SPARE_LINES}printf {_BEGIN_MARK}\n{script}")
         except FileNotFoundError:
-            raise LoginError("there is no program ssh in PATH; install the client of OpenSSH") from None
+            raise LoginError("ssh not found in PATH; install the OpenSSH client") from None
 
     def _build_command(self, *words: str) -> list[str]:
         own_options = {"ConnectTimeout": str(self._login_deadline_s), "ControlPath": f"{self._folder}/socket"}
@@ -143,7 +143,7 @@ class SshShell(Shell):
             if await self._try_other_keys():
                 return
             cause = await asyncio.to_thread(_explain_key, self._key)
-            raise LoginError(clean_line(f"{self.host} refuses the login of {self._user}: {cause}", 600))
+            raise LoginError(clean_line(f"{self.host} rejected login as {self._user}: {cause}", 600))
         if code == SSH_FAILED:
             raise self._build_error(code, errors)
         if _BEGIN_MARK not in output or _END_MARK not in output:
@@ -174,10 +174,10 @@ class SshShell(Shell):
 
     def _build_script_error(self, output: str) -> LoginError:
         last = output.replace(_BEGIN_MARK, "").replace(_END_MARK, "").strip().rpartition("\n")[2][:200]
-        failure = f"the login of {self._user} on {self.host} runs no script"
+        failure = f"failed to run a script as {self._user} on {self.host}"
         if last:
-            failure += f" (it says: {last})"
-        remedy = "look at that user's shell, its start files and sshd's ForceCommand"
+            failure += f" (output: {last})"
+        remedy = "check the user's shell, its startup files and sshd's ForceCommand"
         return LoginError(clean_line(f"{failure}; {remedy}", 600))
 
     def _build_error(self, code: int, errors: str) -> PlatformError:
@@ -185,13 +185,13 @@ class SshShell(Shell):
             return super()._build_error(code, errors)
         if "IDENTIFICATION HAS CHANGED" in errors or "has changed and you have" in errors:
             name = self.host if self._port == 22 else f"[{self.host}]:{self._port}"
-            remedy = f"if it was installed anew, run ssh-keygen -R {shlex.quote(name)}, and then {self._format_login()}"
-            return LoginError(f"the key of the host {self.host} has changed; {remedy}")
+            remedy = f"if it was reinstalled, run ssh-keygen -R {shlex.quote(name)}, then {self._format_login()}"
+            return LoginError(f"the host key for {self.host} has changed; {remedy}")
         if "Host key verification failed" in errors:
-            remedy = f"connect once by hand, and compare its fingerprint: {self._format_login()}"
-            return LoginError(f"the key of the host {self.host} is unknown; {remedy}")
+            remedy = f"connect manually once and verify the fingerprint: {self._format_login()}"
+            return LoginError(f"the host key for {self.host} is unknown; {remedy}")
         if mistake := _BAD_CONFIG_PATTERN.search(errors):
-            return LoginError(clean_line(f"ssh refuses its own settings: {mistake[0]}", 300))
+            return LoginError(clean_line(f"invalid ssh config: {mistake[0]}", 300))
         error = super()._build_error(code, errors)
         error.retryable = True
         return error
@@ -219,9 +219,7 @@ def _explain_key(key: Path) -> str:
     """Return why a login with the cluster's key may have been refused, with the remedy. It blocks."""
     quoted_key = shlex.quote(str(key))
     if not os.path.isfile(key):
-        return (
-            f"the cluster's key {quoted_key} is missing; restore it, or give the agent a key of that user with ssh-add"
-        )
+        return f"the cluster's key {quoted_key} is missing; restore it, or add a key for that user with ssh-add"
     if not os.access(key, os.R_OK):
         return f"the cluster's key {quoted_key} cannot be read; run the console as the user who deployed the cluster"
     status = key.stat()
@@ -231,10 +229,10 @@ def _explain_key(key: Path) -> str:
         command = ["ssh-keygen", "-y", "-P", "", "-f", str(key)]
         result = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, timeout=DEADLINE_S, check=False)
         if b"passphrase" in result.stderr:
-            return f"the cluster's key has a passphrase; give it to the agent: ssh-add {quoted_key}"
+            return f"the cluster's key has a passphrase; add it to the agent: ssh-add {quoted_key}"
         if result.returncode:
             return f"permission denied, and ssh-keygen finds no valid key in {quoted_key}; restore it"
-    return f"permission denied for the key {quoted_key}; look at that user's authorized_keys, and at the log of sshd"
+    return f"permission denied for the key {quoted_key}; check the user's authorized_keys and the sshd log"
 
 
 def _make_temporary_folder() -> tuple[str, int]:

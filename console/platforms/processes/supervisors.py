@@ -111,7 +111,7 @@ def find_supervisor(process: psutil.Process, groups: Sequence[str], program: str
     parent = process.parent()
     while parent is not None and name_program(parent.cmdline()) in _WRAPPERS:
         if _is_looping(parent, program):
-            raise PlatformError(f"the shell {parent.pid} starts it again in a loop")
+            raise PlatformError(f"the shell {parent.pid} restarts it in a loop")
         if len(parent.children()) > 1:
             break
         family.append(parent)
@@ -127,7 +127,7 @@ def find_supervisor(process: psutil.Process, groups: Sequence[str], program: str
         values = {"folder": parent.cwd(), "is_wrapped": "yes" if len(family) > 1 else ""}
         return Supervisor(name, _read_controller(parent, name), values)
     if _OTHER_SUPERVISOR.fullmatch(name):
-        raise PlatformError(f"{name} would start it again, and the console cannot control that")
+        raise PlatformError(f"{name} would restart it, and the console cannot control that")
     return _find_service(family, groups)
 
 
@@ -142,7 +142,7 @@ def name_program(command: Sequence[str]) -> str:
 def _read_controller(supervisor: psutil.Process, name: str) -> User:
     user = read_user(supervisor)
     if is_setuid(supervisor.pid):
-        raise PlatformError(f"its parent only calls itself {name}")
+        raise PlatformError(f"its parent claims to be {name} but is not")
     if not user.is_reachable:
         raise PlatformError(f"{name} runs it as {user.name}; run the console as that user")
     return user
@@ -185,7 +185,7 @@ def _find_service(family: Sequence[psutil.Process], groups: Sequence[str]) -> Su
     if not any(f"MainPID={member.pid}" in output for member in family):
         return None
     if "Transient=yes" in output:
-        raise PlatformError(f"systemd forgets the transient unit {unit.name} when it stops")
+        raise PlatformError(f"systemd removes the transient unit {unit.name} when it stops")
     return supervisor
 
 

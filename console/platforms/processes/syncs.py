@@ -54,7 +54,7 @@ class SyncFault(HostFault[HostSyncUndo]):
     async def plan(self, lab: ProcessLab, target: InstanceFacts, spec: InjectionSpec) -> HostSyncUndo:
         script = f"{_FIND_TRACER.format(pid=target.pid)}\necho $tracer"
         if (await lab.get_shell(target.host).run(script, as_root=True)).strip():
-            raise PlatformError(f"a debugger or a tracer is attached to {target.service}, and there can be only one")
+            raise PlatformError(f"a debugger or tracer is already attached to {target.service}")
         plan: HostSyncUndo = {**self.plan_timer(target, spec), **await self.plan_self_end(lab, target)}
         if "self_end" not in plan:
             return plan
@@ -79,16 +79,14 @@ class SyncFault(HostFault[HostSyncUndo]):
             await self.start_ended(lab, undo)
 
     def describe_revert(self, undo: HostSyncUndo) -> str:
-        return (
-            f"strace is ended, by a timer on the host after {undo['seconds']} s in any case; {describe_self_end(undo)}"
-        )
+        return f"stopping strace (fallback: a host timer after {undo['seconds']}s); {describe_self_end(undo)}"
 
 
 class DiskHang(SyncFault):
     """Holds every sync."""
 
     slows_store: ClassVar[bool] = True
-    spec = FAULTS[FaultWord.DISK_HANG].with_mechanism("strace holds each fsync and fdatasync of the process")
+    spec = FAULTS[FaultWord.DISK_HANG].with_mechanism("strace blocks every fsync and fdatasync")
 
     def build_change(self, undo: HostSyncUndo) -> str:
         return f"delay_enter={undo['seconds']:d}000000"

@@ -151,7 +151,7 @@ class TiupLab(lab.ProcessLab):
         script = f"systemctl='{self._systemctl}' units='{' '.join(unit_by_id.values())}'\n{units.SHOW_UNITS}"
         blocks = lab.parse_blocks(await self.shells[host].run(script, deadline_s=deadline_s))
         if len(blocks) != len(unit_by_id) + 1:
-            raise PlatformError(f"the answer of {host} about its units is not understood")
+            raise PlatformError(f"failed to parse the unit status from {host}")
         of_host, *of_units = blocks
         with contextlib.suppress(ValueError):
             self._clock_leads[host] = float(of_host.get("clock", "")) - time.time()

@@ -100,9 +100,9 @@ def find_cluster_folder(name: str) -> Path:
     is_name = os.path.isabs(name) or _NAME_PATTERN.fullmatch(name)
     if not is_name or not os.path.isfile(clusters / name / "meta.yaml"):
         known_clusters = ", ".join(sorted(path.parent.name for path in clusters.glob("*/meta.yaml"))) or "none"
-        message = f"TiUP has no cluster {name!r} in {clusters} (there are: {known_clusters})"
+        message = f"TiUP has no cluster {name!r} in {clusters} (available: {known_clusters})"
         if _NAME_PATTERN.fullmatch(name) and (clusters.parents[2] / "data" / name).is_dir():
-            message += f"; it is the tag of a playground, which `--local {name}` opens"
+            message += f"; it is a playground tag, so use `--local {name}`"
         elif known_clusters == "none":
             message += "; run the console as the user who deployed it, or set TIUP_HOME"
         raise PlatformError(clean_line(message, 600))
@@ -249,11 +249,11 @@ def _choose_names(folder: Path, instances: Sequence[ServerSpec]) -> dict[str, st
 
 def _read_word(value: object, place: str, pattern: re.Pattern[str]) -> str:
     if not isinstance(value, str) or not pattern.fullmatch(value):
-        raise ValueError(f"{place}: {str(value)[:60]!r} is no name")
+        raise ValueError(f"{place}: {str(value)[:60]!r} is not a valid name")
     return value
 
 
 def _read_port(value: object, place: str) -> int:
     if (port := parse_int(value)) is None or not 0 < port < 1 << 16:
-        raise ValueError(f"{place}: {str(value)[:60]!r} is no port")
+        raise ValueError(f"{place}: {str(value)[:60]!r} is not a valid port")
     return port

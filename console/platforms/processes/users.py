@@ -80,7 +80,7 @@ def open_as(user: User, path: str) -> int:
     if is_plain and (user.is_reachable or user.uid in (0, status.st_uid)):
         return file
     os.close(file)
-    raise OSError(errno.EACCES, f"it is no file of {user.name}")
+    raise OSError(errno.EACCES, f"not a file owned by {user.name}")
 
 
 def _open_in_child(user: User, path: str) -> int:
@@ -158,9 +158,9 @@ def run_as(
                 check=False,
             ).returncode
         except subprocess.TimeoutExpired:
-            raise PlatformError(f"a script of {user.name} did not end within {deadline_s:g} s") from None
+            raise PlatformError(f"a script run as {user.name} timed out after {deadline_s:g}s") from None
         except (OSError, ValueError, subprocess.SubprocessError) as error:
-            raise PlatformError(f"no script can be run as {user.name}: {error}") from error
+            raise PlatformError(f"failed to run a script as {user.name}: {error}") from error
         message = errors if code else output
         text = os.pread(message.fileno(), caps.HOST_RESPONSE.most_bytes, 0).decode(errors="replace")
     if code:

@@ -1,4 +1,4 @@
-"""The Docker engine: an async facade over its API, and the meaning of the engine's responses."""
+"""Async Docker Engine API client and response parsing."""
 
 from console.observe.instance_facts import InstanceFacts
 

@@ -26,12 +26,11 @@ def choose_version(version_response: Mapping[str, Any]) -> str:
     newest = _parse_version(version_response.get("ApiVersion"))
     min_version = _parse_version(version_response.get("MinAPIVersion"))
     if newest is None:
-        raise EngineError("this is no Docker engine: it does not say which API version it speaks", 400)
+        raise EngineError("not a Docker engine: no API version reported", 400)
     if newest < OLDEST_API:
         raise EngineError(
-            f"the engine ({_format_engine_name(version_response)}) speaks API "
-            f"{_format_version(newest)}, and this console needs {_format_version(OLDEST_API)}: "
-            "Docker 19.03 or newer",
+            f"the engine ({_format_engine_name(version_response)}) supports API {_format_version(newest)}, and this "
+            f"console requires {_format_version(OLDEST_API)}: Docker 19.03 or newer",
             400,
         )
     return _format_version(max(min(newest, NEWEST_TESTED_API), min_version or OLDEST_API))
@@ -43,7 +42,7 @@ def is_at_least(version: str, least: str) -> bool:
 
 
 def _format_engine_name(version_response: Mapping[str, Any]) -> str:
-    return str(version_response.get("Version") or "of unknown version")[:40]
+    return str(version_response.get("Version") or "unknown version")[:40]
 
 
 def _parse_version(value: Any) -> tuple[int, int] | None:

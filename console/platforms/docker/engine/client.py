@@ -377,6 +377,6 @@ def _wait_for_exit_code(api: docker.APIClient, exec_id: str) -> int:
     until = time.monotonic() + EXIT_CODE_TIMEOUT_S
     while (code := api.exec_inspect(exec_id).get("ExitCode")) is None:
         if time.monotonic() > until:
-            raise EngineError("the command did not end in time")
+            raise EngineError("the command timed out")
         time.sleep(0.02)
     return int(code)

@@ -173,7 +173,7 @@ def _describe_cause(tail: Sequence[str]) -> str:
     ]
     message = " | ".join(causes) or (tail[-1].strip() if tail else "no output")
     if "rlimit" in message:
-        message += "; the engine may not give so many open files: NOFILE=<its hard limit> chaos-console up"
+        message += "; the open file limit may be too high for the engine: NOFILE=<its hard limit> chaos-console up"
     if "NanoCPUs" in message:
-        message += "; the engine cannot give that CPU limit: TIKV_CPUS=0 chaos-console up sets none"
+        message += "; the engine cannot apply that CPU limit: disable it with TIKV_CPUS=0 chaos-console up"
     return message

@@ -67,7 +67,7 @@ class EngineConnections:
             try:
                 self._pool = self._build_pool(self._where.url.strip())
             except ValueError as error:
-                raise EngineError(f"the address of the engine is invalid: {error}", retryable=True) from error
+                raise EngineError(f"invalid engine address: {error}", retryable=True) from error
         return self._pool
 
     def _build_pool(self, url: str) -> HttpPool:

@@ -63,7 +63,7 @@ class EngineEndpoint(Struct, frozen=True):
     @property
     def label(self) -> str:
         """Return the engine in the words of a message."""
-        return f"the engine of {self.host}" if self.host else "the engine"
+        return f"the engine on {self.host}" if self.host else "the engine"
 
     @property
     def chosen(self) -> bool:
@@ -101,7 +101,7 @@ def find_endpoints(address: str | None = None) -> tuple[EngineEndpoint, ...]:
         host = match["host"]
         place = match["place"]
         if host in endpoints:
-            raise EngineError(f"two engines have the name {host}")
+            raise EngineError(f"duplicate engine name {host}")
         endpoint = find_endpoint(place) if "://" in place else _find_in_context(place)
         endpoints[host] = replace(endpoint, host=host, source=f"engine {host}", deadline_s=_read_deadline())
     return tuple(endpoints.values())
@@ -169,7 +169,7 @@ def _read_context(name: str | None) -> Any:
     try:
         context = ContextAPI.get_context(name) if name else ContextAPI.get_current_context()
     except (DockerException, OSError, ValueError) as error:
-        raise EngineError(f"docker context {name or 'current'} cannot be read: {error}") from error
+        raise EngineError(f"failed to read docker context {name or 'current'}: {error}") from error
     if name and context is None:
         raise EngineError(f"docker context {name!r} does not exist")
     return context
@@ -217,7 +217,7 @@ def _find_context_tls(url: str) -> EngineTls | None:
         contexts = (context for context in ContextAPI.contexts() if str(context.Host) == url)
         return next(filter(None, map(_read_context_tls, contexts)), None)
     except (DockerException, OSError, ValueError) as error:
-        raise EngineError(f"the certificates for {url} cannot be read: {error}") from error
+        raise EngineError(f"failed to read the certificates for {url}: {error}") from error
 
 
 def _read_environment_tls(url: str) -> EngineTls | None:
@@ -230,7 +230,7 @@ def _read_environment_tls(url: str) -> EngineTls | None:
     cert, key, ca = (os.path.join(folder, f"{name}.pem") for name in ("cert", "key", "ca"))
     for file in (cert, key, ca) if verify else (cert, key):
         if not os.path.isfile(file):
-            raise EngineError(f"the certificates for {url} cannot be read: {file} is missing")
+            raise EngineError(f"failed to read the certificates for {url}: {file} is missing")
     return EngineTls((cert, key), ca, verify)
 
 

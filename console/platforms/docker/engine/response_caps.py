@@ -31,7 +31,7 @@ class _CappedStream:
         try:
             caps.ENGINE_PIECE.check_size(caps.ENGINE_PIECE.most_bytes + 1 if amount is None else amount)
         except caps.ExcessError as error:
-            raise EngineError(f"a piece of {error}") from error
+            raise EngineError(f"response chunk rejected: {error}") from error
         return self._raw.read(amount, *how, **named)
 
     def __getattr__(self, name: str) -> Any:
@@ -61,7 +61,7 @@ def build_response_hook(whole_s: float) -> Any:
                 json_text.decode_json(content, caps.ENGINE_RESPONSE)
         except caps.ExcessError as error:
             response.close()
-            raise EngineError(f"an answer of {error}") from error
+            raise EngineError(f"response rejected: {error}") from error
         except ValueError:
             pass  # the SDK reports answers that are no JSON
         response.raw = io.BytesIO(content)
@@ -78,7 +78,7 @@ def _join_pieces(pieces: Iterable[bytes], cap: caps.Cap, whole_s: float) -> byte
         size += len(piece)
         cap.check_size(size)
         if time.monotonic() > until:
-            raise caps.ExcessError(f"more than {whole_s:g} s")
+            raise caps.ExcessError(f"more than {whole_s:g}s")
         parts.append(piece)
     return b"".join(parts)
 
@@ -91,4 +91,4 @@ def collect_output(pieces: Iterable[bytes], cap: caps.Cap, whole_s: float) -> by
     try:
         return _join_pieces(pieces, cap, whole_s)
     except caps.ExcessError as error:
-        raise EngineError(f"an output of {error}") from error
+        raise EngineError(f"output rejected: {error}") from error

@@ -98,7 +98,7 @@ class SdkCaller:
                 f"{self._transport.host_prefix}{what}: {describe_engine_error(error)}", retryable=True
             ) from error
         except (ValueError, TypeError, LookupError, AttributeError) as error:
-            raise EngineError(f"{what}: the engine gave an unexpected answer ({type(error).__name__})") from error
+            raise EngineError(f"{what}: the engine returned an unexpected response ({type(error).__name__})") from error
 
     def close(self) -> None:
         """Close the SDK clients without waiting for calls that hang."""

@@ -57,12 +57,12 @@ class EngineTransport:
         except (HttpError, OSError) as error:
             raise EngineError(f"{self.host_prefix}{what}: {describe_engine_error(error)}", retryable=True) from error
         except caps.ExcessError as error:
-            raise EngineError(f"{what}: an answer of {error}") from error
+            raise EngineError(f"{what}: response rejected: {error}") from error
         except (ValueError, TypeError, LookupError, AttributeError) as error:
-            raise EngineError(f"{what}: the engine gave an unexpected answer ({type(error).__name__})") from error
+            raise EngineError(f"{what}: the engine returned an unexpected response ({type(error).__name__})") from error
 
     def build_timeout(self, what: str, deadline_s: float) -> EngineError:
-        return EngineError(f"{self.where.label} did not answer within {deadline_s:g} s: {what}", retryable=True)
+        return EngineError(f"{self.where.label} did not respond within {deadline_s:g}s: {what}", retryable=True)
 
     async def get_api_version(self) -> str:
         """Return the chosen API version; the first call asks the engine for it."""

@@ -1,1 +1,1 @@
-"""Faults on Docker engines: how each of the catalogue is caused, shown and reverted there."""
+"""Docker faults: injection, verification and revert."""

@@ -42,7 +42,7 @@ class DuplicateStore(FaultKind[DockerLab, TwinUndo]):
     outlives_instance: ClassVar[bool] = True
     writes_to_cluster: ClassVar[bool] = True
     spec = FAULTS[FaultWord.DUPLICATE_STORE].with_mechanism(
-        "a second container of the store's image and command, with an empty folder, at the same address"
+        "a second container with the store's image, command and address, and no data"
     )
 
     async def plan(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> TwinUndo:
@@ -67,12 +67,12 @@ class DuplicateStore(FaultKind[DockerLab, TwinUndo]):
         if await self._list_accepted_twins(lab, undo):
             raise NoEffectError(f"PD accepted a second store at {undo['address']}")
         if await self._is_running(lab, undo):
-            raise NoEffectError(f"after {REFUSAL_TIMEOUT_S:g} s PD has not refused the second store")
+            raise NoEffectError(f"PD did not reject the second store within {REFUSAL_TIMEOUT_S:g}s")
         log = await lab.engine.read_log_tail(build_helper_name(undo["id"], TWIN_ROLE), 40)
         if PD_REFUSAL not in log:
-            last = (log.strip().splitlines() or ["no word"])[-1]
-            raise NoEffectError(f"the second store ended before PD refused it: {last[:160]}")
-        return f"PD refuses a second store at {undo['address']}: {PD_REFUSAL}"
+            last = (log.strip().splitlines() or ["no output"])[-1]
+            raise NoEffectError(f"the second store exited before PD rejected it: {last[:160]}")
+        return f"PD rejected a second store at {undo['address']}: {PD_REFUSAL}"
 
     async def _list_accepted_twins(self, lab: DockerLab, undo: TwinUndo) -> list[int]:
         rows = [
@@ -89,9 +89,9 @@ class DuplicateStore(FaultKind[DockerLab, TwinUndo]):
 
     async def verify(self, lab: DockerLab, undo: TwinUndo) -> list[Check]:
         helpers = await lab.engine.list_containers({HELPER_LABEL: undo["id"]})
-        store_text = "the second store is still there" if helpers else "the second store is gone"
+        store_text = "the second store still exists" if helpers else "the second store is gone"
         twins = await self._list_accepted_twins(lab, undo)
-        pd_text = f"PD also lists store {twins[0]} at {undo['address']}" if twins else "PD knows one store there"
+        pd_text = f"PD also lists store {twins[0]} at {undo['address']}" if twins else "PD lists one store there"
         return [Check(not helpers, store_text, final=not helpers), Check(not twins, pd_text, final=not twins)]
 
     def describe_revert(self, undo: TwinUndo) -> str:
@@ -109,7 +109,7 @@ class CorruptRecord(FaultKind[DockerLab, MarkedUndo]):
 
     async def plan(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> MarkedUndo:
         if await LabCanaryAccess(lab).find_load_client() is None:
-            raise EngineError("no load generator runs, and records can only be written through its client")
+            raise EngineError("writing records requires a running load generator")
         return {**build_undo(target), "id": spec.id}
 
     async def apply(self, lab: DockerLab, undo: MarkedUndo) -> None:
@@ -125,7 +125,7 @@ class CorruptRecord(FaultKind[DockerLab, MarkedUndo]):
         intact, message = await Canary(undo["id"]).read(LabCanaryAccess(lab))
         if intact is not False:
             raise NoEffectError(message)
-        return f"found by its checksum: {message}"
+        return f"detected by checksum: {message}"
 
     async def revert(self, lab: DockerLab, undo: MarkedUndo) -> None:
         """Write the records anew before removing them, so that what is read back answers the write and not a delete."""
@@ -144,7 +144,7 @@ class CorruptRecord(FaultKind[DockerLab, MarkedUndo]):
         message = (
             f"{record_count} canary records are left"
             if record_count
-            else "the canary records were whole again, and are removed"
+            else "the canary records were restored and removed"
         )
         return [Check(not record_count, message, final=not record_count)]
 
@@ -155,7 +155,7 @@ class CorruptRecord(FaultKind[DockerLab, MarkedUndo]):
             raise EngineError(str(error)) from error
 
     def describe_revert(self, undo: MarkedUndo) -> str:
-        return f"write the canary records {Canary(undo['id']).prefix}* anew, read them back, remove them"
+        return f"rewrite, verify and remove the canary records {Canary(undo['id']).prefix}*"
 
 
 DATA_KINDS: tuple[FaultKind[DockerLab, Any], ...] = (DuplicateStore(), CorruptRecord())

@@ -83,7 +83,7 @@ async def find_drift(lab: DockerLab) -> list[str]:
         for container in containers
         if container.paused or not container.running
     ]
-    drifts += [f"{c.service} is on no network" for c in containers if c.running and not c.networks]
+    drifts += [f"{c.service} has no network" for c in containers if c.running and not c.networks]
     for container in containers:
         drifts += _compare_limits(
             container, declared_limits.get(container.service) or _find_peer_limits(container, containers)
@@ -91,7 +91,7 @@ async def find_drift(lab: DockerLab) -> list[str]:
     try:
         return drifts + await _find_pd_drift(lab)
     except EngineError as error:
-        return [*drifts, f"PD's settings could not be read: {error}"]
+        return [*drifts, f"failed to read PD's settings: {error}"]
 
 
 def _compare_limits(container: InstanceFacts, expected_limits: Mapping[str, int]) -> list[str]:
@@ -116,7 +116,7 @@ async def _find_pd_drift(lab: DockerLab) -> list[str]:
     """Return evictions, shuffles, schedule limits of 0, and stores with rates of their own. Raises EngineError."""
     names = {row["id"]: str(row["component"] or row["addr"]) for row in await lab.pd_queries.list_stores()}
     drifts = [
-        f"PD evicts the leaders of {names.get(number, number)}" for number in sorted(await list_evicted_stores(lab))
+        f"PD is evicting leaders from {names.get(number, number)}" for number in sorted(await list_evicted_stores(lab))
     ]
     running = await list_schedulers(lab)
     drifts += [f"PD runs {scheduler}" for scheduler, _ in SHUFFLE_SCHEDULERS.values() if scheduler in running]

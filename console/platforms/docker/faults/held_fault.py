@@ -46,7 +46,7 @@ async def revert(lab: DockerLab, undo: HelperUndo, held_fault: HeldFault) -> Non
     if not undo.get("seen_clean") and not await _has_ended_itself(lab, name):
         await _run_command(lab, undo, held_fault, held_fault.revert)
         if traces := held_fault.find_traces(await _run_command(lab, undo, held_fault, held_fault.show)):
-            raise EngineError(f"still there: {traces[0][:120]}")
+            raise EngineError(f"still present: {traces[0][:120]}")
     undo["seen_clean"] = True
     await lab.engine.remove(name)
 
@@ -60,10 +60,10 @@ async def verify(lab: DockerLab, undo: HelperUndo, held_fault: HeldFault, clean:
         clean: The message if nothing is left.
     """
     if await _read_state(lab, helper.build_helper_name(undo["id"])):
-        return [Check(ok=False, message="its helper is still there", final=False)]
+        return [Check(ok=False, message="its helper still exists", final=False)]
     if not undo.get("seen_clean"):
         if traces := held_fault.find_traces(await helper.run_once(lab, undo["id"], held_fault.show, held_fault.spec)):
-            return [Check(ok=False, message=f"still there: {traces[0][:120]}", final=False)]
+            return [Check(ok=False, message=f"still present: {traces[0][:120]}", final=False)]
         undo["seen_clean"] = True
     return [Check(ok=True, message=clean), *await check_running(lab, undo)]
 
@@ -72,7 +72,7 @@ async def _run_command(lab: DockerLab, undo: HelperUndo, held_fault: HeldFault, 
     """Run a `chx` command in the helper that holds the fault, or in a new one if that helper was killed."""
     name = helper.build_helper_name(undo["id"])
     if not (await _read_state(lab, name)).get("Running"):
-        _log.info("%s does not run; a new helper runs chx %s", name, command[0])
+        _log.info("%s is not running; running chx %s in a new helper", name, command[0])
         return await helper.run_once(lab, undo["id"], command, held_fault.spec)
     code, output = await lab.engine.execute(name, ["chx", *command])
     if code:

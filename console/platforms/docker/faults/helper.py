@@ -112,7 +112,7 @@ async def start_helper(lab: DockerLab, undo: HelperUndo, spec: HelperSpec) -> No
         if not state.get("Running"):
             raise EngineError(f"the helper could not apply the fault: {log.splitlines()[-1] if log else 'no output'}")
         await asyncio.sleep(0.1)
-    raise EngineError(f"the helper did not apply the fault within {READY_TIMEOUT_S:g} s")
+    raise EngineError(f"the helper did not apply the fault within {READY_TIMEOUT_S:g}s")
 
 
 async def run_once(lab: DockerLab, injection: str, command: tuple[str, ...], spec: HelperSpec) -> str:
@@ -141,7 +141,7 @@ async def run_once(lab: DockerLab, injection: str, command: tuple[str, ...], spe
                     )
                 return output
             await asyncio.sleep(0.05)
-        raise EngineError("the helper did not end in time")
+        raise EngineError("the helper timed out")
     finally:
         await finish_despite_cancel(lab.start_cleanup(_remove_container(lab, name, creating_task)))
 
@@ -149,7 +149,7 @@ async def run_once(lab: DockerLab, injection: str, command: tuple[str, ...], spe
 async def _remove_container(lab: DockerLab, name: str, create_task: asyncio.Task[str]) -> None:
     await asyncio.wait({create_task})  # a cancelled call still creates the container, so removing has to wait for it
     if not create_task.cancelled() and (error := create_task.exception()) is not None:
-        _log.info("%s: %s; should it be made after all, a sweep finds it", name, error)
+        _log.info("%s: %s; if it is created later, the orphan sweep will find it", name, error)
     deadline = time.monotonic() + ONE_SHOT_TIMEOUT_S
     while True:
         try:
@@ -171,7 +171,9 @@ async def require_own_processes(lab: DockerLab, target: InstanceFacts) -> None:
     """Raise EngineError if a helper that sees the target's processes would see those of others too."""
     mode = str(((await lab.engine.inspect(target.id)).get("HostConfig") or {}).get("PidMode") or "")
     if mode not in ("", "private"):
-        raise EngineError(f"{target.service} shares its processes with others (pid: {mode}), which would be hit too")
+        raise EngineError(
+            f"{target.service} shares its PID namespace (pid: {mode}), so other processes would be affected"
+        )
 
 
 async def find_data_volume(lab: DockerLab, target: InstanceFacts) -> str | None:

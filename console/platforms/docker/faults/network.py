@@ -44,7 +44,7 @@ class PartitionUndo(InstanceUndo):
 class Partition(FaultKind[DockerLab, PartitionUndo]):
     """A fault that disconnects the container from all its networks; the revert restores its names and addresses."""
 
-    spec = FAULTS[FaultWord.PARTITION].with_mechanism("docker network disconnect, from every network it is on")
+    spec = FAULTS[FaultWord.PARTITION].with_mechanism("docker network disconnect from all its networks")
 
     async def plan(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> PartitionUndo:
         # Podman does not say which addresses were fixed, and gives a new one to who comes back without.
@@ -63,7 +63,7 @@ class Partition(FaultKind[DockerLab, PartitionUndo]):
         still = sorted(set(facts.networks) & set(undo["networks"]))
         if still:
             raise NoEffectError(f"{facts.service} is still on {', '.join(still)}")
-        return f"{facts.service} is on no network"
+        return f"{facts.service} has no network"
 
     async def find_end(self, lab: DockerLab, undo: PartitionUndo) -> str:
         return await find_lost_effect(self, lab, undo)
@@ -94,7 +94,7 @@ class Partition(FaultKind[DockerLab, PartitionUndo]):
             state = f"lacks {', '.join(missing_parts)} on {name}" if missing_parts else f"is on {name} with its aliases"
             checks.append(Check(not missing_parts, f"{facts.service} {state}", final=not missing_parts))
         if facts.started_at != undo["started_at"] and not facts.running:
-            return [*checks, Check(ok=True, message=f"{facts.service} is {facts.state_text}, not by this console")]
+            return [*checks, Check(ok=True, message=f"{facts.service} is {facts.state_text} (external cause)")]
         return [*checks, *await check_running(lab, undo)]
 
     def describe_revert(self, undo: PartitionUndo) -> str:

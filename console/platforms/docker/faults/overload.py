@@ -40,8 +40,8 @@ class _SecondClient(FaultKind[DockerLab, SecondContainerUndo]):
     async def check_effect(self, lab: DockerLab, undo: SecondContainerUndo) -> str:
         state = await second_container.read_state(lab, undo, "load")
         if not state.get("Running"):
-            raise NoEffectError(f"the second client ended with code {state.get('ExitCode')}")
-        return "a second client is at work"
+            raise NoEffectError(f"the second client exited with code {state.get('ExitCode')}")
+        return "a second client is running"
 
     async def find_end(self, lab: DockerLab, undo: SecondContainerUndo) -> str:
         return await find_lost_effect(self, lab, undo)
@@ -51,7 +51,7 @@ class _SecondClient(FaultKind[DockerLab, SecondContainerUndo]):
 
     async def verify(self, lab: DockerLab, undo: SecondContainerUndo) -> list[Check]:
         helpers = await lab.engine.list_containers({HELPER_LABEL: undo["id"]})
-        message = "the second client is still there" if helpers else "the second client is gone"
+        message = "the second client still exists" if helpers else "the second client is gone"
         return [Check(not helpers, message, final=not helpers)]
 
     def describe_revert(self, undo: SecondContainerUndo) -> str:
@@ -67,11 +67,11 @@ def add_properties(entry: Sequence[str], command: Sequence[str], properties: Seq
     flags = [word for p in properties for word in ("-p", p)]
     if len(words) >= 3 and words[0].rsplit("/", 1)[-1] in ("sh", "bash", "ash") and "-c" in words[:-1]:
         if not command or "go-ycsb" not in command[-1]:
-            raise EngineError("the load generator's command is not a go-ycsb one")
+            raise EngineError("the load generator is not running go-ycsb")
         last = command[-1].rsplit(";", 1)[-1].strip()  # only the run: the records are loaded already
         return [*command[:-1], f"{last} {' '.join(flags)}"]
     if not any("go-ycsb" in word for word in words):
-        raise EngineError("the load generator's command is not a go-ycsb one")
+        raise EngineError("the load generator is not running go-ycsb")
     return [*command, *flags]
 
 
@@ -79,7 +79,7 @@ class Overload(_SecondClient):
     """A second client with many more threads, unthrottled or at a given rate."""
 
     spec = FAULTS[FaultWord.OVERLOAD].with_mechanism(
-        "a second go-ycsb of the same image with many threads, and no target unless a rate is given"
+        "a second go-ycsb (same image) with many threads, unthrottled unless a rate is set"
     )
 
     def build_properties(self, spec: InjectionSpec) -> list[str]:

@@ -138,7 +138,7 @@ class CpuQuota(_LimitFault[CpuUndo]):
         checks = [
             Check(
                 ok=True,
-                message=f"{facts.service} has its CPU limit as before: {_format_cpu_limit(undo['before'], facts)}",
+                message=f"{facts.service}'s CPU limit is restored: {_format_cpu_limit(undo['before'], facts)}",
             )
         ]
         return checks if not facts.running else [*checks, *await check_running(lab, undo)]
@@ -175,10 +175,10 @@ class MemoryLimit(_LimitFault[MemoryUndo]):
     async def plan(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> MemoryUndo:
         before = target.limits.get("Memory", 0)
         if before <= 0:
-            raise EngineError(f"{target.service} has no memory limit, and an engine cannot remove a limit that was set")
+            raise EngineError(f"{target.service} has no memory limit, and Docker cannot remove one once it is set")
         wanted_bytes = int(spec.params["megabytes"]) * BYTES_PER_MIB
         if wanted_bytes >= before:
-            raise EngineError(f"{target.service} is limited to {before // BYTES_PER_MIB} MB already; ask for less")
+            raise EngineError(f"{target.service} is already limited to {before // BYTES_PER_MIB} MB; use a lower value")
         swap = target.limits.get("MemorySwap", 0) or before
         return {**build_undo(target), "wanted": wanted_bytes, "before": {"Memory": before, "MemorySwap": swap}}
 
@@ -220,11 +220,11 @@ class MemoryLimit(_LimitFault[MemoryUndo]):
         facts = await require_instance(lab, undo)
         if wrong := _find_changed_limit(facts, undo):
             return [Check(ok=False, message=f"{facts.service}: {wrong}", final=False)]
-        message = f"{facts.service} has its memory limit as before: {undo['before']['Memory'] // BYTES_PER_MIB} MB"
+        message = f"{facts.service}'s memory limit is restored: {undo['before']['Memory'] // BYTES_PER_MIB} MB"
         return [Check(ok=True, message=message), *await check_running(lab, undo)]
 
     def describe_revert(self, undo: MemoryUndo) -> str:
-        return f"docker update back to {undo['before']['Memory'] // BYTES_PER_MIB} MB, and a start where it was killed"
+        return f"docker update back to {undo['before']['Memory'] // BYTES_PER_MIB} MB, and a restart if it was killed"
 
 
 async def _try_memory_limit(lab: DockerLab, container: str, limit: int) -> bool:
@@ -255,7 +255,7 @@ class _HelperFault(FaultKind[DockerLab, HelperUndoT]):
 
     async def _check_helper_removed(self, lab: DockerLab, undo: HelperUndoT) -> list[Check]:
         helpers = await lab.engine.list_containers({HELPER_LABEL: undo["id"]})
-        message = "a helper is still there" if helpers else "no helper of this injection is left"
+        message = "a helper still exists" if helpers else "no helper remains for this injection"
         return [Check(not helpers, message, final=not helpers)]
 
 
@@ -288,10 +288,10 @@ async def _check_control_groups(lab: DockerLab) -> Availability:
     driver = info.get("CgroupDriver")
     remedy = "use `cpu`, which needs no helper"
     if "name=rootless" in (info.get("SecurityOptions") or ()):
-        return Availability(ok=False, reason="a rootless engine gives a helper no control groups", remedy=remedy)
+        return Availability(ok=False, reason="helpers cannot access cgroups on a rootless engine", remedy=remedy)
     if driver != "cgroupfs" and (driver != "systemd" or await lab.engine.is_podman()):
         return Availability(
-            ok=False, reason=f"this engine's control groups are managed by {driver}, at unknown paths", remedy=remedy
+            ok=False, reason=f"this engine's cgroups are managed by {driver}, at unknown paths", remedy=remedy
         )
     return availability
 
@@ -304,7 +304,7 @@ class CpuStress(_HelperFault[StressUndo]):
     """
 
     slows_store: ClassVar[bool] = True
-    spec = FAULTS[FaultWord.CPU_STRESS].with_mechanism("busy loops of a helper that run in the target's control group")
+    spec = FAULTS[FaultWord.CPU_STRESS].with_mechanism("a helper runs busy loops in the target's cgroup")
 
     async def check_availability(self, lab: DockerLab) -> Availability:
         return await _check_control_groups(lab)
@@ -333,10 +333,8 @@ class CpuStress(_HelperFault[StressUndo]):
             # The helper sees its own processes there, and all others as 0 or not at all.
             _, listed = await lab.engine.execute(helper.build_helper_name(undo["id"]), ["chx", "read", undo["members"]])
             if not any(word.isdecimal() and int(word) for word in listed.split()):
-                raise NoEffectError(
-                    f"no loop has joined the control group; if the helper is old, {helper.BUILD_IMAGE_HINT}"
-                )
-        return f"{undo['words'][1]} busy loops in the control group of {undo['service']}"
+                raise NoEffectError(f"no loop has joined the cgroup; if the helper is old, {helper.BUILD_IMAGE_HINT}")
+        return f"{undo['words'][1]} busy loops in the cgroup of {undo['service']}"
 
     async def find_end(self, lab: DockerLab, undo: StressUndo) -> str:
         return await find_restart(lab, undo)
@@ -366,7 +364,7 @@ class DiskFill(_HelperFault[FillUndo]):
         if spec.id != "preview":
             free = await _read_free_mb(lab, undo)
             if free - size < MIN_FREE_MB:
-                raise EngineError(f"{size} MB would leave {free - size} MB free; at least {MIN_FREE_MB} MB must stay")
+                raise EngineError(f"{size} MB would leave {free - size} MB free; the minimum is {MIN_FREE_MB} MB")
         return undo
 
     def build_helper_spec(self, undo: FillUndo) -> helper.HelperSpec:
@@ -379,14 +377,14 @@ class DiskFill(_HelperFault[FillUndo]):
         return HeldFault(("show", undo["id"]), ("undo", undo["id"]), spec, _list_files)
 
     async def check_effect(self, lab: DockerLab, undo: FillUndo) -> str:
-        await held_fault.check_effect(lab, undo, self._hold(undo), "the file is not there")
+        await held_fault.check_effect(lab, undo, self._hold(undo), "the fill file is missing")
         return f"{undo['megabytes']} MB on the volume of {undo['service']}"
 
     async def revert(self, lab: DockerLab, undo: FillUndo) -> None:
         await held_fault.revert(lab, undo, self._hold(undo))
 
     async def verify(self, lab: DockerLab, undo: FillUndo) -> list[Check]:
-        clean = f"our file is gone from the volume of {undo['service']}"
+        clean = f"the fill file is gone from {undo['service']}'s volume"
         return await held_fault.verify(lab, undo, self._hold(undo), clean)
 
     def describe_revert(self, undo: FillUndo) -> str:
@@ -401,9 +399,7 @@ async def _require_data_volume(lab: DockerLab, target: InstanceFacts) -> str:
     """Return the volume with the target's data. Raises EngineError if the data is in the container's own layer."""
     volume = await helper.find_data_volume(lab, target)
     if volume is None:
-        raise EngineError(
-            f"{target.service} has no data volume: its data is on the engine's own disk, which disk faults leave alone"
-        )
+        raise EngineError(f"{target.service} has no data volume, and disk faults never target the engine's own disk")
     return volume
 
 
@@ -413,7 +409,7 @@ async def _read_free_mb(lab: DockerLab, undo: FillUndo) -> int:
     try:
         return int(output.strip().splitlines()[-1])
     except (ValueError, IndexError) as error:
-        raise EngineError(f"the free space of the volume could not be read: {output.strip()[:80]}") from error
+        raise EngineError(f"failed to read the free space of the volume: {output.strip()[:80]}") from error
 
 
 class DiskThrottle(_HelperFault[ThrottleUndo]):
@@ -421,7 +417,7 @@ class DiskThrottle(_HelperFault[ThrottleUndo]):
 
     slows_store: ClassVar[bool] = True
     spec = FAULTS[FaultWord.DISK_SLOW].with_mechanism(
-        "write bandwidth limit in the target's block I/O control group, set through a helper"
+        "write bandwidth limit in the target's block I/O cgroup, set through a helper"
     )
 
     async def check_availability(self, lab: DockerLab) -> Availability:
@@ -446,7 +442,7 @@ class DiskThrottle(_HelperFault[ThrottleUndo]):
         words = output.strip().splitlines()[-1].split("\t") if output.strip() else []
         if len(words) != 3:
             raise EngineError(
-                f"the data of {target.service} is on no device that can be throttled: {output.strip()[:100]}"
+                f"{target.service}'s data is not on a device that supports throttling: {output.strip()[:100]}"
             )
         file, device, none = words
         rate = int(spec.params["kilobytes"] * 1024)
@@ -474,7 +470,7 @@ class DiskThrottle(_HelperFault[ThrottleUndo]):
         return HeldFault(("read", undo["file"]), revert, _CGROUP_HELPER, list_limits)
 
     async def check_effect(self, lab: DockerLab, undo: ThrottleUndo) -> str:
-        await held_fault.check_effect(lab, undo, self._hold(undo), "the control group shows no such limit")
+        await held_fault.check_effect(lab, undo, self._hold(undo), "the cgroup shows no such limit")
         return f"{undo['service']} writes at most {undo['rate'] // 1024} kB/s to {undo['device'].split(' ')[0]}"
 
     async def find_end(self, lab: DockerLab, undo: ThrottleUndo) -> str:
@@ -483,14 +479,14 @@ class DiskThrottle(_HelperFault[ThrottleUndo]):
     async def revert(self, lab: DockerLab, undo: ThrottleUndo) -> None:
         if not await helper.is_process_alive(lab, undo):
             await lab.engine.remove(helper.build_helper_name(undo["id"]))
-            raise TargetGoneError(f"the control group of {undo['name']} ended with its process")
+            raise TargetGoneError(f"the cgroup of {undo['name']} ended with its process")
         await held_fault.revert(lab, undo, self._hold(undo))
 
     async def verify(self, lab: DockerLab, undo: ThrottleUndo) -> list[Check]:
         return await held_fault.verify(lab, undo, self._hold(undo), f"no write limit on {undo['service']}")
 
     def describe_revert(self, undo: ThrottleUndo) -> str:
-        return f"removing the write limit on device {undo['device'].split(' ')[0]} from the container's control group"
+        return f"removing the write limit on device {undo['device'].split(' ')[0]} from the container's cgroup"
 
 
 _CGROUP_HELPER = helper.HelperSpec(

@@ -46,17 +46,17 @@ class ContainerScaleOut(ScaleOut[DockerLab, ContainerJoinUndo]):
     In a scratch lab with fixed addresses it gets the next of those instead, so that a client on the host reaches it.
     """
 
-    spec = FAULTS[FaultWord.SCALE_OUT].with_mechanism("a container of the store's image, with an empty folder")
+    spec = FAULTS[FaultWord.SCALE_OUT].with_mechanism("a new container with the store's image and no data")
 
     async def plan(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> ContainerJoinUndo:
         if lab.pd.tls.scheme != "http":
-            raise EngineError("the cluster uses TLS, and no certificate names the new store")
+            raise EngineError("the cluster uses TLS, and no certificate covers the new store")
         if len(lab.hosts) > 1:
-            raise EngineError("the stores on other engines could not reach a new one by its name")
+            raise EngineError("stores on other engines could not resolve the new store's name")
         container = await second_container.plan_store(lab, target, spec)
         program = _PROGRAM_PATTERN.search(" ".join((*container["entrypoint"], *container["command"])))
         if program is None:
-            raise EngineError(f"the command of {target.service} names no tikv-server")
+            raise EngineError(f"{target.service}'s command does not include tikv-server")
         host = await _choose_host(lab, target, spec, container["network"])
         join = await plan_join(lab, target, spec, f"{host}:{STORE_PORT}")
         status_port = Role.STORE.traits.port

@@ -62,9 +62,9 @@ class NamespaceFault(FaultKind[DockerLab, ShapingUndo]):
         await helper.start_helper(lab, undo, helper.HelperSpec(join=undo["container"], command=command))
 
     async def check_effect(self, lab: DockerLab, undo: ShapingUndo) -> str:
-        absent = "the target's namespace has no rule of this console"
+        absent = "no fault rules found in the target's namespace"
         lines = await held_fault.check_effect(lab, undo, _hold(undo), absent)
-        return f"{self.spec.title.lower()} is in effect ({len(lines)} lines in the namespace of {undo['service']})"
+        return f"{self.spec.title.lower()} is active ({len(lines)} lines in the namespace of {undo['service']})"
 
     async def find_end(self, lab: DockerLab, undo: ShapingUndo) -> str:
         return await find_restart(lab, undo)
@@ -79,9 +79,9 @@ class NamespaceFault(FaultKind[DockerLab, ShapingUndo]):
         facts = await require_instance(lab, undo)
         if facts.started_at != undo["started_at"] or not facts.running:
             raise TargetGoneError(
-                f"the namespace of {undo['name']} ended with its process: {facts.state_text}, not by this console"
+                f"the namespace of {undo['name']} ended with its process: {facts.state_text} (external cause)"
             )
-        clean = f"no rule and no qdisc of this console in the namespace of {undo['service']}"
+        clean = f"no fault rules or qdiscs in {undo['service']}'s namespace"
         return await held_fault.verify(lab, undo, _hold(undo), clean)
 
     def describe_revert(self, undo: ShapingUndo) -> str:
@@ -107,20 +107,18 @@ def list_addresses(target: InstanceFacts, other_instances: Iterable[InstanceFact
     for peer in peers:
         if peer.running and peer.host != target.host and not _list_reached(target, peer):
             raise EngineError(
-                f"{target.service} cannot be cut off from {peer.service} on {peer.host}, whose address is unknown: "
-                f"let it advertise an IP address, or name it in the extra_hosts of {target.service}"
+                f"cannot partition {target.service} from {peer.service} on {peer.host}, whose address is unknown: "
+                f"advertise an IP address, or add it to the extra_hosts of {target.service}"
             )
     addresses = {a for peer in peers for a in _list_reached(target, peer)}
     if not addresses:
-        raise EngineError(
-            f"there is no container to cut {target.service} off from: none has an address on its networks"
-        )
+        raise EngineError(f"no container to partition {target.service} from: none has an address on its networks")
     bystanders = [o for o in spec.others if o.id != target.id and o.id not in {m.id for m in peers}]
     for bystander in bystanders:
         if shared_addresses := addresses & _list_reached(target, bystander):
             raise EngineError(
-                f"{target.service} reaches {bystander.service} at {min(shared_addresses)} too, "
-                "so it would be cut off as well"
+                f"{target.service} reaches {bystander.service} at {min(shared_addresses)} too, so it would be "
+                "partitioned as well"
             )
     return ",".join(sorted(addresses))
 
@@ -154,7 +152,7 @@ class PacketLoss(NamespaceFault):
     """A fault that drops a random share of packets."""
 
     needs: ClassVar[tuple[tuple[str, ...], ...]] = (("iptables",), ("statistic",))
-    spec = FAULTS[FaultWord.LOSS].with_mechanism("iptables statistic match, DROP of a random share")
+    spec = FAULTS[FaultWord.LOSS].with_mechanism("iptables statistic match, random DROP")
 
     async def build_arguments(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> list[str]:
         return ["loss", _get_direction(spec), f"{spec.params['percent']:g}"]
@@ -165,7 +163,7 @@ class Latency(NamespaceFault):
 
     needs: ClassVar[tuple[tuple[str, ...], ...]] = (("netem", "nfqueue"), ("netem", "python"))
     spec = FAULTS[FaultWord.LATENCY].with_mechanism(
-        "netem where the kernel has it, else NFQUEUE and a delayer (about 2,000 packets/s at most)"
+        "netem if available, otherwise an NFQUEUE delay helper (up to about 2,000 packets/s)"
     )
 
     async def build_arguments(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> list[str]:
@@ -181,7 +179,7 @@ class Reorder(NamespaceFault):
 
     needs: ClassVar[tuple[tuple[str, ...], ...]] = Latency.needs
     spec = FAULTS[FaultWord.REORDER].with_mechanism(
-        "netem reorder where the kernel has it, else the NFQUEUE delayer letting some packets pass"
+        "netem reorder if available, otherwise NFQUEUE delay of only some packets"
     )
 
     async def build_arguments(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> list[str]:
@@ -205,7 +203,7 @@ class Bandwidth(NamespaceFault):
     """A limit on the rate at which data leaves the target."""
 
     needs: ClassVar[tuple[tuple[str, ...], ...]] = (("tbf",),)
-    spec = FAULTS[FaultWord.BANDWIDTH].with_mechanism("tc tbf at the target's interface, on the way out")
+    spec = FAULTS[FaultWord.BANDWIDTH].with_mechanism("tc tbf on the target's egress")
 
     async def build_arguments(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> list[str]:
         return ["rate", f"{int(spec.params['rate'])}"]
@@ -232,7 +230,7 @@ class DnsFailure(NamespaceFault):
 class Flapping(NamespaceFault):
     """A cut that comes and goes faster than PD reports a store as disconnected."""
 
-    spec = FAULTS[FaultWord.FLAPPING].with_mechanism("iptables DROP of everything, on and off in turn, by the helper")
+    spec = FAULTS[FaultWord.FLAPPING].with_mechanism("iptables DROP of all traffic, toggled by the helper")
 
     async def build_arguments(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> list[str]:
         return ["flap", f"{int(spec.params['on'])}", f"{int(spec.params['off'])}"]

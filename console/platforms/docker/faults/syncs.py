@@ -66,7 +66,7 @@ class SyncFault(FaultKind[DockerLab, ContainerSyncUndo]):
         """The helper has read back that strace is attached before it says that the fault is applied."""
         inspection = await lab.engine.inspect(helper.build_helper_name(undo["id"]))
         if not (inspection.get("State") or {}).get("Running"):
-            raise NoEffectError("the helper has ended")
+            raise NoEffectError("the helper exited")
         return f"strace is attached to {undo['service']}"
 
     async def find_end(self, lab: DockerLab, undo: ContainerSyncUndo) -> str:
@@ -79,8 +79,8 @@ class SyncFault(FaultKind[DockerLab, ContainerSyncUndo]):
 
     async def verify(self, lab: DockerLab, undo: ContainerSyncUndo) -> list[Check]:
         if await lab.engine.list_containers({HELPER_LABEL: undo["id"]}):
-            return [Check(ok=False, message="its helper is still there", final=False)]
-        return [Check(ok=True, message="strace has ended with its helper"), *await check_running(lab, undo)]
+            return [Check(ok=False, message="its helper still exists", final=False)]
+        return [Check(ok=True, message="strace and its helper exited"), *await check_running(lab, undo)]
 
     def describe_revert(self, undo: ContainerSyncUndo) -> str:
         return f"docker rm -f {helper.build_helper_name(undo['id'])}; {describe_self_end(undo)}"
@@ -91,9 +91,7 @@ class DiskHang(SyncFault):
 
     slows_store: ClassVar[bool] = True
     ability: ClassVar[str] = "strace"
-    spec = FAULTS[FaultWord.DISK_HANG].with_mechanism(
-        "strace in a helper holds each fsync and fdatasync of its processes"
-    )
+    spec = FAULTS[FaultWord.DISK_HANG].with_mechanism("strace in a helper blocks every fsync and fdatasync")
 
     def build_arguments(self, undo: ContainerSyncUndo) -> tuple[str, ...]:
         return ("hang", str(undo["seconds"]))

@@ -1,1 +1,1 @@
-"""Kubernetes: its API server as this console asks it, and the pods of one cluster."""
+"""Kubernetes API client: kubeconfig, authentication and port forwarding."""

@@ -95,10 +95,10 @@ class KubeApi:
                     status = response.status_code
                     await wait_as_asked(response)
         except TimeoutError as error:
-            failure = f"was too busy (HTTP {status}) for" if status else "did not answer within"
+            failure = f"was too busy (HTTP {status}) for" if status else "did not respond within"
             way = f" behind the proxy {describe_proxy(self.access.proxy)}" if self.access.proxy else ""
             raise PlatformError(
-                f"the API server{way} {failure} {deadline_s:g} s: {operation}", status, retryable=True
+                f"the API server{way} {failure} {deadline_s:g}s: {operation}", status, retryable=True
             ) from error
         except caps.ExcessError as error:
             raise PlatformError(f"{operation}: {error}") from error
@@ -185,7 +185,9 @@ class KubeApi:
             responder = "a gateway" if may_be_foreign(response) else "the API server"
             reason = f"HTTP 401, {message or quote_body(raw) or 'Unauthorized'}"
             return PlatformError(
-                f"{responder} refuses {clean_line(credentials.origin)} ({reason})", response.status_code, retryable=True
+                f"{responder} rejected {clean_line(credentials.origin)} ({reason})",
+                response.status_code,
+                retryable=True,
             )
         if message is not None:
             return PlatformError(f"{what}: {message}", response.status_code)

@@ -122,7 +122,7 @@ def load_access(context: str = "", namespace: str = "", files: Sequence[Path] = 
     if not merged_files.entries and (service_account := _load_service_account(namespace)):
         return service_account
     if not files:
-        raise PlatformError("there is no kubeconfig: neither KUBECONFIG nor ~/.kube/config names a file")
+        raise PlatformError("no kubeconfig found in KUBECONFIG or ~/.kube/config")
     try:
         return _choose_access(merged_files, context or merged_files.current_context, namespace)
     except ValueError as error:
@@ -152,7 +152,7 @@ class _MergedFiles:
     def _add_file(self, file: Path) -> None:
         content = decode_document(text_file.decode_text(read_file(file), caps.KUBECONFIG)) or {}
         if not isinstance(content, dict):
-            raise ValueError("it is no kubeconfig, which has clusters, users and contexts")
+            raise ValueError("not a kubeconfig: expected clusters, users and contexts")
         self.current_context = self.current_context or str(content.get("current-context") or "")
         entries: dict[tuple[str, str], tuple[Any, Path]] = {}
         for kind in ("context", "cluster", "user"):
@@ -162,7 +162,7 @@ class _MergedFiles:
             for entry in map(read_mapping, listed_entries):
                 name = str(entry.get("name", ""))
                 if (kind, name) in entries:
-                    raise ValueError(f"two {kind}s have the name {name!r}")
+                    raise ValueError(f"duplicate {kind} name {name!r}")
                 entries[kind, name] = entry.get(kind) or {}, file.parent
         self.entries = entries | self.entries
 
@@ -192,28 +192,28 @@ def _drop_nulls(value: Any) -> Any:
 def _choose_access(merged: _MergedFiles, chosen: str, namespace: str) -> KubeAccess:
     """Return the access of a context. Raises ValueError."""
     if not chosen:
-        raise ValueError("current-context is not set; name a context: --kube CONTEXT")
+        raise ValueError("current-context is not set; specify one with --kube CONTEXT")
     if ("context", chosen) not in merged.entries:
         known_contexts = ", ".join(sorted(name for kind, name in merged.entries if kind == "context")) or "none"
-        raise ValueError(f"there is no context {chosen!r} (there are: {known_contexts})")
+        raise ValueError(f"context {chosen!r} not found (available: {known_contexts})")
     context = read_mapping(merged.entries["context", chosen][0])
     cluster_name = str(context.get("cluster") or "")
     user_name = str(context.get("user") or "")
     cluster, cluster_folder = merged.read_entry("cluster", cluster_name, ClusterEntry)
     user, user_folder = merged.read_entry("user", user_name, UserEntry)
     if not cluster.server:
-        raise ValueError(f"the context {chosen!r} names the cluster {cluster_name!r}, which has no server")
+        raise ValueError(f"context {chosen!r} references cluster {cluster_name!r}, which has no server")
     server = _parse_server(cluster.server)
     if server.startswith("https:"):
         if user_name and ("user", user_name) not in merged.entries:
-            raise ValueError(f"the context {chosen!r} names the user {user_name!r}, which no file has")
+            raise ValueError(f"context {chosen!r} references undefined user {user_name!r}")
         if cluster.insecure_skip_tls_verify and (cluster.certificate_authority or cluster.certificate_authority_data):
-            raise ValueError("insecure-skip-tls-verify and certificate-authority exclude each other")
+            raise ValueError("insecure-skip-tls-verify and certificate-authority are mutually exclusive")
     if flaw := _find_flaw(user):
         raise ValueError(f"the user {user_name!r}: {flaw}")
     namespace = namespace or str(context.get("namespace") or "default")
     if not _NAMESPACE_PATTERN.fullmatch(namespace):
-        raise ValueError(f"{namespace!r} is not the name of a namespace")
+        raise ValueError(f"{namespace!r} is not a valid namespace name")
     proxy = choose_proxy(server, cluster.proxy_url)
     return KubeAccess(
         context=chosen,
@@ -238,7 +238,7 @@ def _parse_server(text: str) -> str:
     if not is_valid or " " in parts.netloc or not text.strip().isprintable():
         raise ValueError(f"server must have the form https://HOST:PORT, not {text.rpartition('@')[2]!r}")
     if "@" in parts.netloc:
-        raise ValueError("a login in the URL of server is not supported; use username and password")
+        raise ValueError("credentials in the server URL are not supported; use username and password")
     return f"{parts.scheme}://{parts.netloc}{parts.path.rstrip('/')}"
 
 
@@ -248,21 +248,21 @@ def _find_flaw(user: UserEntry) -> str:
     provider = user.auth_provider
     has_certificate = user.client_certificate or user.client_certificate_data
     flaws = (
-        ((user.token or user.token_file) and user.username, "token and username exclude each other"),
-        (has_certificate and not (user.client_key or user.client_key_data), "client-certificate needs a client-key"),
+        ((user.token or user.token_file) and user.username, "token and username are mutually exclusive"),
+        (has_certificate and not (user.client_key or user.client_key_data), "client-certificate requires a client-key"),
         (
             (user.as_uid or user.as_groups or user.as_user_extra) and not user.as_user,
             "as-uid, as-groups and as-user-extra need a user in `as`",
         ),
-        (plugin and provider, "exec and auth-provider exclude each other"),
+        (plugin and provider, "exec and auth-provider are mutually exclusive"),
         (plugin and not plugin.command, "exec has no command"),
         (
             plugin and plugin.api_version not in PLUGIN_VERSIONS,
-            f"the apiVersion {plugin and plugin.api_version!r} of exec is not supported; use {PLUGIN_VERSIONS[0]}",
+            f"exec apiVersion {plugin and plugin.api_version!r} is not supported; use {PLUGIN_VERSIONS[0]}",
         ),
         (
             provider and provider.name != "oidc",
-            f"the auth-provider {provider and provider.name!r} is not supported, nor by kubectl; use its exec plugin",
+            f"auth-provider {provider and provider.name!r} is not supported here or by kubectl; use its exec plugin",
         ),
     )
     return next((message for is_found, message in flaws if is_found), "")
@@ -298,5 +298,5 @@ def read_file(path: Path, named_by: str = "") -> bytes:
     try:
         return text_file.read_file(path, caps.KUBECONFIG)
     except (OSError, ValueError) as error:
-        origin = f"the kubeconfig's {named_by} " if named_by else ""
+        origin = f"the kubeconfig {named_by} " if named_by else ""
         raise PlatformError(clean_line(f"{origin}{path}: {getattr(error, 'strerror', error)}")) from error

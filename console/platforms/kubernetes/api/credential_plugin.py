@@ -52,8 +52,8 @@ async def run_plugin(plugin: PluginEntry, access: KubeAccess, authority: bytes) 
     command = str(access.user_folder / plugin.command) if "/" in plugin.command else plugin.command
     try:
         if plugin.interactive_mode == "Always" and not is_interactive:
-            reason = "the screen holds it; quit and start again" if is_screen_open() else "standard input is none"
-            raise ValueError(f"needs a terminal (interactiveMode: Always), and {reason}")
+            reason = "the UI is using it; restart the console" if is_screen_open() else "stdin is not a terminal"
+            raise ValueError(f"requires a terminal (interactiveMode: Always), and {reason}")
         output = await _run_command([command, *plugin.args], environment, is_interactive=is_interactive)
         return _parse_answer(output, plugin.api_version)
     except OSError as error:
@@ -61,7 +61,7 @@ async def run_plugin(plugin: PluginEntry, access: KubeAccess, authority: bytes) 
         failure = f"cannot be run: {error.strerror}{hint}"
     except ValueError as error:
         failure = str(error)
-    raise PlatformError(f"the kubeconfig's plugin {clean_line(plugin.command)} {clean_line(failure, 600)}")
+    raise PlatformError(f"the kubeconfig plugin {clean_line(plugin.command)} {clean_line(failure, 600)}")
 
 
 def _describe_cluster(access: KubeAccess, authority: bytes) -> dict[str, Any]:
@@ -106,10 +106,10 @@ async def _run_command(words: list[str], environment: dict[str, str], *, is_inte
             waited_s = time.monotonic() - began
             limit_s = ATTENDED_TIMEOUT_S if prompts or has_terminal or is_screen_open() else SILENT_TIMEOUT_S
             if waited_s > limit_s:
-                raise ValueError(f"gave no credentials within {limit_s:g} s")
+                raise ValueError(f"returned no credentials within {limit_s:g}s")
             if waited_s > QUIET_WAIT_S and not (prompts or has_reported):
                 has_reported = True
-                show_prompt(f"waiting for the kubeconfig's plugin {words[0]}\n")
+                show_prompt(f"waiting for the kubeconfig plugin {words[0]}\n")
             await asyncio.sleep(POLL_S)
     if code:
         raise ValueError(f"failed with exit code {code}{_quote_output(prompts or output)}")
@@ -160,13 +160,13 @@ def _parse_answer(output: bytes, version: str) -> PluginResponse:
     if response.get("kind") != "ExecCredential":
         raise ValueError(f"printed no ExecCredential object{_quote_output(output)}")
     if response.get("apiVersion") != version:
-        raise ValueError(f"answered with the apiVersion {response.get('apiVersion')}, but the kubeconfig has {version}")
+        raise ValueError(f"returned apiVersion {response.get('apiVersion')}, but the kubeconfig has {version}")
     try:
         status = msgspec.convert(response.get("status") or {}, PluginResponse)
     except msgspec.ValidationError as error:
-        raise ValueError(f"gave a wrong status: {str(error).replace('`$.', '`')}") from error
+        raise ValueError(f"returned an invalid status: {str(error).replace('`$.', '`')}") from error
     if bool(status.client_certificate_data) != bool(status.client_key_data):
-        raise ValueError("gave only one of clientCertificateData and clientKeyData")
+        raise ValueError("returned only one of clientCertificateData and clientKeyData")
     if not ((status.token or "").strip() or status.client_key_data):
-        raise ValueError("gave neither a token nor a certificate")
+        raise ValueError("returned neither a token nor a certificate")
     return status

@@ -67,7 +67,7 @@ def build_credentials(access: KubeAccess, response: PluginResponse | None = None
         authorization = _format_bearer(response.token or "", origin)
         pair = (response.client_certificate_data or "").encode(), (response.client_key_data or "").encode()
         expires = response.expiration_timestamp.timestamp() if response.expiration_timestamp else math.inf
-    holder = "the plugin's clientCertificateData" if response else "the kubeconfig's client-certificate"
+    holder = "the plugin's clientCertificateData" if response else "the kubeconfig client-certificate"
     tls = _build_tls(read_authority(access), access.cluster.insecure_skip_tls_verify, *pair, holder)
     if authorization:
         return Credentials((("Authorization", authorization), *headers), tls, origin, expires)
@@ -88,14 +88,14 @@ def _list_impersonation(user: UserEntry) -> tuple[tuple[str, str], ...]:
         (f"Impersonate-{name}", value) for name, values in impersonation.items() for value in values if value
     )
     if any(_CONTROL_CHARACTER.search(value) or not value.strip() for _, value in headers):
-        raise PlatformError("the kubeconfig's as, as-uid, as-groups or as-user-extra is blank or has a line break")
+        raise PlatformError("the kubeconfig as, as-uid, as-groups or as-user-extra is blank or has a line break")
     return headers
 
 
 def _choose_authorization(user: UserEntry, folder: Path) -> tuple[str, str]:
     """Return the header's value, which may be empty, and its origin. A token's file counts before the token."""
     if user.token_file:
-        origin = f"the token in the kubeconfig's tokenFile {folder / user.token_file}"
+        origin = f"the token in the kubeconfig tokenFile {folder / user.token_file}"
         try:
             token = read_file(folder / user.token_file, "tokenFile").decode("utf-8-sig", "replace")
             if not token.strip():
@@ -105,10 +105,10 @@ def _choose_authorization(user: UserEntry, folder: Path) -> tuple[str, str]:
             if not user.token:
                 raise
     if user.token.strip():
-        return _format_bearer(user.token, "the kubeconfig's token"), "the kubeconfig's token"
+        return _format_bearer(user.token, "the kubeconfig token"), "the kubeconfig token"
     if user.username:
         pair = base64.b64encode(f"{user.username}:{user.password}".encode()).decode()
-        return f"Basic {pair}", "the kubeconfig's username and password"
+        return f"Basic {pair}", "the kubeconfig username and password"
     if user.auth_provider is not None:
         # A refresh uses up the refresh-token, so it is left to kubectl, which writes the next one into the file.
         origin = "the id-token of the auth-provider oidc (only kubectl renews it: run any kubectl command)"
@@ -132,7 +132,7 @@ def _read_data(name: str, data: str, file: str, folder: Path) -> bytes:
     try:
         return base64.b64decode("".join(data.split()), validate=True)
     except ValueError as error:
-        raise PlatformError(f"the kubeconfig's {name}-data is not base64") from error
+        raise PlatformError(f"the kubeconfig {name}-data is not base64") from error
 
 
 @lru_cache(maxsize=4)  # connections are kept as long as the context is the same
@@ -140,10 +140,10 @@ def _build_tls(authority: bytes, is_insecure: bool, certificate: bytes, key: byt
     try:
         trusted_certificates = b"\n".join(_CERTIFICATE_PATTERN.findall(authority)).decode()
         if authority and not trusted_certificates:
-            raise ValueError("it holds no certificate in PEM")
+            raise ValueError("no PEM certificate found")
         context = build_client_context(cadata=trusted_certificates or None)
     except (OSError, ValueError) as error:
-        raise PlatformError(f"the kubeconfig's certificate-authority cannot be used: {error}") from error
+        raise PlatformError(f"the kubeconfig certificate-authority cannot be used: {error}") from error
     if is_insecure:
         context.check_hostname = False
         context.verify_mode = ssl.CERT_NONE

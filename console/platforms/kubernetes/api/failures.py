@@ -52,7 +52,7 @@ def describe_foreign_answer(access: KubeAccess, response: ApiResponse, raw: byte
         content = quote_body(raw) or clean_line(response.reason or "no text", 100)
     is_proxy = access.proxy and (response.status_code == PROXY_LOGIN_STATUS or access.server.startswith("http:"))
     responder = f"the proxy {describe_proxy(access.proxy or '')}" if is_proxy else f"a gateway at {access.server}"
-    return f"{responder} answers in place of Kubernetes with HTTP {response.status_code}: {content}"
+    return f"{responder} responded instead of Kubernetes with HTTP {response.status_code}: {content}"
 
 
 def describe_connection_error(access: KubeAccess, error: Exception) -> str:
@@ -64,24 +64,24 @@ def describe_connection_error(access: KubeAccess, error: Exception) -> str:
     if isinstance(error, ProxyError):
         return f"the proxy {proxy} cannot be used: {reason}"
     if proxy:
-        return f"the API server at {access.server} cannot be reached through the proxy {proxy}: {reason}"
+        return f"the API server at {access.server} is unreachable through the proxy {proxy}: {reason}"
     hint = "" if "://" in access.cluster.server else "; `server` has no scheme, so this is plain HTTP: write https://"
-    return f"the API server at {access.server} cannot be reached: {reason}{hint}"
+    return f"the API server at {access.server} is unreachable: {reason}{hint}"
 
 
 def _describe_cause(error: BaseException) -> str:
     cause = error if isinstance(error, ssl.SSLError) and error.__cause__ is None else error.__cause__
     if isinstance(cause, ssl.SSLCertVerificationError):
         field = "tls-server-name" if "mismatch" in cause.verify_message else "certificate-authority"
-        return f"its certificate is not accepted ({clean_line(cause.verify_message)}); see the kubeconfig's {field}"
+        return f"its certificate is not accepted ({clean_line(cause.verify_message)}); see the kubeconfig {field}"
     if isinstance(cause, ssl.SSLError):
         return f"TLS failed: {str(cause.reason or cause).lower().replace('_', ' ')}"
     if isinstance(cause, ConnectionError) and cause.errno:
         return os.strerror(cause.errno).lower()
     if isinstance(cause, DisconnectedError):
-        return "the connection was cut"
+        return "the connection was reset"
     if isinstance(cause, MalformedResponseError):
-        return f"the answer is not HTTP ({clean_line(str(cause), 100)})"
+        return f"the response is not HTTP ({clean_line(str(cause), 100)})"
     if isinstance(cause or error, TimeoutError):
-        return "no answer in time"
+        return "timed out"
     return clean_line(str(error) or type(cause or error).__name__, 200)

@@ -73,7 +73,7 @@ class KubeLogin:
             return self._present
         if self._renewal is None and self._failure is None and self._refused is not None:
             return self._refused  # the server's own refusal is the best message during the pause
-        raise PlatformError(str(self._failure or "the console waits for the kubeconfig's login"), retryable=True)
+        raise PlatformError(str(self._failure or "waiting for the kubeconfig login"), retryable=True)
 
     async def wait_for_credentials(self) -> Credentials:
         """Return credentials, after the renewal if there are no valid ones. Raises PlatformError."""
@@ -133,7 +133,7 @@ class KubeLogin:
         try:
             now = load_access(before.context, before.namespace, before.files)
             if (now.server, now.proxy) != (before.server, before.proxy):
-                raise PlatformError(f"the context {before.context!r} leads to another server or proxy now")
+                raise PlatformError(f"context {before.context!r} now points to a different server or proxy")
             self.access = now
             self.reread_failure = ""
         except PlatformError as error:

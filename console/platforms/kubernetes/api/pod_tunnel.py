@@ -156,7 +156,7 @@ async def _receive_messages(
             return ConnectionResetError(piece[:200].decode("utf-8", "replace"))
     if opened_channels and socket.close_code == _CLOSED_BY_SERVER:
         return ConnectionResetError("the pod closed the connection")
-    return PlatformError(f"the port-forward to {host} was cut", retryable=True)
+    return PlatformError(f"the port-forward to {host} was disconnected", retryable=True)
 
 
 async def forward_connection(

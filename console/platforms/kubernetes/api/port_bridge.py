@@ -116,9 +116,9 @@ async def _handle_request(pass_on: PassOn, request: web.BaseRequest) -> web.Stre
     if request.transport is None or is_foreign_user(request.transport.get_extra_info("socket")):
         return _hang_up(request)
     if "Origin" in request.headers or request.host.partition(":")[0] != "127.0.0.1":
-        return web.Response(status=403, text="a request of a web page is not passed on")
+        return web.Response(status=403, text="browser requests are not forwarded")
     if ".." in request.path.split("/"):  # it would lead away from the pod, with the console's rights
-        return web.Response(status=400, text="a path with .. is not passed on")
+        return web.Response(status=400, text="paths containing .. are not forwarded")
     headers = {name.title(): request.headers[name] for name in _PASSED_HEADERS if name in request.headers}
     try:
         return await pass_on(request, headers, await request.read() if request.can_read_body else b"")
@@ -156,7 +156,7 @@ class _ProxyWay:
             raw = await read_refusal_body(response)
         message = read_status_message(raw)
         if response.status_code == TOO_MANY_REQUESTS:
-            raise PlatformError("the API server refuses requests as too many", response.status_code)
+            raise PlatformError("the API server is rate limiting requests", response.status_code)
         if message is None:  # the pod's own error
             return web.Response(status=response.status_code, body=raw[: caps.MAX_TEXT_LENGTH])
         if _NOT_REACHED not in message:

@@ -119,7 +119,7 @@ class TunnelPool:
         except BaseException as error:
             self._close_tunnel(tunnel)
             if isinstance(error, TimeoutError) and not tunnel.is_forwarded:
-                timeout_message = f"the API server opened no port-forward within {HANDSHAKE_DEADLINE_S:g} s"
+                timeout_message = f"the API server did not open a port-forward within {HANDSHAKE_DEADLINE_S:g}s"
                 raise PlatformError(timeout_message, retryable=True) from error
             raise
         return tunnel

@@ -85,7 +85,7 @@ def _translate_error(error: aiohttp.ClientError) -> HttpError:
     if isinstance(error, aiohttp.ClientProxyConnectionError):
         return ProxyError(str(error))
     if isinstance(error, aiohttp.ClientResponseError):  # its own text has the whole request
-        return HttpError("RemoteProtocolError", f"the answer is not HTTP ({' '.join(error.message.split())[:100]})")
+        return HttpError("RemoteProtocolError", f"the response is not HTTP ({' '.join(error.message.split())[:100]})")
     return HttpError("ConnectError", str(error))
 
 

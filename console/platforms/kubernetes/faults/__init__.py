@@ -1,1 +1,1 @@
-"""The faults on Kubernetes: objects of Chaos Mesh, and the deletion of a pod."""
+"""Kubernetes faults: Chaos Mesh objects and pod deletion."""

@@ -41,7 +41,7 @@ PROCESSOR_LABEL = "kubernetes.io/arch"
 BURST_S = 0.016
 QUEUE_S = 0.4
 MIN_BURST_BYTES = 10_000  # a burst holds a large packet
-_DATA_WARNING = "Chaos Mesh warns that its faults of disks can damage data."
+_DATA_WARNING = "Chaos Mesh warns that its disk faults can corrupt data."
 
 
 class ChaosUndo(MarkedUndo):
@@ -87,8 +87,8 @@ class ChaosFault(FaultKind[KubeLab, ChaosUndo]):
         """The server and Chaos Mesh evaluate the very object before anything is injected."""
         if self._is_limited(target) and spec.duration_s > MAX_PD_S:
             raise PlatformError(
-                f"{spec.duration_s:g} s are too long for a PD member: TiDB Operator replaces one that is ill for five "
-                f"minutes, so {MAX_PD_S} s is the most"
+                f"{spec.duration_s:g}s is too long for a PD member: TiDB Operator replaces a member that is unhealthy "
+                f"for five minutes, so the maximum is {MAX_PD_S}s"
             )
         duration_field = {} if self.spec.momentary else {"duration": f"{int(spec.duration_s) + EXTRA_LIFETIME_S}s"}
         body = {
@@ -109,7 +109,7 @@ class ChaosFault(FaultKind[KubeLab, ChaosUndo]):
     async def check_effect(self, lab: KubeLab, undo: ChaosUndo) -> str:
         pod = await lab.pods.find_pod(undo["name"])
         if pod is None or pod.id != undo["container"]:
-            raise NoEffectError(f"the pod {undo['name']} was replaced, and the fault went with the old one")
+            raise NoEffectError(f"the pod {undo['name']} was replaced, which ended the fault")
         return f"Chaos Mesh has injected it in {undo['name']}"
 
     async def find_end(self, lab: KubeLab, undo: ChaosUndo) -> str:
@@ -121,7 +121,7 @@ class ChaosFault(FaultKind[KubeLab, ChaosUndo]):
         if chaos is None or chaos_objects.is_stopped(chaos):
             return f"the object {name} was {'deleted' if chaos is None else 'paused'}"
         is_new = self.ends_with_process and pod.running and pod.started_at != undo["started_at"]
-        return f"the container of {undo['name']} was started anew" if is_new else ""
+        return f"the container of {undo['name']} was restarted" if is_new else ""
 
     async def revert(self, lab: KubeLab, undo: ChaosUndo) -> None:
         name = chaos_objects.get_name(undo["id"])
@@ -130,7 +130,7 @@ class ChaosFault(FaultKind[KubeLab, ChaosUndo]):
     async def verify(self, lab: KubeLab, undo: ChaosUndo) -> list[Check]:
         name = chaos_objects.get_name(undo["id"])
         if await chaos_objects.read(lab.pods, self.object_kind, name) is not None:
-            return [Check(ok=False, message=f"the object {name} is still there", final=False)]
+            return [Check(ok=False, message=f"the object {name} still exists", final=False)]
         pod = await lab.pods.find_pod(undo["name"])
         if pod is None:
             raise TargetGoneError(f"the pod {undo['name']} was removed")
@@ -140,7 +140,7 @@ class ChaosFault(FaultKind[KubeLab, ChaosUndo]):
         checks = [gone_check, *await check_running(lab, on_present_pod)]
         if pod.id != undo["container"] and all(c.ok for c in checks):
             raise TargetGoneError(
-                f"the pod {undo['name']} was replaced, which ended the fault early; the new one is well"
+                f"the pod {undo['name']} was replaced, which ended the fault early; the new pod is healthy"
             )
         return checks
 
@@ -153,7 +153,7 @@ def select_pods(lab: KubeLab, pods: Iterable[InstanceFacts]) -> dict[str, Any]:
     """Return the selector that names exactly these pods. Raises PlatformError for none: it would mean all."""
     names = sorted(p.name for p in pods)
     if not names:
-        raise PlatformError("there is no pod to cut it off from")
+        raise PlatformError("no pod to partition it from")
     return {"pods": {lab.pods.namespace: names}}
 
 
@@ -166,14 +166,14 @@ class PodFailure(_PodFault):
     """A pod that is dead for a while: its container runs a program that does nothing."""
 
     spec = FAULTS[FaultWord.KILL].with_mechanism(
-        "Chaos Mesh pod-failure: another image takes its place",
-        signs="the pod is not ready and counts restarts; its ports refuse; PD reports it after 10-20 s",
-        about="SIGKILL follows the kubelet's SIGTERM; the pod gets its own image back on revert.",
+        "Chaos Mesh pod-failure: swaps in a pause image",
+        signs="pod not ready, restart count rises; connections refused; PD reports it after 10-20s",
+        about="The kubelet sends SIGTERM, then SIGKILL; the revert restores the original image.",
     )
 
     def build_spec(self, lab: KubeLab, target: InstanceFacts, spec: InjectionSpec) -> dict[str, Any]:
         if target.labels.get(OPERATOR_2_LABEL):
-            raise PlatformError("TiDB Operator v2 puts the pod right within seconds; use restart, stop or partition")
+            raise PlatformError("TiDB Operator v2 restores the pod within seconds; use restart, stop or partition")
         return {"action": "pod-failure"}
 
     async def apply(self, lab: KubeLab, undo: ChaosUndo) -> None:
@@ -217,7 +217,7 @@ class ContainerKill(_PodFault):
 
     spec = FAULTS[FaultWord.RESTART].with_mechanism(
         "Chaos Mesh container-kill (SIGKILL)",
-        about="The process is killed once and the kubelet starts it again; there is nothing to revert.",
+        about="The process is killed once and the kubelet restarts it; there is nothing to revert.",
     )
 
     def build_spec(self, lab: KubeLab, target: InstanceFacts, spec: InjectionSpec) -> dict[str, Any]:
@@ -271,7 +271,7 @@ class PodBandwidth(ChaosFault):
     """A limit on the rate at which data leaves the pod."""
 
     spec = FAULTS[FaultWord.BANDWIDTH].with_mechanism(
-        "Chaos Mesh bandwidth: a token bucket on the way out", about="The pod sends no faster than the rate."
+        "Chaos Mesh bandwidth: egress token bucket", about="Limits the pod's egress bandwidth."
     )
 
     def build_spec(self, lab: KubeLab, target: InstanceFacts, spec: InjectionSpec) -> dict[str, Any]:
@@ -306,7 +306,7 @@ class _DiskFault(ChaosFault):
     async def plan(self, lab: KubeLab, target: InstanceFacts, spec: InjectionSpec) -> ChaosUndo:
         processor = (await lab.pods.read_node_labels(target.host)).get(PROCESSOR_LABEL, "amd64")
         if processor != "amd64":
-            raise PlatformError(f"Chaos Mesh has faults of disks for amd64 only, and {target.host} is {processor}")
+            raise PlatformError(f"Chaos Mesh disk faults require amd64, and {target.host} is {processor}")
         return await super().plan(lab, target, spec)
 
     def build_action(self, spec: InjectionSpec) -> dict[str, Any]:
@@ -326,7 +326,7 @@ class PodDiskSlow(_DiskFault):
     slows_store: ClassVar[bool] = True
     spec = FAULTS[FaultWord.DISK_SLOW].with_mechanism(
         "Chaos Mesh I/O latency on the data volume",
-        about="Calls to the data volume are delayed; the lower the rate, the longer. " + _DATA_WARNING,
+        about="Delays data volume I/O; a lower rate means a longer delay. " + _DATA_WARNING,
     )
 
     def build_action(self, spec: InjectionSpec) -> dict[str, Any]:
@@ -340,8 +340,11 @@ class PodDiskHang(_DiskFault):
     slows_store: ClassVar[bool] = True
     spec = FAULTS[FaultWord.DISK_HANG].with_mechanism(
         "Chaos Mesh I/O latency on each fsync of the data volume",
-        about="No write reaches the data volume any more. The kubelet starts a store that has ended itself over it, "
-        "and that ends the fault. An early revert may not free a sync that waits already. " + _DATA_WARNING,
+        about=(
+            "Blocks writes to the data volume. If the store exits, the kubelet restarts it, which ends the "
+            "fault. An early revert may not release a sync that is already blocked. "
+        )
+        + _DATA_WARNING,
     )
 
     def build_action(self, spec: InjectionSpec) -> dict[str, Any]:
@@ -354,8 +357,8 @@ class PodDiskFull(_DiskFault):
     spec = replace(
         FAULTS[FaultWord.DISK_FULL].with_mechanism(
             "Chaos Mesh I/O fault: writes fail with ENOSPC",
-            signs="the process crashes at its first write; the kubelet starts it again, and that ends the fault",
-            about="A crash by a failed write; no file is written. " + _DATA_WARNING,
+            signs="the process crashes at its first write; the kubelet restarts it, and that ends the fault",
+            about="A failed write crashes it; no fill file is used. " + _DATA_WARNING,
         ),
         removes_target=True,
     )
@@ -379,7 +382,7 @@ class PodDnsFailure(ChaosFault):
     """Names cannot be resolved any more."""
 
     object_kind: ClassVar[str] = "DNSChaos"
-    spec = FAULTS[FaultWord.DNS].with_mechanism("Chaos Mesh DNS: every name fails")
+    spec = FAULTS[FaultWord.DNS].with_mechanism("Chaos Mesh DNS: all lookups fail")
 
     def build_spec(self, lab: KubeLab, target: InstanceFacts, spec: InjectionSpec) -> dict[str, Any]:
         return {"action": "error", "containerNames": [get_container_name(lab.pods.get_pod(target.id))]}
@@ -395,22 +398,22 @@ CHAOS_KINDS: tuple[ChaosFault, ...] = (
     ContainerKill(),
     PodCut(
         FAULTS[FaultWord.PARTITION].with_mechanism(
-            "Chaos Mesh partition, from everybody",
-            signs="the pod runs and keeps its address, but answers nobody; PD reports it after 10-20 s",
+            "Chaos Mesh partition, all traffic",
+            signs="the pod is running and keeps its IP, but is unreachable; PD reports it after 10-20s",
             about="The pod's packets are dropped; the rules are removed on revert.",
         )
     ),
     PodCut(FAULTS[FaultWord.ISOLATE_PD].with_mechanism("Chaos Mesh partition, from the PD members")),
-    PodCut(FAULTS[FaultWord.ISOLATE_PEERS].with_mechanism("Chaos Mesh partition, from the others of its kind")),
+    PodCut(FAULTS[FaultWord.ISOLATE_PEERS].with_mechanism("Chaos Mesh partition, from its peers")),
     PodCut(FAULTS[FaultWord.ISOLATE_CLIENTS].with_mechanism("Chaos Mesh partition, from the load generators")),
     PodCut(FAULTS[FaultWord.ONE_WAY].with_mechanism("Chaos Mesh partition in one direction")),
     PodCut(FAULTS[FaultWord.CUT_BETWEEN].with_mechanism("Chaos Mesh partition, from the far side")),
-    PodNetem(FAULTS[FaultWord.LOSS].with_mechanism("Chaos Mesh netem: loss, on the way out")),
+    PodNetem(FAULTS[FaultWord.LOSS].with_mechanism("Chaos Mesh netem: egress loss")),
     PodNetem(
         FAULTS[FaultWord.LATENCY].with_mechanism(
             "Chaos Mesh netem: delay",
             signs=f"{FAULTS[FaultWord.LATENCY].signature}; under load also loss, because the queue holds 1,000 packets",
-            about="Packets leave late, with jitter.",
+            about="Adds egress latency and jitter.",
         )
     ),
     PodNetem(FAULTS[FaultWord.REORDER].with_mechanism("Chaos Mesh netem: delay with reordering")),

@@ -30,7 +30,7 @@ RESOURCE_BY_KIND = {
     "DNSChaos": "dnschaos",
     "TimeChaos": "timechaos",
 }
-NOT_INSTALLED = "Chaos Mesh is not installed in this cluster: it has no resources of chaos-mesh.org"
+NOT_INSTALLED = "Chaos Mesh is not installed in this cluster: no chaos-mesh.org resources found"
 PAUSE_ANNOTATION = "experiment.chaos-mesh.org/pause"
 FILTER_ANNOTATION = "chaos-mesh.org/inject"
 _NO_TARGET = f"it found no target; if it filters namespaces, this one needs the annotation {FILTER_ANNOTATION}=enabled"
@@ -129,10 +129,10 @@ async def wait_until_injected(pods: KubePods, kind: str, name: str) -> None:
     if _is_failing(chaos):
         reason = find_message(chaos, "Apply")
         causes = "".join(f" ({cause})" for words, cause in _CAUSE_BY_WORDS.items() if words in reason)
-        raise PlatformError(f"Chaos Mesh cannot inject it: {reason}{causes}")
+        raise PlatformError(f"Chaos Mesh failed to inject it: {reason}{causes}")
     if not is_injected(chaos):
         reason = _NO_TARGET if not _list_records(chaos) else "no reason was given"
-        raise PlatformError(f"Chaos Mesh has not injected the fault within {INJECT_TIMEOUT_S:g} s: {reason}")
+        raise PlatformError(f"Chaos Mesh has not injected the fault within {INJECT_TIMEOUT_S:g}s: {reason}")
 
 
 async def wait_until_tried(pods: KubePods, kind: str, name: str) -> None:
@@ -180,7 +180,7 @@ async def recover(pods: KubePods, kind: str, name: str, *, one_shot: bool) -> No
             await pods.api.request("PATCH", path, {"metadata": {"annotations": {FORCE_ANNOTATION: "forced"}}})
         elif chaos is not None and not _is_recovered(chaos):
             reason = find_message(chaos, "Recover") or find_message(chaos, "Apply")  # it ends an injection first
-            reason = reason or "no word from chaos-controller-manager; restarting it may help"
+            reason = reason or "no response from chaos-controller-manager; try restarting it"
             raise NotConfirmedError(f"{reason}; `kubectl -n {pods.namespace} describe {RESOURCE_BY_KIND[kind]} {name}`")
     await _delete(pods, path)
     if await _wait_for(pods, kind, name, RECOVER_TIMEOUT_S, lambda _: False) is not None:
@@ -204,9 +204,9 @@ async def _withdraw_failed(pods: KubePods, kind: str, chaos: Mapping[str, Any]) 
             if error.status == HTTPStatus.FORBIDDEN:
                 by_hand = f"kubectl -n {pods.namespace} edit {POD_RESOURCE_BY_KIND[kind]} {pod}"
                 raise NotConfirmedError(
-                    f"the fault never began, but without the right to get and patch {POD_RESOURCE_BY_KIND[kind]} it "
-                    f"cannot be withdrawn; give that right, or remove the entries of {source} with `{by_hand}`; then "
-                    "revert again"
+                    "the fault never started, but removing it requires permission to get and patch "
+                    f"{POD_RESOURCE_BY_KIND[kind]}; grant it, or remove the entries of {source} with `{by_hand}`; "
+                    "then revert again"
                 ) from error
             if not error.missing:
                 raise

@@ -38,12 +38,12 @@ class PodClockSkew(ChaosFault):
 
     object_kind: ClassVar[str] = "TimeChaos"
     ends_with_process: ClassVar[bool] = True
-    spec = FAULTS[FaultWord.CLOCK_SKEW].with_mechanism("Chaos Mesh TimeChaos: another real-time clock")
+    spec = FAULTS[FaultWord.CLOCK_SKEW].with_mechanism("Chaos Mesh TimeChaos: real-time clock offset")
 
     def build_spec(self, lab: KubeLab, target: InstanceFacts, spec: InjectionSpec) -> dict[str, Any]:
         offset_s = int(spec.params["offset"])
         if abs(offset_s) < MIN_OFFSET_S:
-            raise PlatformError(f"an offset under {MIN_OFFSET_S:g} s cannot be told from the clock's own inaccuracy")
+            raise PlatformError(f"an offset under {MIN_OFFSET_S:g}s is within the clock's measurement error")
         container = get_container_name(lab.pods.get_pod(target.id))
         return {"containerNames": [container], "timeOffset": f"{offset_s}s"}
 
@@ -51,14 +51,16 @@ class PodClockSkew(ChaosFault):
         undo = await super().plan(lab, target, spec)
         lead = await _read_lead(lab, undo)
         if lead is None:
-            raise PlatformError(f"the date of {undo['name']} still stands after an earlier skew, so it proves no other")
+            raise PlatformError(
+                f"{undo['name']}'s Date header is still stuck after an earlier skew, so a new skew cannot be confirmed"
+            )
         return {**undo, "offset": int(spec.params["offset"]), "lead": lead}
 
     async def check_effect(self, lab: KubeLab, undo: ChaosUndo) -> str:
         effect = await super().check_effect(lab, undo)
         lead = await _read_lead(lab, undo)
         if lead is None and undo["offset"] < 0:
-            return f"the clock of {undo['name']} went back: the date of its answers stands still"
+            return f"{undo['name']}'s clock moved back: its Date header stopped advancing"
         skew = 0.0 if lead is None else lead - undo["lead"]
         if abs(skew - undo["offset"]) > TOLERANCE_S:
             raise NoEffectError(f"{effect}, but its clock is {_describe_skew(skew)}")
@@ -72,14 +74,14 @@ class PodClockSkew(ChaosFault):
         if lead is None and undo["offset"] > 0:
             return [
                 *checks,
-                Check(ok=True, message=f"the clock of {undo['name']} went back again: its date stands still"),
+                Check(ok=True, message=f"{undo['name']}'s clock moved back again: its Date header stopped advancing"),
             ]
         skew = undo["offset"] if lead is None else lead - undo["lead"]
         if abs(skew) > TOLERANCE_S:
-            remedy = f"`kubectl -n {lab.pods.namespace} delete pod {undo['name']}` gives it a new one"
+            remedy = f"reset it with `kubectl -n {lab.pods.namespace} delete pod {undo['name']}`"
             message = f"the clock of {undo['name']} is still {_describe_skew(skew)}; {remedy}"
             return [*checks, Check(ok=False, message=message, final=False)]
-        return [*checks, Check(ok=True, message=f"the clock of {undo['name']} is right again")]
+        return [*checks, Check(ok=True, message=f"{undo['name']}'s clock is restored")]
 
 
 async def _read_lead(lab: KubeLab, undo: ChaosUndo) -> float | None:
@@ -120,7 +122,7 @@ async def _read_pod_date(lab: KubeLab, undo: ChaosUndo) -> float:
 def _parse_date(status: int, headers: Mapping[str, str]) -> float:
     """Return the time at which a response was sent, in Unix seconds. Raises ValueError."""
     if status != 200 or "date" not in headers:
-        raise ValueError(f"HTTP {status}" if status != 200 else "its answer has no date")
+        raise ValueError(f"HTTP {status}" if status != 200 else "the response has no Date header")
     return parsedate_to_datetime(headers["date"]).timestamp()
 
 
@@ -130,11 +132,11 @@ async def _explain_failure(party: str) -> AsyncIterator[None]:
         async with asyncio.timeout(CLOCK_TIMEOUT_S):
             yield
     except (TimeoutError, HttpError, ValueError) as error:
-        reason = str(error) or "no answer"
+        reason = str(error) or "no response"
         raise PlatformError(f"the clock of {party} cannot be read, so no skew can be confirmed: {reason}") from error
 
 
 def _describe_skew(seconds: float) -> str:
     if abs(seconds) <= TOLERANCE_S:
         return "right"
-    return f"{abs(seconds):.0f} s {'ahead' if seconds > 0 else 'behind'}"
+    return f"{abs(seconds):.0f}s {'ahead' if seconds > 0 else 'behind'}"

@@ -39,8 +39,8 @@ async def check_ended(lab: KubeLab, undo: InstanceUndo) -> str:
     """Return a message if the process that was the target has ended. Raises NoEffectError."""
     pod = await lab.pods.find_pod(undo["name"])
     if pod is not None and pod.running and (pod.id, pod.started_at) == (undo["container"], undo["started_at"]):
-        raise NoEffectError(f"{undo['name']} still runs")
-    return f"the process of {undo['name']} has ended"
+        raise NoEffectError(f"{undo['name']} is still running")
+    return f"{undo['name']}'s process exited"
 
 
 async def wait_until_ended(lab: KubeLab, undo: InstanceUndo, grace_s: float = 0.0) -> None:
@@ -60,8 +60,8 @@ class PodEnd(FaultKind[KubeLab, PodEndUndo]):
     outlives_instance: ClassVar[bool] = True  # what follows is seen on the next pod
     spec = replace(
         FAULTS[FaultWord.STOP].with_mechanism(
-            "the pod is deleted in order, and its controller makes another one",
-            about="The pod ends in order and is replaced; there is nothing to revert.",
+            "graceful pod deletion; its controller recreates it",
+            about="The pod shuts down gracefully and is replaced; nothing to revert.",
         ),
         momentary=True,
     )
@@ -82,10 +82,10 @@ class PodEnd(FaultKind[KubeLab, PodEndUndo]):
     async def verify(self, lab: KubeLab, undo: PodEndUndo) -> list[Check]:
         pod = await lab.pods.find_pod(undo["name"])
         if pod is None:
-            raise TargetGoneError(f"the pod {undo['name']} was not made anew")
+            raise TargetGoneError(f"the pod {undo['name']} was not recreated")
         on_new_pod = undo.copy()
         on_new_pod["container"] = pod.id
         return await check_running(lab, on_new_pod)
 
     def describe_revert(self, undo: PodEndUndo) -> str:
-        return f"the controller of {undo['name']}, which makes the pod anew"
+        return f"the controller of {undo['name']}, which recreates the pod"
