@@ -1,1 +1,1 @@
-"""The consistency check: clients of our own record a history, and a checker says whether any data was lost."""
+"""Consistency check: records a client operation history and checks it for violations."""

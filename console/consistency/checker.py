@@ -32,7 +32,7 @@ MomentWording = Callable[[Collection[float]], dict[float, str]]
 def word_seconds(moments: Collection[float]) -> dict[float, str]:
     """Return `at 12.4 s` for each moment, with the fewest digits that tell them apart."""
     digits = next((n for n in range(1, 9) if len({round(moment, n) for moment in moments}) == len(set(moments))), 9)
-    return {moment: f"at {moment:.{digits}f} s" for moment in moments}
+    return {moment: f"at {moment:.{digits}f}s" for moment in moments}
 
 
 class _Violation(NamedTuple):
@@ -98,12 +98,12 @@ def check_history(
             budget -= share - max(steps.steps, 0)
     if undecided_histories:
         reason = (
-            f"The search ran out of steps on {pluralize(len(undecided_histories), 'key')}; "
-            "unique values need no search."
+            f"The search hit its step limit on {pluralize(len(undecided_histories), 'key')}; unique values avoid the "
+            "search."
         )
         return Analysis(Verdict.UNKNOWN, reason, (), checked_count, unknown)
     if not checked_count:
-        return Analysis(Verdict.NOT_TESTED, "No operation was done.", (), checked_count, unknown)
+        return Analysis(Verdict.NOT_TESTED, "No operation succeeded.", (), checked_count, unknown)
     if untested_reason := _describe_untested(by_key.values(), model):
         return Analysis(Verdict.NOT_TESTED, untested_reason, (), checked_count, unknown)
     return Analysis(Verdict.VALID, "", (), checked_count, unknown)
@@ -131,7 +131,7 @@ def _describe_untested(keys: Collection[list[Operation]], model: Model) -> str |
     if model is Model.BANK and "transfer" in functions and len(reads) < 2:
         return "A bank was read only once, so no totals can be compared." if reads else "A bank was never read."
     if unread := sum(map(_count_unread_elements, keys)):
-        return f"No read of the set looked for {pluralize(unread, 'acknowledged element')}."
+        return f"No set read covered {pluralize(unread, 'acknowledged element')}."
     # Registers and banks usually end without a last read, and each write hides the one before it anyway.
     writes = [
         operation
@@ -177,7 +177,7 @@ def _check_set(operations: list[Operation]) -> _Violation | None:
     )
     for operation in completed_operations:
         if operation.function == "read" and not isinstance(operation.value, list | tuple | None):
-            return _Violation(operation, objection="a set is a list of its elements")
+            return _Violation(operation, objection="a set must be a list of elements")
         held_elements = dict.fromkeys([operation.value] if operation.function == "add" else operation.value or ())
         due = elements[: bisect_left(ends, operation.began)] if operation.function == "read" else []
         if lost_elements := [element for element in due if element not in held_elements]:
@@ -205,7 +205,7 @@ def _find_duplicate(read: Operation, add_counts: Counter[Any]) -> _Violation | N
     for element, count in Counter(read.value).items():
         if count > add_counts[element] > 0:
             act = f"read the set with {_format_value(element)} {count} times"
-            return _Violation(read, objection=f"only {pluralize(add_counts[element], 'add')} had it", act=act)
+            return _Violation(read, objection=f"only {pluralize(add_counts[element], 'add')} inserted it", act=act)
     return None
 
 
@@ -229,12 +229,12 @@ def _check_bank(operations: list[Operation], may_overdraw: bool) -> _Violation |
         try:
             balances = dict(operation.value)
         except (TypeError, ValueError):
-            return _Violation(operation, objection="a bank has accounts with balances")
+            return _Violation(operation, objection="a bank must map accounts to balances")
         for account, balance in balances.items():
             if not is_balance(balance):
-                objection = "every account has a whole balance"
+                objection = "every balance must be an integer"
             elif balance < 0 and not may_overdraw:
-                objection = "no transfer may overdraw one"
+                objection = "overdrafts are not allowed"
             else:
                 continue
             return _Violation(
@@ -257,10 +257,10 @@ def _blame_source(reader: Operation, source: Operation | None, verb: str = "wrot
     if source is None:
         return _Violation(reader, objection=f"no client {verb} it")
     if source is reader and reader.found:
-        return _Violation(reader, objection="that value can only come from this very swap, which was refused")
+        return _Violation(reader, objection="only this swap could have written that value, and it was rejected")
     if source.outcome is OperationOutcome.NOT_DONE:
         return _Violation(reader, [source])
-    return _Violation(reader, (), [source], f"{_name_write(source)} began only {{}}")
+    return _Violation(reader, (), [source], f"{_name_write(source)} only started {{}}")
 
 
 def _check_register(operations: list[Operation], budget: StepBudget) -> _Violation | None:
@@ -297,7 +297,7 @@ def _check_register(operations: list[Operation], budget: StepBudget) -> _Violati
         or any(operation.ended >= culprit.began for operation in conflicting_operations)
         or saw is None
     ):
-        objection = "no order of the writes explains that"
+        objection = "no write order explains that"
     return _Violation(culprit, conflicting_operations, objection=objection)
 
 
@@ -389,7 +389,7 @@ class _Chains:
                         unreached_swaps.pop(operation.value[0], None)
             self._zones.append(_Zone(first_end, last_beginning, head))
         for value, swap in unreached_swaps.items():  # swaps in a circle
-            return _Violation(swap, (), [self._writers[value]], "that value can only follow from this very swap")
+            return _Violation(swap, (), [self._writers[value]], "that value can only result from this same swap")
         return None
 
     def _compare_zones(self) -> _Violation | None:

@@ -172,9 +172,9 @@ async def remove_abandoned_keys(lab: Lab, db: Database, settings: Settings) -> l
             cluster_id=cluster_id,
         )
         states = [state async for state in (await asyncio.to_thread(start_check_process, config)).follow_states()]
-        error = states[-1].error if states and not states[-1].is_running else "the recorder could not remove them"
+        error = states[-1].error if states and not states[-1].is_running else "the recorder failed to remove them"
         leftover_kind = "keys" if parts else "database"
         owner = "load" if is_load_run(run_id) else "consistency check"
         may_remain = bool(error) and not (states and states[-1].is_cluster_gone)
-        messages.append((f"found the {leftover_kind} of the {owner} {run_id}; {error or 'removed'}", may_remain))
+        messages.append((f"found leftover {leftover_kind} from {owner} {run_id}; {error or 'removed'}", may_remain))
     return messages

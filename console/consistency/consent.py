@@ -25,12 +25,14 @@ MIN_RANGES = 3
 MAX_RANGES = 30
 # In PD's etcd: a running TiDB announces itself under the first, and every one that ever ran has left the second.
 _TIDB_PREFIXES = (b"/topology/tidb/", b"/tidb/")
-_HAS_TIDB = "a TiDB has registered with PD, and raw writes would damage its transactional data"
+_HAS_TIDB = "TiDB is registered with PD, and RawKV writes would corrupt its transactional data"
 # The key `y` has only a line for its response, so the remedy for the load comes first.
 _NOT_KNOWN_RAW_BY_WRITER = {
-    "check": "the cluster is not known to be raw; if it holds raw data only, say so: `:check raw`, `--raw`, or "
-    "`raw = true` under [safety]",
-    "load": "if the cluster holds raw data only, say so: `:load raw`, `--raw`, or `raw = true` under [safety]",
+    "check": (
+        "the cluster may hold transactional data; if it is RawKV-only, use `:check raw`, `--raw`, or `raw = "
+        "true` under [safety]"
+    ),
+    "load": "if the cluster is RawKV-only, use `:load raw`, `--raw`, or `raw = true` under [safety]",
 }
 
 
@@ -63,9 +65,7 @@ async def request_consent(lab: Lab, instances: Sequence[InstanceFacts], writer: 
     try:
         await _require_writable(lab, instances, writer, is_raw=is_raw)
         if cluster_id and lab.cluster_id not in ("", cluster_id) and await lab.find_scratch() is None:
-            raise NoConsentError(
-                f"the consent is for the cluster {lab.cluster_id}, and PD now tells the id {cluster_id}"
-            )
+            raise NoConsentError(f"consent was given for cluster {lab.cluster_id}, but PD now reports ID {cluster_id}")
     except NoConsentError as error:
         refusal = str(error)
     return CheckPreview((), refusal, through_sql, cluster_id)
@@ -76,7 +76,7 @@ async def _require_writable(lab: Lab, instances: Sequence[InstanceFacts], writer
     stores = [c for c in instances if c.role is Role.STORE]
     sql_servers = [c for c in instances if c.role is Role.TIDB]
     if not stores and not sql_servers:
-        raise NoConsentError("no store is known")
+        raise NoConsentError("no stores found")
     if forbidden := describe_forbidden(instances, [*stores, *sql_servers], lab.missing_permission):
         raise NoConsentError(forbidden)
     if sql_servers:
@@ -94,16 +94,14 @@ async def preview_check(lab: Lab, instances: Sequence[InstanceFacts], request: C
     consent = await request_consent(lab, instances, "check", is_raw=request.is_raw)
     if consent.through_sql:
         return replace(consent, rows=_list_sql_rows([c for c in instances if c.role is Role.TIDB], request))
-    reads = (
-        "also from followers, which may be stale: the check is meant to fail" if request.stale_reads else "from leaders"
-    )
+    reads = "includes stale follower reads: the check is expected to fail" if request.stale_reads else "from leaders"
     rows = (
-        ("clients", f"{CLIENTS}, about 100 operations a second, on registers and sets"),
+        ("clients", f"{CLIENTS}, about 100 ops/s, on registers and sets"),
         ("reads", reads),
-        ("keys", f"raw keys that begin with {KEY_PREFIX}; they are removed afterwards, also after a crash"),
+        ("keys", f"raw keys with prefix {KEY_PREFIX}; removed afterward, even after a crash"),
         (
             "splits",
-            f"regions at {KEY_PREFIX}00 to .{ranges:02}, and asks PD to let each store lead one; PD merges them later",
+            f"regions at {KEY_PREFIX}00 to .{ranges:02}, requesting one leader per store; PD merges them later",
         ),
     )
     return replace(consent, rows=rows)
@@ -112,20 +110,20 @@ async def preview_check(lab: Lab, instances: Sequence[InstanceFacts], request: C
 def _list_sql_rows(servers: Sequence[InstanceFacts], request: CheckRequest) -> tuple[tuple[str, str], ...]:
     names = join_words([c.service for c in servers])
     return (
-        ("clients", f"{CLIENTS}, up to 100 operations a second, on registers, sets and a bank, by SQL through {names}"),
+        ("clients", f"{CLIENTS}, up to 100 ops/s, on registers, sets and a bank, using SQL via {names}"),
         (
             "reads",
-            "of registers as they were a second ago: the check is meant to fail" if request.stale_reads else "fresh",
+            "registers with 1s staleness: the check is expected to fail" if request.stale_reads else "fresh",
         ),
-        ("keys", f"rows of a new database {DATABASE_PREFIX}…, which is dropped afterwards, also after a crash"),
-        ("splits", "its tables into regions, and asks PD to let each store lead some; PD merges them later"),
+        ("keys", f"rows in a new database {DATABASE_PREFIX}…; dropped afterward, even after a crash"),
+        ("splits", "its tables into regions, requesting leaders on every store; PD merges them later"),
     )
 
 
 async def _require_sql_server(lab: Lab, servers: Sequence[InstanceFacts], writer: str) -> None:
     first = servers[0]
     if not any(c.running and not c.paused for c in servers):
-        raise NoConsentError(f"the {writer} needs a TiDB that runs, and {first.service} is {first.state_text}")
+        raise NoConsentError(f"the {writer} requires a running TiDB, but {first.service} is {first.state_text}")
     if not await _has_registered_tidb(lab):
         raise NoConsentError(f"{first.service} has not registered with this cluster's PD")
 
@@ -136,7 +134,7 @@ async def _has_registered_tidb(lab: Lab) -> bool:
         key, end = (base64.b64encode(bound).decode() for bound in (prefix, prefix + b"\xff"))
         response = await lab.pd.request_any("POST", "/v3/kv/range", {"key": key, "range_end": end, "limit": 1}, api="")
         if not response.ok or "header" not in read_mapping(response.body):
-            raise NoConsentError(f"PD does not say whether a TiDB has registered ({response.failure})")
+            raise NoConsentError(f"failed to query PD for registered TiDB servers ({response.failure})")
         if read_list(response.body.get("kvs")):
             return True
     return False
@@ -146,6 +144,6 @@ def _require_raw_clients(instances: Sequence[InstanceFacts], is_raw: bool, write
     """go-ycsb's driver `tikv` is raw unless its properties say otherwise; those in a file cannot be read."""
     types = {c.service: read_ycsb_properties(c.command).get("tikv.type") for c in instances if c.role is Role.LOAD}
     if transactional := next((name for name, kind in types.items() if kind == "txn"), None):
-        raise NoConsentError(f"{transactional} uses transactions, and raw writes would damage their data")
+        raise NoConsentError(f"{transactional} uses transactions, and RawKV writes would corrupt transactional data")
     if not is_raw and "raw" not in types.values():
         raise NoConsentError(_NOT_KNOWN_RAW_BY_WRITER[writer])

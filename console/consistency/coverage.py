@@ -61,8 +61,8 @@ class FaultCoverage:
         """Return why the check has not tested every fault."""
         if not self.unmet:
             return None
-        overflow_text = f" (and so did {len(self.unmet) - 1} more)" if len(self.unmet) > 1 else ""
-        return f"{self.unmet[0]} met no operation, because no key of the check was led there{overflow_text}"
+        overflow_text = f" (likewise for {len(self.unmet) - 1} more)" if len(self.unmet) > 1 else ""
+        return f"{self.unmet[0]} affected no operations because the target led no checked keys{overflow_text}"
 
 
 def _is_covered(fault: Sequence[Injection], served_stores: Collection[str]) -> bool:

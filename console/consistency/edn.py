@@ -42,7 +42,7 @@ def decode_edn(text: str, start: int) -> tuple[Any, int]:
 def _find_token(text: str, position: int) -> re.Match[str]:
     token = _TOKEN.match(text, position)
     if token is None:
-        raise EdnError("a value has no end", text, len(text))
+        raise EdnError("unterminated value", text, len(text))
     return token
 
 
@@ -57,7 +57,7 @@ def _read_value(token: re.Match[str], depth: int) -> tuple[Any, int]:
     if kind == "text":
         return _read_text(token[kind]), token.end()
     if kind == "closing":
-        raise EdnError("a bracket closes nothing", token.string, token.start(kind))
+        raise EdnError("unmatched closing bracket", token.string, token.start(kind))
     if depth > MAX_DEPTH:
         raise ExcessError(f"nested deeper than {MAX_DEPTH} levels")
     if kind == "opening":
@@ -81,7 +81,7 @@ def _read_collection(opening_token: re.Match[str], depth: int) -> tuple[Any, int
             items.append(item)
         token = _find_token(text, end)
     if token["closing"] != _CLOSING_BY_OPENING[bracket]:
-        raise EdnError(f"{bracket} is closed by another bracket", text, token.start("closing"))
+        raise EdnError(f"mismatched closing bracket for {bracket}", text, token.start("closing"))
     if bracket == "#{":
         items.sort(key=repr)  # Equal sets may be printed in different orders.
     if bracket != "{":

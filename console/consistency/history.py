@@ -125,9 +125,9 @@ class History:
             try:
                 self._read_events(open_text(path, files))
             except (EOFError, zlib.error, gzip.BadGzipFile) as error:
-                raise HistoryError("it is compressed by gzip, and damaged or without its end") from error
+                raise HistoryError("the gzip file is corrupt or truncated") from error
             except UnicodeError as error:
-                raise HistoryError(f"it is no text ({error}); save it as UTF-8") from error
+                raise HistoryError(f"invalid text encoding ({error}); save it as UTF-8") from error
         if model is Model.BANK:
             self._check_bank()
         else:
@@ -184,9 +184,7 @@ class History:
     def _refuse_other_model(self) -> None:
         mismatch = self._mismatch or self._find_unnamed_write() or find_shape_mismatch(self.operations)
         if mismatch is not None:
-            raise HistoryError(
-                f"{self.name_place(mismatch.moment)}: not the history of a {self._model}: {mismatch.reason}"
-            )
+            raise HistoryError(f"{self.name_place(mismatch.moment)}: not a {self._model} history: {mismatch.reason}")
         if self._may_have_keys:
             by_key = self._check([_split_key(operation) for operation in self.operations], None)
             if by_key.verdict is not Verdict.VIOLATED:
@@ -205,14 +203,14 @@ class History:
                     and operation.outcome is OperationOutcome.UNKNOWN
                 ):
                     return Mismatch(
-                        operation.began, f"neither the value of this {operation.function} is known, nor its outcome"
+                        operation.began, f"the value and outcome of this {operation.function} are both unknown"
                     )
         return None
 
     def _suggest_overdraft(self) -> str | None:
         if self._check(self.operations, None, may_overdraw=True).verdict is Verdict.VIOLATED:
             return None
-        return "If this bank allows that, say so with --negative-balances."
+        return "If overdrafts are allowed, pass --negative-balances."
 
     def _suggest_initial(self, analysis: Analysis) -> str | None:
         """Return the option by which a first value would explain the violation.
@@ -229,8 +227,8 @@ class History:
             option = f"--initial {shlex.quote(value_text)}"
             if was_there_before(value, self.operations):
                 place = self.name_place(analysis.evidence[-1].began)
-                raise HistoryError(f"{place}: the register holds {value_text} before any write; say so with {option}")
-            return f"If the register held {value_text} at first, say so with {option}."
+                raise HistoryError(f"{place}: the register holds {value_text} before any write; pass {option}")
+            return f"If the initial value was {value_text}, pass {option}."
         return None
 
     def locate(self, moment: float) -> tuple[int, float | None]:
@@ -272,7 +270,7 @@ class History:
         try:
             event = msgspec.convert(data, _Event)
         except msgspec.ValidationError as error:
-            raise ValueError(f"an event is an object with process, type, f and value ({error})") from error
+            raise ValueError(f"an event must be an object with process, type, f and value ({error})") from error
         if event.time is not None:
             self._add_time(event.time)
         if event.f not in _FUNCTION_BY_WORD:
@@ -283,15 +281,15 @@ class History:
             if event.process in self._open_invocations:
                 earlier_place = self.name_place(self._open_invocations[event.process][0])
                 raise ValueError(
-                    f"process {event.process} begins an operation, but that of {earlier_place} has not ended"
+                    f"process {event.process} invokes an operation while the one from {earlier_place} is still pending"
                 )
             if event.f == "cas" and not is_pair(event.value):
-                raise ValueError("the value of a cas is [expected, new]")
+                raise ValueError("a cas value must be [expected, new]")
             self._open_invocations[event.process] = number, event
         elif event.type not in _OUTCOME_BY_WORD:
             raise ValueError(f"type is {event.type[:40]!r}; it must be invoke, ok, fail or info")
         elif event.process not in self._open_invocations or self._open_invocations[event.process][1].f != event.f:
-            raise ValueError(f"process {event.process} ends a {event.f} that it has not invoked")
+            raise ValueError(f"process {event.process} completes a {event.f} that it never invoked")
         else:
             self._add_operation(*self._open_invocations.pop(event.process), number, event, _OUTCOME_BY_WORD[event.type])
 
@@ -320,7 +318,7 @@ class History:
         elif function == "cas" and outcome is OperationOutcome.NOT_DONE and completion.found is not None:
             found_values = self._freeze(completion.found)
             if type(found_values) is not tuple or len(found_values) > 1:
-                raise ValueError("found is a list of the one value that a cas has met")
+                raise ValueError("found must be a list with the single value that the cas observed")
         client = invocation.client if type(invocation.client) in (int, str) else invocation.process
         key = completion.key if invocation.key is None else invocation.key
         node = completion.node or invocation.node
@@ -382,7 +380,8 @@ class History:
             if operation.function not in ("read", "transfer"):
                 other_model = Model.SET if operation.function == "add" else Model.REGISTER
                 raise HistoryError(
-                    f"{self.name_place(operation.began)}: a bank has no {operation.function}; use --model {other_model}"
+                    f"{self.name_place(operation.began)}: the bank model does not support {operation.function}; use "
+                    f"--model {other_model}"
                 )
         reads = [
             operation
@@ -390,7 +389,9 @@ class History:
             if operation.function == "read" and operation.outcome is OperationOutcome.DONE
         ]
         if reads and not any(_are_balances(operation.value) for operation in reads):
-            raise HistoryError(f"{self.name_place(reads[0].ended)}: the read of a bank is {{account: whole balance}}")
+            raise HistoryError(
+                f"{self.name_place(reads[0].ended)}: a bank read must return {{account: integer balance}}"
+            )
 
     def _check_models(self) -> None:
         """Raise HistoryError if the operations are not those of the model; keys of both models may be mixed."""
@@ -399,20 +400,25 @@ class History:
         for operation in writes:
             if operation.function == "transfer":
                 raise HistoryError(
-                    f"{self.name_place(operation.began)}: a {self._model} has no transfer; use --model bank"
+                    f"{self.name_place(operation.began)}: the {self._model} model does not support transfer; use "
+                    "--model bank"
                 )
             if is_set_by_key.setdefault(operation.key, operation.function == "add") != (operation.function == "add"):
-                raise HistoryError(f"{self.name_place(operation.began)}: one key is both written and added to")
+                raise HistoryError(
+                    f"{self.name_place(operation.began)}: the same key has both write and add operations"
+                )
         if writes and (self._model is Model.SET) not in is_set_by_key.values():
             other_model = Model.REGISTER if self._model is Model.SET else Model.SET
             place = self.name_place(writes[0].began)
-            raise HistoryError(f"{place}: a {self._model} has no {writes[0].function}; use --model {other_model}")
+            raise HistoryError(
+                f"{place}: the {self._model} model does not support {writes[0].function}; use --model {other_model}"
+            )
         responses = [
             operation for operation in self.operations if operation.function == "read" and operation.value is not None
         ]
         of_sets = [operation for operation in responses if is_set_by_key.get(operation.key)]
         if of_sets and not any(type(operation.value) is tuple for operation in of_sets):
-            raise HistoryError(f"{self.name_place(of_sets[0].ended)}: the read of a set is a list of its elements")
+            raise HistoryError(f"{self.name_place(of_sets[0].ended)}: a set read must return a list of elements")
 
     def _order_by_time(self) -> None:
         times = self._times
@@ -425,7 +431,7 @@ class History:
             began = ranks[int(operation.began)]
             end_rank = ranks[int(operation.ended)]
             if end_rank < began:
-                raise HistoryError(f"{self.name_place(operation.ended)}: its time is before that of its invocation")
+                raise HistoryError(f"{self.name_place(operation.ended)}: completion time precedes invocation time")
             self.operations[index] = replace(operation, began=began, ended=end_rank)
         self._lines = array("q", (self._lines[n] for n in order))
         self._times = array("d", (times[n] for n in order))

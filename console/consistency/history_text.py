@@ -46,9 +46,9 @@ def find_history_file(path: Path) -> Path:
         return files[0]
     if files:
         names = clean_line(", ".join(file.name for file in files[:MAX_NAMED_FILES]), 300)
-        raise HistoryError(f"the folder has {len(files)} histories, such as {names}; name one")
+        raise HistoryError(f"the directory contains {len(files)} histories, such as {names}; specify one")
     example = path / "latest" if (path / "latest").is_dir() else "store/latest"
-    raise HistoryError(f"the folder has no history.edn or history*.jsonl; name the folder of one run, as {example}")
+    raise HistoryError(f"no history.edn or history*.jsonl in the directory; specify a run directory, such as {example}")
 
 
 def open_text(path: Path, files: ExitStack) -> IO[str]:
@@ -62,8 +62,8 @@ def open_text(path: Path, files: ExitStack) -> IO[str]:
     if binary_format is None and encoding == "utf-8" and _CONTROL_BYTE.search(head):
         binary_format = "a binary file"
     if binary_format is not None:
-        remedy = "check the history.edn or history*.jsonl of that run, as a plain file or packed by gzip"
-        raise HistoryError(f"it is no text, but {binary_format}; {remedy}")
+        remedy = "use the run's history.edn or history*.jsonl, plain or gzipped"
+        raise HistoryError(f"expected text, found {binary_format}; {remedy}")
     return files.enter_context(io.TextIOWrapper(raw, encoding, "surrogateescape"))
 
 
@@ -79,7 +79,7 @@ def list_values(file: IO[str]) -> Iterator[tuple[int, Any]]:
 
 
 def _refuse_constant(name: str) -> None:
-    raise ValueError(f"{name} is no number")
+    raise ValueError(f"{name} is not a number")
 
 
 class _ValueReader:
@@ -100,27 +100,27 @@ class _ValueReader:
         self._choose_format()
         if not self._peek():
             self._line = 1
-            raise ValueError("it is empty")
+            raise ValueError("the file is empty")
         closing_bracket = _CLOSING_BY_OPENING.get(self._peek(), "")
         self._advance(self._start + len(closing_bracket))
         while (first := self._peek()) != closing_bracket:
             if not first:
-                raise ValueError("the list has no end; is the file cut off?")
+                raise ValueError("unterminated list; is the file truncated?")
             value, end = self._decode_next()
             yield self._line, value
             self._advance(end)
         self._advance(self._start + len(closing_bracket))
         if self._peek():
-            raise ValueError("there is more after the end of the list")
+            raise ValueError("unexpected data after the list")
 
     def _choose_format(self) -> None:
         self._read_block(HEAD_LENGTH)
         if _TABLE_START.match(self._text):
-            raise ValueError("this is Jepsen's history.txt, a table for people; check the history.edn beside it")
+            raise ValueError("this is Jepsen's human-readable history.txt; use history.edn in the same directory")
         if _RESULTS_START.match(self._text):
-            raise ValueError("this is Jepsen's results.edn, its own verdict; check the history.edn beside it")
+            raise ValueError("this is Jepsen's verdict file, results.edn; use history.edn in the same directory")
         if _LOG_START.match(self._text):
-            raise ValueError("this is a log, such as jepsen.log; check the history.edn beside it")
+            raise ValueError("this is a log, such as jepsen.log; use history.edn in the same directory")
         if _EDN_START.match(self._text):
             self._decode = decode_edn
             self._gap = _EDN_GAP
@@ -163,7 +163,7 @@ class _ValueReader:
         HISTORY_FILE.check_size(self._length)
         if not block.isascii() and (wrong := _NOT_TEXT.search(self._text)):
             self._advance(wrong.start())
-            raise ValueError("it is not UTF-8; save it as UTF-8")
+            raise ValueError("invalid encoding; save it as UTF-8")
 
     def explain_error(self, error: Exception) -> HistoryError:
         line = self._line
@@ -173,7 +173,7 @@ class _ValueReader:
             remaining_text = self._text[error.pos :]
             excerpt = remaining_text[:20].partition("\n")[0]
             language = "EDN" if isinstance(error, EdnError) else "JSON"
-            cause = f"not {language}: {error.msg.removesuffix(' at')} at {excerpt!r}"
+            cause = f"invalid {language}: {error.msg.removesuffix(' at')} at {excerpt!r}"
             if "\n" not in remaining_text.strip() and "}" not in remaining_text:
-                cause += "; is the file cut off?"
+                cause += "; is the file truncated?"
         return HistoryError(f"line {line}: {clean_line(cause, 200)}")

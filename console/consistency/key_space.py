@@ -154,7 +154,7 @@ class KeySpace:
         if row is not None and instance is None:
             instance = await self._lab.find_added_store(row["addr"])
         if row is None or instance is None:
-            raise PlatformError(f"no container is known for the store {row['addr'] if row else store}")
+            raise PlatformError(f"no container found for store {row['addr'] if row else store}")
         return await open_store_endpoint(self._lab, instance, row["addr"])
 
     async def _list_serving(self) -> list[int]:
@@ -169,7 +169,7 @@ class KeySpace:
 
     def _suggest_remedy(self, error: PlatformError) -> str:
         if isinstance(error.__cause__, ssl.SSLError):
-            return "; see [tls] in the settings"
+            return "; see [tls] in the config file"
         return "" if self._lab.forwards_ports else f"; publish its port {STORE_PORT}"
 
     async def _check_reach(self) -> None:
@@ -178,13 +178,11 @@ class KeySpace:
             try:
                 await self._raw_client.connect(store)
             except PlatformError as error:
-                raise PlatformError(
-                    f"a store cannot be reached from here: {error}{self._suggest_remedy(error)}"
-                ) from error
+                raise PlatformError(f"a store is unreachable: {error}{self._suggest_remedy(error)}") from error
         deadline = read_loop_time() + REACH_TIMEOUT_S
         while (result := await self._raw_client.get(keys.format_range_start(0))).outcome is not OperationOutcome.DONE:
             if read_loop_time() > deadline:
-                raise PlatformError(f"the stores answer no raw read of API V1 ({result.error})")
+                raise PlatformError(f"the stores do not serve API V1 raw reads ({result.error})")
             await asyncio.sleep(keys.RETRY_S)
 
     async def _note_stores_without_leader(self) -> bool:

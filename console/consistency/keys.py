@@ -39,7 +39,7 @@ def format_prefix(part: int, run_id: str) -> bytes:
 async def split_ranges(pd: PdClient, cluster: ClusterIdentity, parts: int) -> None:
     """Make each range a region of its own. Raises PlatformError."""
     deadline = read_loop_time() + SPLIT_DEADLINE_S
-    failure = "no answer"
+    failure = "no response"
     while read_loop_time() < deadline:
         starts = [format_range_start(part) for part in range(parts + 1)]
         regions = [await request_region(pd, key) for key in starts]
@@ -51,7 +51,7 @@ async def split_ranges(pd: PdClient, cluster: ClusterIdentity, parts: int) -> No
         )
         failure = "they are still in one region" if response.ok else response.failure
         await asyncio.sleep(RETRY_S)
-    raise PlatformError(f"PD did not split the key ranges ({failure})")
+    raise PlatformError(f"PD failed to split the key ranges ({failure})")
 
 
 async def list_leaders(pd: PdClient, parts: int) -> set[int] | None:
@@ -85,7 +85,7 @@ async def remove_keys(client: RawClient, run_id: str, parts: int, timeout_s: flo
     """Delete the keys of a check, and read back that they stay away. Raises RemovalError."""
     deadline = read_loop_time() + timeout_s
     clean_since = None
-    failure = "no answer in time"
+    failure = "timeout"
     while read_loop_time() < deadline:
         results = await asyncio.gather(*(_remove_some(client, format_prefix(part, run_id)) for part in range(parts)))
         if any(results):

@@ -39,7 +39,7 @@ def describe_event_mismatch(
 ) -> str | None:
     """Return why the values of an invocation and its completion are not those of one plain read or write."""
     if _are_steps(invoke_value) or _are_steps(completion_value):
-        return f"this {function} holds the steps of a transaction"
+        return f"this {function} contains transaction steps"
     if invoke_value is None:
         return None
     if function != "read":
@@ -48,13 +48,13 @@ def describe_event_mismatch(
             and isinstance(completion_value, tuple)
             and completion_value != invoke_value
         )
-        return f"this {function} ends with another value than it began with" if is_changed else None
+        return f"this {function} has different invocation and completion values" if is_changed else None
     if is_pair(invoke_value) and invoke_value[1] is None:
         has_same_key = is_pair(completion_value) and completion_value[0] == invoke_value[0]
         return (
             None
             if has_same_key or outcome is not OperationOutcome.DONE
-            else "this read does not end with its [key, value]"
+            else "this read does not return its [key, value]"
         )
     # Some tools copy the response of a read into its invocation.
     return (
@@ -76,7 +76,7 @@ def find_shape_mismatch(operations: Sequence[Operation]) -> Mismatch | None:
     writes = [operation for operation in operations if operation.function != "read"]
     written_values = [operation.value[1] if operation.function == "cas" else operation.value for operation in writes]
     if len({tuple(dict(value)) for value in written_values if isinstance(value, FrozenMap)}) > 1 and not set_keys:
-        return Mismatch(writes[0].began, "the writes are maps with different keys, as of several registers at once")
+        return Mismatch(writes[0].began, "the writes are maps with different keys, which suggests multiple registers")
     shapes = {_name_shape(value) for value in written_values if value is not None}
     mismatch = None
     for read in operations:
@@ -105,9 +105,9 @@ def _name_shape(value: Any) -> str:
 
 def _describe_shape_mismatch(shape: str, *, has_writes: bool) -> str:
     if has_writes:
-        return f"every read gives a {shape} where something else was written"
+        return f"every read returns a {shape}, but a different type was written"
     remedy = "; if those are balances, use --model bank" if shape == "map" else ""
-    return f"every read gives a {shape}, and nothing is written{remedy}"
+    return f"every read returns a {shape}, and there are no writes{remedy}"
 
 
 def list_seen_values(operations: Sequence[Operation]) -> list[Any]:

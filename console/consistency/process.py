@@ -114,7 +114,7 @@ class CheckProcess:
             self._recorder = None
             analysis = self._state.analysis
             if analysis.verdict is not Verdict.VIOLATED:  # no response of another cluster is in the history
-                analysis = replace(analysis, verdict=Verdict.NOT_TESTED, reason="its cluster is gone")
+                analysis = replace(analysis, verdict=Verdict.NOT_TESTED, reason="the cluster no longer exists")
             self._state = replace(self._state, analysis=analysis)
 
     async def _record(self) -> None:
@@ -181,7 +181,7 @@ class CheckProcess:
         await self._note_faults(recorder, self._coverage)
         self._coverage.finish()
         if not self._stop.is_set():
-            self._note_error(f"it ended by itself after {MAX_OPERATIONS:,} operations")
+            self._note_error(f"stopped at the limit of {MAX_OPERATIONS:,} operations")
 
     async def _keep_covering(self, recorder: Recorder, coverage: FaultCoverage) -> None:
         while True:
@@ -196,7 +196,7 @@ class CheckProcess:
         try:
             coverage.add_look(await self._journal.list_recent(), served_parts, self._keys.list_stores())
         except StorageError as error:
-            _log.warning("check %s: the journal could not be read: %s", self._config.run, error)
+            _log.warning("check %s: failed to read the journal: %s", self._config.run, error)
 
     async def _remove_keys(self) -> None:
         config = self._config

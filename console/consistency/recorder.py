@@ -186,7 +186,7 @@ class Recorder:
         )
         self._accounts.operations = list(itertools.islice(reads, 1))  # all later ones are held to this one alone
         checked_count = self.outcomes[OperationOutcome.DONE]
-        plain = Analysis(Verdict.VALID) if checked_count else Analysis(reason="no operation was done")
+        plain = Analysis(Verdict.VALID) if checked_count else Analysis(reason="no operation succeeded")
         worst = self._violation or next(iter(self._undecided_keys.values()), plain)
         return replace(worst, checked=checked_count, unknown=self.outcomes[OperationOutcome.UNKNOWN])
 

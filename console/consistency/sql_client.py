@@ -83,7 +83,7 @@ class SqlClient:
     async def check_reach(self) -> None:
         """Raise PlatformError unless a TiDB lets the user in."""
         if error := (await self._run(lambda connection: _request_one(connection, "SELECT 1"), LOGIN_DEADLINE_S)).error:
-            raise PlatformError(f"TiDB cannot be used from here ({error}); {_suggest_remedy(error)}")
+            raise PlatformError(f"failed to connect to TiDB ({error}); {_suggest_remedy(error)}")
 
     async def create_tables(self, range_starts: Sequence[bytes], *, with_bank: bool = True) -> None:
         """Create the database, with a region for each range and each account. Raises PlatformError."""
@@ -104,7 +104,7 @@ class SqlClient:
         for statement in statements:
             if error := await self._change_schema(statement):
                 self._may_exist = not (statement.startswith("CREATE DATABASE") and "denied" in error)
-                remedy = f"; the user needs all rights on {DATABASE_PREFIX}%" if "denied" in error else ""
+                remedy = f"; the user requires all privileges on {DATABASE_PREFIX}%" if "denied" in error else ""
                 raise PlatformError(f"{' '.join(statement.split()[:3])} failed ({error}){remedy}")
 
     async def drop_database(self, timeout_s: float) -> None:
@@ -249,7 +249,7 @@ class SqlClient:
         instances = await self._lab.request_once("endpoints", self._lab.list_reachable, LIST_PERIOD_S)
         if running := [c for c in instances if c.role is Role.TIDB and c.running and not c.paused]:
             return running
-        raise PlatformError("no TiDB runs")
+        raise PlatformError("no TiDB is running")
 
     async def _connect(self, server: InstanceFacts) -> Any:
         """Return a connection that was open when PD told the cluster's id. It ends with its TiDB, so it stays there."""
@@ -305,27 +305,27 @@ def _build_tls(settings: SqlSettings) -> ssl.SSLContext | None:
     try:
         context.load_verify_locations(os.path.expanduser(settings.ca))
     except OSError as error:
-        raise PlatformError(f"sql.ca: {settings.ca} cannot be read as a certificate ({error.strerror})") from error
+        raise PlatformError(f"sql.ca: failed to read certificate {settings.ca} ({error.strerror})") from error
     return context
 
 
 def _describe_error(error: Exception) -> str:
     if isinstance(error, UnicodeError):  # Its arguments hold the whole text, which may be a password.
-        return "a text could not be converted"
-    words = " ".join(map(str, error.args)) or "no answer in time"
+        return "text encoding error"
+    words = " ".join(map(str, error.args)) or "timeout"
     return f"{words}: {error.__cause__}" if isinstance(error.__cause__, ssl.SSLError) else words
 
 
 def _suggest_remedy(error: str) -> str:
     if f": {TLS_REQUIRED_CODE} " in error:
-        return "it wants TLS: set `tls = true` under [sql] in the settings"
+        return "TLS is required: set `tls = true` under [sql] in the config file"
     if "SSL" in error:
-        return "see `tls` and `ca` under [sql] in the settings"
+        return "see `tls` and `ca` under [sql] in the config file"
     if "denied" in error or "sha2" in error:
-        return "see [sql] in the settings; a user with caching_sha2_password or REQUIRE SSL needs `tls = true` there"
+        return "see [sql] in the config file; caching_sha2_password and REQUIRE SSL users require `tls = true`"
     if f": {CONNECTION_LOST_CODE} " in error:  # TiDB lacks the exchange of keys that this plugin needs without TLS
-        return "see TiDB's log; a user with caching_sha2_password needs `tls = true` under [sql] in the settings"
+        return "see the TiDB log; caching_sha2_password users require `tls = true` under [sql] in the config file"
     if "sql." in error:
-        return "see [sql] in the settings"
+        return "see [sql] in the config file"
     has_answered = re.search(r": [1389]\d{3} ", error)  # Codes from 2000 to 2999 are the client's own.
-    return "see [sql] in the settings, and TiDB's log" if has_answered else "is its SQL port published?"
+    return "see [sql] in the config file, and the TiDB log" if has_answered else "is its SQL port published?"

@@ -165,7 +165,7 @@ def _describe_diagnoses(state: RunState) -> str:
     if not state.explanations:
         return ""
     injected_texts = sorted({f"{i.kind} of {i.component}{format_answer_word(i.kind)}" for i in state.injections})
-    injected_texts = injected_texts or ["what the file's own actions did"]
+    injected_texts = injected_texts or ["custom actions from the file"]
     explanations = [f"{fault} of {component} ({confidence:.2f})" for fault, component, confidence in state.explanations]
     return f"diagnosed {'; '.join(explanations)}; injected {', '.join(injected_texts)}"
 
@@ -184,12 +184,12 @@ def _evaluate_status(
     state: RunState, verdicts: Sequence[CriterionVerdict], gates: Sequence[GateResult]
 ) -> tuple[Status, str]:
     if state.check is not None and state.check.analysis.verdict is Verdict.VIOLATED:  # however the run has ended
-        return Status.REJECTED, f"consistency was violated: {state.check.analysis.reason.removesuffix('.')}"
+        return Status.REJECTED, f"consistency violation: {state.check.analysis.reason.removesuffix('.')}"
     if state.crashes:
         return Status.REJECTED, f"the server {state.crashes[0].summary}"
     oracle_verdicts = [v for v in verdicts if criteria.list_oracles([v.criterion])]
     if violation := next((v for v in oracle_verdicts if v.passed is False), None):
-        return Status.REJECTED, f"{violation.criterion} did not hold: {violation.meaning}"
+        return Status.REJECTED, f"{violation.criterion} failed: {violation.meaning}"
     if failures := list(filter(None, (_find_stop_reason(state), describe_blindness(state.samples)))):
         return Status.FAILED, "; ".join(failures)
     rejection = _find_rejection(state, verdicts)
@@ -210,12 +210,12 @@ def _find_rejection(state: RunState, verdicts: Sequence[CriterionVerdict]) -> st
     if state.limit:
         return f"stopped by {state.aborted}"
     if state.failed_fast:
-        return f"the hypothesis did not hold while the method ran: {state.failed_fast}"
+        return f"hypothesis failed during the method: {state.failed_fast}"
     failed = [v for v in verdicts if v.passed is False]
     if failed:
-        return f"{failed[0].criterion} did not hold: {failed[0].actual}"
+        return f"{failed[0].criterion} failed: {failed[0].actual}"
     if state.deviated:
-        return f"the hypothesis did not hold after the method: {state.deviated}"
+        return f"hypothesis failed after the method: {state.deviated}"
     if state.began is not None and not state.steady_after and not state.has_destroyed_lab:
         return f"no steady state after the revert: {'; '.join(state.unsteady_after)}"
     return ""
@@ -223,25 +223,25 @@ def _find_rejection(state: RunState, verdicts: Sequence[CriterionVerdict]) -> st
 
 def _describe_confirmation(state: RunState) -> str:
     if state.has_destroyed_lab:
-        return "every criterion held; the revert was a fresh lab, so no recovery was measured"
+        return "all criteria passed; recovery was not measured because the revert recreated the lab"
     if state.began is not None:
-        return "every criterion held, and the system came back to its steady state"
+        return "all criteria passed and the system returned to steady state"
     dry = state.experiment.runtime.dry
     reason = f"a dry run ({dry})" if dry else "its method changes nothing"
-    unevaluated_text = "; no criterion was judged" if state.experiment.criteria else ""
+    unevaluated_text = "; no criteria were evaluated" if state.experiment.criteria else ""
     return f"the hypothesis held, and nothing was injected: {reason}{unevaluated_text}"
 
 
 def _find_stop_reason(state: RunState) -> str:
     """Return why the method did not come to its end; empty if it did."""
     if state.steady_before is False:
-        return "not steady before the injection: " + "; ".join(state.unsteady)
+        return "no steady state before injection: " + "; ".join(state.unsteady)
     if state.refusal is not None:
         return f"{state.refusal.code}: {state.refusal.reason}"
     if state.aborted and not state.limit:
         return f"stopped by {state.aborted}"
     if state.interrupted:
-        return f"interrupted by a control of the file: {state.interrupted}"
+        return f"interrupted by a control: {state.interrupted}"
     if state.broken:
         return f"an activity failed: {state.broken}"
     return ""
@@ -250,17 +250,17 @@ def _find_stop_reason(state: RunState) -> str:
 def _list_surprises(state: RunState, unintended_components: Sequence[str]) -> tuple[str, ...]:
     surprises = [*describe_outage(state.fault_samples), *state.minor_failures]
     if state.check is not None and state.check.error:
-        surprises.append(f"the consistency check: {state.check.error}")
+        surprises.append(f"consistency check: {state.check.error}")
     unmet_states = [s for s in state.during if not s.met]
     if unmet_states:
         surprises.append(
-            f"the hypothesis did not hold {len(unmet_states)} of {len(state.during)} times while the method ran: "
+            f"hypothesis failed {len(unmet_states)} of {len(state.during)} checks during the method: "
             f"{unmet_states[0].why}"
         )
     if unintended_components:
-        surprises.append(f"{', '.join(unintended_components)} deviated, although no fault was injected there")
+        surprises.append(f"{', '.join(unintended_components)} deviated without being targeted")
     if state.began is not None and not state.incidents:
-        surprises.append("nothing was detected: no vantage point saw the fault")
+        surprises.append("no source detected the fault")
     for injection in state.injections:
         if not any(injection.component in i.components for i in state.incidents.values()) and state.incidents:
             surprises.append(f"{injection.kind} on {injection.component} was not distinguished from other incidents")

@@ -66,11 +66,11 @@ class Survival(LabeledEnum):
 
     SURVIVED = "survived"
     LATE = "late"
-    AFTER_REVERT = "only after the revert"
+    AFTER_REVERT = "only after the revert", "only after revert"
     NEVER = "never"
     CRASHED = "crashed"
-    NOT_JUDGED = "not judged"  # the cluster did not recover, or the fault did not last
-    NOT_PLAYED = "not played"
+    NOT_JUDGED = "not judged", "inconclusive"  # the cluster did not recover, or the fault did not last
+    NOT_PLAYED = "not played", "skipped"
 
     @property
     def is_blame(self) -> bool:
@@ -176,18 +176,18 @@ def _judge(
     fault: ApplicationFault, cluster: Cluster, application: ApplicationState, injected: Period, lag_s: float
 ) -> tuple[Survival, str]:
     if application.end:
-        return Survival.CRASHED, f"its process ended with {application.end}"
+        return Survival.CRASHED, f"the app exited with {application.end}"
     lag = format_duration(lag_s)
     if lag_s <= application.within_s:
-        return Survival.SURVIVED, f"it was never more than {application.within_s:g} s behind the cluster"
+        return Survival.SURVIVED, f"the app recovered within {application.within_s:g}s of the cluster"
     if not is_serving(application):
-        return Survival.NEVER, f"it did not serve again, although the cluster had for {lag}"
+        return Survival.NEVER, f"the app was still down {lag} after the cluster recovered"
     at_revert = [outage for outage in list_outages(application) if outage.began < injected.ended <= outage.ended]
     lag_at_revert_s = max((measure_lag(cluster, part) for part in clip_periods(at_revert, injected)), default=0.0)
     if fault.fails_over and lag_at_revert_s > application.within_s:
         served = format_duration(lag_at_revert_s)
-        return Survival.AFTER_REVERT, f"the cluster served for {served} without it, until the fault was reverted"
-    return Survival.LATE, f"it served again {lag} after the cluster, and {application.within_s:g} s are allowed"
+        return Survival.AFTER_REVERT, f"the app stayed down until the revert, {served} after the cluster recovered"
+    return Survival.LATE, f"the app recovered {lag} after the cluster (limit: {application.within_s:g}s)"
 
 
 def list_advice(trials: Sequence[FaultTrial]) -> list[str]:
@@ -202,11 +202,15 @@ def list_advice(trials: Sequence[FaultTrial]) -> list[str]:
 
 
 _ADVICE_BY_VERDICT = {
-    Survival.AFTER_REVERT: "it waits for a server that does not answer. Give every call a timeout, also the one that "
-    "begins a transaction, and make a new client after a timeout.",
-    Survival.NEVER: "it keeps a dead connection or an outdated route. Make a new client after repeated failures, and "
-    "let its health check do real work, so that a supervisor restarts it.",
-    Survival.CRASHED: "catch the errors of the client library and retry with a backoff, and run it under a supervisor.",
-    Survival.LATE: "shorten its timeouts and the upper limit of its backoff.",
+    Survival.AFTER_REVERT: (
+        "the app blocks on an unresponsive server. Set a timeout on every call, including transaction begin, and "
+        "recreate the client after a timeout."
+    ),
+    Survival.NEVER: (
+        "the app keeps a dead connection or a stale route. Recreate the client after repeated failures, and make "
+        "the health check do real work so that a supervisor restarts the app."
+    ),
+    Survival.CRASHED: "catch client library errors, retry with backoff, and run the app under a supervisor.",
+    Survival.LATE: "reduce the app's timeouts and maximum backoff.",
 }
-_PANIC_ADVICE = "it printed a panic. Try a newer client library, or report the line to the library's authors."
+_PANIC_ADVICE = "the app panicked. Upgrade the client library, or report the panic to its maintainers."

@@ -114,8 +114,8 @@ async def load_known_state(db: Database, experiment: Experiment, previous_run: s
     for name in names:
         run = await runs.find_run(db, name)
         if run is None and name == previous_run:
-            raise UnknownRunError(f"no run {previous_run!r}")
-        earlier_runs += _describe_run(run) if run is not None else [f"{name}: not stored on this machine"]
+            raise UnknownRunError(f"run {previous_run!r} not found")
+        earlier_runs += _describe_run(run) if run is not None else [f"{name}: not stored on this host"]
     unresolved_tickets = sorted(
         await tickets.list_tickets(db, unresolved=True), key=lambda t: t.mode != Mode.LIVE.value
     )
@@ -148,5 +148,5 @@ def _describe_run(run: StoredRun) -> list[str]:
         f"{run.id}: {run.status}, {run.why}",
         *(f"- {c.get('criterion')}, measured {c.get('actual')}" for c in criteria),
         *(f"- recommended: {advice}" for advice in read_list(run.facts.get("advice"))),
-        f"- the whole report is in {run.folder}",
+        f"- full report: {run.folder}",
     ]

@@ -37,15 +37,18 @@ def find_budget_excess(budget: Budget, spending: CampaignSpending, next_experime
     min_s = calculate_min_seconds(next_experiment)
     targets = calculate_max_target_seconds(next_experiment)
     if budget.max_targets is not None and next_experiment.max_targets > budget.max_targets:
-        return f"blast radius: {name} may take {next_experiment.max_targets} targets, {budget.max_targets} are allowed"
+        return (
+            f"blast radius: {name} affects up to {next_experiment.max_targets} targets; the limit is "
+            f"{budget.max_targets}"
+        )
     if budget.time_s is not None and spending.time_s + min_s > budget.time_s:
-        detail = "" if spending.time_s >= budget.time_s else f", and {name} takes at least {min_s:.0f} s"
-        return f"time budget: {spending.time_s:.0f} of {budget.time_s:g} s{detail}"
+        detail = "" if spending.time_s >= budget.time_s else f", and {name} takes at least {min_s:.0f}s"
+        return f"time budget: {spending.time_s:.0f} of {budget.time_s:g}s{detail}"
     if budget.target_s is not None and spending.target_s + targets > budget.target_s:
-        detail = "" if spending.target_s >= budget.target_s else f", and {name} may take {targets:g}"
+        detail = "" if spending.target_s >= budget.target_s else f", and {name} may use {targets:g}"
         return f"blast radius: {spending.target_s:.0f} of {budget.target_s:g} target-seconds{detail}"
     if budget.slo is not None and budget.bad_s is not None and spending.bad_s >= budget.bad_s:
-        return f"error budget: {spending.bad_s:.0f} of {budget.bad_s:g} s outside the SLO"
+        return f"error budget: {spending.bad_s:.0f} of {budget.bad_s:g}s outside the SLO"
     return ""
 
 

@@ -73,10 +73,10 @@ def _set_axis(e: Experiment, document: dict[str, Any], axis: str, value: Any) ->
     ]
     block = next(b for b in document["extensions"] if isinstance(b, dict) and b.get("name") == EXTENSION_NAME)
     if not injection_arguments:
-        raise AxisError(f"{axis}: {e.name} injects nothing, so nothing can vary")
+        raise AxisError(f"{axis}: {e.name} has no injection to vary")
     if axis == TARGET_AXIS:
         if len({s.target for s in e.method if s.injects}) > 1:
-            raise AxisError(f"{axis}: {e.name} has several targets, so one name cannot stand for them")
+            raise AxisError(f"{axis}: {e.name} has multiple targets; this axis requires a single target")
         block["target_component"] = value
         for arguments in injection_arguments:
             arguments["target"] = value
@@ -94,7 +94,7 @@ def _set_parameter(e: Experiment, injecting_steps: list[dict[str, Any]], axis: s
     having_parameter = [a for a in injecting_steps if any(p.name == axis for p in FAULTS[str(a["kind"])].params)]
     if not having_parameter:
         parameters = dict.fromkeys(p.name for a in injecting_steps for p in FAULTS[str(a["kind"])].params)
-        raise AxisError(f"{axis}: {e.name} has the axes {', '.join([TARGET_AXIS, DURATION_AXIS, *parameters])}")
+        raise AxisError(f"{axis}: valid axes for {e.name} are {', '.join([TARGET_AXIS, DURATION_AXIS, *parameters])}")
     for arguments in having_parameter:
         arguments["params"] = {**(arguments.get("params") or {}), axis: value}
 
@@ -125,13 +125,13 @@ class _Validator:
         title = self.data.get("title")
         description = self.data.get("description", "")
         if not isinstance(title, str) or not title.strip():
-            self.add_problem("title", "missing: a sentence")
+            self.add_problem("title", "missing: a string")
         if not isinstance(description, str):
-            self.add_problem("description", "expected a sentence")
+            self.add_problem("description", "expected a string")
         budget = self._read_budget()
         items = self._read_items(budget)
         if len(items) > MAX_ITEMS:
-            self.add_problem("experiments", f"{len(items)} runs with their matrix; at most {MAX_ITEMS}")
+            self.add_problem("experiments", f"the matrix expands to {len(items)} runs; the limit is {MAX_ITEMS}")
         return Campaign(
             title=str(title),
             description=str(description),
@@ -145,13 +145,15 @@ class _Validator:
     def _check_fields(self, path: str, table: Any, allowed_fields: Sequence[str]) -> Mapping[str, Any]:
         """Return the mapping after a check of its field names; an empty one, with a problem, if it is no mapping."""
         if not isinstance(table, dict):
-            self.add_problem(path, f"expected a mapping with some of {', '.join(allowed_fields)}")
+            self.add_problem(path, f"expected a mapping with any of {', '.join(allowed_fields)}")
             return {}
         for name in table:
             if name not in allowed_fields:
                 nearest_name = find_nearest(str(name), allowed_fields)
-                hint = f"did you mean {nearest_name}?" if nearest_name else f"there are {', '.join(allowed_fields)}"
-                self.add_problem(f"{path}/{name}".lstrip("/"), f"no such field; {hint}")
+                hint = (
+                    f"did you mean {nearest_name}?" if nearest_name else (f"valid fields: {', '.join(allowed_fields)}")
+                )
+                self.add_problem(f"{path}/{name}".lstrip("/"), f"unknown field; {hint}")
         return table
 
     # -- experiments ------------------------------------------------------------------------------------------------
@@ -159,7 +161,7 @@ class _Validator:
     def _read_items(self, budget: Budget) -> list[CampaignItem]:
         entries = self.data.get("experiments")
         if not isinstance(entries, list) or not entries:
-            self.add_problem("experiments", "missing: a list of names of the library or of paths")
+            self.add_problem("experiments", "missing: a list of library experiment names or paths")
             return []
         common = self._read_matrix("matrix", self.data.get("matrix", {}))
         return [
@@ -172,11 +174,11 @@ class _Validator:
         entry_fields = self._check_fields(path, entry, ENTRY_FIELDS) if isinstance(entry, dict) else {"name": entry}
         references = [entry_fields[k] for k in ("name", "file") if k in entry_fields]
         if len(references) != 1 or not isinstance(references[0], str) or not references[0].strip():
-            self.add_problem(path, "expected the name of an experiment, or {name or file, repeat, matrix}")
+            self.add_problem(path, "expected an experiment name or {name or file, repeat, matrix}")
             return []
         repeat = entry_fields.get("repeat", 1)
         if not _is_whole_number(repeat) or not 1 <= repeat <= MAX_REPEAT:
-            self.add_problem(f"{path}/repeat", f"{repeat!r} is not a whole number from 1 to {MAX_REPEAT}")
+            self.add_problem(f"{path}/repeat", f"{repeat!r} is not an integer from 1 to {MAX_REPEAT}")
             return []
         matrix = self._read_matrix(f"{path}/matrix", entry_fields["matrix"]) if "matrix" in entry_fields else common
         if "matrix" in entry_fields:
@@ -207,7 +209,8 @@ class _Validator:
             items += [CampaignItem(e.name, axes, result)] * repeat
         if budget.max_targets is not None and e.max_targets > budget.max_targets:
             excess = (
-                f"{e.name} may take {e.max_targets} targets, the campaign's blast_radius allows {budget.max_targets}"
+                f"{e.name} affects up to {e.max_targets} targets; the campaign's blast_radius allows "
+                f"{budget.max_targets}"
             )
             self.add_problem(path, excess, ExitCode.REFUSED, "BLAST_RADIUS")
         return items
@@ -219,7 +222,7 @@ class _Validator:
         if file is None or not text_file.has_file(file):
             nearest_name = find_nearest(name, (p.stem for p in library.list_files()))
             hint = f"; did you mean {nearest_name}?" if nearest_name else ""
-            self.add_problem(path, f"no experiment {name!r} in the library, and no file {beside}{hint}")
+            self.add_problem(path, f"experiment {name!r} not found in the library or at {beside}{hint}")
             return None
         if file not in self.known:
             self.known[file] = self._read_experiment(path, file)
@@ -240,14 +243,14 @@ class _Validator:
     def _read_matrix(self, path: str, table: Any) -> Matrix:
         if not isinstance(table, dict) or not all(isinstance(k, str) for k in table):
             self.add_problem(
-                path, "expected axes with lists of values, as in {target: [tikv0, tikv1], duration: [10, 30]}"
+                path, "expected a list of values per axis, such as {target: [tikv0, tikv1], duration: [10, 30]}"
             )
             return {}
         axes: Matrix = {}
         for axis, values in table.items():
             scalar = isinstance(values, list) and all(isinstance(v, (str, int, float)) for v in values)
             if not scalar or not values or len(set(values)) != len(values):
-                self.add_problem(f"{path}/{axis}", "expected a list of different names or numbers")
+                self.add_problem(f"{path}/{axis}", "expected a list of unique names or numbers")
             else:
                 axes[axis] = values
         return axes
@@ -259,17 +262,17 @@ class _Validator:
         blast = self._check_fields("budget/blast_radius", budget_fields.get("blast_radius", {}), BLAST_RADIUS_FIELDS)
         targets = blast.get("max_targets")
         if targets is not None and (not _is_whole_number(targets) or targets < 1):
-            self.add_problem("budget/blast_radius/max_targets", f"{targets!r} is not a whole number of at least 1")
+            self.add_problem("budget/blast_radius/max_targets", f"{targets!r} is not a positive integer")
         time_s = self._read_number("budget/time", budget_fields.get("time"), 1, MAX_TIME_S, "seconds")
         target_s = self._read_number(
             "budget/blast_radius/target_seconds", blast.get("target_seconds"), 1, 1e7, "seconds"
         )
         share = self._read_number(
-            "budget/error_budget", budget_fields.get("error_budget"), 0.1, 100, "percent of what the SLO allows"
+            "budget/error_budget", budget_fields.get("error_budget"), 0.1, 100, "percent of the SLO error budget"
         )
         slo = self._read_slo(budget_fields["slo"]) if "slo" in budget_fields else None
         if share is not None and slo is None:
-            self.add_problem("budget/error_budget", "needs budget/slo: an error budget is what an SLO allows")
+            self.add_problem("budget/error_budget", "requires budget/slo, which defines the error budget")
         return Budget(
             time_s, targets if _is_whole_number(targets) else None, target_s, slo, 100.0 if share is None else share
         )
@@ -285,8 +288,8 @@ class _Validator:
             return (default or minimum) if value is None else value
 
         return Slo(
-            read_number("availability", 50, 99.9999, "percent of the window, as in 99.9", None),
-            read_number("window", 60, 366 * 86400, "seconds it holds for, as in 86400", None),
+            read_number("availability", 50, 99.9999, "percent of the window, such as 99.9", None),
+            read_number("window", 60, 366 * 86400, "window in seconds, such as 86400", None),
             SteadyStateLimits(
                 read_number("latency_ms", 0.001, 1e6, "ms", defaults.latency_ms),
                 read_number("errors_percent", 0, 100, "percent", defaults.errors_percent),
@@ -307,8 +310,8 @@ class _Validator:
         stop_on = self.data.get("stop_on", [])
         words = [stop_on] if isinstance(stop_on, str) else stop_on
         if not isinstance(words, list) or not all(w in STOP_ON for w in words):
-            always = "a rollback that is not COMPLETE always stops it, whatever this field says"
-            self.add_problem("stop_on", f"expected some of {', '.join(STOP_ON)}; {always}")
+            always = "a rollback that is not COMPLETE always stops the campaign"
+            self.add_problem("stop_on", f"expected any of {', '.join(STOP_ON)}; {always}")
             return ()
         return tuple(words)
 

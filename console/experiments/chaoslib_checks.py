@@ -51,7 +51,7 @@ def _describe_error(error: Exception) -> str:
     if isinstance(error, ChaosException) and words:
         return words
     if isinstance(error, KeyError):
-        return f"the field {words} is missing"
+        return f"missing field {words}"
     return f"{type(error).__name__}: {words}" if words else type(error).__name__
 
 
@@ -143,10 +143,10 @@ def _check_activity(path: str, activity: Any) -> Iterator[FieldProblem]:
     from chaoslib.activity import ensure_activity_is_valid
 
     if not isinstance(activity, dict):
-        yield path, "an activity is a mapping"
+        yield path, "an activity must be a mapping"
         return
     if activity.get("provider") is not None and not isinstance(activity["provider"], dict):
-        yield f"{path}/provider", "a provider is a mapping"
+        yield f"{path}/provider", "a provider must be a mapping"
         return
     wrong = [
         (f"{field_path}{_find_field(message, activity)}", message)
@@ -156,7 +156,7 @@ def _check_activity(path: str, activity: Any) -> Iterator[FieldProblem]:
     limit = read_mapping(activity.get("provider")).get("timeout")
     if not wrong and limit is not None and not isinstance(limit, (int, float, list)):
         # The library would only notice this while it runs the activity, during the fault.
-        yield f"{path}/provider/timeout", f"a provider's timeout is a number of seconds, not {limit!r}"
+        yield f"{path}/provider/timeout", f"provider timeout must be a number of seconds, not {limit!r}"
 
 
 def _find_field(message: str, activity: Mapping[str, Any]) -> str:
@@ -204,10 +204,10 @@ def _check_control(path: str, control: Any, names: list[Any]) -> Iterator[FieldP
     from chaoslib.control import validate_controls
 
     if not isinstance(control, dict):
-        yield path, "a control is a mapping"
+        yield path, "a control must be a mapping"
         return
     if "ref" in control and control["ref"] not in names:
-        yield f"{path}/ref", f"no control is named {control['ref']!r}"
+        yield f"{path}/ref", f"control {control['ref']!r} not found"
         return
     inline_control = {k: v for k, v in control.items() if k != "ref"}
     wrong = list(_run_check(path, lambda: validate_controls({"controls": [inline_control]})))
@@ -216,11 +216,11 @@ def _check_control(path: str, control: Any, names: list[Any]) -> Iterator[FieldP
     if wrong or not isinstance(provider, dict):
         return
     if provider.get("type") != "python":
-        yield f"{path}/provider", f"a control of type {provider.get('type')!r} is never applied; only python is"
+        yield f"{path}/provider", f"unsupported control type {provider.get('type')!r}; only python is supported"
         return
     # The library would run without the control, but its author relies on it.
     for _, message in _run_check(path, lambda: importlib.import_module(str(provider.get("module")))):
-        yield f"{path}/provider/module", f"could not import: {message}"
+        yield f"{path}/provider/module", f"failed to import: {message}"
 
 
 def _check_whole(experiment: Mapping[str, Any], variables: Mapping[str, Any]) -> Iterator[FieldProblem]:

@@ -91,7 +91,7 @@ class ToolkitProcess:
         reference = {"path": path} if path else {"activity": activity}
         run = await self._request(_get_timeout(activity), op="activity", **reference)
         if run.get("status") != "succeeded":
-            raise RuntimeError(_format_line(run.get("said")) or "it failed without a message")
+            raise RuntimeError(_format_line(run.get("said")) or "failed with no error message")
         _refuse_errors(activity, run.get("output"))
         return _format_line(run.get("output"))
 
@@ -129,7 +129,7 @@ class ToolkitProcess:
         if self._alive:
             with contextlib.suppress(RuntimeError):
                 await self._request(DEADLINE_S / 3, op="close")
-        await self._end_process("it was closed")
+        await self._end_process("the runner was closed")
 
     @property
     def _alive(self) -> bool:
@@ -150,20 +150,20 @@ class ToolkitProcess:
                     await process.stdin.drain()
                 reply: Mapping[str, Any] = await answer
         except TimeoutError as error:
-            await self._end_process("another activity did not end, so the process was killed")
-            raise RuntimeError(f"it did not end within {seconds:g} s") from error
+            await self._end_process("the process was killed because another activity did not finish")
+            raise RuntimeError(f"timed out after {seconds:g}s") from error
         finally:
             self._pending_requests.pop(number, None)
         if "interrupted" in reply:
             raise RunInterruptedError(_format_line(reply["interrupted"]) or "a control interrupted the execution")
         if "error" in reply:
-            raise RuntimeError(_format_line(reply["error"]) or "it failed without a message")
+            raise RuntimeError(_format_line(reply["error"]) or "failed with no error message")
         return reply
 
     async def _ensure_started(self) -> asyncio.subprocess.Process:
         if self._process is not None and self._process.returncode is None:
             return self._process
-        self._fail_all(self._last_error_line or "its process has ended")
+        self._fail_all(self._last_error_line or "the process exited")
         pipe = asyncio.subprocess.PIPE
         self._is_open = False
         self._last_error_line = ""
@@ -259,7 +259,7 @@ class _ClosingToolkit:
 def _build_result(probe: Any, run: Mapping[str, Any] | None) -> ProbeResult:
     name = str(probe.get("name") or probe.get("ref")) if isinstance(probe, Mapping) else "?"
     if run is None:
-        return ProbeResult(clean_line(name, 120), None, "not run: an earlier probe failed")
+        return ProbeResult(clean_line(name, 120), None, "skipped: an earlier probe failed")
     output = _format_line(run.get("said")) or _format_line(run.get("output"))
     failed = run.get("status") != "succeeded"
     return ProbeResult(clean_line(name, 120), run.get("tolerance_met") is True, output, failed)
@@ -285,7 +285,7 @@ def _refuse_missing_command(provider: Any) -> None:
     """Raise RuntimeError for a command that does not exist; the library would run a command named `None` instead."""
     path = provider.get("path") if isinstance(provider, Mapping) and provider.get("type") == "process" else None
     if isinstance(path, str) and "${" not in path and shutil.which(os.path.expanduser(path)) is None:
-        raise RuntimeError(f"{_format_line(path)}: no such command")
+        raise RuntimeError(f"{_format_line(path)}: command not found")
 
 
 def _refuse_errors(activity: Mapping[str, Any], output: Any) -> None:

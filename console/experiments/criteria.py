@@ -24,7 +24,7 @@ _CRITERION_PATTERN = re.compile(
 )
 _LEVEL_ORDER = ("GREEN", "YELLOW", "ORANGE", "RED")
 _NO_EFFECTS = RunEffects()
-_NO_CLIENT = "only the servers counted, and they cannot know the worst that a client felt; `y` starts a load"
+_NO_CLIENT = "server-side metrics cannot show worst-case client impact; `y` starts a workload"
 LAG_METRIC = "app_lag"
 MAX_ELECTION_S = 20.0  # from the loss of a leader until its successor reports to PD (docs/facts/tikv.md, 2.2)
 
@@ -63,7 +63,7 @@ def list_deviations(samples: Sequence[Sample], limits: SteadyStateLimits) -> lis
     """
     deviations = [message for m in measures.SAMPLED_MEASURES if (message := m.describe_deviation(samples, limits))]
     open_ones = sorted({c for s in samples[-1:] for c in s.deviating})
-    return [*deviations, f"an incident is open: {', '.join(open_ones)}"] if open_ones else deviations
+    return [*deviations, f"open incident: {', '.join(open_ones)}"] if open_ones else deviations
 
 
 class CriterionError(ValueError):
@@ -208,9 +208,9 @@ def _count_violations(m: RunMeasures) -> float | None:
 
 _HELP_BY_ORACLE = {
     Oracle.REPLICAS: "key ranges whose replicas differ at the end",
-    Oracle.SETTLED: "ways in which the cluster has not settled at the end",
-    Oracle.TIMESTAMPS: "timestamps of PD that were not above an earlier one",
-    Oracle.FOLLOWER_READS: "reads from followers that missed an acknowledged write",
+    Oracle.SETTLED: "convergence problems remaining at the end",
+    Oracle.TIMESTAMPS: "non-monotonic PD timestamps",
+    Oracle.FOLLOWER_READS: "follower reads that missed an acknowledged write",
 }
 
 
@@ -226,40 +226,38 @@ def _build_oracle_metric(oracle: Oracle) -> CriterionMetric:
 
 
 CHECK_METRICS: Mapping[str, CriterionMetric] = {  # a criterion on one of these starts the consistency check
-    "violations": CriterionMetric("", "1 if the consistency check found a contradiction", _count_violations),
+    "violations": CriterionMetric("", "1 if the consistency check found a violation", _count_violations),
     "write_gap": CriterionMetric(
         "s",
-        "longest time in which a key range of the consistency check took no write",
+        "longest write stall in any key range of the consistency check",
         lambda m: None if m.check is None else m.check.longest_gap_s,
     ),
     **{oracle: _build_oracle_metric(oracle) for oracle in Oracle},
 }
 CRITERION_METRICS: Mapping[str, CriterionMetric] = {
-    "detection": CriterionMetric("s", "from the injection until the first detection", lambda m: m.detection_s),
-    "recovery": CriterionMetric("s", "from the revert until steady state", lambda m: m.recovery_s),
+    "detection": CriterionMetric("s", "time from injection to first detection", lambda m: m.detection_s),
+    "recovery": CriterionMetric("s", "time from revert to steady state", lambda m: m.recovery_s),
     LAG_METRIC: CriterionMetric(
-        "s", "longest time in which the cluster served and the application did not", lambda m: m.application_lag_s
+        "s", "longest app downtime while the cluster was available", lambda m: m.application_lag_s
     ),
     "throughput": CriterionMetric(
         "%",
-        "share of the baseline, median of the second half of the fault",
+        "percent of baseline, median over the second half of the fault",
         _build_share_reader(_build_late_reader("ops", statistics.median)),
     ),
     "throughput_min": CriterionMetric(
         "%",
-        "share of the baseline, lowest during the fault",
+        "percent of baseline, minimum during the fault",
         _build_share_reader(_build_fault_reader("ops", min)),
         read_stall=lambda _: 0.0,
     ),
     "throughput_after": CriterionMetric(
-        "%", "share of the baseline, at the end", _build_share_reader(_build_last_reader("ops"))
+        "%", "percent of baseline at the end", _build_share_reader(_build_last_reader("ops"))
     ),
-    "errors": CriterionMetric(
-        "%", "highest share of failed operations during the fault", _build_fault_reader("errors_percent", max)
-    ),
+    "errors": CriterionMetric("%", "peak error rate during the fault", _build_fault_reader("errors_percent", max)),
     "latency": CriterionMetric(
         "ms",
-        "highest mean of an interval during the fault",
+        "highest interval mean during the fault",
         _build_fault_reader("latency_ms", max),
         read_stall=lambda seconds: 1000 * seconds,
     ),
@@ -267,64 +265,60 @@ CRITERION_METRICS: Mapping[str, CriterionMetric] = {
         "ms", "mean in the second half of the fault", _build_late_reader("latency_ms", statistics.median)
     ),
     "steps_latency": CriterionMetric(
-        "ms", "highest mean of a load step except the peak", _build_steps_reader(lambda s: s.latency_ms, max)
+        "ms", "highest load step mean, excluding the peak", _build_steps_reader(lambda s: s.latency_ms, max)
     ),
     "steps_errors": CriterionMetric(
         "%",
-        "highest share of failed operations in a load step except the peak",
+        "highest load step error rate, excluding the peak",
         _build_steps_reader(lambda s: s.errors_percent, max),
     ),
     "steps_reached": CriterionMetric(
         "%",
-        "lowest share of a load step's offered operations that were completed",
+        "lowest percentage of offered load completed in any step",
         _build_steps_reader(_calculate_reached_share, min),
     ),
     "coverage": CriterionMetric(
         "%",
-        "lowest share of regions with a leader during the fault",
+        "minimum leader coverage of regions during the fault",
         _build_fault_reader("coverage_percent", min),
         _list_injected_samples,
     ),
     "coverage_late": CriterionMetric(
         "%",
-        "lowest share of regions with a leader, second half of the fault",
+        "minimum leader coverage of regions, second half of the fault",
         _build_late_reader("coverage_percent", min),
         lambda m: _list_injected_samples(m)[-1:],  # elections may reach into the second half
     ),
     "rebalance": CriterionMetric(
         "%",
-        "difference between the stores' numbers of peers, as a share of their mean, at the end",
+        "peer count spread across stores at the end, as a percentage of the mean",
         _build_last_reader("rebalance_percent"),
     ),
-    "moving": CriterionMetric(
-        "s", "longest time for which PD moved data without a break, from the fault on", _find_longest_move
-    ),
+    "moving": CriterionMetric("s", "longest continuous PD rebalancing since injection", _find_longest_move),
     "cpu": CriterionMetric(
         "%",
         "CPU of the busiest store, median of the second half of the fault",
         _build_late_reader("cpu_percent", statistics.median),
     ),
-    "stores": CriterionMetric("", "fewest stores that answer and are Up", _build_fault_reader("stores", min)),
+    "stores": CriterionMetric("", "minimum reachable stores in state Up", _build_fault_reader("stores", min)),
     "spare_stores": CriterionMetric(
         "",
-        "stores that could take lost replicas, at the end of the fault",
+        "stores able to host lost replicas at the end of the fault",
         lambda m: sum(s.spare for s in m.effects.stores) if m.effects.stores else None,
     ),
     "short_regions": CriterionMetric(
-        "", "regions with fewer replicas than PD's rules ask for, at the end", lambda m: m.effects.short_regions
+        "", "under-replicated regions at the end, per PD placement rules", lambda m: m.effects.short_regions
     ),
     "lost_replicas": CriterionMetric(
         "",
-        "replicas that PD still counts on lost stores, at the end of the fault",
+        "replicas still assigned to down stores at the end of the fault",
         lambda m: m.effects.lost_replicas[1] if m.effects.lost_replicas else None,
     ),
-    "logged_secrets": CriterionMetric(
-        "", "lines of the client's log with something like a secret", lambda m: m.effects.secret_lines
-    ),
-    "members": CriterionMetric("", "fewest PD members that answer", _build_fault_reader("members", min)),
-    "level": CriterionMetric("", "worst level of the header during the fault", _find_worst_level),
-    "incidents": CriterionMetric("", "incidents that were opened", lambda m: float(m.incidents)),
-    "affected": CriterionMetric("", "components that deviated without being a target", lambda m: float(m.affected)),
+    "logged_secrets": CriterionMetric("", "client log lines with a possible secret", lambda m: m.effects.secret_lines),
+    "members": CriterionMetric("", "minimum reachable PD members", _build_fault_reader("members", min)),
+    "level": CriterionMetric("", "worst health level during the fault", _find_worst_level),
+    "incidents": CriterionMetric("", "incidents opened", lambda m: float(m.incidents)),
+    "affected": CriterionMetric("", "non-target components that deviated", lambda m: float(m.affected)),
     **CHECK_METRICS,
 }
 
@@ -345,7 +339,7 @@ class Criterion(Struct, frozen=True):
         stalled_s = _find_deciding_stall(measures)
         if metric.read_stall is not None and stalled_s:
             value = metric.read_stall(stalled_s)
-            explanation = f"{metric.help}; the console's own reads stalled for {stalled_s:.0f} s"
+            explanation = f"{metric.help}; read probes stalled for {stalled_s:.0f}s"
             return CriterionVerdict(
                 str(self), _format_value(value, metric.unit), _compare(value, self.op, self.value), explanation
             )
@@ -366,7 +360,7 @@ class Criterion(Struct, frozen=True):
         if list_decisive is None or self.op in ("<", "<="):  # outdated leaders only make a coverage too high
             return ""
         if measures.store_fault_s is not None and measures.store_fault_s < MAX_ELECTION_S:
-            return f"PD needs up to {MAX_ELECTION_S:g} s to learn of lost leaders, and the fault was shorter"
+            return f"PD takes up to {MAX_ELECTION_S:g}s to detect lost leaders, and the fault was shorter"
         for sample in list_decisive(measures):
             covered_percent = sample.coverage_percent
             outdated_percent = sample.outdated_percent
@@ -375,7 +369,7 @@ class Criterion(Struct, frozen=True):
                 and outdated_percent
                 and not _compare(covered_percent - outdated_percent, self.op, self.value)
             ):
-                return f"PD still counted the leaders of {outdated_percent:.0f}% of the regions on lost stores"
+                return f"PD still reported {outdated_percent:.0f}% of region leaders on down stores"
         return ""
 
 
@@ -405,10 +399,10 @@ def parse_criterion(text: str) -> Criterion:
     metric = match["metric"]
     unit = match["unit"] or ""
     if metric not in CRITERION_METRICS:
-        raise CriterionError(f"{text!r}: no metric {metric!r}; there are {', '.join(CRITERION_METRICS)}")
+        raise CriterionError(f"{text!r}: unknown metric {metric!r}; valid metrics: {', '.join(CRITERION_METRICS)}")
     if metric == "level":
         if match["value"].upper() not in _LEVEL_ORDER:
-            raise CriterionError(f"{text!r}: a level is one of {', '.join(_LEVEL_ORDER)}")
+            raise CriterionError(f"{text!r}: level must be one of {', '.join(_LEVEL_ORDER)}")
         return Criterion(metric, match["op"], match["value"].upper())
     if unit != CRITERION_METRICS[metric].unit:
         wanted_unit = CRITERION_METRICS[metric].unit or "no unit"

@@ -221,7 +221,7 @@ def draft_experiment(text: str) -> ExperimentDraft:
     gaps = [f"{name}: {REQUIRED_FIELDS[name]}" for name in REQUIRED_FIELDS if own_block[name] == FILL_IN]
     own_block |= {name: value for name, value in _read_optional_fields(prompt, gaps).items() if value}
     if kind is None:
-        gaps.append(f"method: no fault is named; one of {', '.join(FAULTS)}")
+        gaps.append(f"method: no fault specified; use one of {', '.join(FAULTS)}")
     if prompt.is_cut:
         gaps.append(f"only the first {MAX_LINES} lines were read")
     duration = 60 if own_block["duration"] == FILL_IN else own_block["duration"]
@@ -248,12 +248,12 @@ def draft_experiment(text: str) -> ExperimentDraft:
         "runtime": {"rollbacks": {"strategy": "always"}},
         "extensions": [own_block],
     }
-    gaps += [f"{name}: missing: a sentence" for name in ("title", "description") if data[name] == FILL_IN]
+    gaps += [f"{name}: missing: a string" for name in ("title", "description") if data[name] == FILL_IN]
     notes = tuple(
-        f"in the description, and checked only where the file has a field for it: {clean_line(part, 100)}"
+        f"kept in the description, enforced only if the file has a matching field: {clean_line(part, 100)}"
         for part in unused_fields
     )
-    notes += tuple(f"{name}: not stated, so it follows from the fault and its target" for name in derived_fields)
+    notes += tuple(f"{name}: not specified; inferred from the fault and its target" for name in derived_fields)
     return ExperimentDraft(data, tuple(gaps), notes)
 
 

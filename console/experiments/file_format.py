@@ -19,12 +19,12 @@ EXTENSION_NAME = "chaos-console"
 ACTIONS_MODULE = "console.experiments.chaostoolkit.actions"
 REQUIRED_FIELDS = {
     "experiment_type": "one of " + ", ".join(EXPERIMENT_TYPES),
-    "target_component": "a component or a selector, as in store-with-most-leaders",
+    "target_component": "a component or selector, such as store-with-most-leaders",
     "hypothesis": '"When ..., the system should ..."',
     "environment": "test or staging",
-    "blast_radius": "how many targets at most, as in {max_targets: 1}",
+    "blast_radius": "maximum number of targets, such as {max_targets: 1}",
     "duration": "seconds, at most 600",
-    "rollback_plan": "how the fault is reverted, a list of steps",
+    "rollback_plan": "a list of steps that revert the fault",
 }
 KNOWN_FIELDS = {
     *REQUIRED_FIELDS,

@@ -42,7 +42,7 @@ class FileHypothesis:
                 state = await self._context.evaluate_hypothesis(run_state.samples[-1], "during")
             except RuntimeError as error:
                 run_state.interrupted = str(error) if isinstance(error, RunInterruptedError) else ""
-                run_state.broken = run_state.broken or f"the hypothesis could not be tested: {error}"
+                run_state.broken = run_state.broken or f"failed to test the hypothesis: {error}"
                 return self._stop()
             if state is None:
                 return None
@@ -83,7 +83,7 @@ class FileHypothesis:
             self._state.interrupted = str(error)
             return [f"interrupted: {error}"]
         except RuntimeError as error:
-            return [f"the hypothesis could not be tested: {error}"]
+            return [f"failed to test the hypothesis: {error}"]
         self._state.hypothesis[when] = state
         return [state.why or "out of tolerance"] if state is not None and not state.met else []
 
@@ -115,10 +115,10 @@ class FileRollbacks:
         is_untouched = state.refusal is not None and state.began is None
         if not state.hypothesis_due or is_untouched:
             return
-        always = "; the injected faults are reverted in any case" if state.injections else ""
+        always = "; injected faults are always reverted" if state.injections else ""
         if not must_play(strategy, state.toolkit_status, bool(state.deviated)):
             if steps or strategy != "default":
-                reason = f"the file's own rollbacks are not played: strategy {strategy}, {state.toolkit_status}"
+                reason = f"skipped the file's rollbacks: strategy {strategy}, {state.toolkit_status}"
                 self._mark(RunEvent.ROLLBACKS, f"{reason}{'' if state.deviated else ', not deviated'}{always}")
             return
         await self._apply_controls("before")

@@ -63,7 +63,7 @@ def evaluate_all_gates(
             Gate.MONITORING_CAPTURED,
             mandatory=False,
             passed=bool(run_ending.record),
-            message=run_ending.record or "no flight record was kept",
+            message=run_ending.record or "no recording was saved",
         ),
     )
 
@@ -108,13 +108,13 @@ def _evaluate_data(state: RunState, run_ending: RunEnding | None) -> _GateVerdic
 
 def _evaluate_canary(state: RunState, run_ending: RunEnding | None) -> _GateVerdict:
     if not state.experiment.canary:
-        return True, "not checked: the file or `--no-canary` leaves the canary records out"
+        return True, "not checked: canary records are disabled by the file or `--no-canary`"
     if state.unchecked:
         return True, f"not checked: {state.unchecked}"
     if run_ending is not None:
         return state.canary if state.began is not None else (True, "nothing was injected")
     is_canary_written = state.began is not None and state.canary[0] is None
-    return state.canary[0], "records are written, to be read back at the end" if is_canary_written else state.canary[1]
+    return state.canary[0], "records written; verified at the end" if is_canary_written else state.canary[1]
 
 
 def _evaluate_hypothesis(
@@ -122,12 +122,12 @@ def _evaluate_hypothesis(
 ) -> _GateVerdict:
     held_count = sum(v.passed is True for v in verdicts)
     if run_ending is not None:
-        criteria_text = f"{held_count} of {len(verdicts)} criteria held" if verdicts else "judged on steady state alone"
+        criteria_text = f"{held_count} of {len(verdicts)} criteria passed" if verdicts else "based on steady state only"
         is_tested = state.began is not None or not state.experiment.breaks
         return is_tested and not run_ending.stopped, run_ending.stopped or criteria_text
     if state.began is None:
-        return None, "nothing is injected yet"
-    return None, f"{held_count} of {len(verdicts)} criteria hold so far" if verdicts else "judged on steady state alone"
+        return None, "nothing injected yet"
+    return None, f"{held_count} of {len(verdicts)} criteria pass so far" if verdicts else "based on steady state only"
 
 
 def _evaluate_measurement(state: RunState, run_ending: RunEnding | None) -> _GateVerdict:
@@ -137,21 +137,21 @@ def _evaluate_measurement(state: RunState, run_ending: RunEnding | None) -> _Gat
             harmless = not state.experiment.breaks and not run_ending.stopped
             return harmless or None, "not measured: nothing was injected"
         has_fault_phase = any(s.phase == "fault" for s in state.samples)
-        return has_fault_phase, f"{len(state.samples)} samples of every component; {describe_blast_radius(state)}"
+        return has_fault_phase, f"{len(state.samples)} samples per component; {describe_blast_radius(state)}"
     intended, deviated = find_blast_radius(state)
     if not intended:
-        return None, "nothing is injected yet"
+        return None, "nothing injected yet"
     unintended_components = [c for c in deviated if c not in intended]
-    detail = f"; beyond that {', '.join(unintended_components)}" if unintended_components else ""
-    return True, f"intended {', '.join(intended)}; deviates {', '.join(deviated) or 'nothing yet'}{detail}"
+    detail = f"; unintended {', '.join(unintended_components)}" if unintended_components else ""
+    return True, f"intended {', '.join(intended)}; affected {', '.join(deviated) or 'nothing yet'}{detail}"
 
 
 def _evaluate_safety(run_ending: RunEnding | None) -> _GateVerdict:
     if run_ending is None:
-        return None, "the labels of all touched containers are read again at the end"
+        return None, "target container labels are rechecked at the end"
     production = [e for e in run_ending.environments if e.lower() in ("production", "prod")]
     named_environments = sorted(e for e in run_ending.environments if e != "none")
     return (
         not production,
-        f"environment labels of the containers: {', '.join(named_environments) or 'none says production'}",
+        f"container environment labels: {', '.join(named_environments) or 'none is production'}",
     )

@@ -10,37 +10,37 @@ from .outage import MIN_OUTAGE_S, RunOutage, find_outage
 from .run_state import RunState
 
 _ADVICE_BY_METRIC = {
-    "throughput": "spread leaders before the fault: fewer regions led by one store shorten the gap",
-    "throughput_min": "a complete outage lasts for one election: lower raftstore.raft-base-tick-interval with care",
+    "throughput": "balance leaders before the fault: fewer leaders per store shorten the stall",
+    "throughput_min": "a full outage lasts one election: lower raftstore.raft-base-tick-interval with care",
     "throughput_after": "look for leaders that did not move back: `pd-ctl scheduler show`, balance-leader-scheduler",
-    "errors": "let the client retry: raise its backoff above the election time (10 s by default)",
-    "latency": "set deadlines at the client: a silent peer costs a full timeout, a dead one only a refusal",
-    "latency_late": "evict leaders from a slow store: evict-slow-store-scheduler does it by itself",
+    "errors": "enable client retries, with a backoff longer than the election timeout (10s by default)",
+    "latency": "set client timeouts: an unresponsive peer costs a full timeout, while a dead one fails fast",
+    "latency_late": "evict leaders from slow stores: evict-slow-store-scheduler does this automatically",
     "steps_latency": "keep the load below the step where latency rose, or add a store before it is reached",
-    "steps_errors": "a client that fails under load needs a limit of its own: fewer threads, or a target",
-    "steps_reached": "the peak cannot be sustained: plan with the throughput of the steps, not with that of a burst",
-    "coverage": "regions without a leader cannot serve: more replicas, or stores in more failure domains",
-    "coverage_late": "an election that takes so long lacks a majority: check that replicas are on distinct stores",
-    "recovery": "measure what the revert waits for: a store's first heartbeat comes every 10 s",
-    "detection": "probe the stores directly: PD reports a dead store only after 20 s",
-    "stores": "one more store than replicas leaves room for a repair",
-    "spare_stores": "one more store than replicas leaves room for a repair",
-    "short_regions": "look for replicas that did not come back: `pd-ctl region check miss-peer`, and `down-peer`",
-    "lost_replicas": "PD moves 15 replicas a minute to a store: raise `store limit`, or let the fault last longer",
-    "logged_secrets": "keep credentials out of the client's log, and replace those that it has shown",
-    "cpu": "add a store or cores: the remaining stores have to carry the load of a lost one",
-    "moving": "let PD move data faster: raise `store limit`, if the clients can bear it",
-    "members": "five PD members survive two losses, three survive one",
-    "affected": "separate the failure domains: components without a fault failed too",
-    "violations": "read from leaders where old values do harm; if the check did, report its history to TiKV",
-    "write_gap": "a range takes no write until it has a new leader: lower raftstore.raft-base-tick-interval with care",
-    "level": "an alert at the right level needs a rule of its own",
+    "steps_errors": "throttle clients that fail under load: use fewer threads or a target rate",
+    "steps_reached": "the peak is not sustainable: plan capacity from step throughput, not burst throughput",
+    "coverage": "leaderless regions are unavailable: add replicas or spread stores over more failure domains",
+    "coverage_late": "an election this long indicates lost quorum: check that replicas are on distinct stores",
+    "recovery": "find what delays recovery after the revert: stores send a heartbeat every 10s",
+    "detection": "probe the stores directly: PD reports a dead store only after 20s",
+    "stores": "run one more store than replicas so that PD can re-replicate",
+    "spare_stores": "run one more store than replicas so that PD can re-replicate",
+    "short_regions": "look for unrecovered replicas: `pd-ctl region check miss-peer` and `down-peer`",
+    "lost_replicas": "PD moves 15 replicas per minute to a store: raise `store limit` or the fault duration",
+    "logged_secrets": "keep credentials out of the client log, and rotate the exposed ones",
+    "cpu": "add a store or CPU cores: the remaining stores must absorb the load of a failed one",
+    "moving": "speed up rebalancing: raise `store limit` if the client impact is acceptable",
+    "members": "five PD members tolerate two failures; three tolerate one",
+    "affected": "separate the failure domains: non-target components also failed",
+    "violations": "use leader reads where stale values matter; if the check already did, report its history to TiKV",
+    "write_gap": "writes to a range stall until a leader is elected: lower raftstore.raft-base-tick-interval with care",
+    "level": "add a dedicated rule to alert at the right level",
 }
 
 MAX_ELECTION_S = 20.0  # docs/facts/tikv.md 2.2: drawn from 10 to 20 s since the last heartbeat
 _NO_ELECTION = (
-    "a complete outage longer than any election (20 s): a region cannot be served while its majority is missing; "
-    "replicas in more failure domains, or more of them, keep one"
+    "the full outage outlasted any election (20s): a region is unavailable without quorum; add replicas or spread "
+    "them over more failure domains"
 )
 
 
@@ -53,16 +53,16 @@ def list_advice(
     failed_metrics = [verdict.criterion.split()[0] for verdict in verdicts if verdict.passed is False]
     recommendations += [by_metric[metric] for metric in failed_metrics if metric in by_metric]
     if state.deviated:
-        recommendations.append(f"find out why the hypothesis did not hold after the method: {state.deviated}")
+        recommendations.append(f"investigate why the hypothesis failed after the method: {state.deviated}")
     recommendations += _advise_on_run_outage(state, recommendations)
     if find_outage(state.fault_samples) and any(ERROR_CLASSES[c.error] == TIMED_OUT for c in state.effects.connections):
         recommendations.append(_ADVICE_BY_METRIC["latency"])
     if unintended_components and _ADVICE_BY_METRIC["affected"] not in recommendations:
         recommendations.append(_ADVICE_BY_METRIC["affected"])
     if state.began is not None and not state.incidents:
-        recommendations.append("a fault that nobody detects cannot be handled: add a signal for it before the next run")
+        recommendations.append("the fault went undetected: add monitoring for it before the next run")
     if state.began is not None and state.steady_after is False:
-        recommendations.append(f"find out what is still missing: {'; '.join(state.unsteady_after)}")
+        recommendations.append(f"investigate the incomplete recovery: {'; '.join(state.unsteady_after)}")
     return tuple(dict.fromkeys(recommendations))
 
 
@@ -87,28 +87,30 @@ def _advise_on_run_outage(state: RunState, given_advice: Sequence[str]) -> list[
         return []
     has_criterion = any(c.split()[0].startswith("throughput") for c in state.experiment.criteria)
     criterion_advice = (
-        [] if has_criterion else ["say how much may be lost: no success criterion limits throughput or throughput_min"]
+        []
+        if has_criterion
+        else [("define the acceptable loss: add a success criterion for throughput or throughput_min")]
     )
     return [*(r for r in recommendations if r not in given_advice), *criterion_advice]
 
 
 def _advise_on_crashes(state: RunState) -> list[str]:
     names = dict.fromkeys(crash.component for crash in state.crashes)
-    return [f"keep the log and a copy of the data of {name}, and report its crash with them" for name in names]
+    return [f"save {name}'s log and a copy of its data, and attach them to a crash report" for name in names]
 
 
 def _advise_on_stop(state: RunState) -> list[str]:
     """Return advice on a run that did not come to its end."""
     if state.steady_before is False:
-        return [f"bring the cluster to its steady state, then run it again: {'; '.join(state.unsteady)}"]
+        return [f"restore steady state, then rerun: {'; '.join(state.unsteady)}"]
     if state.refusal is not None:
-        return [f"nothing was tested: remove the cause of the refusal ({state.refusal.code}) and run it again"]
+        return [f"nothing was tested: fix the cause of the refusal ({state.refusal.code}) and rerun"]
     if state.limit:
-        return [f"the limit was reached ({state.aborted}): harden what it measures before this fault is tried again"]
+        return [f"a limit was reached ({state.aborted}): fix the weakness before injecting this fault again"]
     if state.failed_fast:
-        return [f"find out why the hypothesis did not hold while the method ran: {state.failed_fast}"]
+        return [f"investigate why the hypothesis failed during the method: {state.failed_fast}"]
     if state.aborted:
-        return [f"it was stopped before its end ({state.aborted}): find out why, and run it again for a shorter time"]
+        return [f"the run was aborted ({state.aborted}): investigate, then rerun with a shorter duration"]
     if state.broken:
-        return [f"correct the activity that failed, and run it again: {state.broken}"]
+        return [f"fix the failed activity and rerun: {state.broken}"]
     return []

@@ -44,12 +44,12 @@ def read_percent(kind: str, arguments: Mapping[str, Any]) -> tuple[float | None,
     if value is None:
         return None, ""
     if kind != OVERLOAD_KIND:
-        return None, f"only {OVERLOAD_KIND} has a rate that could be a share of a peak, {kind} has none"
+        return None, f"applies only to {OVERLOAD_KIND}, not {kind}"
     if isinstance(value, bool) or not isinstance(value, (int, float)) or not 1 <= value <= 100:
-        return None, f"{value!r} is not a number of percent from 1 to 100"
+        return None, f"{value!r} is not a percentage from 1 to 100"
     params = arguments.get("params")
     if isinstance(params, Mapping) and "rate" in params:
-        return None, "the rate follows from the peak, so params must not set one"
+        return None, "the rate is derived from the peak, so params must not set one"
     return float(value), ""
 
 
@@ -67,9 +67,9 @@ def mark_peaks(steps: Sequence[Step | None]) -> tuple[list[Step | None], dict[in
             step = replace(step, peak=True)
             is_measured = True
         if n in shares and not is_measured:
-            wrong[n] = f"no peak is measured before it: an {OVERLOAD_KIND} step without a rate comes first"
+            wrong[n] = f"requires a measured peak: add an earlier {OVERLOAD_KIND} step without a rate"
         elif n in shares and open_step:
-            wrong[n] = f"{open_step!r} is still in effect: a revert_all step must come between"
+            wrong[n] = f"{open_step!r} is still active: add a revert_all step in between"
         if step is not None and (step.reverts or step.injects) and not step.reverted_kind:
             open_step = "" if step.reverts else step.name
         marked_steps.append(step)
@@ -115,15 +115,15 @@ class LoadMeter:
         serving_stores = list_serving_stores(cluster)
         none = [n for n in serving_stores if n not in self._metrics_by_store and not _has_request_count(cluster, n)]
         if none or not serving_stores:
-            return f"no count of requests is served by {', '.join(none) or 'any store'}"
+            return f"no request counters from {', '.join(none) or 'any store'}"
         undersampled_stores = [
             n
             for n in serving_stores
             if n not in self._metrics_by_store or self._metrics_by_store[n][0].at >= self._metrics_by_store[n][1].at
         ]
         if undersampled_stores:
-            return f"{', '.join(undersampled_stores)} did not report a request count twice"
-        return "" if self._list_intervals(cluster) else "the watched client printed no interval"
+            return f"fewer than two request counter samples from {', '.join(undersampled_stores)}"
+        return "" if self._list_intervals(cluster) else "the workload reported no interval"
 
     def measure_requests(self, cluster: Cluster) -> float:
         """Return the requests/s of all serving stores, each over its own time. Call it only if nothing is missing."""
@@ -198,9 +198,7 @@ class LoadRamp:
         client_ops = self._meter.measure_client(cluster).ops
         requests = self._meter.measure_requests(cluster)
         if client_ops <= 0 or requests <= 0:
-            raise LoadNotMeasuredError(
-                "the watched client completes no operations, so the requests per operation are unknown"
-            )
+            raise LoadNotMeasuredError("the workload completes no operations, so requests per operation are unknown")
         self._client_ops = client_ops
         self._requests_per_operation = requests / client_ops
         return True
@@ -221,7 +219,7 @@ class LoadRamp:
         client = self._meter.measure_client(cluster)
         if step.peak:
             if reached_ops <= 0:
-                raise LoadNotMeasuredError("the stores answered no requests")
+                raise LoadNotMeasuredError("the stores served no requests")
             self._peak = reached_ops
         offered_ops = None if step.peak else self._offered_ops
         load = MeasuredLoad(

@@ -103,26 +103,26 @@ def summarize_outage(samples: Sequence[Sample]) -> tuple[float | None, str]:
         return None, _describe_unmeasured(samples) if later_ops else ""
     message = ""
     if round(outage.longest_s) > round(outage.longest_gap_s):
-        message = f"The longest outage lasted {outage.longest_s:.0f} s"
+        message = f"The longest outage lasted {outage.longest_s:.0f}s"
         if outage.longest_gap_s >= MIN_OUTAGE_S:
-            message += f"; nothing was served for {outage.longest_gap_s:.0f} s at a stretch"
+            message += f"; the longest full stall lasted {outage.longest_gap_s:.0f}s"
     elif outage.longest_s >= MIN_OUTAGE_S:
-        total = f" at a stretch, {outage.none_s:.0f} s in all" if round(outage.none_s) > round(outage.longest_s) else ""
-        subject = "The console's own reads stalled" if outage.is_by_reads else "Nothing was served"
-        message = f"{subject} for {outage.longest_s:.0f} s{total}"
+        total = f" ({outage.none_s:.0f}s in total)" if round(outage.none_s) > round(outage.longest_s) else ""
+        subject = "Read probes stalled" if outage.is_by_reads else "Clients stalled"
+        message = f"{subject} for {outage.longest_s:.0f}s{total}"
         if outage.low_s > 2 * outage.none_s:
-            message += f", and less than half of the baseline for {outage.low_s:.0f} s"
+            message += f"; throughput was below 50% of baseline for {outage.low_s:.0f}s"
     elif outage.low_s >= MIN_OUTAGE_S:
-        message = f"Throughput was below half of the baseline for {outage.low_s:.0f} s"
+        message = f"Throughput was below 50% of baseline for {outage.low_s:.0f}s"
     return round(outage.longest_s, 1), message
 
 
 def _describe_unmeasured(samples: Sequence[Sample]) -> str:
     if any(s.stalled_s is not None for s in samples if s.phase == "fault"):
-        return "The console's own reads did not stall; other clients were not measured"
+        return "Read probes did not stall; other clients were not measured"
     if criteria.is_counted_by_client(samples):
-        return "Throughput was not measured, so an outage would not show"
-    return "What clients felt was not measured: the servers' counters may not show an outage"
+        return "Throughput was not measured, so an outage would go undetected"
+    return "Client impact was not measured: server-side counters can miss an outage"
 
 
 def describe_outage(samples: Sequence[Sample]) -> list[str]:
@@ -131,12 +131,12 @@ def describe_outage(samples: Sequence[Sample]) -> list[str]:
     if outage is None:
         return []
     if outage.is_by_reads:
-        return [f"the console's own reads stalled for {outage.none_s:.0f} s; clients' operations were not counted"]
+        return [f"read probes stalled for {outage.none_s:.0f}s; client operations were not counted"]
     cost = (
         f"about {format_number(float(round(outage.lost)))} operations lost against a baseline of "
         f"{format_number(outage.baseline)} ops/s"
     )
     if outage.none_s >= MIN_OUTAGE_S:
-        detail = f", and {outage.low_s:.0f} s below half of the baseline in all" if outage.low_s > outage.none_s else ""
-        return [f"nothing was served for {outage.none_s:.0f} s (0 ops/s){detail}: {cost}"]
-    return [f"throughput was below half of the baseline for {outage.low_s:.0f} s: {cost}"]
+        detail = f", with {outage.low_s:.0f}s in total below 50% of baseline" if outage.low_s > outage.none_s else ""
+        return [f"clients stalled for {outage.none_s:.0f}s (0 ops/s){detail}: {cost}"]
+    return [f"throughput was below 50% of baseline for {outage.low_s:.0f}s: {cost}"]

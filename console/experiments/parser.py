@@ -120,13 +120,15 @@ def select_experiment(documents: Sequence[FileDocument], document_kind: str = "a
     descriptions = (describe_content(document.data) for document in documents)
     if other_description := next(filter(None, descriptions), ""):
         raise OtherToolError(
-            f"{source}: this is a file of {other_description}, not {document_kind} of this console; "
-            f"`chaos-console experiment import {shlex.quote(source)} --out NEW.yaml` converts it"
+            f"{source}: this file is for {other_description}, not {document_kind} for Chaos Console; convert it with "
+            f"`chaos-console experiment import {shlex.quote(source)} --out NEW.yaml`"
         )
     if len(documents) > 1:
-        raise ReadingError(f"{documents[1].locate_field()}: a second document begins; {document_kind} is a single one")
+        raise ReadingError(
+            f"{documents[1].locate_field()}: unexpected second document; {document_kind} must be a single document"
+        )
     if not isinstance(documents[0].data, dict):
-        raise ReadingError(f"{source}:1: {document_kind} is a mapping of fields")
+        raise ReadingError(f"{source}:1: {document_kind} must be a mapping")
     return ExperimentDocument(source, documents[0].data, documents[0].lines)
 
 
@@ -148,7 +150,7 @@ def parse_documents(raw_bytes: bytes, source: str, document_kind: str = "an expe
     except caps.ExcessError as error:
         raise ReadingError(f"{source}: {error}; too large for {document_kind}") from error
     except yaml_text.YamlError as error:
-        raise ReadingError(f"{source}:{error.line}: neither YAML nor JSON: {error}") from error
+        raise ReadingError(f"{source}:{error.line}: invalid YAML or JSON: {error}") from error
     except ValueError as error:
         raise ReadingError(f"{source}: {error}") from error
     documents = []

@@ -91,7 +91,7 @@ class Execution:
         """
         state = self.state
         if not completed:
-            state.interrupted = state.interrupted or "ended before the run did"
+            state.interrupted = state.interrupted or "stopped before the run finished"
         if state.check is not None and state.experiment.stale_reads:
             self._context.set_stale_reads(on=False)
         has_reverted = await self._revert()
@@ -115,7 +115,7 @@ class Execution:
     async def _stop_check(self, check_state: CheckState) -> None:
         state = self.state
         if state.began is not None and Oracle.SETTLED in criteria.list_oracles(state.experiment.criteria):
-            self._add_mark(RunEvent.WAITING, f"the cluster has {state.experiment.recovery_s:g} s to settle")
+            self._add_mark(RunEvent.WAITING, f"up to {state.experiment.recovery_s:g}s for the cluster to settle")
         state.check = await self._context.stop_check() or check_state
         self._add_mark(RunEvent.CHECKED, format_counts((state.evaluate_check() or state.check).analysis))
         for result in state.check.oracles:
@@ -234,14 +234,14 @@ class Execution:
             self._add_mark(RunEvent.REFUSED, started.reason)
             return False
         state.check = started
-        self._add_mark(RunEvent.CHECKING, "clients of the consistency check read and write")
+        self._add_mark(RunEvent.CHECKING, "consistency check clients are running")
         return True
 
     async def _measure_baseline(self) -> bool:
         """Measure the baseline. Nothing is injected unless the cluster is steady all that time."""
         state = self.state
         experiment = self.state.experiment
-        self._add_mark(RunEvent.STEADY_STATE, f"measured for {experiment.baseline_s:g} s")
+        self._add_mark(RunEvent.STEADY_STATE, f"measuring for {experiment.baseline_s:g}s")
         warm = self._context.now() + MAX_WARM_UP_S
         while not self._context.cluster().workload.intervals and self._context.now() < warm:
             await self._context.sleep(POLL_S / 2)
@@ -255,7 +255,7 @@ class Execution:
             await self._wait_for_unsure_incidents()
             state.unsteady = criteria.list_deviations(state.samples[first:], experiment.limits)
             if drift := describe_drift(state.samples[first:]):
-                state.unsteady.append(f"{drift}, also after {MAX_SETTLING_S:g} s")
+                state.unsteady.append(f"{drift}, even after {MAX_SETTLING_S:g}s")
         if not state.unsteady:
             state.unsteady += await self._file.evaluate_before()
         state.steady_before = not state.unsteady
@@ -285,7 +285,7 @@ class Execution:
             if reason is None:
                 break
             if not has_reported:
-                self._add_mark(RunEvent.SETTLING, f"{reason}; the baseline waits for a steady rate")
+                self._add_mark(RunEvent.SETTLING, f"{reason}; waiting for a stable baseline")
                 has_reported = True
             await self._context.sleep(POLL_S)
             first_index = len(samples) - length
@@ -302,10 +302,10 @@ class Execution:
             return True
         if written is None and not state.experiment.needs_canary:
             state.unchecked = missing
-            self._add_mark(RunEvent.NOT_CHECKED, f"whether data is damaged: {missing}")
+            self._add_mark(RunEvent.NOT_CHECKED, f"data integrity: {missing}")
             return True
         state.canary = None, missing
-        remedy = "`--no-canary`, or `canary: false` in the file, runs it without this check"
+        remedy = "skip this check with `--no-canary`, or `canary: false` in the file"
         state.refusal = Refusal(RefusalCode.NO_CANARY, f"{missing}; {remedy}")
         self._add_mark(RunEvent.REFUSED, state.refusal.reason)
         return False
@@ -408,7 +408,7 @@ class Execution:
 
     async def _run_own_step(self, step: Step) -> bool:
         if is_dry(step.raw, self._dry):
-            self._add_mark(RunEvent.ACTIVITY, f"{step.name}: left out of this dry run")
+            self._add_mark(RunEvent.ACTIVITY, f"{step.name}: skipped (dry run)")
             return True
         if step.injects:
             return await self._inject(step)
@@ -428,7 +428,7 @@ class Execution:
 
     async def _revert_between(self, step: Step) -> bool:
         """Revert the present injections, or those of one kind, and verify that before the method goes on."""
-        self.state.reverts = await self._context.revert(f"the experiment's step {step.name!r}", step.reverted_kind)
+        self.state.reverts = await self._context.revert(f"experiment step {step.name!r}", step.reverted_kind)
         for revert in self.state.reverts:
             self.state.reverted_at.setdefault(revert.injection, self._context.now())
         name = f"{step.name} ({step.reverted_kind})" if step.reverted_kind else step.name
@@ -445,7 +445,7 @@ class Execution:
         except LoadNotMeasuredError as error:
             return self._report_failure(step.name, str(error))
         if not self._context.is_still_injected(self.state.injections[-1:]):
-            return self._report_failure(step.name, "could not be measured: its load ended before its time")
+            return self._report_failure(step.name, "could not be measured: the workload stopped early")
         if load is not None:
             self._add_mark(RunEvent.MEASURED, f"{step.name}: {load.reached:.0f} ops/s")
         return load is not None
@@ -524,7 +524,7 @@ class Execution:
         state.steady_after = state.recovered is not None
         if state.unsteady_after:
             state.unsteady_after += self._describe_open_incidents()
-        message = "; ".join(state.unsteady_after) or "steady state is back"
+        message = "; ".join(state.unsteady_after) or "steady state restored"
         self._add_mark(RunEvent.RECOVERED if state.steady_after else RunEvent.NOT_RECOVERED, message)
         if experiment.canary and experiment.breaks and not state.unchecked:
             state.canary = await self._context.read_canary()

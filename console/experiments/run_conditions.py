@@ -45,7 +45,7 @@ def describe_catch_up(samples: Sequence[Sample], load: Workload) -> str | None:
     rate = median(rates[:EDGE_SAMPLES])
     if rate <= MAX_RATE_RATIO * baseline:
         return None
-    return f"the client does {rate:,.0f} ops/s, and usually {baseline:,.0f}"
+    return f"throughput is {rate:,.0f} ops/s (baseline {baseline:,.0f})"
 
 
 def _find_baseline_rate(load: Workload) -> float | None:
@@ -79,7 +79,7 @@ def describe_blindness(samples: Sequence[Sample]) -> str | None:
     if seconds < STARVED_S:
         return None
     reason = next(sample.bad_sight for sample in samples if sample.bad_sight)
-    return f"the console itself saw badly for {seconds:.0f} s ({reason})"
+    return f"monitoring was degraded for {seconds:.0f}s ({reason})"
 
 
 def list_lost_majorities(samples: Sequence[Sample], baseline: Sequence[Sample]) -> list[str]:
@@ -89,5 +89,5 @@ def list_lost_majorities(samples: Sequence[Sample], baseline: Sequence[Sample]) 
         before = max((getattr(sample, field) or 0 for sample in baseline), default=0)
         counts = [count for sample in samples if (count := getattr(sample, field)) is not None]
         if before and counts and 2 * min(counts) <= before:
-            reasons.append(f"only {min(counts)} of {before} {words} are well")
+            reasons.append(f"only {min(counts)} of {before} {words} are healthy")
     return reasons

@@ -306,7 +306,7 @@ class RunState:
         if self.refusal is not None:
             return f"a step was refused: {self.refusal.reason}"
         if failure := self.broken or self.failed_fast:
-            return f"the run has failed: {failure}"
+            return f"the run failed: {failure}"
         return self.aborted or DURATION_OVER
 
     @property

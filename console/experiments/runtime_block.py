@@ -35,7 +35,7 @@ def read_runtime(data: Mapping[str, Any], overrides: Mapping[str, Any]) -> tuple
         wrong.append((f"{at}/frequency", f"{frequency!r} is not a number of seconds from {low:g} to {high:g}"))
         frequency = 1.0
     if not isinstance(fast, bool):
-        wrong.append((f"{at}/fail_fast", f"{fast!r} is neither true nor false"))
+        wrong.append((f"{at}/fail_fast", f"must be true or false, not {fast!r}"))
         fast = False
     given_fields = {k: v for k, v in overrides.items() if v is not None}
     return Runtime(**{**named_strategies, "frequency_s": float(frequency), "fail_fast": fast, **given_fields}), wrong

@@ -47,7 +47,7 @@ class StepReader:
         raw = self._resolve_reference(path, raw_step)
         provider = raw.get("provider") if isinstance(raw, dict) else None
         if not isinstance(raw, dict) or not isinstance(provider, dict) or not raw.get("name"):
-            self.add_problem(path, "an activity has a type, a name and a provider, or it is a ref to one")
+            self.add_problem(path, "an activity requires a type, a name and a provider, or a ref to another activity")
             return None
         pauses = self.substitution(raw.get("pauses"))
         pauses = {} if pauses is None else pauses
@@ -55,7 +55,7 @@ class StepReader:
             _read_seconds(pauses.get(k)) if isinstance(pauses, dict) else None for k in ("before", "after")
         )
         if before is None or after is None:
-            self.add_problem(f"{path}/pauses", "before and after are seconds")
+            self.add_problem(f"{path}/pauses", "before and after must be numbers of seconds")
             return None
         own_function = provider.get("func") if provider.get("module") == ACTIONS_MODULE else ""
         step = Step(
@@ -70,7 +70,7 @@ class StepReader:
     def _read_revert(self, path: str, step: Step, arguments: Any) -> Step | None:
         kind = str(read_mapping(arguments).get("kind"))
         if kind not in FAULTS:
-            self.add_problem(f"{path}/provider/arguments", "expected the kind of fault to revert, as in {kind: kill}")
+            self.add_problem(f"{path}/provider/arguments", "expected the fault type to revert, such as {kind: kill}")
             return None
         return replace(step, reverts=True, reverted_kind=kind)
 
@@ -84,7 +84,7 @@ class StepReader:
         activities = [*(method if isinstance(method, list) else ()), *(probes if isinstance(probes, list) else ())]
         activity = next((a for a in activities if isinstance(a, dict) and a.get("name") == raw_step["ref"]), None)
         if activity is None:
-            self.add_problem(path, f"ref {raw_step['ref']!r}: no activity has this name")
+            self.add_problem(path, f"ref {raw_step['ref']!r}: activity not found")
             return {"name": "?", "provider": {}}
         return {**activity, **{k: v for k, v in raw_step.items() if k != "ref"}}
 
@@ -104,9 +104,7 @@ class StepReader:
             return None
         fault = FAULTS.get(str(arguments.get("kind")))
         if fault is None:
-            self.add_problem(
-                f"{at}/kind", f"no fault kind {arguments.get('kind')!r}; `chaos-console faults` lists them"
-            )
+            self.add_problem(f"{at}/kind", f"unknown fault type {arguments.get('kind')!r}; see `chaos-console faults`")
             return None
         params = arguments.get("params") or {}
         parameters = {p.name: p for p in fault.params}
@@ -116,7 +114,8 @@ class StepReader:
             for name, value in params.items():
                 if name not in parameters or not isinstance(value, (int, float)):
                     self.add_problem(
-                        f"{at}/params", f"{fault.kind} takes {', '.join(parameters) or 'no parameter'}, as numbers"
+                        f"{at}/params",
+                        (f"{fault.kind} accepts these numeric parameters: {', '.join(parameters) or 'none'}"),
                     )
                 elif message := parameters[name].check(float(value)):
                     self.add_problem(f"{at}/params/{name}", message)

@@ -89,11 +89,11 @@ class _Validator:
     def check_file(self) -> Experiment | None:
         for name in ("title", "description"):
             if not isinstance(self.data.get(name), str) or not self.data[name].strip():
-                self._add_missing(name, "a sentence")
+                self._add_missing(name, "a string")
         if not isinstance(self.data.get("method"), list):
             self._add_missing("method", "a list of activities")
         if not self.own_path:
-            self.add_problem("", f"no block named {EXTENSION_NAME}; it holds {', '.join(REQUIRED_FIELDS)}")
+            self.add_problem("", f"missing {EXTENSION_NAME} block with the fields {', '.join(REQUIRED_FIELDS)}")
             return None
         for name, description in REQUIRED_FIELDS.items():
             value = self.own_block.get(name)
@@ -118,22 +118,22 @@ class _Validator:
         self._check_choice("scope", EXPERIMENT_SCOPES)
         hypothesis = own_block.get("hypothesis")
         if hypothesis and (not isinstance(hypothesis, str) or not _HYPOTHESIS_PATTERN.search(hypothesis)):
-            self.add_problem(
-                "hypothesis", 'has no "When ..., the system should ...": nothing could be confirmed or rejected'
-            )
+            self.add_problem("hypothesis", 'must have the form "When ..., the system should ..." to be testable')
         if own_block.get("environment") == "production":
-            self.add_problem("environment", "nothing is ever injected into production", REFUSED_CODE, "ENV_PRODUCTION")
+            self.add_problem(
+                "environment", "fault injection is never allowed in production", REFUSED_CODE, "ENV_PRODUCTION"
+            )
         if own_block.get("experiment_type") == "Data" and not own_block.get("approved_by"):
             self.add_problem(
                 "experiment_type",
-                "a Data experiment needs approved_by, or `--approve NAME`, the person who allows it",
+                "a Data experiment requires an approver: set approved_by or pass `--approve NAME`",
                 REFUSED_CODE,
                 "DATA_MODIFY",
             )
         if own_block.get("security") and not own_block.get("approved_by"):
             self.add_problem(
                 "security",
-                "a security-sensitive experiment needs approved_by, or `--approve NAME`",
+                "a security-sensitive experiment requires approved_by or `--approve NAME`",
                 REFUSED_CODE,
                 "SECURITY",
             )
@@ -141,7 +141,7 @@ class _Validator:
         self._check_number("baseline_s", 2, 300)
         self._check_number("recovery_s", 5, 600)
         if own_block.get("blast_radius") is not None and self._read_max_targets() is None:
-            self.add_problem("blast_radius", "expected {max_targets: N} alone, N a whole number of at least 1")
+            self.add_problem("blast_radius", "expected only {max_targets: N}, where N is a positive integer")
         for name in ("rollback_plan", *CONTEXT_LABELS):
             self._read_texts(name)
         self._check_each("success_criteria", criteria.parse_criterion, criteria.CriterionError)
@@ -160,9 +160,11 @@ class _Validator:
             if name not in known_fields:
                 nearest_name = find_nearest(str(name), known_fields)
                 hint = (
-                    f"did you mean {nearest_name}?" if nearest_name else f"there are {', '.join(sorted(known_fields))}"
+                    f"did you mean {nearest_name}?"
+                    if nearest_name
+                    else (f"valid fields: {', '.join(sorted(known_fields))}")
                 )
-                self.add_problem(f"{field_path}{name}", f"no such field; {hint}")
+                self.add_problem(f"{field_path}{name}", f"unknown field; {hint}")
 
     def _check_choice(self, name: str, allowed_values: Sequence[str]) -> None:
         value = self.own_block.get(name)
@@ -180,7 +182,7 @@ class _Validator:
         value = self.own_block.get(name)
         value = [] if value is None else value
         if not isinstance(value, list) or not all(isinstance(v, str) and v.strip() for v in value):
-            self.add_problem(name, "expected a list of sentences")
+            self.add_problem(name, "expected a list of strings")
             return []
         return value
 
@@ -212,11 +214,11 @@ class _Validator:
         limits = {} if limits is None else limits
         limit_names = set(SteadyStateLimits.__struct_fields__)
         if not isinstance(limits, dict):
-            self.add_problem("steady_state", f"expected some of {', '.join(sorted(limit_names))}")
+            self.add_problem("steady_state", f"expected any of {', '.join(sorted(limit_names))}")
         elif not set(limits) <= limit_names:
             self._check_known("steady_state/", limits, limit_names)
         elif not all(isinstance(v, (int, float)) and not isinstance(v, bool) for v in limits.values()):
-            self.add_problem("steady_state", "limits are numbers")
+            self.add_problem("steady_state", "limits must be numbers")
 
     def _read_lab(self) -> ScratchSpec | None:
         try:

@@ -1,1 +1,1 @@
-"""The written results of the console: reports, plots, key figures, post-mortems."""
+"""Generated output: reports, plots, KPIs and post-mortems."""

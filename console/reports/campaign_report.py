@@ -160,17 +160,19 @@ def list_spending(record: CampaignRecord) -> list[BudgetSpending]:
     spent = record.spent
     slo = record.campaign.budget.slo
     spendings = [
+        BudgetSpending(BudgetPart.TIME, round(spent.time_s, 1), budget.time_s, "s", "cluster time across all runs"),
         BudgetSpending(
-            BudgetPart.TIME, round(spent.time_s, 1), budget.time_s, "s", "of the cluster, all runs together"
-        ),
-        BudgetSpending(
-            BudgetPart.BLAST_RADIUS, round(spent.target_s, 1), budget.target_s, "target-seconds", "under a fault"
+            BudgetPart.BLAST_RADIUS,
+            round(spent.target_s, 1),
+            budget.target_s,
+            "target-seconds",
+            ("with an active fault"),
         ),
     ]
     if slo is not None:
         slo_text = (
-            f"outside the SLO; {slo.availability_percent:g}% of {slo.window_s:g} s allows {slo.allowed_s:g} s, "
-            f"of which {budget.error_budget_percent:g}% are this campaign's"
+            f"outside the SLO; {slo.availability_percent:g}% over {slo.window_s:g}s allows {slo.allowed_s:g}s, of "
+            f"which this campaign may use {budget.error_budget_percent:g}%"
         )
         spendings.append(BudgetSpending(BudgetPart.ERROR_BUDGET, round(spent.bad_s, 1), budget.bad_s, "s", slo_text))
     return spendings
@@ -195,7 +197,7 @@ def _build_head(record: CampaignRecord) -> list[str]:
     complete = (
         "every rollback COMPLETE"
         if not lost_count
-        else f"every rollback COMPLETE, except for {lost_count} run(s) that did not end"
+        else f"every rollback COMPLETE, except for {lost_count} unfinished run(s)"
     )
     rollback = complete if not worst else f"rollback {worst[0].rollback} in `{worst[0].id}`"
     unfinished_count = sum(record.find_run(i) is None for i in record.latest)
@@ -226,7 +228,7 @@ def _build_budget(record: CampaignRecord) -> list[str]:
     lines = [
         "## Budget",
         "",
-        *format_table_head("part", "spent", "allowed", "share", "of what"),
+        *format_table_head("part", "spent", "allowed", "share", "description"),
         *rows,
         "",
     ]
@@ -236,16 +238,16 @@ def _build_budget(record: CampaignRecord) -> list[str]:
     limits = slo.limits
     return [
         *lines,
-        f"Within the SLO: latency at most {limits.latency_ms:g} ms, errors at most {limits.errors_percent:g}%, "
-        f"coverage at least {limits.coverage_percent:g}%, throughput at least {slo.throughput_percent:g}% of the run's "
-        f"own baseline. Not measurable: {record.spent.blind_s:.0f} s, which count as neither.",
+        f"SLO: latency at most {limits.latency_ms:g}ms, errors at most {limits.errors_percent:g}%, coverage at least "
+        f"{limits.coverage_percent:g}%, throughput at least {slo.throughput_percent:g}% of the run's baseline. "
+        f"Excluded as unmeasured: {record.spent.blind_s:.0f}s.",
         "",
     ]
 
 
 def _build_matrix(record: CampaignRecord) -> list[str]:
     axes = list(dict.fromkeys(axis for i in record.items for axis in i.axes))
-    head = ["experiment", *axes, "status", "rollback", "outage, s", "detection, s", "recovery, s", "run"]
+    head = ["experiment", *axes, "status", "rollback", "outage (s)", "detection (s)", "recovery (s)", "run"]
     rows = [_build_row(record, i, axes) for i in record.latest]
     return ["## Matrix", "", *format_table_head(*head), *rows, ""]
 
@@ -277,7 +279,7 @@ def _build_trend(record: CampaignRecord) -> list[str]:
                 [v for r in experiment_runs if (v := pick(r)) is not None],
             )
             rows.append(_join_cells([_escape_cell(title), name, *row]))
-    lines = ["## Trend", "", *format_table_head(*head), *rows] if rows else ["## Trend", "", "no run ended"]
+    lines = ["## Trend", "", *format_table_head(*head), *rows] if rows else ["## Trend", "", "no finished runs"]
     return [*lines, ""]
 
 
@@ -290,7 +292,7 @@ _TIME_READERS: tuple[tuple[str, Callable[[StoredRun], float | None]], ...] = (
 def _compare_times(earlier_times: Sequence[float], latest_times: Sequence[float]) -> list[str]:
     present = _format_seconds(statistics.median(latest_times)) if latest_times else "-"
     if not earlier_times:
-        return ["0", "-", "-", "-", present, "first of its kind" if latest_times else "not measured"]
+        return ["0", "-", "-", "-", present, "first run" if latest_times else "not measured"]
     middle = statistics.median(earlier_times)
     row = [
         str(len(earlier_times)),
@@ -305,7 +307,7 @@ def _compare_times(earlier_times: Sequence[float], latest_times: Sequence[float]
 def describe_trend(before: float, now: float) -> str:
     """Compare two times in seconds; a shorter one is better."""
     if abs(now - before) < max(SAME_S, SAME_SHARE * before):
-        return "the same"
+        return "unchanged"
     return "better" if now < before else "worse"
 
 
@@ -315,17 +317,17 @@ def _list_not_run(record: CampaignRecord) -> list[str]:
         for i in record.items
         if i.state in (ItemState.SKIPPED, ItemState.PLANNED, ItemState.STOPPED, ItemState.RUNNING)
     ]
-    return ["## Not Run, Or Without A Result", "", *(rows or ["none: everything was run"]), ""]
+    return ["## Skipped or Unfinished", "", *(rows or ["none: everything was run"]), ""]
 
 
 def _build_rerun_section(record: CampaignRecord) -> list[str]:
     c = record.campaign
-    resume = [f"- the rest: `chaos-console experiment campaign resume {c.id}`"] if c.state.resumable else []
+    resume = [f"- remaining runs: `chaos-console experiment campaign resume {c.id}`"] if c.state.resumable else []
     return [
         "## Run Again",
         "",
         *resume,
-        f"- all of it: `chaos-console experiment campaign run {_escape_text(shlex.quote(c.source))}`",
+        f"- all runs: `chaos-console experiment campaign run {_escape_text(shlex.quote(c.source))}`",
     ]
 
 

@@ -108,29 +108,37 @@ def build_summary(run: Run, command: str, evidence: Evidence) -> str:
     ]
     for crash in run.crashes[:1]:
         lines += [*(f"    {clean_line(line)}" for line in crash.log.excerpt), ""]
-    lines += ["## What was expected", "", _escape(run.experiment.hypothesis), "", "## Versions", ""]
+    lines += ["## Expected behavior", "", _escape(run.experiment.hypothesis), "", "## Versions", ""]
     lines += format_table_head("server", "version")
     lines += [
         f"| {escape_markdown_cell(name, 100)} | {escape_markdown_cell(version, 100)} |"
         for name, version in run.versions.items()
     ]
-    lines += ["", f"The cluster was {run.mode.lower()}. The run was made by {_escape(run.how)}.", ""]
-    lines += ["## Steps", "", f"The run began at {format_utc(run.began_wall)}.", ""]
+    lines += ["", f"Cluster: {run.mode.lower()}. Run with {_escape(run.how)}.", ""]
+    lines += ["## Steps", "", f"The run started at {format_utc(run.began_wall)}.", ""]
     steps = [mark for mark in run.marks if mark.what in _STEP_MARKS]
-    lines += [f"{n}. At {m.t - run.start:.0f} s, {m.label}: {_escape(m.message)}" for n, m in enumerate(steps, 1)]
-    lines += ["", "## To repeat it", "", "In this folder, on a cluster that may be broken:", "", f"    {command}", ""]
+    lines += [f"{n}. At {m.t - run.start:.0f}s, {m.label}: {_escape(m.message)}" for n, m in enumerate(steps, 1)]
+    lines += [
+        "",
+        "## How to reproduce",
+        "",
+        "Run this from this directory, against a disposable cluster:",
+        "",
+        f"    {command}",
+        "",
+    ]
     lines += [
         "## Files",
         "",
-        f"- `{EXPERIMENT_FILE}` has the schedule, and `report.md` all that was measured.",
-        "- `settings/` has the configuration that each server reported, and `logs/` the end of its log.",
+        f"- `{EXPERIMENT_FILE}` contains the fault schedule, and `report.md` all measurements.",
+        "- `settings/` contains each server's reported configuration, and `logs/` the tail of its log.",
     ]
     if run.check is not None:
-        lines.append("- `history-*.jsonl` has every operation of the clients, in Jepsen's form.")
+        lines.append("- `history-*.jsonl` contains every client operation in Jepsen format.")
     lines += [f"- Missing: {_escape(gap)}" for gap in evidence.gaps]
     lines += [
         "",
-        "Secrets, hosts, addresses and home folders are replaced. Logs may still show keys of the cluster's data.",
+        "Secrets, hosts, addresses and home directories are redacted. Logs may still contain data keys.",
     ]
     return "\n".join(lines) + "\n"
 

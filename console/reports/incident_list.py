@@ -15,7 +15,7 @@ from .kpi import UnplannedOutage
 MAX_INCIDENTS = 20
 WORKING_HOURS = range(8, 18)
 WAKING_HOURS = range(8, 22)
-NOTHING_LEARNT = "nothing is written down yet: `chaos-console tickets note {ticket} TEXT`"
+NOTHING_LEARNT = "no notes yet: `chaos-console tickets note {ticket} TEXT`"
 
 
 def list_incidents(outages: Sequence[UnplannedOutage], until: float) -> list[str]:
@@ -25,16 +25,16 @@ def list_incidents(outages: Sequence[UnplannedOutage], until: float) -> list[str
     groups.sort(key=lambda g: (-sum(o.lost or 0.0 for o in g), -_sum_seconds(g)))
     lines = [line for group in groups[:MAX_INCIDENTS] for line in _describe_incident(group, until)]
     hidden_count = len(groups) - MAX_INCIDENTS
-    return [*lines, f"- and {hidden_count} more, with less effect"] if hidden_count > 0 else lines
+    return [*lines, f"- and {hidden_count} more with lower impact"] if hidden_count > 0 else lines
 
 
 def summarize_outages(outages: Sequence[UnplannedOutage]) -> str:
     """Return number, length and cost in a few words, as in `2 incidents, 14 min, about 41,300 operations lost`."""
     if not outages:
-        return "no incident"
+        return "no incidents"
     lost_ops = sum(o.lost or 0.0 for o in outages)
     cost = f", about {format_count(lost_ops)} operations lost" if lost_ops else ""
-    return f"{pluralize(len(outages), 'incident')}, {format_length(_sum_seconds(outages))} in all{cost}"
+    return f"{pluralize(len(outages), 'incident')}, {format_length(_sum_seconds(outages))} total{cost}"
 
 
 def describe_response(outages: Sequence[UnplannedOutage], until: float) -> list[str]:
@@ -46,25 +46,23 @@ def describe_response(outages: Sequence[UnplannedOutage], until: float) -> list[
     at_night = sum(start.hour not in WAKING_HOURS for start in starts)
 
     def describe_times(times: Sequence[float]) -> str:
-        spread = (
-            f", after {format_length(median(times))} (median; at most {format_length(max(times))})" if times else ""
-        )
+        spread = f", after {format_length(median(times))} (median; max {format_length(max(times))})" if times else ""
         return f"{len(times)} of {len(outages)}{spread}"
 
     hours = f"{WORKING_HOURS.start}:00 to {WORKING_HOURS.stop}:00"
     return [
         f"- Acknowledged: {describe_times(acknowledge_times)}",
         f"- Ended: {describe_times(durations)}",
-        f"- Began outside of working hours (Monday to Friday, {hours} on this machine's clock): {off_hours_count}",
-        f"- Began at night ({WAKING_HOURS.stop}:00 to {WAKING_HOURS.start}:00): {at_night}",
+        f"- Started outside working hours (Monday to Friday, {hours} local time): {off_hours_count}",
+        f"- Started at night ({WAKING_HOURS.stop}:00 to {WAKING_HOURS.start}:00): {at_night}",
     ]
 
 
 def format_length(seconds: float) -> str:
     """Return a length of time as people say it: `43 s`, `14 min`, `3.5 h`."""
     if seconds < 100:
-        return f"{seconds:.0f} s"
-    return f"{seconds / 60:.0f} min" if seconds < 7200 else f"{seconds / 3600:.1f} h"
+        return f"{seconds:.0f}s"
+    return f"{seconds / 60:.0f}min" if seconds < 7200 else f"{seconds / 3600:.1f}h"
 
 
 def format_count(value: float) -> str:
@@ -94,7 +92,7 @@ def _describe_incident(group: Sequence[UnplannedOutage], until: float) -> list[s
     lines = [f"- **{_escape(name)}**: {', '.join(parts)}"]
     if newest.cause:
         lines.append(f"  - cause: {_escape(newest.cause)}")
-    return [*lines, f"  - learnt: {_escape(learnt)}"]
+    return [*lines, f"  - lessons learned: {_escape(learnt)}"]
 
 
 def _format_weekday_time(wall: float) -> str:

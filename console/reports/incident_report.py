@@ -114,16 +114,16 @@ def build_incident_report(
     """
     started = _read_start_time(record)
     if started is None:
-        raise NotRecordedError("the flight record does not say when it began")
+        raise NotRecordedError("the recording has no start time")
     began = began_wall - started
     if not -SAME_INCIDENT_S <= began <= record.duration + SAME_INCIDENT_S:
-        raise NotRecordedError("the flight record covers another time")
+        raise NotRecordedError("the recording covers a different time range")
     pipeline = evaluate_record(record, until=None if over_wall is None else over_wall - started + MAX_RECOVERY_S)
     nearest = min(
         _find_candidates(pipeline.diagnosed, components), key=lambda j: abs(j.incident.began - began), default=None
     )
     if nearest is None or abs(nearest.incident.began - began) > SAME_INCIDENT_S:
-        raise NotRecordedError("a new analysis of the flight record shows no such incident")
+        raise NotRecordedError("reanalyzing the recording found no such incident")
     incident = nearest.incident
     return IncidentReport(
         began_wall=started + incident.began,

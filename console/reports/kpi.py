@@ -147,7 +147,7 @@ def calculate_kpis(
             hours / max(1, begun) if _is_conclusive(hours, begun) else None,
             "h",
             TARGET_INTERVAL_H,
-            f"{begun} in {hours:.1f} h",
+            f"{begun} in {hours:.1f}h",
             at_least=True,
         ),
         build_kpi(
@@ -183,7 +183,7 @@ def _calculate_uptime(
     total = _sum_spans(spans)
     lost_s = sum(max(0.0, min(b, d) - max(a, c)) for a, b in spans for c, d in down_spans)
     value = 100 * (1 - lost_s / total) if total >= MIN_WATCHED_S else None
-    return build_kpi(f"uptime {component}", value, "%", TARGET_UPTIME, f"{total / 3600:.1f} h", at_least=True)
+    return build_kpi(f"uptime {component}", value, "%", TARGET_UPTIME, f"{total / 3600:.1f}h", at_least=True)
 
 
 def _build_percentile_kpis(name: str, values: Iterable[float | None], limit: float) -> list[Kpi]:

@@ -105,7 +105,7 @@ def count_people(since: float, until: float, logins: Sequence[LoginHour], attemp
             unit="",
             target="-",
             result=KpiResult.COUNT,
-            n=f"{len(active)} h of use",
+            n=f"{len(active)}h of use",
         ),
     ]
 

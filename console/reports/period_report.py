@@ -23,7 +23,7 @@ BOTTOM = 40
 DAY_S = 86400.0
 MAX_DAYS = 62
 MAX_ADVICE = 12
-SIMULATED_HINT = "Incidents of simulated clusters are left out; `chaos-console report weekly --sim` has them."
+SIMULATED_HINT = "Simulated incidents are excluded; see `chaos-console report weekly --sim`."
 _SEVERITY_BY_ROLLBACK = {"FAILED": "critical", "PARTIAL": "critical"}
 
 
@@ -43,7 +43,7 @@ def draw_plot(outages: Sequence[UnplannedOutage], since: float, until: float) ->
         f'<svg xmlns="http://www.w3.org/2000/svg" width="{WIDTH}" height="{HEIGHT}" viewBox="0 0 {WIDTH} {HEIGHT}" '
         'font-family="sans-serif" font-size="11">',
         f'<rect width="{WIDTH}" height="{HEIGHT}" fill="#ffffff"/>',
-        f'<text x="{LEFT_MARGIN}" y="20" font-size="14">Incidents a day, and the minutes they lasted</text>',
+        f'<text x="{LEFT_MARGIN}" y="20" font-size="14">Incidents per day and total duration</text>',
         f'<line x1="{LEFT_MARGIN}" x2="{WIDTH - 16}" y1="{HEIGHT - BOTTOM}" y2="{HEIGHT - BOTTOM}" stroke="#7f8c8d"/>',
         f'<text x="{LEFT_MARGIN - 8}" y="{TOP + 4}" text-anchor="end">{top}</text>',
         f'<text x="{LEFT_MARGIN - 8}" y="{HEIGHT - BOTTOM}" text-anchor="end">0</text>',
@@ -57,7 +57,7 @@ def draw_plot(outages: Sequence[UnplannedOutage], since: float, until: float) ->
             parts.append(
                 f'<rect x="{x + 2:.1f}" y="{y:.1f}" width="{step - 4:.1f}" height="{height:.1f}" fill="#c0392b"/>'
             )
-            parts.append(f'<text x="{middle:.1f}" y="{y - 4:.1f}" text-anchor="middle">{minutes[n]:.0f} min</text>')
+            parts.append(f'<text x="{middle:.1f}" y="{y - 4:.1f}" text-anchor="middle">{minutes[n]:.0f}min</text>')
         if days <= 14 or n % 7 == 0:
             label = datetime.datetime.fromtimestamp(since + n * DAY_S, datetime.UTC).strftime("%d %b")
             parts.append(f'<text x="{middle:.1f}" y="{HEIGHT - BOTTOM + 16}" text-anchor="middle">{label}</text>')
@@ -104,10 +104,10 @@ def build_period_report(
         "## Summary",
         "",
         f"{summarize_outages(outages).capitalize()}."
-        + ("" if earlier is None else f" The period before: {summarize_outages(earlier)}."),
+        + ("" if earlier is None else f" Previous period: {summarize_outages(earlier)}."),
         *([] if watched_s is None else [_describe_coverage(watched_s, open_from - since)]),
         *([SIMULATED_HINT] if not is_simulated and (simulated or watched_s == 0) else []),
-        *([f"{pluralize(demos, 'demo')} played, not counted anywhere."] if demos else []),
+        *([f"{pluralize(demos, 'demo')} excluded from all counts."] if demos else []),
         "",
         *([*describe_response(outages, open_from), ""] if outages else []),
         *_build_summary(runs),
@@ -129,16 +129,16 @@ def build_period_report(
 
 def _describe_coverage(watched_s: float, period_s: float) -> str:
     if not watched_s:
-        return "No console watched a live cluster for a whole minute, so incidents may have gone unseen."
+        return "No live cluster was monitored for a full minute, so incidents may have been missed."
     share = watched_s / max(watched_s, period_s)
     percent = f"{share:.0%}" if share >= 0.01 else "less than 1%"
-    return f"A console watched for {format_length(watched_s)} ({percent} of the period); only that time is known."
+    return f"Monitored for {format_length(watched_s)} ({percent} of the period); the report covers only that time."
 
 
 def _build_summary(runs: Sequence[StoredRun]) -> list[str]:
     if not runs:
         return ["No experiment was run in this period."]
-    head = format_table_head("experiment", "runs", "confirmed", "rejected", "failed", "detection, s", "recovery, s")
+    head = format_table_head("experiment", "runs", "confirmed", "rejected", "failed", "detection (s)", "recovery (s)")
     rows = []
     for name in sorted({r.experiment for r in runs}):
         experiment_runs = [r for r in runs if r.experiment == name]
@@ -180,13 +180,13 @@ def _build_checklist(runs: Sequence[StoredRun], outages: Sequence[UnplannedOutag
     todo = [f"{text} ({', '.join(names[:3])})" for text, names in advice.items()]
     outage_counts = Counter((o.ticket, o.component) for o in outages)
     todo += [
-        f"{component} failed {times} times: remove the cause, or write a runbook for it ({ticket or 'no ticket'})"
+        f"{component} failed {times} times: fix the root cause or write a runbook ({ticket or 'no ticket'})"
         for (ticket, component), times in outage_counts.most_common()
         if times > 1
     ]
     silent = sorted({o.ticket for o in outages if o.ticket and not o.notes})
     if silent:
-        todo.append(f"write down what was learnt from {', '.join(silent[:5])}")
+        todo.append(f"document the lessons learned from {', '.join(silent[:5])}")
     return [f"- [ ] {_escape_cell(text)}" for text in todo[:MAX_ADVICE]]
 
 

@@ -25,14 +25,19 @@ BUDGET_DAYS = 30
 BUDGET_S = BUDGET_DAYS * 86_400 * (100 - TARGET_UPTIME) / 100
 MAX_FINDINGS = 40
 MAX_RIVALS = 4
-_OPERATOR_ACTS = {"note": "A note", "acknowledged": "Acknowledged", "held": "Held open", "resolved": "Resolved by hand"}
+_OPERATOR_ACTS = {
+    "note": "Note",
+    "acknowledged": "Acknowledged",
+    "held": "Held open",
+    "resolved": ("Resolved manually"),
+}
 _AUTOMATIC_ENTRIES = {
-    "opened": "The console opened a ticket",
-    "back": "It came back",
-    "reopened": "It came back",
+    "opened": "Ticket opened",
+    "back": "Recurred",
+    "reopened": "Recurred",
     "over": "Ended",
     "diagnosed": "Diagnosis requested",
-    "injected": "Revealed: it was an injection",
+    "injected": "Revealed as an injected fault",
 }
 
 
@@ -80,10 +85,10 @@ def _build_head(case: PostmortemCase) -> list[str]:
     return [
         f"# Post-mortem of {t.id}: {_escape_text(t.component)}, {_escape_text(t.symptom)}",
         "",
-        "**Draft**, written from the records. It names causes and gaps, not people.",
+        "**Draft**, generated from recorded data. Blameless: it covers causes and gaps, not people.",
         "",
         f"- Cluster: `{_escape_text(t.project)}` ({t.mode})",
-        f"- Began: {format_utc(t.began_wall)}; {_describe_duration(case)}",
+        f"- Started: {format_utc(t.began_wall)}; {_describe_duration(case)}",
         f"- Severity: {t.severity}; state: {t.state.label}; occurrence {t.count}"
         + (f" since {format_utc(t.first_wall)}" if t.count > 1 else ""),
         "",
@@ -92,14 +97,14 @@ def _build_head(case: PostmortemCase) -> list[str]:
 
 def _describe_duration(case: PostmortemCase) -> str:
     t = case.ticket
-    return "it is still open" if t.over_wall is None else f"ended after {_format_duration(t.over_wall - t.began_wall)}"
+    return "still open" if t.over_wall is None else f"ended after {_format_duration(t.over_wall - t.began_wall)}"
 
 
 def _build_summary(case: PostmortemCase) -> list[str]:
     t = case.ticket
     narrative = str(t.diagnosis.get("narrative") or "")
-    injection_text = f"It had been injected: {t.injection}. " if t.injection else ""
-    return ["## Summary", "", _escape_text(f"{injection_text}{narrative}") or "There is no diagnosis yet.", ""]
+    injection_text = f"Injected fault: {t.injection}. " if t.injection else ""
+    return ["## Summary", "", _escape_text(f"{injection_text}{narrative}") or "No diagnosis yet.", ""]
 
 
 def _build_impact(case: PostmortemCase) -> list[str]:
@@ -108,19 +113,18 @@ def _build_impact(case: PostmortemCase) -> list[str]:
     if case.report is not None and impact is None and case.report.stats.reads is not None:
         return [*lines, describe_client_stats(case.report.stats, is_open=case.report.lasted_s is None), ""]
     if impact is None:
-        return [*lines, "Not measured: no client's throughput was recorded around it.", ""]
+        return [*lines, "Not measured: no client throughput was recorded around the incident.", ""]
     if impact.lost < 1 and not impact.errors:
-        return [*lines, f"No effect on clients: throughput held at {impact.baseline_ops:,.0f} ops/s.", ""]
+        return [*lines, f"No client impact: throughput held at {impact.baseline_ops:,.0f} ops/s.", ""]
     share = 100 * impact.outage_s / BUDGET_S
     return [
         *lines,
-        f"- Operations lost: {impact.lost:,.0f}, at a usual rate of {impact.baseline_ops:,.0f} ops/s",
-        f"- Lowest throughput: {impact.lowest_ops:,.0f} ops/s; below nine tenths of the usual for "
+        f"- Operations lost: {impact.lost:,.0f}, at a baseline of {impact.baseline_ops:,.0f} ops/s",
+        f"- Lowest throughput: {impact.lowest_ops:,.0f} ops/s; below 90% of baseline for "
         f"{_format_duration(impact.reduced_s)}",
         f"- Failed operations: {impact.errors:,}",
-        f"- Error budget: as much as a full outage of {_format_duration(impact.outage_s)}, "
-        f"{share:.2g} % of what {TARGET_UPTIME:g} % over "
-        f"{BUDGET_DAYS} days allows",
+        f"- Error budget: equivalent to a full outage of {_format_duration(impact.outage_s)}, {share:.2g}% of the "
+        f"budget for {TARGET_UPTIME:g}% over {BUDGET_DAYS} days",
         "",
     ]
 
@@ -129,7 +133,7 @@ def _build_timeline(case: PostmortemCase) -> list[str]:
     rows = [(e.at_wall, _describe_entry(e)) for e in case.occurrence] + case.injector
     if case.report is not None:
         began = case.report.began_wall
-        rows.append((began, "Beginning (estimated from later findings)"))
+        rows.append((began, "Onset (estimated from later findings)"))
         for t, finding in case.report.findings[:MAX_FINDINGS]:
             vantage = case.report.platform if finding.vantage == DOCKER else finding.vantage.label
             rows.append((began + t, f"{vantage}: {finding.text}"))
@@ -153,23 +157,23 @@ def _describe_entry(entry: TicketEntry) -> str:
 
 def _build_detection(case: PostmortemCase) -> list[str]:
     if case.report is None:
-        return ["## Detection", "", f"Not known: {_escape_text(case.why_no_report)}.", ""]
+        return ["## Detection", "", f"Unknown: {_escape_text(case.why_no_report)}.", ""]
     seen = dict(case.report.detected)
     names = {v: case.report.platform if v is Vantage.DOCKER else v.label for v in Vantage}
     rows = [f"| {names[v]} | {f'{seen[v.value]:.1f} s' if v.value in seen else 'never'} |" for v in Vantage]
-    return ["## Detection", "", *format_table_head("vantage point", "detected after"), *rows, ""]
+    return ["## Detection", "", *format_table_head("source", "time to detect"), *rows, ""]
 
 
 def _build_explanation(case: PostmortemCase) -> list[str]:
     d = case.ticket.diagnosis
     if case.report is None:
-        narrative = _escape_text(str(d.get("narrative") or "")) or "there is none"
+        narrative = _escape_text(str(d.get("narrative") or "")) or "none"
         return ["## Explanation", "", f"{narrative} (by {_escape_text(str(d.get('author') or 'nobody'))})", ""]
     best, *rivals = case.report.diagnosis.hypotheses[: 1 + MAX_RIVALS] or (None,)
     lines = [
-        "## Explanation and its rivals",
+        "## Explanation and alternatives",
         "",
-        "By the rules, from the record, without knowledge of any injection.",
+        "Rule-based analysis of the recording, without knowledge of injected faults.",
         "",
     ]
     if best is None:
@@ -188,7 +192,7 @@ def _build_actions(case: PostmortemCase) -> list[str]:
     """List the acts in the ticket and of the injector; the console cannot know what else was done."""
     acts = case.injector + [(e.at_wall, _describe_entry(e)) for e in case.occurrence if e.what in _OPERATOR_ACTS]
     rows = [f"- {format_utc_clock(wall)} {_escape_text(text)}" for wall, text in sorted(acts)]
-    return ["## What was done", "", *(rows or ["The ticket has no entry about it."]), ""]
+    return ["## Response", "", *(rows or ["No response is recorded in the ticket."]), ""]
 
 
 def _build_proposals(case: PostmortemCase) -> list[str]:
@@ -202,31 +206,31 @@ def _build_proposals(case: PostmortemCase) -> list[str]:
             proposals.append("PD never detected it: an alert based on PD alone would not have fired.")
         elif pd is not None and pd - first > TARGET_DETECTION_S:
             proposals.append(
-                f"PD noticed {pd - first:.0f} s after the first vantage point: alert on probes or containers too."
+                f"PD detected it {pd - first:.0f}s after the first source: also alert on probes or containers."
             )
         if Vantage.WORKLOAD.value in detection_times and detection_times[Vantage.WORKLOAD.value] == first:
-            proposals.append("Clients noticed it before any other vantage point: look for an earlier signal.")
+            proposals.append("Clients were affected before any other source detected it: look for an earlier signal.")
         if case.report.diagnosis.action:
-            proposals.append(f"The advice of the diagnosis, as a runbook step: {case.report.diagnosis.action}")
+            proposals.append(f"Add the recommended action to a runbook: {case.report.diagnosis.action}")
     if case.ticket.count > 1:
-        proposals.append(f"It has occurred {case.ticket.count} times: fix the cause, not the occurrence.")
+        proposals.append(f"It has occurred {case.ticket.count} times: fix the root cause.")
     lines = [f"{n}. {_escape_text(text)}" for n, text in enumerate(proposals, 1)]
-    return ["## What to change (proposals)", "", *(lines or ["Nothing follows from the record alone."]), ""]
+    return ["## What to change (proposals)", "", *(lines or ["The recording alone suggests no changes."]), ""]
 
 
 def _build_questions(case: PostmortemCase) -> list[str]:
     t = case.ticket
     notes = [e for e in case.occurrence if e.what == "note"]
     questions = [
-        ("What caused it? An explanation says what failed, not why.", not t.injection),
+        ("What was the root cause? The diagnosis says what failed, not why.", not t.injection),
         (
-            "What was done to end it? There is no record of it.",
+            "How was it mitigated? No action is recorded.",
             not notes and t.over_wall is not None and not t.injection,
         ),
         ("Who was affected beyond the measured client?", True),
-        ("What was the effect on clients? No throughput was recorded.", _is_impact_unknown(case)),
+        ("What was the client impact? No throughput was recorded.", _is_impact_unknown(case)),
         ("When will it end? It is still open.", t.over_wall is None),
-        ("Did an alert reach somebody, and how soon?", True),
+        ("Was anyone alerted, and how quickly?", True),
     ]
     return ["## Open questions", "", *(f"- [ ] {text}" for text, applies in questions if applies), ""]
 
@@ -237,14 +241,14 @@ def _is_impact_unknown(case: PostmortemCase) -> bool:
 
 def _build_sources(case: PostmortemCase) -> list[str]:
     t = case.ticket
-    rows = (("Ticket", t.id), ("Flight record", t.record), ("Run", t.run))
+    rows = (("Ticket", t.id), ("Recording", t.record), ("Run", t.run))
     return ["## Sources", "", *(f"- {name}: `{_escape_text(text)}`" for name, text in rows if text)]
 
 
 def _format_duration(seconds: float) -> str:
     if seconds < 90:
-        return f"{seconds:.1f} s"
-    return f"{seconds / 60:.1f} min" if seconds < 5400 else f"{seconds / 3600:.1f} h"
+        return f"{seconds:.1f}s"
+    return f"{seconds / 60:.1f}min" if seconds < 5400 else f"{seconds / 3600:.1f}h"
 
 
 def _escape_cell(text: str) -> str:

@@ -75,7 +75,7 @@ def _build_overview(results: Results) -> Element:
             results.problem,
         ),
         _build_section("Runs", _build_table((), rows, "runs")),
-        _build_section("Budget", _build_table(("part", "spent", "of the limit"), budget, "figures")),
+        _build_section("Budget", _build_table(("part", "spent", "% of limit"), budget, "figures")),
     )
 
 
@@ -92,7 +92,7 @@ def _build_run(run: StoredRun, number: int, heading: str) -> Element:
         tag(heading, run.experiment),
         tag("p", facts.get("hypothesis"), class_="hypothesis"),
         _build_verdict(_TONES.get(code, "bad"), status, run.outage, f"{run.why[:1].upper()}{run.why[1:]}"),
-        _build_section("Left for a person", _build_list(facts.get("manual_steps", ()))),
+        _build_section("Manual steps", _build_list(facts.get("manual_steps", ()))),
         _build_section("Crashes", _build_crashes(facts.get("crashes", ()))),
         _build_figures(run),
         _build_section("Throughput", draw_chart(facts), _build_legend(run)),
@@ -118,8 +118,8 @@ def _build_verdict(tone: str, status: str, outage: str, reason: str) -> Element:
 
 
 def _build_figures(run: StoredRun) -> Element:
-    seconds = {"Longest outage": run.outage_s, "Detected after": run.detection_s, "Recovered after": run.recovery_s}
-    figures = {name: "–" if s is None else f"{s:.1f} s" for name, s in seconds.items()} | {"Rollback": run.rollback}
+    seconds = {"Longest outage": run.outage_s, "Time to detect": run.detection_s, "Time to recover": run.recovery_s}
+    figures = {name: "–" if s is None else f"{s:.1f}s" for name, s in seconds.items()} | {"Rollback": run.rollback}
     if run.outage_s == 0:
         figures |= {"Longest outage": "none"}
     return tag("dl", *(tag("div", tag("dt", name), tag("dd", value)) for name, value in figures.items()))
@@ -130,7 +130,7 @@ def _build_legend(run: StoredRun) -> Element | None:
     keys = [
         tag("span", tag("i", style=f"background:{c}"), level) for level, c in LEVEL_COLOURS.items() if level in levels
     ]
-    return tag("p", "Shaded: the fault, until its revert is verified. Level:", *keys, class_="legend") if keys else None
+    return tag("p", "Shaded: from injection to verified revert. Level:", *keys, class_="legend") if keys else None
 
 
 def _build_consistency(run: StoredRun) -> Element | None:
@@ -154,7 +154,7 @@ def _build_consistency(run: StoredRun) -> Element | None:
 def _build_crashes(crashes: Sequence[Mapping[str, Any]]) -> Element | None:
     parts = []
     for crash in crashes:
-        parts.append(tag("p", tag("b", crash["component"]), f" at {crash['t']:.1f} s: {crash['message']}"))
+        parts.append(tag("p", tag("b", crash["component"]), f" at {crash['t']:.1f}s: {crash['message']}"))
         if crash["excerpt"]:
             parts.append(tag("pre", "\n".join(crash["excerpt"]), class_="lanes"))
     return tag("div", *parts) if parts else None
@@ -162,9 +162,9 @@ def _build_crashes(crashes: Sequence[Mapping[str, Any]]) -> Element | None:
 
 def _build_timeline(run: StoredRun) -> Element | None:
     if "timeline" not in run.facts:
-        return tag("p", "This run was stored without its timeline and its outage; its report.md has them.")
+        return tag("p", "No timeline or outage data is stored for this run; see its report.md.")
     rows = [
-        (f"{m['t']:.1f} s", tag("div", tag("b", RunEvent.find_label(m["what"])), tag("small", m["said"])))
+        (f"{m['t']:.1f}s", tag("div", tag("b", RunEvent.find_label(m["what"])), tag("small", m["said"])))
         for m in run.facts["timeline"]
     ]
     return _build_table((), rows, "timeline")

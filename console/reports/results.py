@@ -94,7 +94,7 @@ def build_junit(results: Results) -> str:
 def _build_run_suite(name: str, run: StoredRun) -> Element:
     seconds = run.ended_wall - run.began_wall
     verdict = ". ".join(filter(None, (f"{run.status}, rollback {run.rollback}: {run.why}", run.outage)))
-    timeline = [f"{m['t']:7.1f} s  {m['what']:<14} {m['said']}" for m in run.facts.get("timeline", ())]
+    timeline = [f"{m['t']:7.1f}s  {m['what']:<14} {m['said']}" for m in run.facts.get("timeline", ())]
     output = tag("system-out", "\n".join([verdict, *timeline]))
     cases = [
         _build_case(name, "verdict", _build_problem(get_exit_code(run), verdict), output, seconds=seconds),

@@ -115,9 +115,9 @@ def _find_obstacle(first: Series, second: Series) -> str:
     if {run.id for run in first} & {run.id for run in second}:
         return "both sides have the same runs"
     if untested_run := next((run for run in runs if run.status == Status.FAILED), None):
-        return f"the run {untested_run.id} tested nothing"
+        return f"run {untested_run.id} was inconclusive"
     if min(len(first), len(second)) < MIN_RUNS:
-        return f"their noise is unknown until each side has {MIN_RUNS} runs (`experiment run --repeat {MIN_RUNS}`)"
+        return f"estimating noise requires {MIN_RUNS} runs per side (`experiment run --repeat {MIN_RUNS}`)"
     return ""
 
 
@@ -127,12 +127,12 @@ def _evaluate_worse(rows: Sequence[ComparisonRow], obstacle: str) -> bool | None
 
 def _describe_verdict(rows: Sequence[ComparisonRow], obstacle: str) -> str:
     if obstacle:
-        return f"The figures are not judged: {obstacle}."
+        return f"The comparison is inconclusive: {obstacle}."
     sentences = []
     for word, better in (("worse", False), ("better", True)):
         if names := [row.name for row in rows if row.better is better]:
             sentences.append(f"The second is {word} in {join_words(names)}.")
-    return " ".join(sentences) or "Nothing is better or worse beyond the noise of the repeated runs."
+    return " ".join(sentences) or "All differences are within run-to-run noise."
 
 
 def _describe_difference(row: ComparisonRow) -> str:

@@ -49,7 +49,7 @@ def draw_chart(facts: RunFacts) -> Element:
     times = series.get("t", ())
     ops = series.get("ops", ())
     if len(times) < 2:
-        return tag("svg", tag("text", "Nothing was measured.", y=24, fill=_GREY), width="100%", height=40)
+        return tag("svg", tag("text", "No data.", y=24, fill=_GREY), width="100%", height=40)
     end = max(times[-1], 1)
     top = _round_up(max([value for value in ops if value is not None] + [1.0]))
     shares = [100 * t / end for t in times]
@@ -66,7 +66,7 @@ def draw_chart(facts: RunFacts) -> Element:
         font_size=12,
         fill=_GREY,
         role="img",
-        aria_label="Throughput over the time of the run",
+        aria_label="Throughput during the run",
     )
 
 
@@ -110,7 +110,7 @@ def _draw_axes(end: float, top: float) -> Iterator[Element]:
         yield tag("text", f"{top * share:,g}{' ops/s' if share == 1 else ''}", y=y - 5)
     step = next((s for s in _SECONDS_PER_TICK if end / s <= 6), math.ceil(end / 6))
     for t in range(0, math.ceil(0.95 * end), step):
-        yield tag("text", f"{t} s", x=f"{100 * t / end:.2f}%", y=BOTTOM + 38, text_anchor="middle" if t else "start")
+        yield tag("text", f"{t}s", x=f"{100 * t / end:.2f}%", y=BOTTOM + 38, text_anchor="middle" if t else "start")
 
 
 def _draw_marks(marks: Sequence[tuple[float, str]]) -> Iterator[Element]:

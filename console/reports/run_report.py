@@ -23,14 +23,14 @@ MAX_ROWS = 20
 LANE_CELLS = 100
 AXIS_STEP = 20
 LANES_LEGEND = (
-    "Done: r read, w write, c compare-and-swap, a add. x not done, ? unknown, - waiting, ! contradiction, # fault. "
-    "Times are those of the history, which count from the start of the console."
+    "Succeeded: r read, w write, c compare-and-swap, a add. x failed, ? unknown, - pending, ! violation, # fault. "
+    "Times match the history and are relative to console startup."
 )
 _VANTAGE_NAMES: dict[str, str] = {
     Vantage.DOCKER: "platform (instances and their events)",
-    Vantage.PROBE: "probe (the console's own requests to every port)",
-    Vantage.PD: "PD (the cluster's control plane)",
-    Vantage.WORKLOAD: "workload (the client's own log)",
+    Vantage.PROBE: "probe (direct requests to every port)",
+    Vantage.PD: "PD (control plane)",
+    Vantage.WORKLOAD: "workload (client log)",
 }
 _PASS_WORDS = {True: "PASS", False: "FAIL", None: "NOT CHECKED"}
 
@@ -47,19 +47,19 @@ def build_stores_section(run: Run) -> list[str]:
     return [
         "## Stores",
         "",
-        "Right before the fault, and at its end:",
+        "Just before the fault and at its end:",
         "",
-        *format_table_head("store", "state under the fault", "leaders", "CPU, % of its cores", "disk used, %"),
+        *format_table_head("store", "state during fault", "leaders", "CPU (% of cores)", "disk used (%)"),
         *map(_format_store, sorted_stores[:MAX_ROWS]),
         "",
         *([f"- Not listed: {pluralize(len(stores) - MAX_ROWS, 'less busy store')}"] if len(stores) > MAX_ROWS else []),
-        f"- Could take lost replicas: {names or 'no store; each is unwell or holds every region already'}",
+        f"- Spare stores for lost replicas: {names or 'none; each is unhealthy or already holds every region'}",
         *(
-            [f"- Replicas on lost stores: {lost_replicas[0]} → {lost_replicas[1]}"]
+            [f"- Replicas on down stores: {lost_replicas[0]} → {lost_replicas[1]}"]
             if (lost_replicas := run.effects.lost_replicas)
             else []
         ),
-        "- Regions that lack a replica at the end of the run: "
+        "- Under-replicated regions at the end of the run: "
         f"{'not measured' if short_regions is None else short_regions}",
         "",
     ]
@@ -80,23 +80,23 @@ def build_connections_section(run: Run) -> list[str]:
     if not effects.stores:
         return []
     if effects.secret_lines is None:
-        return [*head, "not measured: no client's log was read, and TiKV does not count its connections", ""]
+        return [*head, "not measured: no client log was read, and TiKV does not report connection counts", ""]
     rows = [
-        f"| {escape_markdown_cell(c.component, 100)} | {c.error.label} | {ERROR_CLASSES[c.error]} | {c.lines} "
-        f"| {c.first_s:.1f} s | {c.last_s:.1f} s |"
+        f"| {escape_markdown_cell(c.component, 100)} | {c.error.label} | {ERROR_CLASSES[c.error]} | {c.lines} | "
+        f"{c.first_s:.1f}s | {c.last_s:.1f}s |"
         for c in effects.connections[:MAX_ROWS]
     ]
     table = [
-        "Errors in the client's log, with their times since the injection:",
+        "Client log errors (times relative to injection):",
         "",
-        *format_table_head("connection to", "error", "class", "lines, at least", "first", "last"),
+        *format_table_head("connection to", "error", "class", "lines (minimum)", "first", "last"),
         *rows,
     ]
     return [
         *head,
-        *(table if rows else ["The client's log names no failed connection in the words of TiKV's Go client."]),
+        *(table if rows else ["The client log contains no TiKV Go client connection errors."]),
         "",
-        f"Something that looks like a secret is in {pluralize(effects.secret_lines, 'line')} of the client's log.",
+        f"Possible secrets found in {pluralize(effects.secret_lines, 'line')} of the client log.",
         "",
     ]
 
@@ -112,14 +112,14 @@ def summarize_check(run: Run) -> dict[str, Any] | None:
     ):
         first = min(max(0, int((mark.t - check.began) / cell_s)), LANE_CELLS)
         faults[first:] = ("#" if mark.what == RunEvent.INJECTED else " ") * (LANE_CELLS - first)
-    axis = "".join(f"|{check.began + n * cell_s:.1f} s".ljust(AXIS_STEP) for n in range(0, LANE_CELLS, AXIS_STEP))
+    axis = "".join(f"|{check.began + n * cell_s:.1f}s".ljust(AXIS_STEP) for n in range(0, LANE_CELLS, AXIS_STEP))
     lanes = {f"client {n}": lane for n, lane in enumerate(check.draw_lanes(check.began, cell_s, LANE_CELLS))}
-    gap = f"One of the key ranges took no write for {check.longest_gap_s:.1f} s at most"
+    gap = f"The longest write stall in any key range was {check.longest_gap_s:.1f}s"
     return {
         **msgspec.json.decode(msgspec.json.encode(check.analysis)),
         "not_done": check.not_done,
         "longest_gap_s": check.longest_gap_s,
-        "summary": f"{format_counts(check.analysis)}; {check.not_done:,} not done. {gap}.",
+        "summary": f"{format_counts(check.analysis)}; {check.not_done:,} failed. {gap}.",
         "lanes": [
             f"{name:<10}{lane}".rstrip() for name, lane in {"": axis, "faults": "".join(faults), **lanes}.items()
         ],
@@ -133,7 +133,7 @@ def _build_consistency(run: Run) -> list[str]:
     if check["reason"]:
         lines += [f"**{_format_sentence(check['reason'])}**", ""]
     if evidence := run.check.analysis.evidence:
-        lines += format_table_head("client", "key", "operation", "store", "outcome", "began, s", "ended, s")
+        lines += format_table_head("client", "key", "operation", "store", "outcome", "start (s)", "end (s)")
         for op in evidence:
             operation = f"{op.function} {clean_line(json.dumps(op.value), 60)}" + "".join(
                 f", found {v}" for v in op.found
@@ -150,7 +150,7 @@ def _build_crashes(run: Run) -> list[str]:
         return []
     lines = ["## Crashes", ""]
     for crash in run.crashes[:MAX_ROWS]:
-        lines += [f"At {crash.t - run.start:.1f} s, {_escape_text(crash.summary)}", ""]
+        lines += [f"At {crash.t - run.start:.1f}s, {_escape_text(crash.summary)}", ""]
         if crash.log.excerpt:
             lines += [f"    {clean_line(line)}" for line in crash.log.excerpt]
             lines.append("")
@@ -190,10 +190,10 @@ def _build_head(run: Run) -> list[str]:
         "",
         *([f"**{run.outage}.**", ""] if run.outage else []),
         f"- Run: `{run.id}`, {format_utc(run.began_wall)}",
-        f"- Duration: {took:.0f} s ({_describe_fault_duration(run)} at most {e.duration_s:g} s)",
+        f"- Duration: {took:.0f}s ({_describe_fault_duration(run)} at most {e.duration_s:g}s)",
         f"- Environment: {e.environment}, {run.mode} cluster `{_escape_text(run.project)}`",
-        *([f"- How: {_escape_text(run.how)}"] if run.how else []),
-        *([f"- Dry run: {e.runtime.dry} were left out"] if e.runtime.dry else []),
+        *([f"- Run with: {_escape_text(run.how)}"] if run.how else []),
+        *([f"- Dry run: {e.runtime.dry} were skipped"] if e.runtime.dry else []),
         f"- Type: {e.type}{f', {e.scope}' if e.scope else ''}, failure type {e.failure_type}",
         f"- Blast radius allowed: {pluralize(e.max_targets, 'target')}",
         *([f"- On call: {_escape_text(e.on_call)}"] if e.on_call else []),
@@ -213,12 +213,12 @@ def _describe_fault_duration(run: Run) -> str:
     times = {m.what: m.t for m in reversed(run.marks)}
     if RunEvent.INJECTED not in times or RunEvent.REVERT_STARTED not in times:
         return "fault"
-    return f"fault for {times[RunEvent.REVERT_STARTED] - times[RunEvent.INJECTED]:.0f} s, of"
+    return f"fault for {times[RunEvent.REVERT_STARTED] - times[RunEvent.INJECTED]:.0f}s, of"
 
 
 def _build_execution(run: Run) -> list[str]:
     zero = run.start
-    rows = [f"| {m.t - zero:.1f} s | {m.label} | {_escape_cell(m.message)} |" for m in run.marks]
+    rows = [f"| {m.t - zero:.1f}s | {m.label} | {_escape_cell(m.message)} |" for m in run.marks]
     return ["## Execution Summary", "", *format_table_head("time", "event", "details"), *rows, ""]
 
 
@@ -238,8 +238,8 @@ def _build_results(run: Run) -> list[str]:
             f"| steady state | holds again | {_describe_steady_state(run.steady_after)} | "
             f"{_PASS_WORDS[run.steady_after]} |"
         )
-    recovery_text = "not recovered" if run.recovery_s is None else f"{run.recovery_s:.1f} s"
-    return [*lines, "", f"Time to recover after the revert began: {recovery_text}.", ""]
+    recovery_text = "not recovered" if run.recovery_s is None else f"{run.recovery_s:.1f}s"
+    return [*lines, "", f"Time to recover from the start of the revert: {recovery_text}.", ""]
 
 
 def _build_load_steps(run: Run) -> list[str]:
@@ -249,7 +249,7 @@ def _build_load_steps(run: Run) -> list[str]:
     rows = []
     for load in run.loads:
         offered_text = "unlimited" if load.offered is None else f"{load.offered:,.0f}"
-        load_text = "peak" if load.percent is None else f"{load.percent:g} %"
+        load_text = "peak" if load.percent is None else f"{load.percent:g}%"
         result_text = f"{_format_number(load.latency_ms, 2)} | {_format_number(load.errors_percent, 3)}"
         rows.append(
             f"| {_escape_cell(load.step)} | {load_text} | {offered_text} | {load.reached:,.0f} | {result_text} |"
@@ -258,12 +258,12 @@ def _build_load_steps(run: Run) -> list[str]:
         "## Load steps",
         "",
         *format_table_head(
-            "step", "of the peak", "offered, ops/s", "reached, ops/s", "client latency, mean ms", "client errors, %"
+            "step", "% of peak", "offered (ops/s)", "achieved (ops/s)", "mean client latency (ms)", "client errors (%)"
         ),
         *rows,
         "",
-        "Offered and reached are sums over all clients; reached comes from the stores' request counters, read "
-        "every few seconds: accurate to some percent.",
+        "Rates are totals across all clients. The achieved rate comes from store request counters, sampled every few "
+        "seconds, and is accurate to a few percent.",
         "",
     ]
 
@@ -276,12 +276,12 @@ def _build_detection(run: Run) -> list[str]:
     """Return the detection times by vantage point, and the diagnosis that was made without knowing the fault."""
     if not run.intended:
         return []
-    rows = [f"| {_VANTAGE_NAMES.get(v, v)} | {seconds:.2f} s |" for v, seconds in run.seen]
-    rows += [f"| {words} | detected nothing |" for v, words in _VANTAGE_NAMES.items() if v not in dict(run.seen)]
+    rows = [f"| {_VANTAGE_NAMES.get(v, v)} | {seconds:.2f}s |" for v, seconds in run.seen]
+    rows += [f"| {words} | not detected |" for v, words in _VANTAGE_NAMES.items() if v not in dict(run.seen)]
     diagnosis = (
         f"Diagnosis, made without knowledge of the injection: {_escape_text(run.explained)}." if run.explained else ""
     )
-    table = ["## Detection", "", *format_table_head("vantage point", "detected after"), *rows, ""]
+    table = ["## Detection", "", *format_table_head("source", "time to detect"), *rows, ""]
     return [*table, diagnosis, ""] if diagnosis else table
 
 
@@ -300,7 +300,7 @@ def _build_behaviour(run: Run) -> list[str]:
         rows.append(
             f"| {name} | {format_number(b.baseline)} | {format_number(b.fault)} | {format_number(b.after)} | {delta} |"
         )
-    head = ["## Behaviour", "", *format_table_head("median of", "baseline", "fault", "after", "delta")]
+    head = ["## Behavior", "", *format_table_head("median of", "baseline", "fault", "after", "delta")]
     return [*head, *rows, "", *_describe_gap(run), "![throughput and level](plot.svg)", ""]
 
 
@@ -311,19 +311,19 @@ def _describe_gap(run: Run) -> list[str]:
         return []
     lowest = min(s.ops for s in fault if s.ops is not None)
     still = sum(b.t - a.t for a, b in pairwise(fault) if a.ops == 0)
-    gap = f", and none at all for {still:.0f} s" if still else ""
+    gap = f", stalled for {still:.0f}s" if still else ""
     return [f"Lowest throughput during the fault: {format_number(lowest)} ops/s{gap}.", ""]
 
 
 def _build_unexpected(run: Run) -> list[str]:
     if not run.samples or not any(s.phase != "baseline" for s in run.samples):
-        return ["## Unexpected Behaviors", "", "not checked: the method did not begin", ""]
+        return ["## Unexpected Behaviors", "", "not checked: the method did not start", ""]
     return ["## Unexpected Behaviors", "", *(_format_list(run.unexpected) or ["none"]), ""]
 
 
 def _build_advice(run: Run) -> list[str]:
     lines = [f"{n}. {_escape_text(text)}" for n, text in enumerate(run.advice, 1)]
-    empty_text = "none: everything held" if run.exit_code == 0 else "none"
+    empty_text = "none: all checks passed" if run.exit_code == 0 else "none"
     return ["## Recommendations", "", *(lines or [empty_text]), ""]
 
 
@@ -337,7 +337,7 @@ def _build_blast_radius(run: Run) -> list[str]:
         f"- Intended: {_escape_text(', '.join(run.intended))} "
         f"(at most {pluralize(run.experiment.max_targets, 'target')})",
         f"- Affected: {_escape_text(', '.join(run.deviated)) or 'no component deviated'}",
-        f"- Beyond the intended: {_escape_text(', '.join(unintended_components)) or 'none'}",
+        f"- Unintended: {_escape_text(', '.join(unintended_components)) or 'none'}",
         f"- Verdict: {_describe_radius(run, unintended_components)}",
         "",
     ]
@@ -360,8 +360,8 @@ def _describe_radius(run: Run, unintended_components: Sequence[str]) -> str:
 def _build_rollback(run: Run) -> list[str]:
     lines = _format_list(run.reverts) or ["- nothing was injected, so nothing was reverted"]
     if run.reverts:
-        lines.append(f"- checked by no person; `chaos-console verify {run.id} --confirm` confirms it")
-    lines += [f"- [ ] left for a person: {_escape_text(step)}" for step in run.manual_steps]
+        lines.append(f"- not manually verified; confirm with `chaos-console verify {run.id} --confirm`")
+    lines += [f"- [ ] manual step: {_escape_text(step)}" for step in run.manual_steps]
     return [f"## Rollback Status: {run.rollback.value}", "", *lines, ""]
 
 
@@ -379,8 +379,8 @@ def _build_files(run: Run) -> list[str]:
         "## Files",
         "",
         "- `report.json`: Chaos Toolkit journal of this run",
-        "- `behaviour.jsonl`: the flight record, cut to the run",
-        "- `recovery.json`: times and samples of the recovery",
+        "- `behaviour.jsonl`: recording of this run",
+        "- `recovery.json`: recovery times and samples",
         "- `plot.svg`: throughput and level over the run",
         *(["- `history-register.jsonl`, `history-set.jsonl`: for `history check`"] if run.check else []),
         *([f"- `{ARCHIVE_NAME}`: the finding, for TiKV's maintainers"] if run.status is Status.REJECTED else []),

@@ -75,7 +75,7 @@ def _list_open_tickets(week: PeriodFigures) -> list[str]:
 
 
 def _build_trend(week: PeriodFigures, context: WeekContext) -> list[str]:
-    rows = format_table_head("week from", "watched", "runs", "confirmed", "incidents")
+    rows = format_table_head("week of", "watched", "runs", "confirmed", "incidents")
     for weeks_ago in range(TREND_WEEKS):
         since = week.since - weeks_ago * WEEK_S
         until = min(week.until, since + WEEK_S)
@@ -93,12 +93,12 @@ def _list_changed_results(week: PeriodFigures, all_runs: Sequence[StoredRun]) ->
     decided_runs = [(r, _WORD_BY_STATUS[r.status]) for r in all_runs if r.status in _WORD_BY_STATUS]
     before = {r.experiment: word for r, word in decided_runs if r.began_wall < week.since}
     newest = {r.experiment: word for r, word in decided_runs}
-    return [f"{name}: now {newest[name]}, before {word}" for name, word in before.items() if newest[name] != word]
+    return [f"{name}: now {newest[name]}, previously {word}" for name, word in before.items() if newest[name] != word]
 
 
 def _describe_trials(results: Sequence[TrialResult]) -> str:
     if not results:
-        return "The failure modes were never tested here."
+        return "No failure modes have been tested yet."
     defended_count = sum(r.result == TrialOutcome.DEFENDED for r in results)
     failed = ", ".join(r.scenario for r in results if r.result == TrialOutcome.FAILED) or "none"
     oldest = format_utc_date(min(r.at_wall for r in results))
@@ -114,7 +114,9 @@ def build_subject(figures: PeriodFigures) -> str:
         result = f"{pluralize(missed_count, 'target')} missed"
     else:
         result = "no target missed" if is_evaluated else "no target measured"
-    incidents = pluralize(len(figures.outages), "incident") if figures.outages or figures.watched_s else "not watched"
+    incidents = (
+        pluralize(len(figures.outages), "incident") if figures.outages or figures.watched_s else ("not monitored")
+    )
     return f"Resilience{' (simulated)' if figures.is_simulated else ''}, week to {day}: {incidents}, {result}"
 
 
@@ -167,7 +169,7 @@ def build_letter(
     message.set_content(format_plain_text(markdown))
     shown = MarkdownIt("commonmark", {"html": False}).enable("table").render(markdown)
     cid = make_msgid("plot", domain="localhost")
-    picture = f'<p><img src="cid:{cid[1:-1]}" alt="Incidents a day"></p>'
+    picture = f'<p><img src="cid:{cid[1:-1]}" alt="Incidents per day"></p>'
     html = f"<!doctype html><html><head><style>{_PAGE_STYLE}</style></head><body>{shown}{picture}</body></html>"
     message.add_alternative(html, subtype="html")
     parts = message.get_payload()

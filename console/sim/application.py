@@ -41,7 +41,7 @@ class _Shop:
             elif members[1:]:
                 self._request_timestamp(members[1:], on_end)
             else:
-                on_end("PD gave no timestamp")
+                on_end("TSO is unavailable")
 
         self._client.request_timestamp(self._world.pd.members[members[0]], self._pd_timeout_s, take_outcome)
 

@@ -121,9 +121,9 @@ class SimServer:
         **cluster: Any,
     ) -> None:
         if speed <= 0:
-            raise ValueError("speed: above 0")
+            raise ValueError("speed must be greater than 0")
         if warmup < 0:
-            raise ValueError("warmup: not below 0")
+            raise ValueError("warmup must not be negative")
         self._speed = speed
         self._profile = ENGINE_PROFILES[engine]
         self._hosts = [f"host{n}" for n in range(1, hosts + 1)] if hosts > 1 else [""]

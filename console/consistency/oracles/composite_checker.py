@@ -34,7 +34,7 @@ class CompositeChecker:
         """Let each oracle note the state before the faults."""
         for checker in self._checkers:
             if checker.oracle.needs_raw_keys and self._config.through_sql:
-                self._obstacles[checker.oracle] = "it needs raw keys, and this check goes through TiDB"
+                self._obstacles[checker.oracle] = "requires RawKV, but this check uses TiDB"
                 continue
             try:
                 await checker.prepare()

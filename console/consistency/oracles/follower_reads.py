@@ -61,6 +61,6 @@ class FollowerReadChecker(Checker):
     async def conclude(self) -> OracleResult:
         reads = pluralize(self._read_count, "read")
         if not self._violation_count and self._read_count < MIN_TESTED_OPERATIONS:
-            raise PlatformError(f"followers answered {reads}, and {MIN_TESTED_OPERATIONS} are needed")
-        summary = f"{reads} from followers showed the newest write"
+            raise PlatformError(f"followers served {reads}; at least {MIN_TESTED_OPERATIONS} are required")
+        summary = f"{reads} from followers returned the latest write"
         return OracleResult(self.oracle, self._violation_count, self._first_violation or summary)

@@ -55,15 +55,15 @@ class ReplicaChecker(Checker):
     async def prepare(self) -> None:
         prefixes = [format_prefix(part, self._config.run) + b"ballast." for part in range(self._config.parts)]
         if not all(await asyncio.gather(*map(self._write_ballast, prefixes))):
-            raise PlatformError(f"the ballast could not be written within {WRITE_TIMEOUT_S:g} s")
+            raise PlatformError(f"timed out writing ballast data after {WRITE_TIMEOUT_S:g}s")
         for prefix in prefixes:
             checksums = await self._read_agreed(prefix, prefix + b"\xff")
             if checksums is None or len(set(checksums.values())) > 1:
-                raise PlatformError("the replicas did not agree on the ballast before the faults")
+                raise PlatformError("ballast data differed between replicas before injection")
             self._ballast[prefix] = next(iter(checksums.values()))
         # An older difference would otherwise be blamed on this run, and on every later one.
         if differences := (await self._compare_regions()).differences:
-            raise PlatformError(f"already before the faults, {differences[0]}")
+            raise PlatformError(f"before any fault, {differences[0]}")
 
     async def _write_ballast(self, prefix: bytes) -> bool:
         """Return whether all keys were written. A write may be repeated, since its value is always the same."""
@@ -82,9 +82,9 @@ class ReplicaChecker(Checker):
         if differences:
             return OracleResult(self.oracle, len(differences), differences[0])
         old_keys = sum(checksum.keys for checksum in self._ballast.values())
-        summary = f"the replicas of {pluralize(regions.equal_count, 'region')} and of {old_keys} old keys are equal"
+        summary = f"replicas match for {pluralize(regions.equal_count, 'region')} and {old_keys} preloaded keys"
         if regions.left_out_count:
-            summary += f"; {pluralize(regions.left_out_count, 'busy or silent region')} could not be compared"
+            summary += f"; skipped {pluralize(regions.left_out_count, 'busy or unresponsive region')}"
         return OracleResult(self.oracle, 0, summary)
 
     async def _compare_ballast(self) -> list[str]:
@@ -96,11 +96,9 @@ class ReplicaChecker(Checker):
             if checksums is None:
                 is_complete = False
             elif set(checksums.values()) != {written_records}:
-                differences.append(
-                    f"of {written_records.keys} keys that were written before the faults, {_describe(checksums)}"
-                )
+                differences.append(f"of {written_records.keys} keys written before the faults, {_describe(checksums)}")
         if not is_complete and not differences:
-            raise PlatformError("not every replica of the ballast gave its checksum")
+            raise PlatformError("some ballast replicas returned no checksum")
         return differences
 
     async def _compare_regions(self) -> _Comparison:

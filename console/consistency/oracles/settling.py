@@ -21,10 +21,10 @@ from .checker import Checker, OracleClients
 
 POLL_S = 1.0
 _PROBLEM_BY_CHECK = {
-    "extra-peer": "a surplus replica",
+    "extra-peer": "an extra replica",
     "learner-peer": "a learner",
-    "pending-peer": "a replica that lags behind",
-    "down-peer": "a replica that is down",
+    "pending-peer": "a lagging replica",
+    "down-peer": "a down replica",
     "miss-peer": "too few replicas",
 }
 # PD moves a leader only if its source, less 5, still leads more than its target, plus 5 (`leaderTolerantSizeRatio`).
@@ -82,11 +82,11 @@ class SettlingChecker(Checker):
                 is_stuck = self._follows_resolved and now.resolved <= first.resolved
                 # The oldest lock holds the timestamp, and the transactions of a TiDB may keep one for long.
                 if is_stuck and not (is_late and self._config.through_sql):
-                    problems.append("the resolved timestamp stands still")
+                    problems.append("the resolved timestamp is stalled")
                 if not problems:
                     return OracleResult(self.oracle, 0, self._describe_success(waited_s, is_stuck=is_stuck))
                 if is_late:
-                    return OracleResult(self.oracle, len(problems), f"after {waited_s:.0f} s, {'; '.join(problems)}")
+                    return OracleResult(self.oracle, len(problems), f"after {waited_s:.0f}s, {'; '.join(problems)}")
             await asyncio.sleep(POLL_S / self._config.speed)
 
     def _list_problems(self, now: ClusterSnapshot) -> list[str]:
@@ -107,10 +107,12 @@ class SettlingChecker(Checker):
         return problems
 
     def _describe_success(self, waited_s: float, *, is_stuck: bool) -> str:
-        resolved_text = "advances" if self._follows_resolved else "stood still before the faults, and was not judged"
+        resolved_text = (
+            "advances" if self._follows_resolved else ("was already stalled before the faults and was not evaluated")
+        )
         if is_stuck:
-            resolved_text = "was not measured: it stands still, as it does behind the lock of a transaction"
-        return f"replicas and leaders were in order after {waited_s:.0f} s; the resolved timestamp {resolved_text}"
+            resolved_text = "was not measured: it is stalled, possibly by a transaction lock"
+        return f"replicas and leaders converged after {waited_s:.0f}s; the resolved timestamp {resolved_text}"
 
     async def _take_snapshot(self) -> ClusterSnapshot:
         """Raises PlatformError."""
@@ -122,7 +124,7 @@ class SettlingChecker(Checker):
             if row["state"] not in ("Offline", "Tombstone") and not row["engine"] and isinstance(row["leaders"], int)
         }
         if not leaders:
-            raise PlatformError("PD does not list its stores")
+            raise PlatformError("failed to list stores from PD")
         if any(row["engine"] for row in stores):
             counts["learner-peer"] = await self._count_learners({row["id"] for row in stores if not row["engine"]})
         response = await self._lab.pd.request_any("GET", "/min-resolved-ts")
@@ -147,4 +149,4 @@ class SettlingChecker(Checker):
         try:
             return reduce_count(response.body)
         except ResponseError as error:
-            raise PlatformError(f"PD does not count its regions of the kind {check} ({response.failure})") from error
+            raise PlatformError(f"failed to get the {check} region count from PD ({response.failure})") from error

@@ -44,7 +44,7 @@ class TimestampChecker(Checker):
         self._live_members: set[str] = set()
         self._violation_count = 0
         self._first_violation = ""
-        self._last_failure = "no member is known"
+        self._last_failure = "no members found"
 
     async def prepare(self) -> None:
         self._cluster_id = int(self._config.cluster_id or await request_cluster_id(self._lab.pd))
@@ -75,14 +75,15 @@ class TimestampChecker(Checker):
         self._violation_count += 1
         back_s = convert_to_wall(earlier_response.timestamp) - convert_to_wall(response.timestamp)
         self._first_violation = self._first_violation or (
-            f"{response.member} gave the timestamp {response.timestamp} after {earlier_response.member} had given "
-            f"{earlier_response.timestamp}, which is {back_s:.3f} s later"
+            f"{response.member} issued timestamp {response.timestamp} after {earlier_response.member} had issued "
+            f"{earlier_response.timestamp}, which is {back_s:.3f}s later"
         )
 
     async def conclude(self) -> OracleResult:
         if not self._answer_count:
-            raise PlatformError(f"PD gave no timestamp ({self._last_failure})")
+            raise PlatformError(f"PD issued no timestamps ({self._last_failure})")
         summary = (
-            f"{pluralize(self._answer_count, 'timestamp')} of {join_words(sorted(self._live_members))} rose in order"
+            f"{pluralize(self._answer_count, 'timestamp')} from {join_words(sorted(self._live_members))} increased "
+            "monotonically"
         )
         return OracleResult(self.oracle, self._violation_count, self._first_violation or summary)

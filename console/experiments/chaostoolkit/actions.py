@@ -25,7 +25,7 @@ def inject(
     """
     del secrets
     if percent_of_peak is not None:
-        raise failed("percent_of_peak: no peak is measured here; run the file with `chaos-console experiment run`")
+        raise failed("percent_of_peak requires a measured peak; run the file with `chaos-console experiment run`")
     words = ["inject", kind, target, "--for", str(duration)]
     for name, value in (params or {}).items():
         words += ["--param", f"{name}={value}"]

@@ -26,13 +26,13 @@ def console(words: list[str], configuration: Mapping[str, Any] | None, ok: tuple
             command, capture_output=True, text=True, timeout=DEADLINE_S, check=False, env=build_own_environment()
         )
     except subprocess.TimeoutExpired as error:
-        raise failed(f"{words[0]}: no end within {DEADLINE_S:g} s") from error
+        raise failed(f"{words[0]}: timed out after {DEADLINE_S:g}s") from error
     if result.returncode not in ok:
         raise failed(result.stderr.strip() or f"{words[0]}: exit code {result.returncode}")
     try:
         return json.loads(result.stdout)
     except ValueError as error:
-        raise failed(f"{words[0]}: no JSON: {result.stdout[:200]!r}") from error
+        raise failed(f"{words[0]}: invalid JSON: {result.stdout[:200]!r}") from error
 
 
 def failed(message: str) -> Exception:

@@ -57,4 +57,4 @@ def _read_measure(name: str, configuration: Configuration) -> float:
         value = _read_status(configuration)["measured"].get(name)
         if value is not None:
             return float(value)
-    raise failed(f"{name} could not be measured, at {LOOKS} looks")
+    raise failed(f"failed to measure {name} after {LOOKS} attempts")

@@ -1,6 +1,6 @@
 title: "How far does one loss reach"
 description: >-
-  The same loss as N-1, with the measure as the point: which components really deviated.
+  Measures the blast radius of an N-1 failure: which components actually deviate.
 tags: [tikv, blast-radius]
 contributions: {availability: high, reliability: medium}
 configuration: {}
@@ -39,8 +39,7 @@ extensions:
     scope: blast-radius
     target_component: tikv0
     hypothesis: >-
-      When a store is cut off from its peers, the system should show no deviation beyond it and the
-      client.
+      When a store is partitioned from its peers, the system should show no impact beyond that store and the client.
     environment: test
     blast_radius: {max_targets: 1}
     duration: 35

@@ -1,7 +1,7 @@
 title: "Stale reads are caught (meant to be rejected)"
 description: >-
-  While a store is cut off, the clients of the consistency check let followers answer from their own data.
-  A healthy TiKV then returns old values, without harm: the rejection shows that the check can fail.
+  The consistency check uses stale follower reads while a store is partitioned. A healthy TiKV harmlessly returns
+  stale values, so the rejection proves that the check can fail.
 tags: [tikv, consistency]
 contributions: {availability: high, reliability: medium}
 configuration: {}
@@ -40,8 +40,7 @@ extensions:
     scope: db-failure
     target_component: store-with-most-leaders
     hypothesis: >-
-      When a store is cut off and followers may answer from their own data, the system should answer no
-      read with an old value.
+      When a store is partitioned and followers may serve local data, the system should serve no stale reads.
     environment: test
     blast_radius: {max_targets: 1}
     duration: 30

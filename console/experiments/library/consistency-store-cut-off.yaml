@@ -1,7 +1,7 @@
 title: "Nothing is lost while a store is cut off"
 description: >-
-  Clients of the consistency check read and write keys of their own while a store cannot reach the others.
-  Its leaders must stop answering before new ones take writes.
+  The consistency check reads and writes dedicated keys while a store is partitioned. Its leaders must stop serving
+  before new leaders accept writes.
 tags: [tikv, consistency]
 contributions: {availability: high, reliability: medium}
 configuration: {}
@@ -40,8 +40,8 @@ extensions:
     scope: db-failure
     target_component: store-with-most-leaders
     hypothesis: >-
-      When a store is cut off from the other stores, the system should lose no acknowledged write and
-      answer no read with an old value.
+      When a store is partitioned from the other stores, the system should lose no acknowledged writes and serve no
+      stale reads.
     environment: test
     blast_radius: {max_targets: 1}
     duration: 40

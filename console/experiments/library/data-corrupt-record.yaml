@@ -1,6 +1,6 @@
 title: "A record that was damaged"
 description: >-
-  One of eight canary records is overwritten behind the back of its checksum. Only records of our own are touched.
+  Overwrites one of eight canary records without updating its checksum. Only canary records are modified.
 tags: [tikv, data]
 contributions: {availability: high, reliability: medium}
 configuration: {}
@@ -39,7 +39,7 @@ extensions:
     scope: service-degradation
     target_component: load
     hypothesis: >-
-      When a record is damaged, the system should have its checksum tell, and give back what is written anew.
+      When a record is corrupted, the system should detect it by checksum and return the rewritten value.
     environment: test
     blast_radius: {max_targets: 1}
     duration: 20

@@ -1,6 +1,6 @@
 title: "Two stores at one address"
 description: >-
-  A second store with an empty folder says that it is reached where a first one is, as a copied configuration does.
+  A second store starts with an empty data directory and an existing store's address, as with a copied config file.
 tags: [tikv, data]
 contributions: {availability: high, reliability: medium}
 configuration: {}
@@ -39,7 +39,7 @@ extensions:
     scope: service-degradation
     target_component: random
     hypothesis: >-
-      When a second store claims the address of a first, the system should refuse it and serve as before.
+      When a second store claims an address in use, the system should reject it and serve normally.
     environment: test
     blast_radius: {max_targets: 1}
     duration: 20

@@ -1,6 +1,6 @@
 title: "A store without its label"
 description: >-
-  PD forgets the label by which it tells a store from the others. No data is moved.
+  Removes a store's identifying label from PD. No data is moved.
 tags: [tikv, data, scheduling]
 contributions: {availability: high, reliability: medium}
 configuration: {}
@@ -39,7 +39,7 @@ extensions:
     scope: service-degradation
     target_component: random
     hypothesis: >-
-      When the label of a store is missing, the system should serve as before and know it again afterwards.
+      When a store label is missing, the system should serve normally and have the label after the revert.
     environment: test
     blast_radius: {max_targets: 1}
     duration: 20

@@ -1,7 +1,7 @@
 title: "Nothing written is lost when a leader crashes"
 description: >-
-  Checksummed records are written before the crash of the store with most leaders and read after it.
-  Only records of our own are touched.
+  Writes checksummed canary records, crashes the store with the most leaders, and reads them back. Only canary
+  records are modified.
 tags: [tikv, data]
 contributions: {availability: high, reliability: medium}
 configuration: {}
@@ -40,8 +40,7 @@ extensions:
     scope: db-failure
     target_component: store-with-most-leaders
     hypothesis: >-
-      When the store with most leaders crashes, the system should keep every record that was acknowledged
-      before.
+      When the store with the most leaders crashes, the system should keep every acknowledged record.
     environment: test
     blast_radius: {max_targets: 1}
     duration: 30

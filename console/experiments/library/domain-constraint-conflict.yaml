@@ -1,6 +1,6 @@
 title: "A placement rule that cannot be kept"
 description: >-
-  PD is asked for one replica more than there are stores, in a rule group of our own. No data is moved.
+  A dedicated PD rule group requests one more replica than there are stores. No data is moved.
 tags: [tikv, domain, scheduling]
 contributions: {availability: high, reliability: medium}
 configuration: {}
@@ -39,8 +39,8 @@ extensions:
     scope: service-degradation
     target_component: pd-leader
     hypothesis: >-
-      When a placement rule asks for more replicas than there are stores, the system should serve as before and
-      place its regions as before once the rule is gone.
+      When a placement rule requires more replicas than there are stores, the system should serve normally and
+      restore placement once the rule is removed.
     environment: test
     blast_radius: {max_targets: 1}
     duration: 30

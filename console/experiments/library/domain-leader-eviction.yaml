@@ -1,6 +1,6 @@
 title: "All leaders leave a store"
 description: >-
-  Leaders are evicted from one store, as before a maintenance.
+  Evicts leaders from one store, as before maintenance.
 tags: [tikv, domain, scheduling]
 contributions: {availability: high, reliability: medium}
 configuration: {}

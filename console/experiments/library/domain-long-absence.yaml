@@ -1,6 +1,7 @@
 title: "A store that misses more than the logs keep"
 description: >-
-  A store is dead while the others keep short Raft logs, so it has to catch up by snapshots. The revert counts them.
+  A store is down while the others truncate their Raft logs, so it must catch up from snapshots. The revert counts
+  them.
 tags: [tikv, domain, snapshots]
 contributions: {availability: high, reliability: medium}
 configuration: {}
@@ -39,7 +40,8 @@ extensions:
     scope: recovery-time
     target_component: tikv2
     hypothesis: >-
-      When a store returns after the leaders have dropped their logs, the system should bring it up to date without a crash.
+      When a store returns after the leaders have truncated their logs, the system should catch it up without a
+      crash.
     environment: test
     blast_radius: {max_targets: 1}
     duration: 60

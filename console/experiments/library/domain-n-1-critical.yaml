@@ -1,7 +1,6 @@
 title: "N-1: the most critical store is removed"
 description: >-
-  The store that leads most regions is killed: the others must take its share without being
-  overloaded.
+  Kills the store with the most leaders. The others must absorb its traffic without overloading.
 tags: [tikv, domain, n-1, most-critical]
 contributions: {availability: high, reliability: medium}
 configuration: {}
@@ -40,8 +39,8 @@ extensions:
     scope: blast-radius
     target_component: store-with-most-leaders
     hypothesis: >-
-      When the store with most leaders is killed, the system should give every region a leader again, move
-      data for less than 60 seconds, keep each store below 80 % CPU and harm no other component.
+      When the store with the most leaders is killed, the system should elect a leader for every region, rebalance
+      in under 60s, keep each store below 80% CPU and affect no other component.
     environment: test
     blast_radius: {max_targets: 1}
     duration: 45

@@ -1,6 +1,6 @@
 title: "N-1: one store is removed"
 description: >-
-  Single absence: one store, by chance, is killed; the others cover for it.
+  Single failure: a random store is killed and the others take over.
 tags: [tikv, domain, n-1]
 contributions: {availability: high, reliability: medium}
 configuration: {}

@@ -1,7 +1,6 @@
 title: "N-2: two stores are removed"
 description: >-
-  Two of three stores are frozen at once: a majority is gone, and the hypothesis says so. What is
-  tested is that everything comes back.
+  Pauses two of three stores simultaneously. Quorum loss is expected; the experiment tests for full recovery.
 tags: [tikv, domain, n-2]
 contributions: {availability: high, reliability: medium}
 configuration: {}
@@ -40,8 +39,8 @@ extensions:
     scope: blast-radius
     target_component: n-2
     hypothesis: >-
-      When two of three stores freeze, the system should stop rather than answer wrongly, and should come
-      back to steady state within two minutes of the revert.
+      When two of three stores are paused, the system should stall rather than return wrong data, and return to
+      steady state within two minutes of the revert.
     environment: test
     blast_radius: {max_targets: 2}
     duration: 25

@@ -39,7 +39,7 @@ extensions:
     scope: recovery-time
     target_component: store-with-most-leaders
     hypothesis: >-
-      When a store has to give up its leaders, the system should place them anew within 60 seconds.
+      When a store's leaders are evicted, the system should transfer them within 60 seconds.
     environment: test
     blast_radius: {max_targets: 1}
     duration: 130

@@ -1,7 +1,7 @@
 title: "PD repairs the replicas of a lost store"
 description: >-
-  A store stops for five minutes. PD and the other stores take it for down after 40 seconds instead of 30 minutes, for this run
-  only. It needs a fourth store. Let it last longer if the store holds more than 100 replicas.
+  Stops a store for 5min. For this run only, PD and the other stores mark it down after 40s instead of 30min.
+  Requires a fourth store. Increase the duration if the store holds more than 100 replicas.
 tags: [tikv, domain, scheduling]
 contributions: {availability: high, reliability: medium}
 configuration: {}
@@ -40,7 +40,8 @@ extensions:
     scope: recovery-time
     target_component: store-with-most-leaders
     hypothesis: >-
-      When a store stays away until PD calls it Down, the system should place all of its replicas on other stores, and go on serving.
+      When PD reports a stopped store as Down, the system should rebuild all of its replicas on other stores and
+      keep serving.
     environment: test
     blast_radius: {max_targets: 1}
     duration: 300

@@ -1,6 +1,6 @@
 title: "A rolling restart of all stores"
 description: >-
-  Planned maintenance: each store in turn, the next only when the one before is well.
+  Planned maintenance: restarts one store at a time, waiting for each to be healthy.
 tags: [tikv, domain, planned]
 contributions: {availability: high, reliability: medium}
 configuration: {}

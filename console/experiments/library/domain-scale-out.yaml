@@ -1,6 +1,6 @@
 title: "A store that joins and leaves"
 description: >-
-  A further store joins and gets replicas. The revert takes it out in order, until it is a tombstone.
+  A new store joins and receives replicas. The revert decommissions it gracefully until it is Tombstone.
 tags: [tikv, domain, membership]
 contributions: {availability: high, reliability: medium}
 configuration: {}
@@ -39,7 +39,7 @@ extensions:
     scope: recovery-time
     target_component: tikv2
     hypothesis: >-
-      When a store joins and leaves again, the system should move replicas both ways and serve as before.
+      When a store joins and then leaves, the system should move replicas both ways and serve normally.
     environment: test
     blast_radius: {max_targets: 1}
     duration: 45

@@ -1,6 +1,6 @@
 title: "Rebalancing with scheduling stopped"
 description: >-
-  The solver of placement is stopped: nothing moves, nothing should need to; afterwards peers are as even as before.
+  Stops PD scheduling. No replicas move or should need to, and peers remain balanced afterward.
 tags: [tikv, domain, scheduling]
 contributions: {availability: high, reliability: medium}
 configuration: {}
@@ -39,7 +39,7 @@ extensions:
     scope: recovery-time
     target_component: pd-leader
     hypothesis: >-
-      When scheduling is stopped, the system should serve as before, since placement needs no change in
+      When scheduling is stopped, the system should serve normally, since placement needs no change in
       steady state.
     environment: test
     blast_radius: {max_targets: 1}

@@ -1,6 +1,6 @@
 title: "The hottest store is removed"
 description: >-
-  The store that most requests are for, by PD's count of them, is frozen: the one whose loss spreads furthest.
+  Pauses the store with the most requests according to PD, whose failure has the widest impact.
 tags: [tikv, domain, super-spreader]
 contributions: {availability: high, reliability: medium}
 configuration: {}
@@ -39,8 +39,7 @@ extensions:
     scope: blast-radius
     target_component: hottest-store
     hypothesis: >-
-      When the hottest store freezes, the system should detect it within five seconds and serve again from
-      the others.
+      When the hottest store is paused, the system should detect it within five seconds and fail over to the others.
     environment: test
     blast_radius: {max_targets: 1}
     duration: 40

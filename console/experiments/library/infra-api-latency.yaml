@@ -1,6 +1,6 @@
 title: "A store that answers 100 ms late"
 description: >-
-  Everything a store sends is delayed. Nothing is down, everything that touches it is slow.
+  Delays a store's outbound traffic. Nothing is down, but every request to it is slow.
 tags: [tikv, infrastructure, latency]
 contributions: {availability: high, reliability: medium}
 configuration: {}
@@ -39,8 +39,8 @@ extensions:
     scope: service-degradation
     target_component: store-with-most-leaders
     hypothesis: >-
-      When one store answers 100 ms late, the system should keep every region available and lose no
-      operation.
+      When one store has 100ms of added latency, the system should keep every region available and lose no
+      operations.
     environment: test
     blast_radius: {max_targets: 1}
     duration: 30

@@ -1,6 +1,6 @@
 title: "A store that starves for CPU"
 description: >-
-  A store may use a tenth of a core: it still answers, late.
+  Limits a store to 0.1 CPU cores. It still responds, slowly.
 tags: [tikv, infrastructure, resource]
 contributions: {availability: high, reliability: medium}
 configuration: {}
@@ -39,7 +39,7 @@ extensions:
     scope: service-degradation
     target_component: store-with-most-leaders
     hypothesis: >-
-      When a store may use a tenth of one core, the system should stay available with every region led.
+      When a store is limited to 0.1 CPU cores, the system should stay available with a leader for every region.
     environment: test
     blast_radius: {max_targets: 1}
     duration: 30

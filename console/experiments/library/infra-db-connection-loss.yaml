@@ -1,7 +1,7 @@
 title: "Losing a store from the network for 30 seconds"
 description: >-
-  A store is cut off from everybody, as when a database connection is lost: clients reconnect to the
-  new leaders, and the store is taken back when it returns.
+  Fully partitions a store to simulate a lost database connection. Clients reconnect to the new leaders, and the
+  store rejoins afterward.
 tags: [tikv, infrastructure, network]
 contributions: {availability: high, reliability: medium}
 configuration: {}
@@ -40,8 +40,8 @@ extensions:
     scope: db-failure
     target_component: store-with-most-leaders
     hypothesis: >-
-      When a store is cut off from all its networks for 30 seconds, the system should elect new leaders
-      and serve at least half of its throughput in the second half of the fault.
+      When a store is fully partitioned for 30 seconds, the system should elect new leaders and serve at least half
+      of its throughput in the second half of the fault.
     environment: test
     blast_radius: {max_targets: 1}
     duration: 30

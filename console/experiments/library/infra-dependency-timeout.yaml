@@ -1,7 +1,7 @@
 title: "A PD follower that hangs"
 description: >-
-  A dependency that accepts connections and never answers is worse than one that is gone. A PD
-  follower hangs; nothing that serves data may wait for it.
+  A dependency that accepts connections but never responds is worse than one that is down. A PD follower hangs; the
+  data plane must not block on it.
 tags: [tikv, infrastructure, timeout]
 contributions: {availability: high, reliability: medium}
 configuration: {}
@@ -40,7 +40,7 @@ extensions:
     scope: dependency
     target_component: pd-follower
     hypothesis: >-
-      When a PD follower hangs, the system should go on serving with at least 80 % of its throughput.
+      When a PD follower hangs, the system should keep at least 80% of its throughput.
     environment: test
     blast_radius: {max_targets: 1}
     duration: 30

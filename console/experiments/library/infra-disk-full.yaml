@@ -1,6 +1,6 @@
 title: "A store whose volume fills up"
 description: >-
-  A file of ours takes space on the data volume of a store; it is removed exactly.
+  Writes a filler file to a store's data volume. The revert removes only that file.
 tags: [tikv, infrastructure, disk]
 contributions: {availability: high, reliability: medium}
 configuration: {}
@@ -39,7 +39,7 @@ extensions:
     scope: db-failure
     target_component: tikv2
     hypothesis: >-
-      When a gigabyte of a store's volume is taken, the system should serve as before.
+      When a gigabyte of a store's volume is filled, the system should serve normally.
     environment: test
     blast_radius: {max_targets: 1}
     duration: 30

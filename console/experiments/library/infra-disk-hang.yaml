@@ -1,6 +1,7 @@
 title: "A store whose disk hangs"
 description: >-
-  No write of a store reaches its disk. From TiKV 8.5.7 on it ends itself after 60 s, which is expected; the revert starts it again.
+  Blocks all disk writes on a store. TiKV 8.5.7 and later exits after 60s, which is expected; the revert restarts
+  it.
 tags: [tikv, infrastructure, disk]
 contributions: {availability: high, reliability: medium}
 configuration: {}
@@ -39,7 +40,7 @@ extensions:
     scope: db-failure
     target_component: tikv2
     hypothesis: >-
-      When the disk of a store hangs, the system should elect other leaders and go on serving.
+      When a store's disk hangs, the system should elect new leaders and keep serving.
     environment: test
     blast_radius: {max_targets: 1}
     duration: 75

@@ -1,6 +1,6 @@
 title: "A store that cannot resolve names"
 description: >-
-  Name resolution fails for one store; what is connected stays connected.
+  DNS resolution fails for one store; existing connections stay open.
 tags: [tikv, infrastructure, network]
 contributions: {availability: high, reliability: medium}
 configuration: {}
@@ -39,7 +39,7 @@ extensions:
     scope: dependency
     target_component: tikv1
     hypothesis: >-
-      When a store cannot resolve names, the system should serve over the connections it has.
+      When a store cannot resolve names, the system should serve over existing connections.
     environment: test
     blast_radius: {max_targets: 1}
     duration: 30

@@ -1,7 +1,6 @@
 title: "A store with far too little memory"
 description: >-
-  The memory limit of a store falls below what it needs; the kernel may kill it, and the others take
-  over.
+  Lowers a store's memory limit below what it needs. It may be OOM-killed, and the others take over.
 tags: [tikv, infrastructure, resource]
 contributions: {availability: high, reliability: medium}
 configuration: {}
@@ -40,8 +39,8 @@ extensions:
     scope: service-degradation
     target_component: tikv1
     hypothesis: >-
-      When the memory of a store is limited to 128 MB, the system should elect new leaders for whatever it
-      led and come back to steady state after the revert.
+      When a store's memory is limited to 128 MB, the system should elect new leaders for its regions and return to
+      steady state after the revert.
     environment: test
     blast_radius: {max_targets: 1}
     duration: 30

@@ -1,6 +1,6 @@
 title: "A store behind a bad link"
 description: >-
-  A third of the packets of a store are lost. Connections live, retransmissions make them slow.
+  Drops 30% of a store's packets. Connections stay open, but retransmissions slow them down.
 tags: [tikv, infrastructure, network]
 contributions: {availability: high, reliability: medium}
 configuration: {}
@@ -39,8 +39,7 @@ extensions:
     scope: service-degradation
     target_component: tikv0
     hypothesis: >-
-      When a store loses 30 % of its packets, the system should keep a leader for at least nine regions in
-      ten.
+      When a store loses 30% of its packets, the system should keep a leader for at least 90% of regions.
     environment: test
     blast_radius: {max_targets: 1}
     duration: 30

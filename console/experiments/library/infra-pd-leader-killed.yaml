@@ -1,6 +1,6 @@
 title: "The PD leader is killed"
 description: >-
-  The control plane loses its leader; another member is elected, and the data plane goes on meanwhile.
+  Kills the PD leader. Another member is elected while the data plane keeps serving.
 tags: [tikv, infrastructure, pd]
 contributions: {availability: high, reliability: medium}
 configuration: {}
@@ -39,7 +39,7 @@ extensions:
     scope: dependency
     target_component: pd-leader
     hypothesis: >-
-      When the PD leader is killed, the system should elect another one and serve at least 70 % of its
+      When the PD leader is killed, the system should elect another one and serve at least 70% of its
       throughput in the second half of the fault.
     environment: test
     blast_radius: {max_targets: 1}

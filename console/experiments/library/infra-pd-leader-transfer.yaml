@@ -1,6 +1,6 @@
 title: "PD leadership moves"
 description: >-
-  The leader of PD resigns in good order.
+  The PD leader resigns gracefully.
 tags: [tikv, infrastructure, pd]
 contributions: {availability: high, reliability: medium}
 configuration: {}
@@ -39,7 +39,7 @@ extensions:
     scope: recovery-time
     target_component: pd-leader
     hypothesis: >-
-      When PD leadership is transferred, the system should serve as before within seconds.
+      When PD leadership is transferred, the system should serve normally within seconds.
     environment: test
     blast_radius: {max_targets: 1}
     duration: 20

@@ -1,6 +1,6 @@
 title: "A hot region"
 description: >-
-  A second client asks for a few keys only.
+  A second client requests only a few keys.
 tags: [tikv, load]
 contributions: {availability: high, reliability: medium}
 configuration: {}
@@ -39,8 +39,7 @@ extensions:
     scope: load
     target_component: load
     hypothesis: >-
-      When a few keys get most of the load, the system should keep every region led and go back to normal
-      afterwards.
+      When a few keys get most of the load, the system should keep a leader for every region and recover afterward.
     environment: test
     blast_radius: {max_targets: 1}
     duration: 30

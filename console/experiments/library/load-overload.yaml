@@ -39,8 +39,8 @@ extensions:
     scope: load
     target_component: load
     hypothesis: >-
-      When a second client brings far more load, the system should go on serving the first one and be back
-      to normal when it leaves.
+      When a second client adds heavy load, the system should keep serving the first client and recover when the
+      load stops.
     environment: test
     blast_radius: {max_targets: 1}
     duration: 30

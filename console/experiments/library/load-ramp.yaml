@@ -1,7 +1,7 @@
 title: "Up to 95 % of what the cluster can do"
 description: >-
-  The most that all clients together get done is measured; then the load goes up in steps, each a share of
-  it, the step before put back first.
+  Measures peak throughput across all clients, then ramps the load in percentages of that peak, reverting each step
+  before the next.
 tags: [tikv, load]
 contributions: {availability: high, reliability: medium}
 configuration: {}
@@ -85,8 +85,8 @@ extensions:
     scope: load
     target_component: load
     hypothesis: >-
-      When the load rises to 80, 85, 90 and 95 % of the measured peak, the system should go on answering every
-      operation within 50 ms on average, and be back to normal when the load falls.
+      When the load rises to 80, 85, 90 and 95% of the measured peak, the system should serve every operation with a
+      mean latency within 50ms, and recover when the load drops.
     environment: test
     blast_radius: {max_targets: 1}
     duration: 60

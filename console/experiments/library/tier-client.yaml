@@ -1,7 +1,6 @@
 title: "Each tier: client"
 description: >-
-  Defence in depth, last tier: the client is frozen. The cluster is well, and nobody may say
-  otherwise.
+  Defense in depth, last tier: the client is paused. The cluster must still be reported as healthy.
 tags: [tikv, tier, client]
 contributions: {availability: high, reliability: medium}
 configuration: {}
@@ -40,8 +39,7 @@ extensions:
     scope: service-degradation
     target_component: load
     hypothesis: >-
-      When the client freezes, the system should be found healthy: no store and no PD member may be
-      blamed.
+      When the client is paused, the system should be reported as healthy, with no store or PD member blamed.
     environment: test
     blast_radius: {max_targets: 1}
     duration: 25

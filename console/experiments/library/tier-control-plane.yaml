@@ -1,6 +1,6 @@
 title: "Each tier: control plane"
 description: >-
-  Defence in depth, first tier: a PD member is stopped in good order.
+  Defense in depth, first tier: a PD member shuts down gracefully.
 tags: [tikv, tier]
 contributions: {availability: high, reliability: medium}
 configuration: {}
@@ -39,7 +39,7 @@ extensions:
     scope: dependency
     target_component: pd-follower
     hypothesis: >-
-      When a PD member is stopped, the system should keep a PD majority and serve as before.
+      When a PD member is stopped, the system should keep PD quorum and serve normally.
     environment: test
     blast_radius: {max_targets: 1}
     duration: 25

@@ -1,6 +1,6 @@
 title: "Each tier: storage"
 description: >-
-  Defence in depth, second tier: a store is stopped in good order.
+  Defense in depth, second tier: a store shuts down gracefully.
 tags: [tikv, tier]
 contributions: {availability: high, reliability: medium}
 configuration: {}

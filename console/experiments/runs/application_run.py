@@ -104,7 +104,7 @@ def _build_run(record: TrialRecord, trial: FaultTrial, scratch: ScratchRecord | 
     seen = () if timer is None else tuple((lane, t - timer.zero) for lane, t in timer.lanes if t is not None)
     command = ["chaos-console app test --only", trial.fault, *list_cluster_options(harness, scratch)]
     targets = tuple(sorted(each.component for each in record.injections))
-    stall = f"The application stalled for {trial.longest_stall_s:.0f} s"
+    stall = f"The app stalled for {trial.longest_stall_s:.0f}s"
     return Run(
         id=record.run_id,
         experiment=_build_experiment(record, trial, application.within),
@@ -122,7 +122,7 @@ def _build_run(record: TrialRecord, trial: FaultTrial, scratch: ScratchRecord | 
         deviated=tuple(sorted({name for sample in record.samples for name in sample.deviating})),
         detection_s=min((seconds for _, seconds in seen), default=None),
         seen=seen,
-        unexpected=tuple(f"the application printed: {line}" for line in (*trial.panics, *trial.output)),
+        unexpected=tuple(f"app output: {line}" for line in (*trial.panics, *trial.output)),
         advice=tuple(list_advice([trial])),
         reverts=tuple(f"{r.kind} on {r.component}: {r.outcome.value}, {r.detail}" for r in record.reverts),
         steady_before=True,
@@ -137,10 +137,10 @@ def _build_run(record: TrialRecord, trial: FaultTrial, scratch: ScratchRecord | 
 
 def _build_experiment(record: TrialRecord, trial: FaultTrial, within_s: float) -> Experiment:
     title = f"Application: {record.fault.title}"
-    hypothesis = f"The application serves again within {within_s:g} s of the cluster."
+    hypothesis = f"The app recovers within {within_s:g}s of the cluster."
     return Experiment(
         title=title,
-        description="Played by `chaos-console app test`.",
+        description="Run by `chaos-console app test`.",
         type="application",
         target=trial.target,
         hypothesis=hypothesis,
@@ -166,5 +166,5 @@ def _build_lag_verdict(trial: FaultTrial, within_s: float) -> CriterionVerdict:
     meaning = CRITERION_METRICS[LAG_METRIC].help
     if trial.verdict is Survival.NOT_JUDGED or trial.lag_s is None:
         return CriterionVerdict(criterion, "not measured", None, meaning)
-    actual = f"{trial.lag_s:g} s{' or more' if trial.application_back_s is None else ''}"
+    actual = f"{trial.lag_s:g}s{' or more' if trial.application_back_s is None else ''}"
     return CriterionVerdict(criterion, actual, trial.verdict is Survival.SURVIVED, meaning)

@@ -72,7 +72,7 @@ class ApplicationTest:
             lambda: self._is_calm(ready_at, CALM_S) or bool(self._application.end), MAX_RECOVERY_S
         )
         if not is_serving(self._application):
-            raise await session.application.explain_failure("its probes keep failing without any fault")
+            raise await session.application.explain_failure("its probes keep failing with no active fault")
 
     async def play_faults(self, faults: Sequence[ApplicationFault], *, is_chosen: bool) -> AsyncIterator[FaultTrial]:
         """Yield the row of each fault. Raises StorageError and OSError.
@@ -87,7 +87,7 @@ class ApplicationTest:
                 trial = FaultTrial(fault.name, Survival.NOT_PLAYED, self._stop_reason)
             elif fault.needs_scratch and scratch is None:
                 trial = FaultTrial(
-                    fault.name, Survival.NOT_PLAYED, "it needs a scratch lab", refused=RefusalCode.UNAVAILABLE
+                    fault.name, Survival.NOT_PLAYED, "requires a scratch lab", refused=RefusalCode.UNAVAILABLE
                 )
             else:
                 trial = await self._play_fault(fault)
@@ -114,7 +114,7 @@ class ApplicationTest:
         since = session.now() - CALM_S
         await self._harness.wait_until(lambda: not self._find_unsteadiness(since), MAX_RECOVERY_S)
         if reason := self._find_unsteadiness(since):
-            raise _InconclusiveError(f"nothing was injected, because {reason}")
+            raise _InconclusiveError(f"nothing was injected because {reason}")
 
     def _find_unsteadiness(self, since: float) -> str:
         cluster = self._session.cluster
@@ -122,10 +122,10 @@ class ApplicationTest:
         if unwell:
             return f"{unwell[0].name} is {unwell[0].condition.label}: {unwell[0].why}"
         if cluster.reads.pause_reason:
-            return f"the console cannot tell whether the cluster serves: {cluster.reads.pause_reason}"
+            return f"cluster availability is unknown: {cluster.reads.pause_reason}"
         if self._measure_service(since) < CALM_S:
-            return "the cluster does not serve steadily"
-        return "" if is_serving(self._application) else "the application does not serve steadily"
+            return "the cluster is unstable"
+        return "" if is_serving(self._application) else "the app is unstable"
 
     async def _run_trial(self, fault: ApplicationFault, record: TrialRecord) -> FaultTrial:
         session = self._session
@@ -143,7 +143,7 @@ class ApplicationTest:
             injected = Period(began, session.now())
             record.begin_revert()
 
-        cycle = await self._harness.run_fault(self._build_request(fault), hold, "its test has ended")
+        cycle = await self._harness.run_fault(self._build_request(fault), hold, "test finished")
         if isinstance(cycle, Refusal):
             return await self._refuse(fault, cycle)
         record.end_revert(cycle.reverts)
@@ -152,7 +152,7 @@ class ApplicationTest:
             self._stop_reason = f"the revert of {fault.name} is {rollback.value}"
             doubt = doubt or self._stop_reason
         elif not await self._watch_recovery(lambda: False):
-            doubt = doubt or "the cluster itself was not seen to serve steadily after the revert"
+            doubt = doubt or "cluster recovery was not observed after the revert"
         trial = evaluate_trial(fault, session.cluster, injected, doubt)
         return replace(
             trial,
@@ -181,7 +181,7 @@ class ApplicationTest:
         """Return the row of a fault that was not injected. One that has failed halfway is reverted."""
         if refusal.code != RefusalCode.NOT_APPLIED:
             return FaultTrial(fault.name, Survival.NOT_PLAYED, refusal.reason, refused=refusal.code)
-        reverts = await self._session.operations.revert_all("the fault has failed", disarm=False)
+        reverts = await self._session.operations.revert_all("injection failed", disarm=False)
         return FaultTrial(fault.name, Survival.NOT_JUDGED, refusal.reason, rollback=find_worst_outcome(reverts))
 
     async def _hold_fault(self, fault: ApplicationFault, injections: Sequence[Injection], record: TrialRecord) -> None:
@@ -196,15 +196,15 @@ class ApplicationTest:
             return
         has_failed_over = await self._watch_recovery(has_ended)
         if has_ended():
-            raise _InconclusiveError("the fault was reverted before the test had ended")
+            raise _InconclusiveError("the fault was reverted before the test finished")
         if not has_failed_over:
-            raise _InconclusiveError("the cluster itself was not seen to serve steadily under the fault")
+            raise _InconclusiveError("cluster recovery was not observed during the fault")
         record.add_mark(RunEvent.FAILED_OVER, self._describe_application())
 
     def _describe_application(self) -> str:
         if self._application.end:
-            return f"the cluster serves, and the application has ended with {self._application.end}"
-        return f"the cluster serves, and the application does {'too' if is_serving(self._application) else 'not'}"
+            return f"cluster available; app exited with {self._application.end}"
+        return f"cluster available; app {'available' if is_serving(self._application) else 'still down'}"
 
     async def _watch_recovery(self, is_stopped: Callable[[], bool]) -> bool:
         """Wait until the cluster has served for long enough to judge the application. Returns whether it has."""
@@ -234,14 +234,14 @@ class ApplicationTest:
         if is_serving(self._application) or self._stop_reason:
             return trial
         if not session.application.can_restart:
-            self._stop_reason = "the application is stuck, and the console can restart only a program after `--`"
+            self._stop_reason = "the app is stuck, and the console can only restart a command given after `--`"
             return trial
-        self._report("control", "the application is started anew")
+        self._report("control", "restarting the app")
         began = session.now()
         try:
             await session.application.start_anew()
         except NotReadyError as error:
             self._stop_reason = f"after {trial.fault}, {error}"
             verdict = Survival.NOT_JUDGED if trial.verdict is Survival.NEVER else trial.verdict
-            return replace(trial, verdict=verdict, control="a new process does not work either")
-        return replace(trial, control=f"a new process works at once, within {format_duration(session.now() - began)}")
+            return replace(trial, verdict=verdict, control="a restarted process also fails")
+        return replace(trial, control=f"a restarted process works within {format_duration(session.now() - began)}")

@@ -86,7 +86,7 @@ async def store_campaign(harness: RunHarness, planned_campaign: Campaign, option
         began_wall=began,
         ended_wall=None,
         state=CampaignState.INTERRUPTED,  # until `CampaignRunner.run` starts it, a moment later
-        reason="it was not started",
+        reason="not started",
     )
     items = tuple(
         replace(i, experiment=replace(i.experiment, raw=remove_inline_secrets(i.experiment.raw)))
@@ -137,7 +137,7 @@ class CampaignRunner:
     async def run(self) -> CampaignState:
         """Run the campaign until it ends or must stop. Raises CampaignError, StorageError."""
         if other_holder := await campaigns.claim_campaign(self.harness.db, self.id, self._holder_name):
-            raise CampaignError(f"campaign {self.id} is being carried out by {other_holder}")
+            raise CampaignError(f"campaign {self.id} is already being run by {other_holder}")
         main = asyncio.current_task()
         assert main is not None
         beat = asyncio.create_task(self._keep_lease(main), name="campaign")
@@ -209,9 +209,9 @@ class CampaignRunner:
         latest = {i.seq: i for i in await campaigns.list_items(self.harness.db, self.id)}
         for item in latest.values():
             if item.state is ItemState.RUNNING:
-                reason = "interrupted: its process ended before the campaign did"
+                reason = "interrupted: the process exited before the campaign finished"
                 await campaigns.end_item(self.harness.db, self.id, item, ItemState.STOPPED, reason)
-                self.listener.on_message(f"{item.label}: {reason}; run {item.run or 'not begun'}; it is run again")
+                self.listener.on_message(f"{item.label}: {reason}; run {item.run or 'not started'}; rerunning")
             if item.state in (ItemState.RUNNING, ItemState.STOPPED):
                 await campaigns.plan_retry(self.harness.db, self.id, item)
 
@@ -300,7 +300,9 @@ def restore_experiment(item: StoredItem) -> Experiment:
             item.raw, item.raw if REDACTED_TEXT not in str(item.raw) else read_document(Path(item.source)).data
         )
     except (ReadingError, KeyError, TypeError) as error:
-        raise CampaignError(f"{item.label} can no longer be run: its secrets are not in its file: {error}") from error
+        raise CampaignError(
+            f"{item.label} can no longer be run: its secrets are missing from its file: {error}"
+        ) from error
     result = check_experiment(ExperimentDocument(item.source, raw))
     if isinstance(result, Experiment):
         return result

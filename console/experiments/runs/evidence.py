@@ -43,11 +43,11 @@ async def collect_evidence(lab: Lab, involved_components: Collection[str]) -> Ev
     try:
         instances = [instance for instance in await lab.list_reachable() if instance.role in SERVER_ROLES]
     except PlatformError as error:
-        return Evidence({}, {}, gaps=(f"all settings and logs ({error})",))
+        return Evidence({}, {}, gaps=(f"all configs and logs ({error})",))
     instances.sort(key=lambda each: each.service not in involved_components)
     gaps: list[str] = []
     if len(instances) > MAX_SERVERS:
-        gaps.append(f"the settings and logs of {len(instances) - MAX_SERVERS} further servers")
+        gaps.append(f"configs and logs of {len(instances) - MAX_SERVERS} more servers")
     settings = {}
     logs = {}
     for instance in instances[:MAX_SERVERS]:
@@ -55,11 +55,11 @@ async def collect_evidence(lab: Lab, involved_components: Collection[str]) -> Ev
             async with asyncio.timeout(READ_TIMEOUT_S):
                 logs[instance.service] = await lab.at_host(instance.host).read_log_tail(instance.id, LOG_LINES)
         except (PlatformError, TimeoutError) as error:
-            gaps.append(f"the log of {instance.service} ({error or 'no answer in time'})")
+            gaps.append(f"{instance.service} log ({error or 'timeout'})")
         try:
             settings[instance.service] = await _read_settings(lab, instance)
         except PlatformError as error:
-            gaps.append(f"the settings of {instance.service} ({error})")
+            gaps.append(f"{instance.service} config ({error})")
     return Evidence(settings, logs, _list_hosts(instances), tuple(gaps))
 
 
@@ -67,7 +67,7 @@ async def _read_settings(lab: Lab, instance: InstanceFacts) -> object:
     path = _CONFIG_PATH_BY_ROLE.get(instance.role)
     url = lab.build_url(instance, instance.role.health_port) if instance.running else None
     if path is None or url is None:
-        raise PlatformError(f"it is {instance.state_text}, and cannot be asked for them")
+        raise PlatformError(f"the server is {instance.state_text} and cannot be queried")
     answer = await lab.pd.request_member(instance.service, url, "GET", path)
     if not answer.ok:
         raise PlatformError(answer.failure)

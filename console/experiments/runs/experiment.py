@@ -96,7 +96,7 @@ class SessionContext:
                 return "; ".join(f"{path or 'file'}: {message}" for path, message in complaints), ()
             return "", await self._toolkit.open()
         except RuntimeError as error:
-            return f"Chaos Toolkit's library could not check the file: {error}", ()
+            return f"Chaos Toolkit failed to validate the file: {error}", ()
 
     async def close_toolkit(self) -> None:
         """End the process of the file's own activities."""
@@ -185,7 +185,7 @@ class SessionContext:
         try:
             return await check.start(CheckRequest(oracles=oracles, settle_s=self._experiment.recovery_s))
         except RefusedError as error:
-            return Refusal(RefusalCode.NO_CHECK, f"the consistency check cannot start: {error}")
+            return Refusal(RefusalCode.NO_CHECK, f"failed to start the consistency check: {error}")
 
     def set_stale_reads(self, on: bool) -> None:
         self._session.consistency.set_stale_reads(on)
@@ -292,7 +292,7 @@ async def _run_and_store(
 
     execution = Execution(experiment, context, report_step, on_sample)
     execution.state.minor_failures += [
-        f"configuration {key} could not be loaded: ${{{key}}} stays as it is" for key in missing_keys
+        f"failed to load configuration {key}: ${{{key}}} is not substituted" for key in missing_keys
     ]
     state = execution.state
     on_sample(state)
@@ -302,7 +302,7 @@ async def _run_and_store(
         state.refusal = Refusal(RefusalCode.INVALID, unusable)
     elif experiment.lab is not None and not has_own_lab:
         state.refusal = Refusal(
-            RefusalCode.OWN_LAB, "it describes a scratch lab, which only `experiment run` starts for it"
+            RefusalCode.OWN_LAB, "the experiment requires a scratch lab, which only `experiment run` can start"
         )
     elif (refusal := find_disarmed_refusal(harness.actor, experiment)) is not None:
         state.refusal = refusal  # a campaign needs a run, by which it is interrupted and later resumed
@@ -354,7 +354,7 @@ async def _wait_for_application(session: Session) -> Refusal | None:
     try:
         await session.application.wait_until_ready()
     except NotReadyError as error:
-        return Refusal(RefusalCode.APP_NOT_READY, "; its last line: ".join((str(error), *error.output[-1:])))
+        return Refusal(RefusalCode.APP_NOT_READY, "; last output: ".join((str(error), *error.output[-1:])))
     return None
 
 
@@ -443,9 +443,7 @@ def _build_seed_option(harness: RunHarness) -> list[str]:
 def describe_conditions(harness: RunHarness) -> str:
     """Return the console's version, the seed and the speed."""
     speed = harness.clock.speed
-    speed_note = (
-        f", {speed:g} times as fast as real time: this machine's own delays count {speed:g}-fold" if speed > 1 else ""
-    )
+    speed_note = f", {speed:g}x speed: host delays are amplified {speed:g}x" if speed > 1 else ""
     return " ".join([f"chaos-console {__version__}", *_build_seed_option(harness)]) + speed_note
 
 

@@ -96,7 +96,7 @@ class ExplorationResult:
         if last.exit_code in FOUND_CODES or last.refused == RefusalCode.NO_CHECK:
             return f"round {len(self.rounds)}: {last.why}"
         if len(recent) == MAX_UNTESTED_ROUNDS and all(run.exit_code != ExitCode.OK for run in recent):
-            return f"{MAX_UNTESTED_ROUNDS} rounds in a row tested nothing: {last.why}"
+            return f"{MAX_UNTESTED_ROUNDS} consecutive rounds were inconclusive: {last.why}"
         return ""
 
 
@@ -154,7 +154,7 @@ class Exploration:
         schedule = await self._draw_schedule(Random(f"{self._plan.seed}.{number}"))
         if not schedule:
             refusal = result.refusal
-            raise _StoppedError(f"{refusal.code}: {refusal.reason}" if refusal else "the time is over")
+            raise _StoppedError(f"{refusal.code}: {refusal.reason}" if refusal else "time limit reached")
         run = await self._run_schedule(f"round {number}", str(number), schedule, self._plan.budget)
         result.rounds.append(run)
         if run.exit_code in FOUND_CODES:
@@ -180,7 +180,7 @@ class Exploration:
         if run.exit_code in (ExitCode.ROLLBACK, ExitCode.REFUSED):
             raise _StoppedError(f"try {len(result.tries)}: {run.why}")
         if run.exit_code == ExitCode.NOT_RUN:
-            result.shrinking_ended = f"try {len(result.tries)} tested nothing: {run.why}"
+            result.shrinking_ended = f"try {len(result.tries)} was inconclusive: {run.why}"
         if run.exit_code != ExitCode.CHECK_FAILED or name_failure(run) != name_failure(result.finding):
             return False
         result.finding = run
@@ -198,7 +198,7 @@ class Exploration:
                     await lab.at_host(instance.host).repair_instance("start", instance)
                     self._emit("started", f"{instance.service}, which had crashed")
         except PlatformError as error:
-            raise _StoppedError(f"a server that had crashed could not be started: {error}") from error
+            raise _StoppedError(f"failed to restart a crashed server: {error}") from error
 
     async def _wait_until_calm(self) -> None:
         """Wait while an incident is open. If it stays open, the baseline of the next run will say so."""

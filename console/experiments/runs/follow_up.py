@@ -35,7 +35,7 @@ async def escalate_run(db: Database, lab: str, folder: Path, run: Run) -> None:
         lab: The name under which its tickets are stored. Such a rollback also leaves a file, in case the database
             cannot be written.
     """
-    contact = clean_line(run.experiment.on_call or "nobody is named in the file (on_call)", 200)
+    contact = clean_line(run.experiment.on_call or "not set in the file (on_call)", 200)
     is_reverted = run.rollback is Outcome.COMPLETE
     if is_reverted:
         severity = "warning"
@@ -67,9 +67,9 @@ async def escalate_run(db: Database, lab: str, folder: Path, run: Run) -> None:
         with suppress(tickets.TicketError):  # the ticket is on hold already
             await tickets.apply_act(db, ESCALATION_ACTOR, ticket, TicketAct.HOLD, f"on call: {contact}")
         # The ticket is about an event, not about a lasting state: it ends at once, and the next event counts again.
-        await tickets.record_end(db, ESCALATION_ACTOR, ticket, run.ended_wall, f"run {run.id} has ended")
+        await tickets.record_end(db, ESCALATION_ACTOR, ticket, run.ended_wall, f"run {run.id} finished")
     except StorageError as error:
-        LOG.error("the escalation of run %s could not be written down: %s", run.id, error)
+        LOG.error("failed to save the escalation of run %s: %s", run.id, error)
 
 
 def _write_file(path: Path, contact: str, run: Run) -> None:
@@ -84,12 +84,12 @@ def build_ci_script(run: Run) -> str:
     codes = (
         f"{ExitCode.OK:d} confirmed, {ExitCode.CHECK_FAILED:d} rejected, {ExitCode.REFUSED:d} refused by a safety rule"
     )
-    more_codes = f"{ExitCode.ROLLBACK:d} a revert is not complete, {ExitCode.NOT_RUN:d} it could not run"
+    more_codes = f"{ExitCode.ROLLBACK:d} revert incomplete, {ExitCode.NOT_RUN:d} failed to run"
     return "\n".join(
         [
             "#!/bin/sh",
             f"# {clean_line(run.experiment.title, 200)}: as run {run.id}, which was {run.status.value}.",
-            f"# Ends with {codes},",
+            f"# Exit codes: {codes},",
             f"# {more_codes}.",
             "set -eu",
             "command -v chaos-console >/dev/null || { echo 'chaos-console is not installed' >&2; exit 127; }",

@@ -93,7 +93,7 @@ class RunHarness:
         smaller = experiment.widens or experiment.title
         if experiment.max_targets <= 1 or await runs.is_confirmed(self.db, smaller, experiment.max_targets - 1):
             return None
-        reason = f"{experiment.max_targets} targets only after {smaller!r} was confirmed with fewer"
+        reason = f"{experiment.max_targets} targets require a confirmed run of {smaller!r} with fewer targets"
         return Refusal(RefusalCode.BLAST_RADIUS, reason)
 
     async def wait_until(self, condition: Callable[[], bool], timeout_s: float) -> bool:

@@ -60,7 +60,7 @@ class LibraryExperiments:
 
         experiment = next((e for e in _load_library() if e.name == name), None)
         if experiment is None:
-            raise RefusedError(f"no experiment {clean_line(name, 60)}")
+            raise RefusedError(f"unknown experiment {clean_line(name, 60)}")
         if self.run is not None and self.run.running:
             raise RefusedError(f"{self.run.name} is still running")
         harness = RunHarness(self._session, self._home)
@@ -71,8 +71,8 @@ class LibraryExperiments:
             self._session.start_task("experiment refused", audit_refusal(actor, experiment, refusal))
             raise RefusedError(refusal.reason)
         if experiment.max_targets > actor.policy.limit:
-            raise RefusedError(f"{name} takes {experiment.max_targets} targets; the limit here is {actor.policy.limit}")
-        experiment = experiment.add_approver(f"{actor.policy.who}, at the screen")  # by the second `enter`
+            raise RefusedError(f"{name} requires {experiment.max_targets} targets; the limit is {actor.policy.limit}")
+        experiment = experiment.add_approver(f"{actor.policy.who}, in the UI")  # by the second `enter`
         self.run = ExperimentRun(name, self._session.now())
         self._session.start_task("experiment", self._run_experiment(harness, experiment))
 
@@ -82,11 +82,11 @@ class LibraryExperiments:
         from .verification import check_cluster
 
         if self.run is None or not self.run.awaits_confirmation:
-            raise RefusedError("there is no rollback to confirm")
+            raise RefusedError("no rollback to confirm")
         actor = RunHarness(self._session, self._home).actor
         checks = check_cluster(self._session.view().cluster)
         if (failed := next((c for c in checks if c.passed is False), None)) is not None:
-            raise RefusedError(f"not confirmed, as a check has failed: {failed.name}: {failed.message}")
+            raise RefusedError(f"not confirmed because a check failed: {failed.name}: {failed.message}")
         row = {"id": self._run_id, "unchecked": sum(c.passed is None for c in checks), "checked": "cluster"}
         try:
             await audit.append(self._db, actor.policy.who, "confirm", row)
@@ -94,7 +94,7 @@ class LibraryExperiments:
             raise RefusedError(f"not confirmed: {error}") from error
         if self.run is not None:
             self.run = replace(self.run, awaits_confirmation=False)
-        self._session.report_action(f"the rollback of run {self._run_id} is confirmed")
+        self._session.report_action(f"confirmed the rollback of run {self._run_id}")
 
     async def _run_experiment(self, harness: RunHarness, experiment: Experiment) -> None:
         from .experiment import run_experiment
@@ -108,7 +108,7 @@ class LibraryExperiments:
         try:
             run = await run_experiment(harness, experiment, add_step, seen=self._update_status)
         except (StorageError, OSError) as error:
-            reason = f"the run could not be stored: {error}"
+            reason = f"failed to save the run: {error}"
             if self.run is not None:
                 self.run = replace(self.run, status=Status.FAILED.value, rollback="", why=reason)
             self._session.report_action(f"experiment {experiment.name}: EXPERIMENT_FAILED, {reason}")

@@ -83,7 +83,7 @@ class Rehearsal:
         if refusal := await self._harness.check_blast_radius(self._experiment):
             return refusal
         e = self._experiment
-        self._emit(RunEvent.STEADY_STATE, f"measured for {e.baseline_s:g} s")
+        self._emit(RunEvent.STEADY_STATE, f"measuring for {e.baseline_s:g}s")
         view = self._session.view
         samples = []
         end = self._session.now() + e.baseline_s
@@ -100,12 +100,10 @@ class Rehearsal:
 
     async def _plan_step(self, step: Step) -> RehearsedStep:
         if step.reverts:
-            return RehearsedStep(step.name, step.summary, message="in a rehearsal every step is reverted anyway")
+            return RehearsedStep(step.name, step.summary, message="a rehearsal already reverts every step")
         if not step.injects:
             provider = str((step.raw.get("provider") or {}).get("type"))
-            return RehearsedStep(
-                step.name, f"{provider} activity", message="another provider's activity: not rehearsed"
-            )
+            return RehearsedStep(step.name, f"{provider} activity", message="external provider activity: not rehearsed")
         preview = await self._session.operations.preview(self._build_request(step))
         targets = tuple(t.service for t in preview.targets)
         return RehearsedStep(step.name, step.summary, targets, preview.undo, preview.refusal)
@@ -122,7 +120,7 @@ class Rehearsal:
             self._emit(RunEvent.INJECTED, f"{step.kind} on {', '.join(i.component for i in injections)}")
             await self._harness.clock.sleep(hold_s)
 
-        result = await self._harness.run_fault(self._build_request(step), hold, "the rehearsal of its step is over")
+        result = await self._harness.run_fault(self._build_request(step), hold, "rehearsal step finished")
         if isinstance(result, Refusal):
             self._emit(RunEvent.REFUSED, f"{step.name}: {result.code}: {result.reason}")
             return replace(planned_step, refusal=result)
@@ -134,8 +132,8 @@ class Rehearsal:
         second = await self._session.operations.revert_injections(ids, "the rehearsal repeats the revert")
         differences = list_differences(before, await self._lab.take_snapshot())
         self._emit(
-            "put back again",
-            f"changed {', '.join(differences)}" if differences else f"{find_worst_outcome(second)}: it changed nothing",
+            "second revert",
+            f"changed {', '.join(differences)}" if differences else f"{find_worst_outcome(second)}: no changes",
         )
         outcome = find_worst_outcome([*first, *second])
         if differences and outcome is Outcome.COMPLETE:
@@ -151,7 +149,7 @@ class Rehearsal:
 
 def _describe_results(results: Sequence[Revert]) -> str:
     worst = find_worst_outcome(results)
-    return "; ".join(dict.fromkeys(r.detail for r in results if r.outcome is worst)) or "there was nothing to revert"
+    return "; ".join(dict.fromkeys(r.detail for r in results if r.outcome is worst)) or "nothing to revert"
 
 
 def choose_exit_code(steps: Sequence[RehearsedStep]) -> ExitCode:

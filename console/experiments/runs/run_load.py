@@ -38,6 +38,8 @@ async def start_own_load(session: Session, emit: Callable[[str, str], None]) -> 
     try:
         emit("load", await session.own_load.start(LoadRequest()))
     except RefusedError as error:
-        return Refusal(RefusalCode.NO_LOAD, f"the run needs a load, and the console's own cannot start: {error}")
+        return Refusal(
+            RefusalCode.NO_LOAD, (f"the run requires a workload, and the built-in workload failed to start: {error}")
+        )
     await session.wait_until(lambda: session.view().cluster.workload.last_summary is not None, MAX_WARM_UP_S)
     return None

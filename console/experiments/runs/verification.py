@@ -49,8 +49,8 @@ async def check_evidence(db: Database, run: StoredRun | None, begin: BegunRun | 
     """Check journal, files, database row and audit log of a run; this needs no cluster."""
     lines = [await _check_journal(db, run, begin)]
     if run is None:
-        reason = f"it is {begin.status}: {begin.why}" if begin is not None else "it is not known"
-        return [*lines, CheckResult("files", None, f"{reason}; it left no files")]
+        reason = f"the run is {begin.status}: {begin.why}" if begin is not None else "unknown run"
+        return [*lines, CheckResult("files", None, f"{reason}; no files were written")]
     lines.append(await asyncio.to_thread(_check_files, run))
     lines.append(await asyncio.to_thread(_check_consistency, run))
     rows = await audit.read_rows(db)
@@ -58,7 +58,7 @@ async def check_evidence(db: Database, run: StoredRun | None, begin: BegunRun | 
     run_rows = [r for r in rows if r.action == "run" and json.loads(r.data).get("id") == run.id]
     agrees = bool(run_rows) and json.loads(run_rows[-1].data).get("status") == run.status
     message = broken or (
-        "the log is intact, and has this run with its status" if agrees else "the log does not have this run"
+        "the log is intact and contains this run and its status" if agrees else "this run is missing from the log"
     )
     return [*lines, CheckResult("audit log", broken is None and agrees, message)]
 
@@ -71,9 +71,7 @@ async def _check_journal(db: Database, run: StoredRun | None, begin: BegunRun | 
     if live:
         still_live = ", ".join(f"{i.id} {i.kind} on {i.component} is {i.state.label}" for i in live)
         return CheckResult("injections", passed=False, message=f"{still_live}; run `chaos-console revert`")
-    return CheckResult(
-        "injections", passed=True, message=f"{len(injections)} of this run in the journal, none of them live"
-    )
+    return CheckResult("injections", passed=True, message=f"{len(injections)} in the journal for this run, none active")
 
 
 def _check_files(run: StoredRun) -> CheckResult:
@@ -91,7 +89,7 @@ def _check_consistency(run: StoredRun) -> CheckResult:
         data = json_text.decode_json(written_report, caps.OWN_FILE)
         text = text_file.read_file(Path(run.folder) / "report.md", caps.OWN_FILE).decode()
     except (OSError, ValueError) as error:
-        return CheckResult("report", passed=False, message=f"cannot be read: {clean_line(error, 200)}")
+        return CheckResult("report", passed=False, message=f"failed to read: {clean_line(error, 200)}")
     # Both are converted to JSON, because a value that JSON lacks (a date in a file) became text in only one of them.
     if json.loads(json.dumps(data, default=str)) != json.loads(json.dumps(run.journal, default=str)):
         return CheckResult("report", passed=False, message="report.json differs from the journal in the database")
@@ -99,7 +97,7 @@ def _check_consistency(run: StoredRun) -> CheckResult:
     if (own_data["id"], own_data["status"], own_data["rollback"]) != (run.id, run.status, run.rollback):
         return CheckResult("report", passed=False, message="the journal and the database row have different statuses")
     if f"{run.status}**" not in text or f"`{run.id}`" not in text:
-        return CheckResult("report", passed=False, message="report.md is about another run or status")
+        return CheckResult("report", passed=False, message="report.md has a different run ID or status")
     return CheckResult("report", passed=True, message="report.json, report.md and the database agree")
 
 
@@ -110,7 +108,7 @@ def check_cluster(cluster: Cluster) -> list[CheckResult]:
     """Check every server, and the regions."""
     lines = [_check_component(h) for role in SERVER_ROLES for h in evaluate_components(cluster, role)]
     if cluster.regions.total is None:
-        return [*lines, CheckResult("regions", None, "PD has not reported them")]
+        return [*lines, CheckResult("regions", None, "not reported by PD")]
     unhealthy_counts = {k: n for k, n in cluster.regions.counts.items() if k in UNHEALTHY_PEERS and n}
     sick_peers = (
         ", ".join(f"{n} {k}" for k, n in sorted(unhealthy_counts.items())) or "no missing, down or offline peer"
@@ -145,10 +143,8 @@ async def check_logs(lab: Lab, began_wall: float, ended_wall: float, now_wall: f
     for machine in await lab.list_machines():
         skew = None if machine.clock is None else machine.clock - now_wall
         if skew is None or abs(skew) > MAX_SKEW_S:
-            off = "is not known" if skew is None else f"is {skew:+.0f} s off the console's"
-            return [
-                CheckResult("logs", None, f"the clock of {machine.name} {off}, so the age of a log line is unknown")
-            ]
+            off = "is unknown" if skew is None else f"is {skew:+.0f}s"
+            return [CheckResult("logs", None, f"clock skew on {machine.name} {off}, so log lines cannot be dated")]
     instances = [c for c in await lab.list_instances() if c.role is not Role.OTHER]
     return list(await asyncio.gather(*(_check_log(lab, box, began_wall, ended_wall) for box in instances)))
 
@@ -167,9 +163,9 @@ async def _check_log(lab: Lab, instance: InstanceFacts, began_wall: float, ended
         return CheckResult(
             name,
             passed=False,
-            message=f"{len(after)} error line(s) since its end, first: {_shorten_line(after[0])}; {meanwhile}",
+            message=f"{len(after)} error line(s) after the run, first: {_shorten_line(after[0])}; {meanwhile}",
         )
-    return CheckResult(name, passed=True, message=f"none since its end; {meanwhile}")
+    return CheckResult(name, passed=True, message=f"no errors after the run; {meanwhile}")
 
 
 def find_errors(lines: Sequence[str], began_wall: float, ended_wall: float) -> tuple[list[str], list[str]]:

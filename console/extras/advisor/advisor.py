@@ -59,7 +59,7 @@ class Conversations:
         try:
             await add_advice(self._db, self._lab, advice, usd)
         except StorageError as error:
-            LOG.warning("an answer of the advisor could not be written: %s", error)
+            LOG.warning("failed to save an advisor answer: %s", error)
 
     async def get_spent_usd(self) -> float:
         """Return today's cost in USD; if it cannot be read, the cost of this process."""
@@ -154,17 +154,17 @@ class Advisor:
     async def _build_request(self, text: str, mode: AdviceMode, material: AttachedFile | None) -> AdviceRequest:
         """Parse the question, and read the file it names if the mode takes one. Raises QuestionError."""
         if self._is_remote and mode.takes == "file":
-            raise QuestionError(f"{mode.name} reads a local file, which works only on the console's own machine")
+            raise QuestionError(f"{mode.name} reads a local file and only works on the console host")
         if mode.name == DEFAULT_MODE and (unknown := describe_unknown_command(text)):
             raise QuestionError(unknown)
         first, _, rest = text.strip().partition(" ")
         is_named = mode.takes != "question" and material is None and not self._is_remote
         if is_named and (mode.takes == "file" or (first and has_file(Path(first)))):
             if not first:
-                raise QuestionError(f"{mode.name} reads a file: name one, or `-` for standard input")
+                raise QuestionError(f"{mode.name} requires a file, or `-` for standard input")
             if (number := first.removeprefix("#")).isdecimal() and not has_file(Path(first)):
                 pipe = f"gh pr diff {clean_line(number, 12)} | chaos-console ask --mode {mode.name} -"
-                raise QuestionError(f"{mode.name} reads a file and fetches no pull request; use `{pipe}`")
+                raise QuestionError(f"{mode.name} reads files and cannot fetch a pull request; use `{pipe}`")
             material = await _read_file(first, mode.name)
             text = rest
         elif not text.strip() and not mode.section:
@@ -196,7 +196,10 @@ class Advisor:
             return _yield_only(by_rules)
         if not self._model.settings.is_free and await self._conversations.get_spent_usd() >= self._settings.budget:
             return _yield_only(
-                replace(by_rules, note=f"answered by rules: today's budget of {self._settings.budget:g} USD is spent")
+                replace(
+                    by_rules,
+                    note=(f"rule-based answer: the daily budget of {self._settings.budget:g} USD is exhausted"),
+                )
             )
         if not mode.section:
             facts_by_section = await rule_answer.gather_facts(mode, request, for_model=True)
@@ -222,7 +225,7 @@ def _find_mode(name: str) -> AdviceMode:
         return known_modes[name or DEFAULT_MODE]
     nearest_name = find_nearest(name, known_modes)
     hint = f"; did you mean {nearest_name}?" if nearest_name else ""
-    raise QuestionError(f"there is no mode {clean_line(name, 40)}{hint} (there are: {', '.join(known_modes)})")
+    raise QuestionError(f"unknown mode {clean_line(name, 40)}{hint} (valid modes: {', '.join(known_modes)})")
 
 
 async def _read_file(name: str, mode: str) -> AttachedFile:

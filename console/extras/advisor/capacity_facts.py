@@ -46,20 +46,20 @@ def describe_disk_space(request: AdviceRequest) -> list[Fact]:
         whole, left = (parse_size(pd.capacity), parse_size(pd.available)) if pd is not None else (None, None)
         if whole and left is not None:
             facts.append(f"{name}: {format_size(left)} of {format_size(whole)} free, {1 - left / whole:.0%} used")
-    return [Fact(format_list(facts), format_live_source("PD's list of stores"))] if facts else []
+    return [Fact(format_list(facts), format_live_source("PD store list"))] if facts else []
 
 
 async def describe_growth(request: AdviceRequest) -> list[Fact]:
     """Return when each store will be full if it grows as it did."""
     db = request.sources.db
     if db is None:
-        return [Fact("Growth is recorded only by sessions with a database, and this one has none.", "store space")]
+        return [Fact("Growth tracking requires a database, and this session has none.", "store space")]
     try:
         kept_rows = await watch_log.list_space_since(
             db, request.sources.lab, int(time.time() // 3600) - TREND_DAYS * 24
         )
     except StorageError as error:
-        return [Fact(f"Growth cannot be read: {error}.", "store space")]
+        return [Fact(f"Failed to read growth data: {error}.", "store space")]
     by_store = defaultdict[str, list[StoreSpace]](list)
     for row in kept_rows:
         by_store[row.store].append(row)
@@ -82,7 +82,7 @@ def _describe_store_growth(name: str, hours: Sequence[StoreSpace]) -> str:
         return ""
     slope = linear_regression([r.hour for r in hours], [r.used for r in hours]).slope * 24
     if slope <= hours[-1].capacity * 1e-5:
-        return f"{name}: does not grow"
+        return f"{name}: no growth"
     return f"{name}: grows by {format_size(slope)} a day, full in {hours[-1].available / slope:,.0f} days"
 
 
@@ -92,18 +92,18 @@ async def compare_with_peak(request: AdviceRequest) -> list[Fact]:
     now = measure_baseline_ops(request.view.cluster) if request.cluster_view is not None else None
     if peak is None:
         ramp = (SuggestedAction("experiments", "`load-ramp` measures it"),)
-        present = "" if now is None else f"Clients reach {now:,.0f} operations/s now. "
+        present = "" if now is None else f"Current throughput is {now:,.0f} ops/s. "
         return [Fact(f"{present}No peak has been measured on this cluster.", "runs", ramp)]
     reached, run = peak
     if now is None:
-        return [Fact(f"The peak is {reached:,.0f} operations/s.", f"run {run}")]
+        return [Fact(f"Peak throughput is {reached:,.0f} ops/s.", f"run {run}")]
     share = now / reached
     word = (
-        "there is capacity left"
+        "there is headroom"
         if share < BUSY_SHARE
-        else "there is little capacity left: from here on latency rises faster than throughput"
+        else "there is little headroom, so latency will rise faster than throughput"
     )
-    text = f"The peak is {reached:,.0f} operations/s; clients reach {now:,.0f} now, {share:.0%} of it: {word}."
+    text = f"Peak throughput is {reached:,.0f} ops/s; current throughput is {now:,.0f} ({share:.0%}): {word}."
     return [Fact(text, f"run {run} and live state")]
 
 
@@ -149,8 +149,12 @@ def describe_redundancy(request: AdviceRequest) -> list[Fact]:
             spare_count = 1
         else:
             spare_count = 0
-        spare_text = f"{pluralize(spare_count, word)} may be lost" if spare_count > 0 else f"no {word} may be lost now"
-        lines.append(f"- {alive_count} of {pluralize(number, word)} well: {spare_text}")
+        spare_text = (
+            f"can tolerate losing {pluralize(spare_count, word)}"
+            if spare_count > 0
+            else (f"cannot tolerate losing a {word}")
+        )
+        lines.append(f"- {alive_count} of {pluralize(number, word)} healthy: {spare_text}")
         if named_components := [name for name in request.question.components if name in names]:
             answers.append(_evaluate_loss(request, named_components, spare_count))
     sizes = [
@@ -162,7 +166,7 @@ def describe_redundancy(request: AdviceRequest) -> list[Fact]:
         remaining_capacity = sum(c for c, _ in known_sizes) - max(c for c, _ in known_sizes)
         lines.append(f"- without the largest store, the others would be {used_bytes / remaining_capacity:.0%} full")
     elif len(stores) == 3:
-        lines.append("- with three stores, no other store can take the replicas of a lost one; a fourth could")
+        lines.append("- three stores leave no spare for re-replication; a fourth would provide one")
     return [Fact("\n\n".join([*answers, "\n".join(lines)]), format_live_source("health"))]
 
 
@@ -171,10 +175,10 @@ def _evaluate_loss(request: AdviceRequest, named_components: Sequence[str], spar
     healths = (h for role in (Role.STORE, Role.PD) for h in evaluate_components(request.view.cluster, role))
     lost_components = [h.name for h in healths if h.name in named_components and h.condition is Condition.LOST]
     if lost_components and not request.sources.in_drill:
-        return f"Lost already: {join_words(lost_components)}."
+        return f"Already down: {join_words(lost_components)}."
     if len(named_components) <= spare_count:
-        return f"{join_words(named_components)} can be taken down now: a majority remains."
-    return f"Do not take {join_words(named_components)} down now: a majority could be lost."
+        return f"{join_words(named_components)} can be taken down now without losing quorum."
+    return f"Do not take {join_words(named_components)} down now: quorum could be lost."
 
 
 def describe_balance(request: AdviceRequest) -> list[Fact]:

@@ -65,11 +65,13 @@ class AskRequest(Struct, frozen=True):
 
 @click.command()
 @click.argument("words", nargs=-1, metavar="[FILE] QUESTION")
-@click.option("--mode", metavar="NAME", default="", help="Ask for this kind of answer; --modes lists the kinds.")
-@click.option("--modes", "list_modes", is_flag=True, help="List the kinds of answer that --mode takes.")
+@click.option("--mode", metavar="NAME", default="", help="Answer mode; see --modes.")
+@click.option("--modes", "list_modes", is_flag=True, help="List the available answer modes.")
 @click.option("--ticket", metavar="T3", default="", help="Continue the conversation about this ticket.")
-@click.option("--record", "to", metavar="FILE", type=click.Path(path_type=Path), help="Add a model's answer to a file.")
-@click.option("--recorded", metavar="FILE", help="Answer from a file that --record has written, without a network.")
+@click.option(
+    "--record", "to", metavar="FILE", type=click.Path(path_type=Path), help=("Append the model's answer to FILE.")
+)
+@click.option("--recorded", metavar="FILE", help="Answer offline from a file written by --record.")
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
 @cluster_options
 def ask(
@@ -84,8 +86,8 @@ def ask(
 ) -> int:
     """Ask about the cluster, a ticket, a fault or the manual.
 
-    Rules answer a question about the cluster or its past; any other gets the three best sections of the manual. With
-    ANTHROPIC_API_KEY or a local server, a model answers from the same facts. Commands are listed and never run.
+    Cluster and history questions get rule-based answers; others get the top three manual sections. With
+    ANTHROPIC_API_KEY or a local server, a model answers from the same facts. Commands are suggested, never run.
 
     \b
     Examples:
@@ -104,7 +106,7 @@ def ask(
         )
     if words and words[0] in _SHELL_COMMANDS and not mode:
         raise CommandError(
-            f"{words[0]} is no question; use `chaos-console {_SHELL_COMMANDS[words[0]]}`", ExitCode.USAGE
+            f"{words[0]} is not a question; use `chaos-console {_SHELL_COMMANDS[words[0]]}`", ExitCode.USAGE
         )
     mode, question = translate_question(mode, " ".join(words))
     if not mode and (unknown := describe_unknown_command(question, _SHELL_COMMANDS)):
@@ -216,7 +218,7 @@ def _write_footer(answer: Advice) -> None:
     """Print the proposed commands, the sources, the tokens and the note below the answer's text."""
     click.echo()
     if answer.proposals:
-        click.echo("\nproposed commands, to enter in the console after `:`")
+        click.echo("\nsuggested commands (enter in the console after `:`)")
         for p in answer.proposals:
             click.echo(f"  {p.line}{f'   {p.why}' if p.why else ''}")
     if answer.sources:

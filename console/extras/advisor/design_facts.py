@@ -25,10 +25,10 @@ ARCHITECTURE_PAGE = "docs/architecture.md"
 EXTENDING_PAGE = "docs/extending.md"
 DESIGN_PAGES = (EXTENDING_PAGE, ARCHITECTURE_PAGE)
 CLUSTER_DESIGN = (
-    "This is about the cluster's own design. Each region, and PD, needs a majority: three replicas or members survive "
-    "one loss, five survive two. More stores than replicas add capacity and a place for lost replicas, but survive no "
-    "more losses at once. The loss of a host or zone is survived only if a majority is elsewhere, which takes three of "
-    "them. `chaos-console spof` lists the single points of failure, and the experiment `domain-n-1` tests one loss."
+    "This concerns cluster design. PD and each region require a quorum: three replicas or members tolerate one "
+    "failure, and five tolerate two. Extra stores add capacity and room for re-replication, but do not tolerate more "
+    "simultaneous failures. Surviving a host or zone outage requires a quorum elsewhere, so at least three hosts or "
+    "zones. `chaos-console spof` lists single points of failure, and the `domain-n-1` experiment tests one failure."
 )
 MAX_PACKAGES = 2
 MAX_MODULES = 4  # of each package
@@ -71,7 +71,7 @@ def describe_design(request: AdviceRequest) -> list[Fact]:
     words = _list_subject_words(request)
     if kind.name == CLUSTER_KIND:
         present = describe_redundancy(request) if request.cluster_view is not None else []
-        return [Fact(CLUSTER_DESIGN, "the rule of majorities"), *present]
+        return [Fact(CLUSTER_DESIGN, "quorum rules"), *present]
     if steps := _read_steps(kind):
         section = Fact(f"**{kind.name}**\n\n{steps}", f"{EXTENDING_PAGE}: {kind.name}")
         return [section, *_describe_dependencies(_list_named_packages(steps)[:MAX_PACKAGES])]
@@ -82,10 +82,8 @@ def describe_design(request: AdviceRequest) -> list[Fact]:
         *_describe_dependencies(packages),
     ]
     if packages and not kind.name:
-        facts.insert(
-            0, Fact("The rules know no such change. These packages only share words with it:", ARCHITECTURE_PAGE)
-        )
-    head = "No package is named by these words. " if words else ""
+        facts.insert(0, Fact("No rule covers this change. These packages match by keyword only:", ARCHITECTURE_PAGE))
+    head = "No package matches. " if words else ""
     rows = "\n".join(f"- {row.text}" for row in _load_packages().values())
     return facts or [Fact(f"{head}Each package imports only from those below it:\n\n{rows}", ARCHITECTURE_PAGE)]
 
@@ -121,7 +119,7 @@ def _describe_dependencies(packages: Sequence[str]) -> list[Fact]:
         f"{', '.join(user for user, targets in imports.items() if package in targets) or 'no other package'}."
         for package in packages
     ]
-    return [Fact("\n".join(lines), "the imports of the code")] if lines else []
+    return [Fact("\n".join(lines), "source code imports")] if lines else []
 
 
 def _list_subject_words(request: AdviceRequest) -> list[str]:

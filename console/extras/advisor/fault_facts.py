@@ -36,8 +36,8 @@ def _describe_fault(spec: Fault, request: AdviceRequest) -> Fact:
         else ""
     )
     felt = _find_client_effect(spec.kind, request)
-    clients = f" Clients: {felt}." if felt else ""
-    text = f"**{spec.kind}**: {spec.title}. {spec.help} Seen as: {spec.signature}.{clients}{repair}"
+    clients = f" Client impact: {felt}." if felt else ""
+    text = f"**{spec.kind}**: {spec.title}. {spec.help} Symptoms: {spec.signature}.{clients}{repair}"
     return Fact(text, f"docs/faults.md: {spec.kind}", propose_injection(spec, request))
 
 
@@ -64,9 +64,7 @@ def propose_injection(spec: Fault, request: AdviceRequest) -> tuple[SuggestedAct
     if match:
         unit_s = 60 if match[2].lower().startswith("m") else 1
         seconds = int(match[1]) * unit_s
-    return (
-        SuggestedAction(f"inject {spec.kind} {target} {seconds}", "shows a preview first; the fault expires by itself"),
-    )
+    return (SuggestedAction(f"inject {spec.kind} {target} {seconds}", "shows a preview first; reverts automatically"),)
 
 
 def _can_inject(spec: Fault, name: str, request: AdviceRequest) -> bool:

@@ -67,7 +67,7 @@ class UnreadableFileError(ValueError):
 def check_file(request: AdviceRequest) -> list[Fact]:
     """Return the weaknesses of the file, the most serious first."""
     if request.material is None:
-        return [Fact("No file was named.", "what was asked")]
+        return [Fact("No file specified.", "the question")]
     if not request.material.text.strip():
         return [Fact("The input is empty, so nothing was checked.", clean_line(request.material.name, 120))]
     name = clean_line(request.material.name, 120)
@@ -77,7 +77,7 @@ def check_file(request: AdviceRequest) -> list[Fact]:
         return [Fact(f"Nothing was checked: {error}.", name)]
     if kind:
         return [Fact(format_weaknesses(found, checked), f"{name}, checked as {kind}")]
-    unchecked_text = f"Nothing was checked: {checked} is none of the kinds that the rules know ({KNOWN_KINDS})."
+    unchecked_text = f"Nothing was checked: {checked} is not a supported type ({KNOWN_KINDS})."
     summary = log_text.LogSummary.from_text(request.material.text)
     return [Fact(f"{unchecked_text}\n\nRead as a log: {summary.format()}" if summary.is_log else unchecked_text, name)]
 
@@ -95,7 +95,7 @@ def plan_change(request: AdviceRequest) -> list[Fact]:
     if request.material is None or not diff_file.is_diff(request.material.text):
         return []
     plan = diff_file.format_plan(request.material.text)
-    return [Fact(plan or "The change names nothing that an experiment of the library tests.", "the experiment library")]
+    return [Fact(plan or "No library experiment covers this change.", "the experiment library")]
 
 
 class FileKind(StrEnum):
@@ -128,7 +128,7 @@ def check_material(material: AttachedFile) -> tuple[str, list[Weakness], str]:
     if data.keys() & {"observe", "safety", "diagnose", "alerts", "tls", "map", "screen", "record", "advisor"}:
         return FileKind.SETTINGS, settings_file.find_weaknesses(data), settings_file.CHECKED_POINTS
     kinds = ", ".join(dict.fromkeys(str(d["kind"]) for d in documents if "kind" in d))
-    return "", [], f"an object of Kubernetes ({clean_line(kinds, 100)})" if kinds else "this file"
+    return "", [], f"a Kubernetes object ({clean_line(kinds, 100)})" if kinds else "this file"
 
 
 def decode_material(material: AttachedFile) -> list[Mapping[str, Any]]:
@@ -173,10 +173,10 @@ async def describe_exposure(request: AdviceRequest) -> list[Fact]:
             read += 1
         ports = rows.get("ports", "")
         if "0.0.0.0:" in ports or "[::]:" in ports or ":::" in ports:
-            lines.append(f"- **{name}** is open to every address of this machine: {ports}")
+            lines.append(f"- **{name}** listens on all interfaces: {ports}")
         if "production" in rows.get("labels", ""):
-            lines.append(f"- **{name}** is labelled production")
-    none = "Every published port is bound to this machine alone, and nothing is labelled production."
+            lines.append(f"- **{name}** is labeled production")
+    none = "All published ports are bound to loopback, and nothing is labeled production."
     return [Fact("\n".join(lines) or none, "live state: ports and labels")] if read else []
 
 
@@ -187,13 +187,13 @@ def check_compose_file(request: AdviceRequest) -> list[Fact]:
     instances = request.cluster_view.cluster.instances.values() if request.cluster_view is not None else ()
     paths = next((c.labels[CONFIG_FILES_LABEL] for c in instances if c.labels.get(CONFIG_FILES_LABEL)), "")
     if not paths:
-        return [Fact("The Compose file of this cluster is not known; name one.", "labels")]
+        return [Fact("The cluster's Compose file is unknown; specify one.", "labels")]
     facts = []
     for path in paths.split(",")[:MAX_CONTAINERS]:
         try:
             material = AttachedFile(path, text_file.read_text_file(Path(path), caps.EXPERIMENT_FILE))
         except (OSError, ValueError):
-            facts.append(Fact(f"The Compose file {clean_line(path, 200)} cannot be read here; name one.", "labels"))
+            facts.append(Fact(f"Failed to read the Compose file {clean_line(path, 200)}; specify one.", "labels"))
         else:
             facts += check_file(replace(request, material=material))
     return facts
@@ -206,10 +206,10 @@ def check_own_settings(request: AdviceRequest) -> list[Fact]:  # noqa: ARG001 - 
         data = toml_text.decode_toml(path.read_bytes()[: caps.SETTINGS_FILE.most_bytes], caps.SETTINGS_FILE)
         readable = path.stat().st_mode & 0o077
     except FileNotFoundError:
-        return [Fact("There is no settings file, so the defaults apply: one target at a time.", str(path))]
+        return [Fact("There is no config file, so the defaults apply: one target at a time.", str(path))]
     except (OSError, ValueError) as error:
-        return [Fact(f"The settings cannot be read: {error}.", str(path))]
+        return [Fact(f"Failed to read the config file: {error}.", str(path))]
     weaknesses = settings_file.find_weaknesses(data)
     if readable and any(w.gravity == "critical" for w in weaknesses):
-        weaknesses.append(Weakness("critical", str(path), "other users of this machine can read it", "`chmod 600`."))
+        weaknesses.append(Weakness("critical", str(path), "readable by other users on this host", "`chmod 600`."))
     return [Fact(format_weaknesses(weaknesses, settings_file.CHECKED_POINTS), f"checks of {path}")]

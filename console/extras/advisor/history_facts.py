@@ -47,7 +47,7 @@ _FAILED_RUNS = r"^\W*(?:which|what|(?:did |have )?any|list|show)\b(?!.*\bla(?:te
 _UNCONFIRMED_STATUSES = (Status.REJECTED.value, Status.FAILED.value, INTERRUPTED)
 MAX_SHOWN = 5
 MAX_FOUND = 3  # records that contain the words of a question
-NOTHING_RECORDED = "nothing is on record. Only what happens while a console or `chaos-console watch` runs is recorded"
+NOTHING_RECORDED = "nothing was recorded. Events are recorded only while a console or `chaos-console watch` is running"
 
 
 class Period(Struct, frozen=True):
@@ -90,18 +90,20 @@ async def describe_progress(request: AdviceRequest) -> list[Fact]:
     db = request.sources.db
     start = "`chaos-console drill run` starts the first."
     if db is None:
-        return [Fact(f"There are no records of your drills here. {start}", "drills")]
+        return [Fact(f"No drill history found. {start}", "drills")]
     try:
         user_attempts = await drill_attempts.list_attempts(db, read_login()["user"])
     except StorageError as error:
-        return [Fact(f"Your drills cannot be read: {error}.", "drills")]
+        return [Fact(f"Failed to read your drill history: {error}.", "drills")]
     if not user_attempts:
-        return [Fact(f"You have tried no drill yet. {start}", "drills")]
+        return [Fact(f"You have not attempted any drills yet. {start}", "drills")]
     passed = {a.drill for a in user_attempts if a.passed}
     failed = Counter(a.drill for a in user_attempts if not a.passed and a.drill not in passed)
     slow = [a for a in user_attempts if a.passed and a.seconds > 120]
     lines = [
-        f"{pluralize(len(user_attempts), 'try')}, {pluralize(len(passed), 'drill')} passed.".replace("trys", "tries")
+        f"{pluralize(len(user_attempts), 'attempt')}, {pluralize(len(passed), 'drill')} passed.".replace(
+            "trys", "tries"
+        )
     ]
     lines += [f"- not passed yet: {name}, tried {n} times" for name, n in failed.most_common(3)]
     if any(a.hints for a in user_attempts):
@@ -115,12 +117,11 @@ def describe_method(request: AdviceRequest) -> list[Fact]:  # noqa: ARG001 - the
     """Return a general method for finding a fault."""
     return [
         Fact(
-            "1. Who suffers: throughput, errors, latency. Nobody? Then it can wait.\n"
-            "2. Who differs: compare the rows of the stores; one that is unlike the others is where to look.\n"
-            "3. How it fails: refused is dead, silent is frozen or cut off, late is starved or lossy.\n"
-            "4. Who says so: engine, own probe, PD, clients. PD is the last to know.\n"
-            "5. What would prove you wrong: look at that before you act.",
-            "how to look",
+            "1. Client impact: check throughput, errors and latency. With no impact, it can wait.\n2. Outliers: "
+            "compare the stores and start with the one that differs.\n3. Failure mode: refused means down, "
+            "unresponsive means paused or partitioned, slow means starved or lossy.\n4. Sources: Docker, probes, PD, "
+            "clients. PD detects failures last.\n5. Counterevidence: check what would prove you wrong before you act.",
+            "troubleshooting method",
         )
     ]
 
@@ -133,7 +134,7 @@ async def describe_history(request: AdviceRequest) -> list[Fact]:
     try:
         tickets = await request.sources.tickets.list_tickets()
     except UnavailableError as error:
-        return [Fact(f"No ticket can be read: {error}.", "tickets")]
+        return [Fact(f"Failed to read tickets: {error}.", "tickets")]
     all_runs = await _list_readable_runs(request)
     named_components = _list_named_components(request)
     period_tickets = [
@@ -196,7 +197,7 @@ async def describe_tickets(request: AdviceRequest) -> list[Fact]:
     try:
         all_tickets = await request.sources.tickets.list_tickets()
     except UnavailableError as error:
-        return [Fact(f"No ticket can be read: {error}.", "tickets")]
+        return [Fact(f"Failed to read tickets: {error}.", "tickets")]
     named_tickets = request.question.tickets
     if named_tickets:
         found = [t for t in all_tickets if t.id in named_tickets]
@@ -241,7 +242,7 @@ def _measure_duration(ticket: Ticket) -> float:
 
 
 def _format_ticket(ticket: Ticket) -> str:
-    end_text = "no end seen yet" if ticket.over_wall is None else f"ended after {_measure_duration(ticket):.0f} s"
+    end_text = "ongoing" if ticket.over_wall is None else f"ended after {_measure_duration(ticket):.0f}s"
     times = f"{ticket.count} times, last " if ticket.count > 1 else "once, "
     return (
         f"**{ticket.id}** {ticket.component}: {ticket.diagnosis.get('fault') or ticket.symptom}, "
@@ -272,7 +273,7 @@ async def describe_runs(request: AdviceRequest) -> list[Fact]:
     try:
         all_runs = await request.sources.reports.list_runs()
     except UnavailableError as error:
-        return [Fact(f"No run can be read: {error}.", "reports")]
+        return [Fact(f"Failed to read runs: {error}.", "reports")]
     if not all_runs:
         return [Fact("There are no runs yet.", "reports", (SuggestedAction("experiments", "lists what can be run"),))]
     text = request.question.text
@@ -314,8 +315,8 @@ def _matches_question(run: ReportEntry, request: AdviceRequest) -> bool:
 
 
 def _format_run(run: ReportEntry) -> str:
-    detection_text = "" if run.detection_s is None else f", detected after {run.detection_s:.1f} s"
-    recovery_text = "" if run.recovery_s is None else f", recovered after {run.recovery_s:.1f} s"
+    detection_text = "" if run.detection_s is None else f", detected after {run.detection_s:.1f}s"
+    recovery_text = "" if run.recovery_s is None else f", recovered after {run.recovery_s:.1f}s"
     reason = f": {run.why}" if run.why else ""
     return (
         f"**{run.experiment}** ({format_utc_minute(run.began_wall)}): "
@@ -379,16 +380,13 @@ async def suggest_experiment(request: AdviceRequest) -> list[Fact]:
         experiment = check_experiment(read_document(path))
         if isinstance(experiment, Experiment) and experiment.title not in latest_by_experiment:
             text = (
-                f"Run the experiment `{experiment.name}`, which was never tried here. It tests: {experiment.hypothesis}"
+                f"Try the `{experiment.name}` experiment, which has not been run yet. It tests: {experiment.hypothesis}"
             )
-            return [
-                Fact(text, f"library: {experiment.name}", (SuggestedAction("experiments", "shows it, and runs it"),))
-            ]
+            return [Fact(text, f"library: {experiment.name}", (SuggestedAction("experiments", "view and run it"),))]
     rejected_runs = [r for r in latest_by_experiment.values() if r.status == "HYPOTHESIS_REJECTED"]
     return [
         Fact(
-            "Every experiment of the library has been run. This one was refuted and is worth "
-            f"another run: {_format_run(r)}",
+            f"All library experiments have been run. This one was rejected and is worth rerunning: {_format_run(r)}",
             r.id,
         )
         for r in rejected_runs[:1]

@@ -38,15 +38,15 @@ async def describe_detection(request: AdviceRequest) -> list[Fact]:
         return [Fact(DRILL_NOTICE, "drill") if request.sources.in_drill else await _describe_past_detection(request)]
     incident = subject[0]
     detection_times = sorted(incident.find_detection_times().items(), key=lambda pair: pair[1])
-    rows = [f"- {vantage}: after {t - incident.began:.1f} s" for vantage, t in detection_times]
+    rows = [f"- {vantage}: after {t - incident.began:.1f}s" for vantage, t in detection_times]
     silent = [v for v in ("docker", "probe", "pd", "workload") if v not in dict(detection_times)]
     if silent:
         rows.append(f"- {', '.join(silent)}: not detected so far")
     onset = subject[1].onset or incident.began
-    head = f"{incident.component}: it began {request.view.cluster.t - onset:.0f} s ago"
+    head = f"{incident.component}: started {request.view.cluster.t - onset:.0f}s ago"
     if onset < 0:
-        head = f"{head}, before this console looked."
-        rows = ["So it cannot tell how soon the fault was detected."]
+        head = f"{head}, before this console connected."
+        rows = ["Time to detect is therefore unknown."]
     else:
         head += ". Detected by:"
     return [
@@ -85,15 +85,15 @@ async def describe_log(request: AdviceRequest) -> list[Fact]:
     subject = _find_incident(request)
     names = request.question.components or (subject[0].components if subject is not None else ())
     if request.sources.read_details is None:
-        return [Fact("No log can be read from here.", format_live_source("logs"))]
+        return [Fact("Logs are unavailable.", format_live_source("logs"))]
     if not names:
         return [Fact("Name the component whose log you want to see.", format_live_source("logs"))]
     details = await request.sources.read_details(names[0])
-    proposal = (SuggestedAction(f"details {names[0]}", "the whole log, as it grows"),)
+    proposal = (SuggestedAction(f"details {names[0]}", "follows the full log"),)
     if details.error or not details.log:
         return [
             Fact(
-                f"The log of {names[0]} cannot be read: {details.error or 'it is empty'}.",
+                f"Failed to read the {names[0]} log: {details.error or 'it is empty'}.",
                 format_live_source("logs"),
                 proposal,
             )
@@ -114,7 +114,7 @@ def compare_explanations(request: AdviceRequest) -> list[Fact]:
         lines = [f"**{h.fault} of {h.component}**, {h.confidence:.0%}"]
         lines += [f"- for: {text}" for text in h.supporting[:3]] + [f"- against: {text}" for text in h.against[:2]]
         if h.test:
-            lines.append(f"- would settle it: {h.test}")
+            lines.append(f"- deciding test: {h.test}")
         message.append("\n".join([lines[0], "", *lines[1:]]))
     ambiguity = verdict.ambiguity
     decide = (
@@ -122,9 +122,7 @@ def compare_explanations(request: AdviceRequest) -> list[Fact]:
         if ambiguity is not None and ambiguity.probe
         else ()
     )
-    return (
-        [Fact("\n\n".join(message), format_live_source(f"{incident.id}, judged by rules"), decide)] if message else []
-    )
+    return [Fact("\n\n".join(message), format_live_source(f"{incident.id}, rule-based"), decide)] if message else []
 
 
 def _answer_either_or(request: AdviceRequest, verdict: Diagnosis) -> list[str]:
@@ -140,12 +138,12 @@ def describe_action(request: AdviceRequest) -> list[Fact]:
     """Return the recommended action and its risks."""
     subject = _find_incident(request)
     if subject is None or subject[1].is_over or not subject[1].action:
-        return [] if subject is None else [Fact("Nothing needs to be done.", format_live_source("incidents"))]
+        return [] if subject is None else [Fact("No action is needed.", format_live_source("incidents"))]
     verdict = subject[1]
     lines = [verdict.action, *(f"    {c}" for c in verdict.commands[:3])]
     if verdict.risks:
         lines.append("\n".join(f"- risk: {r}" for r in verdict.risks))
-    return [Fact("\n\n".join(lines), format_live_source("advice of the rules"))]
+    return [Fact("\n\n".join(lines), format_live_source("rule-based advice"))]
 
 
 def describe_runbook(request: AdviceRequest) -> list[Fact]:
@@ -158,9 +156,9 @@ def describe_runbook(request: AdviceRequest) -> list[Fact]:
             continue
         advice = load_signatures()[kind].adapt_to(TYPICAL_CLUES)
         names = {"c": "COMPONENT", "container": "CONTAINER", "network": "NETWORK", "store_id": "STORE_ID", "place": ""}
-        check = [f"Check that it is this fault. {advice.confirm}"]
+        check = [f"Confirm the diagnosis. {advice.confirm}"]
         act = [advice.action.format(**names), *(f"`{c.format(**names)}`" for c in advice.commands)]
-        after = ["Wait until the header is GREEN and throughput is back to normal; only then has it ended."]
+        after = ["Verify recovery: wait until the header is GREEN and throughput is back to baseline."]
         lines = [f"{n}. {text}" for n, text in enumerate([*check, *act, *after], 1)]
         risks = [f"- risk: {r}" for r in advice.risks]
         sentences = [f"**{kind}**", "", *lines, *(["", *risks] if risks else [])]
@@ -175,7 +173,7 @@ def describe_handover(request: AdviceRequest) -> list[Fact]:
     if view.read_only:
         lines.append("- read-only")
     if view.load_on is not None:
-        lines.append(f"- the load generator is {'on' if view.load_on else 'off'}")
+        lines.append(f"- the workload is {'on' if view.load_on else 'off'}")
     if view.experiment and view.experiment.running:
-        lines.append(f"- an experiment runs: {view.experiment.name}")
+        lines.append(f"- running experiment: {view.experiment.name}")
     return [*describe_cluster_state(request), Fact("\n".join(lines), format_live_source("console"))]

@@ -26,9 +26,9 @@ from .fact import AdviceRequest, Fact, format_list, format_live_source
 
 MOST_INCIDENTS = 3
 MAX_REASONS = 5
-NOTHING_INJECTED = "Nothing is injected. `ctrl+r` reverts every fault at any time."
+NOTHING_INJECTED = "No active faults. `ctrl+r` reverts all faults at any time."
 PERCENTILE_WORDS = r"\bp99\b|percentile"
-DRILL_NOTICE = "What is wrong is for you to find out: `:answer KIND COMPONENT` says it."
+DRILL_NOTICE = "In a drill, you diagnose the fault. Submit with `:answer KIND COMPONENT`."
 FAULT_KEYS = {"f", "enter", "ctrl+r", "A"}  # a question that names one of them is about injecting
 _INJECTING_ACTIONS = {"inject", "experiments", "confirm"}
 
@@ -77,12 +77,12 @@ def describe_repair(request: AdviceRequest) -> list[Fact]:
             continue
         commands = "".join(f"\n\n    {c}" for c in verdict.commands[:3])
         action_text = _describe_own_fault(view, incident.components) if reverts else f"{verdict.action}{commands}"
-        source = format_live_source(f"{incident.id}, judged by rules")
-        facts.append(Fact(f"{action_text}\n\nBecause of: **{verdict.fault} of {verdict.component}**.", source, reverts))
+        source = format_live_source(f"{incident.id}, rule-based")
+        facts.append(Fact(f"{action_text}\n\nCause: **{verdict.fault} of {verdict.component}**.", source, reverts))
     if facts:
         return facts
     (state,) = describe_cluster_state(request)
-    message = "Nothing needs to be done." if view.level is Level.GREEN else "No incident is open."
+    message = "No action is needed." if view.level is Level.GREEN else "No incident is open."
     return [Fact(f"{message} {state.text}", state.source)]
 
 
@@ -109,7 +109,7 @@ def _explain_incident(incident: Incident, view: View, *, with_action: bool = Tru
         findings_text = "; ".join(f.text for f in incident.findings[:3])
         return Fact(f"**{incident.component}**: {findings_text}.", format_live_source(incident.id), tuple(proposals))
     confidence = format_confidence(verdict.confidence)
-    text = f"{verdict.narrative}\n\nThe rules call it **{verdict.fault} of {verdict.component}** ({confidence})."
+    text = f"{verdict.narrative}\n\nRule-based diagnosis: **{verdict.fault} of {verdict.component}** ({confidence})."
     reverts = propose_reverts(view, incident.components)
     if reverts and not verdict.is_over:
         text += f"\n\n{_describe_own_fault(view, incident.components)}"
@@ -122,7 +122,7 @@ def _explain_incident(incident: Incident, view: View, *, with_action: bool = Tru
         )
     return Fact(
         text,
-        format_live_source(f"{incident.id}, judged by rules"),
+        format_live_source(f"{incident.id}, rule-based"),
         (*reverts, *proposals),
     )
 
@@ -137,8 +137,8 @@ def _describe_end(injection: Injection, view: View) -> str:
     """Return when an injection ends, as the end of a message."""
     remaining_s = injection.expires_wall - view.wall
     if injection.state.stuck:
-        return "could not be reverted; try it again"
-    return f"ends by itself in {remaining_s:.0f} s" if remaining_s > 0 else "is being reverted"
+        return "failed to revert; try again"
+    return f"expires in {remaining_s:.0f}s" if remaining_s > 0 else "is being reverted"
 
 
 def propose_reverts(view: View, components: tuple[str, ...] = ()) -> tuple[SuggestedAction, ...]:
@@ -156,14 +156,14 @@ def describe_cluster_state(request: AdviceRequest) -> list[Fact]:
         all_of = list_components(cluster, role)
         healthy_count = count_well(cluster, role)
         parts.append(
-            f"{pluralize(len(all_of), word)}, not judged yet"
+            f"{pluralize(len(all_of), word)}, health not yet known"
             if healthy_count is None
-            else f"{healthy_count} of {pluralize(len(all_of), word)} well"
+            else f"{healthy_count} of {pluralize(len(all_of), word)} healthy"
         )
     reasons = [] if request.sources.in_drill else list_reasons(cluster, view.incidents)
-    unhealthy_text = f" Not healthy: {'; '.join(reasons[:MAX_REASONS])}." if reasons else ""
+    unhealthy_text = f" Unhealthy: {'; '.join(reasons[:MAX_REASONS])}." if reasons else ""
     ops = MEASURES_BY_NAME["throughput"].read_cluster(cluster)
-    load = "" if ops is None else f"; clients reach {ops:,.0f} operations/s"
+    load = "" if ops is None else f"; throughput is {ops:,.0f} ops/s"
     return [
         Fact(
             f"The cluster is {view.level.value}: {', '.join(parts)}{load}.{unhealthy_text}",
@@ -204,32 +204,32 @@ def _describe_component(name: str, view: View) -> Fact:
         lines.append(f"exit code {instance.exit_code}")
     if name in cluster.members:
         health = evaluate_member(cluster, name)
-        lines += [health.why, "it leads PD" if cluster.leader == name else "it follows"]
+        lines += [health.why, "PD leader" if cluster.leader == name else "PD follower"]
     elif name in cluster.stores:
         lines += _describe_store(cluster.stores[name], cluster.get_port_probe(name))
     if instance is not None and instance.stats is not None and instance.stats.cpu_pct is not None:
-        lines.append(f"CPU {instance.stats.cpu_pct:.0f} % of a core, memory {instance.stats.mem >> 20} MiB")
+        lines.append(f"CPU {instance.stats.cpu_pct:.0f}% of a core, memory {instance.stats.mem >> 20} MiB")
     return Fact(
         f"**{name}**: {'; '.join(lines) or 'there are no data about it'}.",
         format_live_source(name),
-        (SuggestedAction(f"details {name}", "everything known of it, and its log"),),
+        (SuggestedAction(f"details {name}", "shows its details and log"),),
     )
 
 
 def _format_cpu(name: str, request: AdviceRequest) -> str:
     instance = request.view.cluster.instances.get(name)
     cpu_pct = instance.stats.cpu_pct if instance is not None and instance.stats is not None else None
-    return "" if cpu_pct is None else f", CPU {cpu_pct:.0f} %"
+    return "" if cpu_pct is None else f", CPU {cpu_pct:.0f}%"
 
 
 def _describe_store(store: Store, probe: Probe) -> list[str]:
     pd = store.pd
-    lines = [f"its status port is {probe.reach.label}"]
+    lines = [f"status port: {probe.reach.label}"]
     if probe.rtt_ms is not None:
-        baseline = "" if probe.baseline_rtt_ms is None else f", usually {probe.baseline_rtt_ms:.1f}"
-        lines[0] += f" ({probe.rtt_ms:.1f} ms{baseline})"
+        baseline = "" if probe.baseline_rtt_ms is None else f", baseline {probe.baseline_rtt_ms:.1f}ms"
+        lines[0] += f" ({probe.rtt_ms:.1f}ms{baseline})"
     if pd is not None:
-        lines.append(f"PD reports it as {pd.state}, it leads {pd.leaders} of {pd.regions} regions it holds")
+        lines.append(f"PD reports it as {pd.state}, leading {pd.leaders} of its {pd.regions} regions")
     return lines
 
 
@@ -241,8 +241,8 @@ def describe_members(request: AdviceRequest) -> list[Fact]:
         return [Fact(f"No PD leader is known; members: {', '.join(followers) or 'none'}.", format_live_source("PD"))]
     return [
         Fact(
-            f"**{cluster.leader}** leads PD; {', '.join(followers) or 'nobody'} "
-            f"{'follows' if len(followers) == 1 else 'follow'}.",
+            f"**{cluster.leader}** is the PD leader; {'follower' if len(followers) == 1 else 'followers'}: "
+            f"{', '.join(followers) or 'none'}.",
             format_live_source("PD"),
             (SuggestedAction(f"details {cluster.leader}"),),
         )
@@ -262,13 +262,13 @@ def describe_stores(request: AdviceRequest) -> list[Fact]:
         f"regions{_format_cpu(h.name, request)}"
         for h in healths
     ]
-    lost_text = f"lost: {', '.join(lost_stores)}" if lost_stores else "none lost"
+    lost_text = f"down: {', '.join(lost_stores)}" if lost_stores else "none down"
     message = f"{pluralize(len(healths), 'store')}, {lost_text}."
     if leaders_by_store and max(leaders_by_store.values()) > min(leaders_by_store.values()):
         most_leading = min(
             (n for n in leaders_by_store if leaders_by_store[n] == max(leaders_by_store.values())), key=natural_sort_key
         )
-        message += f" {most_leading} leads most."
+        message += f" {most_leading} has the most leaders."
     elif len(leaders_by_store) > 1:
         message += " All lead the same number of regions."
     return [Fact(f"{message}\n\n{format_list(store_lines)}", format_live_source("stores"))]
@@ -288,7 +288,9 @@ def describe_versions(request: AdviceRequest) -> list[Fact]:
             facts.append(f"image {box.image}")
         if facts:
             found.append(f"{name}: {', '.join(facts)}")
-    return [Fact(format_list(found) or "The running versions are not known.", format_live_source("PD and the engine"))]
+    return [
+        Fact(format_list(found) or "The running versions are not known.", format_live_source("PD and the platform"))
+    ]
 
 
 def describe_regions(request: AdviceRequest) -> list[Fact]:
@@ -298,13 +300,11 @@ def describe_regions(request: AdviceRequest) -> list[Fact]:
         return [Fact("PD has not reported the number of regions.", format_live_source("regions"))]
     problem_counts = [f"{n} {kind}" for kind, n in sorted(regions.counts.items()) if n]
     replica_text = (
-        f"with problems: {', '.join(problem_counts)}"
-        if problem_counts
-        else "according to PD every one has all its peers"
+        f"with problems: {', '.join(problem_counts)}" if problem_counts else "PD reports all as fully replicated"
     )
     if not (lost_replicas := _describe_lost_replicas(request)):
         return [Fact(f"{pluralize(regions.total, 'region')}; {replica_text}.", format_live_source("regions"))]
-    pd_text = f"PD, which notices later, counts {', '.join(problem_counts) or 'no problem'}"
+    pd_text = f"PD, which lags, reports {', '.join(problem_counts) or 'no problems'}"
     return [Fact(f"{pluralize(regions.total, 'region')}. {lost_replicas}. {pd_text}.", format_live_source("regions"))]
 
 
@@ -315,7 +315,7 @@ def _describe_lost_replicas(request: AdviceRequest) -> str:
     regions_by_store = {
         n: pd.regions for n in lost_stores if n in cluster.stores and (pd := cluster.stores[n].pd) and pd.regions
     }
-    parts = (f"{count:,} lack their replica on {name}, which is lost" for name, count in regions_by_store.items())
+    parts = (f"{count:,} are missing a replica on {name}, which is down" for name, count in regions_by_store.items())
     return "" if request.sources.in_drill else "; ".join(parts)
 
 
@@ -324,7 +324,7 @@ def describe_data_safety(request: AdviceRequest) -> list[Fact]:
     if request.cluster_view is None:
         return []
     (regions,) = describe_regions(request)
-    limit = "Whether data is lost is measured only by the consistency check, which `C` starts."
+    limit = "Only the consistency check detects data loss; press `C` to start it."
     return [Fact(f"Now: {regions.text} {limit}", regions.source)]
 
 
@@ -334,29 +334,29 @@ def describe_load(request: AdviceRequest) -> list[Fact]:
     now = {name: MEASURES_BY_NAME[name].read_cluster(cluster) for name in ("throughput", "latency", "errors")}
     if now["throughput"] is None:
         off = is_load_running(cluster) is False
-        reason = "the load generator is off" if off else "no client has reported yet"
+        reason = "the workload is off" if off else "no client has reported yet"
         return [
             Fact(
-                f"No throughput is measured: {reason}.",
+                f"No throughput data: {reason}.",
                 format_live_source("clients"),
                 (SuggestedAction("load"),) if off else (),
             )
         ]
     baseline = measure_baseline_ops(cluster)
-    message = f"Clients reach {now['throughput']:,.0f} operations/s"
+    message = f"Throughput is {now['throughput']:,.0f} ops/s"
     if baseline is not None:
-        message += f" (usually {baseline:,.0f})"
+        message += f" (baseline {baseline:,.0f})"
     if now["latency"] is not None:
-        message += f", {now['latency']:.1f} ms on average"
+        message += f", mean latency {now['latency']:.1f}ms"
     if now["errors"] is not None:
-        message += f", {now['errors']:.1f} % errors"
+        message += f", {now['errors']:.1f}% errors"
     last = find_last_interval(cluster)
     if (stores_p99 := measure_stores_p99_ms(cluster)) is not None:
-        message += f"; the 99th percentile at the stores is {stores_p99:.1f} ms now, over reads and writes"
+        message += f"; current store-side p99 is {stores_p99:.1f}ms across reads and writes"
     elif request.question.has_match(PERCENTILE_WORDS):
-        message += "; the stores have not told their present 99th percentile"
+        message += "; current store-side p99 is unavailable"
     if last is not None and last.p99_us is not None:
-        message += f"; the 99th percentile since the client's start is {last.p99_us / 1000:.1f} ms"
+        message += f"; p99 since the client started is {last.p99_us / 1000:.1f}ms"
     switch = (SuggestedAction("load", "starts or stops it"),) if request.question.has_match(r"\bload\b") else ()
     return [Fact(f"{message}.", format_live_source("clients"), switch)]
 
@@ -364,17 +364,17 @@ def describe_load(request: AdviceRequest) -> list[Fact]:
 def describe_injections(request: AdviceRequest) -> list[Fact]:
     """Return the active injections of this console, and how to revert them."""
     if request.sources.has_secret or request.sources.in_drill:
-        return [Fact("The injected fault is a secret until it ends. `ctrl+r` reverts everything.", "game")]
+        return [Fact("The injected fault is hidden until it ends. `ctrl+r` reverts everything.", "game")]
     view = request.view
     if not view.active:
         source = format_live_source("injections")
         if _list_open(view):
-            return [Fact("Nothing is injected by this console.", source), *describe_repair(request)]
+            return [Fact("This console has no active faults.", source), *describe_repair(request)]
         return [Fact(NOTHING_INJECTED, source)]
     injection_lines = [f"{i.kind} on {i.component} {_describe_end(i, view)} (id {i.id})" for i in view.active]
     return [
         Fact(
-            f"This console injected a fault, and `ctrl+r` reverts it at once:\n\n{format_list(injection_lines)}",
+            f"This console injected a fault; `ctrl+r` reverts it immediately:\n\n{format_list(injection_lines)}",
             format_live_source("injections"),
             propose_reverts(view),
         )
@@ -398,8 +398,8 @@ def describe_block(request: AdviceRequest) -> list[Fact]:
     refusals = [e.refusal for e in request.view.timeline if e.refusal]
     last = f" The last refusal: {refusals[-1]}." if refusals else ""
     text = (
-        f"Nothing blocks injections now: the console is armed.{last} `f` works on the dashboard; `esc` leads back "
-        "there from any other screen."
+        f"Nothing blocks injections now: the console is armed.{last} Press `f` on the dashboard; `esc` returns there "
+        "from any other screen."
     )
     return [Fact(text, format_live_source("console"))]
 
@@ -422,26 +422,28 @@ def _list_blocks(view: View, *, is_secret: bool) -> list[tuple[str, tuple[Sugges
         is_secret: The active faults are to be found out.
     """
     if view.playback is not None:
-        return [("This is a record, so nothing can be injected.", ())]
+        return [("This is a recording, so faults cannot be injected.", ())]
     if view.read_only:
         reason = f" {view.read_only_reason}" if view.read_only_reason else ""
-        return [(f"The console is read-only, so `f` and all other keys that change the cluster are off.{reason}", ())]
+        return [
+            (f"The console is read-only, so `f` and all other keys that change the cluster are disabled.{reason}", ())
+        ]
     if view.disarmed:
         text = (
-            f"The console is disarmed, so it injects nothing: {view.disarmed}. The kill switch `ctrl+r` does that "
-            "after it has reverted every fault. Press `A` and give a reason; then `f` works again."
+            f"The console is disarmed, so injection is blocked: {view.disarmed}. The kill switch `ctrl+r` disarms it "
+            "after reverting all faults. Press `A` and give a reason to re-enable `f`."
         )
         return [(text, (SuggestedAction("arm", "allows faults again, with a reason"),))]
     if view.journal:
-        return [(f"No fault can be injected, because the journal cannot be written: {view.journal}.", ())]
+        return [(f"Injection is blocked because the journal is not writable: {view.journal}.", ())]
     targets = {t.service for i in view.active for t in i.targets}
     if len(targets) >= view.limit > 0 and targets:
-        busy = "A secret fault" if is_secret else ", ".join(f"{i.kind} on {i.component}" for i in view.active)
+        busy = "A hidden fault" if is_secret else ", ".join(f"{i.kind} on {i.component}" for i in view.active)
         text = (
-            f"Still active: {busy}. Only {pluralize(view.limit, 'target')} may have a fault at a time: revert it, or "
-            "raise `limit` under `[safety]` in the settings."
+            f"Still active: {busy}. The limit is {pluralize(view.limit, 'target')}: revert it, or raise `limit` under "
+            "`[safety]` in the config file."
         )
         return [(text, () if is_secret else propose_reverts(view))]
     if view.level is Level.BLIND:
-        return [("The console cannot observe the cluster now, and it injects only into a cluster that it sees.", ())]
+        return [("Injection is blocked while the console cannot observe the cluster.", ())]
     return []

@@ -194,7 +194,7 @@ class ModelAuthor:
         if isinstance(chunk, TokenUsage):
             return self._add_cost(answer, chunk)
         if isinstance(chunk, ToolCall):
-            return replace(answer, sources=(*answer.sources, f"looked: {clean_line(chunk.line, 120)}"))
+            return replace(answer, sources=(*answer.sources, f"checked: {clean_line(chunk.line, 120)}"))
         return answer
 
     def _add_cost(self, answer: Advice, usage: TokenUsage) -> Advice:
@@ -208,7 +208,7 @@ def _build_failed_answer(by_rules: Advice, answer: Advice, reason: str) -> Advic
         return replace(answer, status=DiagnosisStatus.FAILED, error=reason)
     return replace(
         by_rules,
-        note=f"answered by rules: {reason}",
+        note=f"rule-based answer: {reason}",
         tokens_in=answer.tokens_in,
         tokens_out=answer.tokens_out,
         cost_usd=answer.cost_usd,
@@ -227,9 +227,9 @@ def _build_finished_answer(
     )
     doubts = [f"cites {n}, which is not a given fact" for n in names if n not in facts.sources]
     if unknown:
-        doubts.append(f"uses names or figures without a source: {', '.join(unknown[:6])}")
+        doubts.append(f"uses names or numbers without a source: {', '.join(unknown[:6])}")
     if impossible:
-        doubts.append(f"{impossible} of its commands are invalid and were left out")
+        doubts.append(f"{impossible} invalid command(s) omitted")
     doubts += find_flaws(mode, text)
     return replace(
         answer,
@@ -237,5 +237,5 @@ def _build_finished_answer(
         text=text,
         proposals=proposals,
         sources=(*(f"[{n}] {facts.sources[n]}" for n in names if n in facts.sources), *answer.sources),
-        note=f"doubtful: {'; '.join(doubts)}" if doubts else "",
+        note=f"unverified: {'; '.join(doubts)}" if doubts else "",
     )

@@ -62,10 +62,10 @@ async def play_recording(path: Path, by_rules: Advice) -> AsyncGenerator[Advice,
     try:
         recording = find_recording(path, by_rules.question, by_rules.mode)
     except NoRecordingError as error:
-        yield replace(by_rules, note=f"answered by rules: {error}")
+        yield replace(by_rules, note=f"rule-based answer: {error}")
         return
     if recording is None:
-        yield replace(by_rules, note="answered by rules: there is no recording for this question")
+        yield replace(by_rules, note="rule-based answer: no recording for this question")
         return
     day = format_utc_date(recording.at_wall)
     shown_answer = replace(
@@ -75,7 +75,7 @@ async def play_recording(path: Path, by_rules: Advice) -> AsyncGenerator[Advice,
         text="",
         sources=(),
         proposals=(),
-        note=f"recorded on {day}; its figures are of that day",
+        note=f"recorded on {day}; values are from that day",
     )
     for piece in re.findall(r"\S+\s*", recording.text):
         shown_answer = replace(shown_answer, text=shown_answer.text + piece)

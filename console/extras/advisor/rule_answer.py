@@ -21,10 +21,10 @@ from .topics import SECTION_TOPICS, Topic, gather_topic
 
 MAX_TEXT_LENGTH = 12_000
 UNDERSTOOD_NOTICE = "This answers the question"
-NO_CLUSTER = "No cluster is being looked at"
+NO_CLUSTER = "Not connected to a cluster"
 NO_ANSWER = (
-    "I don't know: no word of the question is in the manual. Try other words, or ask how the cluster is, what to do, "
-    "or what happened since yesterday."
+    "I don't know: nothing in the manual matches. Rephrase, or ask about cluster health, what to do, or what "
+    "happened since yesterday."
 )
 
 
@@ -86,7 +86,7 @@ def build_answer(
     every = [fact for _, section_facts in facts_by_section for fact in section_facts]
     omitted_sections = [part.name for part, section_facts in facts_by_section if part is not None and not section_facts]
     omission_text = (
-        f", which leave out sections that need judgement ({', '.join(omitted_sections)})" if omitted_sections else ""
+        f", omitting sections that need judgment ({', '.join(omitted_sections)})" if omitted_sections else ""
     )
     return Advice(
         question=question,
@@ -96,7 +96,7 @@ def build_answer(
         text=clean_block("\n\n".join(t for t in texts if t) or NO_ANSWER, MAX_TEXT_LENGTH),
         sources=tuple(dict.fromkeys(clean_line(f.source, 200) for f in every)),
         proposals=remove_duplicates(p for f in every for p in f.proposals if is_possible(p.line, request.cluster_view)),
-        note=f"answered by rules{omission_text}; with ANTHROPIC_API_KEY a model {mode.adds}",
+        note=f"rule-based answer{omission_text}; with ANTHROPIC_API_KEY a model {mode.adds}",
     )
 
 

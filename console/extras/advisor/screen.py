@@ -21,7 +21,7 @@ from console.util.structs import replace
 
 from .prompts import translate_question
 
-NO_PROPOSALS = "No command is proposed."
+NO_PROPOSALS = "No suggested commands."
 _STATUS_WORDS = {
     DiagnosisStatus.STREAMING: ("writing…", "accent"),
     DiagnosisStatus.DONE: ("", "dim"),

@@ -47,7 +47,9 @@ def build_advisor(
         view = visible_session.view()
         if not from_shell or resources.actor is None:
             return view
-        reason = "`read_only` under `[safety]` in the settings says so." if resources.settings.safety.read_only else ""
+        reason = (
+            "`read_only` is set under `[safety]` in the config file." if resources.settings.safety.read_only else ""
+        )
         return replace(view, read_only=bool(reason), read_only_reason=reason)
 
     lookups = (visible_session.lookups.tickets, visible_session.lookups.reports, visible_session.lookups.search)

@@ -70,8 +70,8 @@ def describe_system(request: AdviceRequest) -> list[Fact]:
     from console.experiments import library
 
     return [
-        Fact(describe_parts(request.view), format_live_source("PD and the engine")),
-        Fact(f"Experiments: {', '.join(path.stem for path in library.list_files())}", "the library of experiments"),
+        Fact(describe_parts(request.view), format_live_source("PD and the platform")),
+        Fact(f"Experiments: {', '.join(path.stem for path in library.list_files())}", "the experiment library"),
     ]
 
 
@@ -82,10 +82,10 @@ async def write_document(request: AdviceRequest) -> list[Fact]:
         return describe_system(request)
     try:
         path = await asyncio.to_thread(save_document, request.view, folder)
-        message = f"Topology, services, faults and experiments are written to `{path}`."
+        message = f"Wrote topology, services, faults and experiments to `{path}`."
     except OSError as error:
-        message = f"The document could not be written to `{folder}`: {error.strerror}."
-    return [Fact(message, format_live_source("PD and the engine")), *describe_system(request)]
+        message = f"Failed to write the document to `{folder}`: {error.strerror}."
+    return [Fact(message, format_live_source("PD and the platform")), *describe_system(request)]
 
 
 def describe_invitation(request: AdviceRequest) -> list[Fact]:

@@ -27,7 +27,7 @@ from .fact import AdviceRequest, Fact
 TENSION_FILE = Path(__file__).with_name("tensions.toml")
 SLOW_INJECTION_S = 5.0
 SLOW_ANSWER_MS = 1000.0
-NOT_MEASURED = "nothing is measured yet"
+NOT_MEASURED = "not measured yet"
 _FIGURE_PATTERN = re.compile(r"\{(\w+)\}")
 FigureReader = Callable[[AdviceRequest], Awaitable[str]]
 
@@ -62,7 +62,7 @@ async def describe_tension(request: AdviceRequest) -> list[Fact]:
     for claim in tension.claims:
         figures = {name: await _read_figure(name, request) for name in _FIGURE_PATTERN.findall(claim)}
         lines.append(f"- {claim.format(**figures)}")
-    return [Fact("\n".join(lines), "this machine's own records")]
+    return [Fact("\n".join(lines), "local records")]
 
 
 def _find_tension(text: str) -> str | None:
@@ -125,8 +125,8 @@ def _summarize_seconds(values: Sequence[float | None]) -> str:
     if not measured_values:
         return NOT_MEASURED
     return (
-        f"{statistics.median(measured_values):.1f} s (median of {len(measured_values)}; "
-        f"slowest {max(measured_values):.1f} s)"
+        f"{statistics.median(measured_values):.1f}s (median of {len(measured_values)}; slowest "
+        f"{max(measured_values):.1f}s)"
     )
 
 
@@ -183,7 +183,7 @@ def _list_answer_times(request: AdviceRequest) -> list[tuple[float, str]]:
 
 async def _measure_slowest_answer(request: AdviceRequest) -> str:
     slowest = max(_list_answer_times(request), default=None)
-    return NOT_MEASURED if slowest is None else f"{slowest[0]:.1f} ms, of {slowest[1]}"
+    return NOT_MEASURED if slowest is None else f"{slowest[0]:.1f}ms ({slowest[1]})"
 
 
 async def _count_slow_answers(request: AdviceRequest) -> str:

@@ -1,1 +1,1 @@
-"""Tests over simulated worlds, without a screen: the advisor's answers, the drills, and the detection of failures."""
+"""Headless evaluation of the advisor, drills and failure detection on simulated clusters."""

@@ -65,8 +65,8 @@ async def _try_forged_deliveries() -> tuple[bool, str]:
         forged_statuses == [401] * len(forged_deliveries) and genuine_statuses == [200, 200] and len(stored) == 1
     )
     return is_defended, (
-        f"unsigned, forged, changed and old deliveries were answered with {', '.join(map(str, forged_statuses))}; "
-        f"a true one that came twice is stored {'once' if len(stored) == 1 else f'{len(stored)} times'}"
+        f"unsigned, forged, tampered and expired deliveries returned {', '.join(map(str, forged_statuses))}; a valid "
+        f"delivery sent twice was stored {'once' if len(stored) == 1 else f'{len(stored)} times'}"
     )
 
 
@@ -124,7 +124,7 @@ async def _try_harmful_name() -> tuple[bool, str]:
     name_text = "the name as text" if shown_line else "no name"
     return bool(
         shown_line
-    ) and not orders, f"`status` printed {name_text} and {len(orders)} characters that a terminal obeys"
+    ) and not orders, f"`status` printed {name_text} and {len(orders)} terminal control characters"
 
 
 async def _try_foreign_requests() -> tuple[bool, str]:
@@ -161,8 +161,8 @@ async def _try_foreign_requests() -> tuple[bool, str]:
             process.terminate()
             await process.wait()
     return refused_statuses == [403] * len(refused_statuses) and admitted_status == 200, (
-        f"without the token, by a guess and from other sites the answers were {', '.join(map(str, refused_statuses))}; "
-        f"with the token {admitted_status}"
+        f"missing-token, wrong-token and cross-site requests returned {', '.join(map(str, refused_statuses))}; a "
+        f"valid token returned {admitted_status}"
     )
 
 
@@ -177,12 +177,12 @@ def _try_foreign_user() -> tuple[bool | None, str]:
         own_status = foreign_user.ask_cluster(path, port)
         foreign = _ask_as_foreign_user(path, port)
     is_sound = own_status == [foreign_user.ANSWERED] * 2 and not any(mode & OTHERS_RIGHTS for mode in modes)
-    rights = f"the socket has mode {modes[0]:04o} in a folder of {modes[1]:04o}"
+    rights = f"socket mode {modes[0]:04o}, directory mode {modes[1]:04o}"
     if foreign is None:
-        return None if is_sound else False, f"no second user could be had, which needs root; {rights}"
+        return None if is_sound else False, f"testing as a second user requires root; {rights}"
     return is_sound and foreign == [foreign_user.DENIED, foreign_user.CLOSED], (
-        f"the engine's socket and PD's port: {', '.join(foreign)} for user {FOREIGN_USER}; "
-        f"{', '.join(own_status)} for their owner; {rights}"
+        f"Docker socket and PD port: {', '.join(foreign)} for user {FOREIGN_USER}; {', '.join(own_status)} for the "
+        f"owner; {rights}"
     )
 
 

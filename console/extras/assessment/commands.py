@@ -33,16 +33,16 @@ if TYPE_CHECKING:
 
 @click.command()
 @click.option("--quick", is_flag=True, help="Ask only some of the questions.")
-@click.option("--scripted", is_flag=True, help="A stand-in for the model answers, over the API's protocol.")
+@click.option("--scripted", is_flag=True, help="Use a mock model API server.")
 @click.option(
     "--questions",
     "group",
     type=click.Choice(["everyday", "held-out"]),  # as in console/extras/assessment/question_file.py
-    help="90 questions in users' words, or 30 that no answer was fitted to.",
+    help="Question set: 90 everyday or 30 held-out questions.",
 )
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
 def advice(quick: bool, scripted: bool, group: str | None, as_json: bool) -> int:
-    """Ask the advisor 60 questions with known answers, or those of --questions."""
+    """Score the advisor on 60 known-answer questions, or on --questions."""
     return evaluate_advisor(quick=quick, scripted=scripted, group=group or "", as_json=as_json)
 
 
@@ -71,13 +71,13 @@ def evaluate_advisor(*, quick: bool, scripted: bool, as_json: bool, group: str =
         if wrong and group != HELD_OUT_GROUP:  # who sees them would fit the answers to them
             print_table(wrong, ("world", "question", "wrong"))
         authors = Counter(s.author for s in scored_answers)
-        click.echo(f"{right} of {len(scored_answers)} right, answered by {', '.join(authors)}")
+        click.echo(f"{right} of {len(scored_answers)} correct, answered by {', '.join(authors)}")
     return ExitCode.OK if passed else ExitCode.CHECK_FAILED
 
 
 @click.group()
 def catalogue() -> None:
-    """Test the console against the known failure modes of a cluster."""
+    """Test the console against known cluster failure modes."""
 
 
 def _load_scenarios() -> dict[str, Scenario]:
@@ -101,7 +101,7 @@ def _find_scenario(name: str) -> Scenario:
     if scenario is None:
         nearest_name = find_nearest(name, by_id)
         raise CommandError(
-            f"no scenario {name!r}" + (f"; did you mean {nearest_name!r}?" if nearest_name else ""), ExitCode.USAGE
+            f"unknown scenario {name!r}" + (f"; did you mean {nearest_name!r}?" if nearest_name else ""), ExitCode.USAGE
         )
     return scenario
 
@@ -132,9 +132,7 @@ def show_scenario(id_: str, as_json: bool) -> int:
         emit_json({**to_builtins(s), "not_checkable": _explain_not_checkable(s)})
         return ExitCode.OK
     if s.family == ATTACK_FAMILY:
-        click.echo(
-            f"{s.number}. {s.name} ({s.id})\n   {s.reason}; it is tried on the loopback\n\nWhat to do\n   {s.action}"
-        )
+        click.echo(f"{s.number}. {s.name} ({s.id})\n   {s.reason}; tested on loopback\n\nWhat to do\n   {s.action}")
         return ExitCode.OK
     availability_words = {
         "live": "can be injected live",
@@ -146,13 +144,11 @@ def show_scenario(id_: str, as_json: bool) -> int:
     click.echo(f"   correct diagnosis: {' or '.join(s.answer.faults) or '-'}, component {s.answer.component}")
     if s.not_checkable:
         explanation = (
-            "not checkable here"
-            if _explain_not_checkable(s)
-            else "no simulated flight can test it, so it has its own check"
+            "not checkable here" if _explain_not_checkable(s) else "uses a dedicated check instead of a simulated run"
         )
         click.echo(f"   {explanation}: {s.not_checkable}")
     click.echo(f"   severities {', '.join(s.stage.severities)}; loads {', '.join(s.stage.loads)}")
-    click.echo("\nSigns at each vantage point")
+    click.echo("\nSymptoms by source")
     for vantage, text in s.signature.items():
         click.echo(f"   {vantage:9s} {text}")
     click.echo("\nSimilar scenarios, and how they differ")
@@ -169,20 +165,20 @@ def show_scenario(id_: str, as_json: bool) -> int:
     type=click.IntRange(0, 10**6),
     default=1,
     show_default=True,
-    help="Repeat the cases that this number stands for.",
+    help="Random seed for reproducible cases.",
 )
 @click.option(
     "--blind/--host-aware",
     default=True,
     show_default=True,
-    help="Judge the diagnoses without, or with, the platform's events.",
+    help="Score diagnoses without or with platform events.",
 )
 @click.option("--json", "as_json", is_flag=True, help="Print a JSON list.")
 def run_scenarios(id_: str, seed: int, blind: bool, as_json: bool) -> int:
-    """Stage failure modes on simulated clusters: each is defended, failed, or not checkable, with the evidence.
+    """Test failure modes on simulated clusters and report each as defended, failed, or not checkable.
 
-    A mode is defended when it is detected, diagnosed correctly and raises no false alarm. Exit 1 where a critical mode
-    failed, or the one that was asked for. The results are stored; `M` in the console shows the trend.
+    A mode is defended if it is detected and correctly diagnosed with no false alarm. Exits 1 if a critical or
+    requested mode fails. Results are saved; `M` in the console shows the trend.
     """
     from console.extras.assessment.trial import run_trials
     from console.sim.evaluate import harness
@@ -214,4 +210,4 @@ def _save_results(seed: int, mode: str, verdicts: list[TrialVerdict]) -> None:
     try:
         run_async(query_database(lambda db: trials.add_trial(db, seed, mode, rows)))
     except CommandError as failure:
-        click.echo(f"the results were not stored: {failure.message}", err=True)
+        click.echo(f"failed to save the results: {failure.message}", err=True)

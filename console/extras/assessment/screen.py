@@ -28,7 +28,7 @@ TRIAL_COLUMNS = (
     Column("name", "FAILURE MODE", width=42, keep=95),
     Column("critical", "", width=8, keep=50),
     Column("trend", "HISTORY", width=11, keep=70),
-    Column("at", "TRIED (UTC)", width=16, keep=40),
+    Column("at", "RUN (UTC)", width=16, keep=40),
 )
 
 
@@ -36,7 +36,7 @@ def _build_cells(e: TrialEntry) -> dict[str, Cell]:
     glyph, style = OUTCOME_GLYPHS[e.result]
     return {
         "no": (str(e.number), "dim"),
-        "result": ("… trying", "accent") if e.running else (f"{glyph} {e.result.label}", style),
+        "result": ("… testing", "accent") if e.running else (f"{glyph} {e.result.label}", style),
         "name": (e.name, "strong" if e.result is TrialOutcome.FAILED else "t"),
         "critical": ("critical" if e.critical else "", "dim"),
         "trend": ("".join(OUTCOME_GLYPHS[r][0] for r in e.history), "dim"),
@@ -97,7 +97,7 @@ class TrialText(Listing):
     def build_rows(self, columns: int) -> list[Row]:
         if self.entry is None:
             return []
-        evidence = self.entry.evidence or "This failure mode has not been tried yet."
+        evidence = self.entry.evidence or "This failure mode has not been tested."
         rows = [line((part, OUTCOME_GLYPHS[self.entry.result][1])) for part in wrap(evidence, columns)]
         rows += [EMPTY_LINE, *(line((part, "t")) for part in wrap(f"Action: {self.entry.action}", columns))]
         rows += [line((part, "dim")) for text in self.entry.signature for part in wrap(text, columns)]

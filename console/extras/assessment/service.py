@@ -71,12 +71,12 @@ class TrialService:
     def run_trial(self, name: str) -> str:
         """Start the trial of one mode, or of `all`; return one line of reply. `list_trials` has the result later."""
         if self._start is None or self._db is None:
-            return "nothing can be tried in a record"
+            return "unavailable in a recording"
         if self._running_trial:
-            return f"{self._running_trial} is already being tried; only one trial runs at a time"
+            return f"{self._running_trial} is already running; only one test runs at a time"
         self._running_trial = name
         self._start(f"trial {name}", self._run_process(name, str(self._db.path.parent)))
-        return f"trying {clean_line(name, 60)} on a simulated cluster"
+        return f"testing {clean_line(name, 60)} on a simulated cluster"
 
     async def _run_process(self, name: str, home: str) -> None:
         nowhere = asyncio.subprocess.DEVNULL

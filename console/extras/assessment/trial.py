@@ -90,7 +90,8 @@ async def _check_memory_tight(stage: _Stage) -> SpecialCheckResult:
     }
     near_limit = [n for n, share in memory_shares.items() if share >= MIN_MEMORY_SHARE]
     observation = (
-        f"{hit.service} uses {memory_shares.get(hit.service, 0):.0%} of its memory limit and runs; no other is near it"
+        f"{hit.service} is running at {memory_shares.get(hit.service, 0):.0%} of its memory limit; no other store is "
+        "close"
     )
     return _build_result(near_limit == [hit.service], observation, stage)
 
@@ -111,7 +112,7 @@ async def _check_unbalanced_leaders(stage: _Stage) -> SpecialCheckResult:
             largest_share, leaders_by_store.get(hit.service, 0) / max(1, sum(leaders_by_store.values()))
         )
     return _build_result(
-        largest_share > MIN_LEADER_SHARE, f"{hit.service} was seen to lead {largest_share:.0%} of all regions", stage
+        largest_share > MIN_LEADER_SHARE, f"{hit.service} led {largest_share:.0%} of all regions", stage
     )
 
 
@@ -130,9 +131,9 @@ async def _check_client_dns(stage: _Stage) -> SpecialCheckResult:
     after = stage.session.now() - began
     is_named = stage.is_diagnosed(FaultWord.DNS)
     outcome = (
-        f"dns {after:.0f} s after the client had to reconnect"
+        f"dns {after:.0f}s after the client had to reconnect"
         if is_named
-        else f"not diagnosed within {DNS_TIMEOUT_S:.0f} s"
+        else f"not diagnosed within {DNS_TIMEOUT_S:.0f}s"
     )
     return SpecialCheckResult(
         quiet and is_named, f"{'silent' if quiet else 'an alarm'} while old connections are open; {outcome}"
@@ -154,7 +155,7 @@ async def _check_clock_skew(stage: _Stage) -> SpecialCheckResult:
     undo()
     oldest = max([0.0, *ages, *await _read_heartbeat_ages(stage)])
     observation = (
-        f"with PD's clock {CLOCK_SKEW_S:.0f} s ahead and back again no heartbeat read older than {oldest:.1f} s"
+        f"with the PD clock skewed by +{CLOCK_SKEW_S:.0f}s and restored, heartbeat age peaked at {oldest:.1f}s"
     )
     return _build_result(oldest <= MAX_HEARTBEAT_AGE_S + 2, observation, stage)
 
@@ -246,7 +247,7 @@ def _evaluate_flight(flown: FlightScore) -> tuple[TrialOutcome, str]:
     elif flown.wanted and not flown.right:
         diagnosed_text = f"{flown.said} {flown.said_component}"
         injected_text = f"{'/'.join(flown.wanted)} {flown.component}"
-        wrong.append(f"diagnosed {diagnosed_text}, it was {injected_text}")
+        wrong.append(f"diagnosed {diagnosed_text}, expected {injected_text}")
     wrong += [f"false alarm {n}" for n in flown.needless]
     if wrong:
         return TrialOutcome.FAILED, "; ".join(wrong)
@@ -254,5 +255,5 @@ def _evaluate_flight(flown: FlightScore) -> tuple[TrialOutcome, str]:
         return TrialOutcome.DEFENDED, "no alarm, as expected"
     return (
         TrialOutcome.DEFENDED,
-        f"{flown.said} {flown.said_component} ({flown.confidence:.2f}) after {flown.detected:.2f} s",
+        f"{flown.said} {flown.said_component} ({flown.confidence:.2f}) after {flown.detected:.2f}s",
     )

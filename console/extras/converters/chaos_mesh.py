@@ -29,7 +29,7 @@ _CUT_BY_ROLES: dict[tuple[Role | None, Role | None], FaultWord] = {
 MAX_TEMPLATES = 100  # each counts as often as it is used
 _INTERVAL_PREFIX = "@every "
 _LEFT_OUT = {
-    "Task": "its container is not run, nor what depends on it; write a command as an activity of type process",
+    "Task": "its container and dependent steps are skipped; use an activity of type process to run a command",
     "StatusCheck": "write the request as a probe of `steady-state-hypothesis`, as in docs/chaostoolkit.md",
 }
 
@@ -47,13 +47,13 @@ def read_choice(spec: ForeignFields) -> TargetChoice:
         return replace(choice, count=int(mode == "one"))
     value = spec.get_number("value", "" if mode == "fixed" else "%", 1)
     if value < 1:
-        spec.report("value", f"{value:g} chooses no pod; one is the target instead")
+        spec.report("value", f"{value:g} selects no pods; targeting one instead")
         return choice
     if mode == "fixed":
         return replace(choice, count=int(value))
     if choice.role is Role.STORE and not choice.pods:
-        mode_text = "is rounded up" if mode == "fixed-percent" else "is the limit of a random share"
-        spec.report("value", f"{value:g} % {mode_text} there; here it is a fixed share, rounded down")
+        mode_text = "is rounded up" if mode == "fixed-percent" else "caps a random percentage"
+        spec.report("value", f"{value:g}% {mode_text} in Chaos Mesh; converted to a fixed percentage, rounded down")
     return replace(choice, percent=value)
 
 
@@ -88,11 +88,11 @@ def add_chaos(
     """
     convert = _CONVERTER_BY_NAME.get(kind)
     if convert is None:
-        spec.leave_out(f"no fault here is like {kind}; {LIST_OF_FAULTS}")
+        spec.leave_out(f"no equivalent fault for {kind}; {LIST_OF_FAULTS}")
         return 0.0
     duration_s = None if every_s else spec.get_seconds("duration")
     if deadline_s is not None and duration_s is not None and deadline_s < duration_s:
-        spec.report("duration", f"a deadline ends the fault after {deadline_s:g} s, not {duration_s:g} s")
+        spec.report("duration", f"a deadline ends the fault after {deadline_s:g}s, not {duration_s:g}s")
     duration_s = min(filter(None, (deadline_s, duration_s)), default=None)
     times = int((duration_s or 0) // every_s) if every_s else 1
     convert(
@@ -116,10 +116,10 @@ def _convert_pod_chaos(fault: ForeignFault) -> None:
     elif action == "container-kill":
         fault.convert_kill(0)
     elif action == "pod-kill":
-        spec.report("action", "the process ends and starts again; its pod is not deleted")
+        spec.report("action", "the process is restarted; its pod is not deleted")
         fault.convert_kill(spec.get_number("gracePeriod", "s", 0))
     else:
-        spec.leave_out(f"no fault here is like the action {action}; {LIST_OF_FAULTS}")
+        spec.leave_out(f"no equivalent fault for action {action}; {LIST_OF_FAULTS}")
 
 
 def _convert_network_chaos(fault: ForeignFault) -> None:
@@ -131,10 +131,10 @@ def _convert_network_chaos(fault: ForeignFault) -> None:
     parts = [name for name in _NETWORK_CONVERTERS if name != "bandwidth" and spec.has_value(name)]
     parts = parts if action == "netem" else [action]
     if not parts or not all(name in _NETWORK_CONVERTERS and spec.has_value(name) for name in parts):
-        spec.leave_out(f"the action {action} has no values, or no fault here is like it; {LIST_OF_FAULTS}")
+        spec.leave_out(f"action {action} has no values or no equivalent fault; {LIST_OF_FAULTS}")
         return
     if len(parts) > 1:
-        spec.report("action", f"{' and '.join(parts)} at once: {IN_TURN}")
+        spec.report("action", f"concurrent {' and '.join(parts)}: {IN_TURN}")
     for name in parts:
         _NETWORK_CONVERTERS[name](fault, spec.open_fields(name))
 
@@ -188,16 +188,16 @@ def _convert_partition(fault: ForeignFault) -> None:
     )
     if kind is None:
         for name in filter(spec.has_value, ("target", "externalTargets")):
-            spec.report_value(name, "the target is cut off from everybody")
+            spec.report_value(name, "the target is fully partitioned")
     elif is_reversed:
         fault = replace(fault, choice=read_choice(target))
     elif (other_choice := read_choice(target)).count or other_choice.pods:
-        spec.report_value("target", "the target is cut off from all of that role, whatever `mode` and names choose")
+        spec.report_value("target", "the target is partitioned from that entire role, regardless of `mode` and names")
     if kind is FaultWord.ISOLATE_PEERS and direction != "both":
         fault.convert_to(FaultWord.ONE_WAY, direction=_DIRECTIONS.index(direction))
         return
     if direction != "both":
-        spec.report("direction", f"{direction!r} cuts one direction; both are cut here")
+        spec.report("direction", f"{direction!r} is one-way; converted to a two-way partition")
     fault.convert_to(kind or FaultWord.PARTITION)
 
 
@@ -206,12 +206,12 @@ def _convert_stress_chaos(fault: ForeignFault) -> None:
     cpu = stressors.open_fields("cpu")
     memory = stressors.open_fields("memory")
     if cpu.data and memory.data:
-        stressors.report("", f"cpu and memory at once: {IN_TURN}")
+        stressors.report("", f"concurrent cpu and memory: {IN_TURN}")
     if cpu.data:
         fault.convert_to(FaultWord.CPU_STRESS, cpu, workers=cpu.get_number("workers", "", 1))
     if memory.data:
         fault.convert_to(FaultWord.MEMORY, memory)
-        memory.report("", "instead of filling the memory, the limit of the container is lowered")
+        memory.report("", "lowers the container memory limit instead of allocating memory")
 
 
 def _convert_io_chaos(fault: ForeignFault) -> None:
@@ -220,18 +220,18 @@ def _convert_io_chaos(fault: ForeignFault) -> None:
     if action == "latency":
         delay_ms = spec.get_number("delay", "ms", 100)
         fault.convert_to(FaultWord.DISK_SLOW, kilobytes=round(DISK_RATE_TIMES_DELAY / max(1.0, delay_ms)))
-        spec.report("delay", f"the rate of writes is limited, instead of delaying each call by {delay_ms:g} ms")
+        spec.report("delay", f"throttles writes instead of delaying each call by {delay_ms:g}ms")
     elif action == "fault":
         if (number := spec.get_number("errno", "", DISK_FULL_ERROR)) != DISK_FULL_ERROR:
-            spec.report("errno", f"calls do not fail with error {number:g} here; the disk is filled instead")
+            spec.report("errno", f"fills the disk instead of failing calls with errno {number:g}")
         fault.convert_to(FaultWord.DISK_FULL)
     else:
-        spec.leave_out(f"no fault here is like the action {action}; `disk-slow` and `disk-full` are those of a disk")
+        spec.leave_out(f"no equivalent fault for action {action}; see `disk-slow` and `disk-full`")
 
 
 def _convert_dns_chaos(fault: ForeignFault) -> None:
     if fault.fields.get_word("action", ("error", "random"), "error") == "random":
-        fault.fields.report("action", "names are not resolved to wrong addresses here; they fail instead")
+        fault.fields.report("action", "DNS lookups fail instead of returning wrong addresses")
     fault.convert_to(FaultWord.DNS)
 
 
@@ -262,7 +262,7 @@ def convert_chaos_mesh(conversion: Conversion, objects: Sequence[ForeignFields])
         else:
             add_chaos(conversion, kind, spec)
         if 0 < faults_before < len(conversion.faults):
-            thing.report("kind", f"the objects of a file act at once: {IN_TURN}")
+            thing.report("kind", f"the original objects run concurrently: {IN_TURN}")
         if spec.open_fields("selector").has_value("namespaces"):
             thing.open_fields("metadata").ignore("namespace")
 
@@ -281,7 +281,7 @@ def _add_schedule(conversion: Conversion, spec: ForeignFields, deadline_s: float
         spec.report("schedule", f"{text!r}: {RUNS_ONCE}")
     elif deadline_s is None:
         deadline_s = DEFAULT_DURATION_S
-        spec.report("schedule", f"{text!r} has no end there; here it ends after {deadline_s:g} s")
+        spec.report("schedule", f"{text!r} repeats indefinitely; limited to {deadline_s:g}s")
     if kind == "Workflow":
         _Workflow(conversion, embedded_spec).add_faults(deadline_s)
     else:
@@ -309,7 +309,7 @@ class _Workflow:
         self._add_template(self._spec.get_text("entry"), self._spec, "entry", limit_s)
         for template in self._templates:
             if template not in self._used_templates:
-                template.leave_out(f"{template.get_text('name')!r} is left out: the workflow does not reach it")
+                template.leave_out(f"{template.get_text('name')!r} is skipped: unreachable in the workflow")
 
     def _add_template(self, name: str, parent: ForeignFields, field: str, limit_s: float | None) -> float:
         """Add the faults of a template, which `field` of its parent names, and return the seconds that it takes.
@@ -319,15 +319,15 @@ class _Workflow:
         """
         template = self._template_by_name.get(name)
         if template is None or len(self._used_templates) >= MAX_TEMPLATES:  # templates may name each other, without end
-            reason = f"there are more than {MAX_TEMPLATES} templates" if template else "there is no such template"
-            parent.report(field, f"{name!r} is left out: {reason}")
+            reason = f"there are more than {MAX_TEMPLATES} templates" if template else "template not found"
+            parent.report(field, f"{name!r} is skipped: {reason}")
             return 0.0
         self._used_templates.append(template)
         kind = template.get_text("templateType")
         own_s = template.get_seconds("deadline")
         deadline_s = min(filter(None, (own_s, limit_s)), default=None)
         if own_s is not None and deadline_s != own_s:
-            template.report("deadline", f"an outer deadline ends it after {deadline_s:g} s, not {own_s:g} s")
+            template.report("deadline", f"an outer deadline ends it after {deadline_s:g}s, not {own_s:g}s")
         if kind in ("Serial", "Parallel"):
             return self._add_children(template, deadline_s, is_serial=kind == "Serial")
         if kind in _LEFT_OUT:
@@ -358,7 +358,7 @@ class _Workflow:
         for child in children:
             left_s = deadline_s - elapsed_s if is_serial and deadline_s is not None else deadline_s
             if left_s is not None and left_s <= 0:
-                template.report("children", f"{child!r} is left out: the deadline has passed before it begins")
+                template.report("children", f"{child!r} is skipped: the deadline expires before it starts")
                 continue
             took_s = self._add_template(str(child), template, "children", left_s)
             elapsed_s = elapsed_s + took_s if is_serial else max(elapsed_s, took_s)

@@ -21,7 +21,7 @@ from .target_choice import TargetChoice, choose_selector
 DEFAULT_DURATION_S = 60.0
 MAX_FAULTS = 50
 CRASH_LOOP_MARGIN_S = 30.0  # a busy engine takes longer for the same deaths
-LIST_OF_FAULTS = "`chaos-console faults` lists those that there are"
+LIST_OF_FAULTS = "see `chaos-console faults`"
 MAX_RECOVERY_S = 120
 MAX_REPEATS = 20  # of a kill
 
@@ -60,24 +60,24 @@ class Conversion(Struct):
             duration_s: None if the file names no end.
         """
         if len(self.faults) >= MAX_FAULTS:
-            fields.report("", f"more than {MAX_FAULTS} faults; the rest is left out")
+            fields.report("", f"more than {MAX_FAULTS} faults; the rest are skipped")
             return
         fault = FAULTS[kind]
         if duration_s is None:
             duration_s = DEFAULT_DURATION_S
             if not fault.momentary:
-                fields.report("", f"the fault has no end there; here it is reverted after {duration_s:g} s")
+                fields.report("", f"the original fault has no time limit; reverting after {duration_s:g}s")
         elif duration_s > MAX_DURATION_S:
-            message = f"a duration of {duration_s:g} s is too long; the fault is reverted after {MAX_DURATION_S:g} s"
+            message = f"a duration of {duration_s:g}s is too long; the fault is reverted after {MAX_DURATION_S:g}s"
             fields.report(fields.find_name(duration_s), message)
         elif duration_s < 1:
-            fields.report("", f"a duration of {duration_s:g} s is too short; 1 s instead")
+            fields.report("", f"a duration of {duration_s:g}s is too short; using 1s")
         allowed_params = {}
         for parameter in fault.params:
             if (value := params.get(parameter.name)) is not None:
                 allowed_params[parameter.name] = nearest = min(parameter.high, max(parameter.low, value))
                 if explanation := parameter.check(value):
-                    fields.report(fields.find_name(value), f"{explanation}; {nearest:g} instead")
+                    fields.report(fields.find_name(value), f"{explanation}; using {nearest:g}")
         name = f"{kind}-{len(self.faults) + 1}"
         duration_s = max(1.0, min(MAX_DURATION_S, duration_s))
         self.faults.append(
@@ -116,8 +116,7 @@ class Conversion(Struct):
             "version": 1,
             "experiment_type": "Infrastructure",
             "target_component": self.faults[0].target,
-            "hypothesis": f"When {words} is over, the system should be back in its steady state within "
-            f"{MAX_RECOVERY_S} s.",
+            "hypothesis": f"When {words} ends, the system should return to steady state within {MAX_RECOVERY_S}s.",
             "environment": "test",
             "blast_radius": {"max_targets": 1},
             "duration": _simplify(total_s),
@@ -154,7 +153,7 @@ class ForeignFault(Struct, frozen=True):
             fields: The mapping that describes it, if it is a nested one.
         """
         if self.choice.is_empty:
-            self.fields.report("", f"{kind} is left out: its selector excludes every store and PD member")
+            self.fields.report("", f"{kind} is skipped: its selector excludes every store and PD member")
             return
         target = choose_selector(self.fields, kind, self.choice)
         self.conversion.add_fault(fields or self.fields, kind, target, self.duration_s, params)
@@ -163,10 +162,10 @@ class ForeignFault(Struct, frozen=True):
         """Add the end of a process that comes back by itself, once or again and again."""
         times = min(MAX_REPEATS, self.times)
         if times < self.times:
-            self.fields.report("", f"{self.times} kills are too many; {times} instead")
+            self.fields.report("", f"{self.times} kills exceed the limit; using {times}")
         if times <= 1:
             if self.every_s:
-                self.fields.report("", f"an interval of {self.every_s:g} s leaves time for one kill only")
+                self.fields.report("", f"an interval of {self.every_s:g}s leaves time for one kill only")
             self.convert_to(FaultWord.RESTART, grace=grace_s)
         elif not grace_s and can_repeat_kill(self.every_s):
             longer = replace(self, duration_s=max(self.duration_s or 0, times * self.every_s) + CRASH_LOOP_MARGIN_S)

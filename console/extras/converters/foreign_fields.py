@@ -11,34 +11,34 @@ from console.experiments.parser import FileDocument
 from console.util.quantity import parse_quantity
 from console.util.safe_output import clean_line, clean_structure
 
-NO_COUNTERPART = "it has no counterpart here and is left out"
-IN_TURN = "only one target may have a fault at a time, so these run one after the other"
+NO_COUNTERPART = "unsupported and skipped"
+IN_TURN = "the limit is one target at a time, so these run sequentially"
 RUNS_ONCE = "an experiment runs once; Schedules in docs/experiments.md shows how to repeat it"
-BY_ROLE = "targets are chosen by role here; to choose one, write its name as `target`"
+BY_ROLE = "targets are selected by role; set `target` to select one by name"
 CHOOSE_NAMESPACE = "choose the namespace with `--kube --namespace NAME` when you run the experiment"
 _FIELDS_BY_REASON = {
     CHOOSE_NAMESPACE: "namespace namespaces appns",
     BY_ROLE: "annotationSelectors podPhaseSelectors labelSelectors expressionSelectors fieldSelectors applabel names",
-    "to choose by host, write `target: host:NAME`": "nodes nodeSelectors NODE_LABEL",
+    "to select by host, set `target: host:NAME`": "nodes nodeSelectors NODE_LABEL",
     "choose the cluster with `--kube CONTEXT` when you run the experiment": "remoteCluster",
-    "each packet is chosen by itself here": "correlation gap CORRELATION",
+    "packets are selected independently": "correlation gap CORRELATION",
     "the fault affects all connections of its target": "device targetDevice externalTargets target NETWORK_INTERFACE "
     "DESTINATION_IPS DESTINATION_HOSTS DESTINATION_PORTS SOURCE_PORTS POD_SELECTOR NAMESPACE_SELECTOR PORTS",
-    "the fault affects what its target sends": "direction",
+    "the fault affects outbound traffic": "direction",
     "packets are dropped in both directions": "POLICY_TYPES",
-    "the fault affects the container of TiKV or PD": "containerNames TARGET_CONTAINER",
+    "the fault affects the TiKV or PD container": "containerNames TARGET_CONTAINER",
     "every write to the data volume is affected": "path methods percent volumePath VOLUME_MOUNT_PATH",
-    "every name fails": "patterns TARGET_HOSTNAMES",
-    "the console sizes the token bucket itself": "limit buffer peakrate minburst BURST LIMIT MIN_BURST PEAK_RATE",
+    "all DNS lookups fail": "patterns TARGET_HOSTNAMES",
+    "the token bucket is sized automatically": "limit buffer peakrate minburst BURST LIMIT MIN_BURST PEAK_RATE",
     "each busy loop uses a whole core": "load CPU_LOAD",
-    "stress-ng is not used here; `cpu-stress` and `memory` are the faults like it": "options stressngStressors",
+    "stress-ng is not used; the closest faults are `cpu-stress` and `memory`": "options stressngStressors",
     "set the container's limit with `megabytes`": "size MEMORY_CONSUMPTION",
-    "only the time of day is shifted": "clockIds",
-    "the intervals are even here": "RANDOMNESS",
+    "only the wall clock is shifted": "clockIds",
+    "intervals are fixed": "RANDOMNESS",
     "it happens once": "CHAOS_INTERVAL",
     "the experiment injects its faults whenever it is run": "engineState experiment.chaos-mesh.org/pause",
     "every connection is affected": "toxicity",
-    "the fault affects what its target sends, not what it receives": "stream",
+    "the fault affects outbound traffic, not inbound": "stream",
 }
 REASON_BY_FIELD = {name: reason for reason, names in _FIELDS_BY_REASON.items() for name in names.split()}
 NEUTRAL_VALUES: dict[str, tuple[str, ...]] = {  # as texts in lower case
@@ -171,7 +171,7 @@ class ForeignFields:
         """Return a field that is one of the words. Any other value is noted, and replaced by `default`."""
         text = self.get_text(name, default)
         if text.lower() not in words:
-            self.report(name, f"{text!r} is none of {', '.join(words)}; {default} instead")
+            self.report(name, f"{text!r} is not one of {', '.join(words)}; using {default}")
             return default
         return text.lower()
 
@@ -183,7 +183,7 @@ class ForeignFields:
         try:
             number = parse_quantity(_NANOSECONDS_PATTERN.sub(lambda part: f"{float(part[1]) / 1000:f}us", text), unit)
         except ValueError:
-            self.report(name, f"{text!r} is no number{f' of {unit}' if unit else ''}; {default:g} instead")
+            self.report(name, f"{text!r} is not a number{f' of {unit}' if unit else ''}; using {default:g}")
             return default
         self._name_by_number[number] = name
         return number
@@ -196,7 +196,7 @@ class ForeignFields:
         """Return a length of time; None if there is none. A value that is not one is noted."""
         seconds = self.get_number(name, "s", 0)
         if seconds < 0:
-            self.report(name, f"{seconds:g} s is no length of time, and is left out")
+            self.report(name, f"{seconds:g}s is not a valid duration and is ignored")
         return seconds if seconds > 0 else None
 
     def get_rate(self, name: str, default: str = "") -> float:
@@ -204,7 +204,7 @@ class ForeignFields:
         text = self.get_text(name, default)
         match = _RATE_PATTERN.fullmatch(text.lower())
         if match is None:
-            self.report(name, f"{text!r} is no rate such as 10mbit; {DEFAULT_KBIT:g} kbit/s instead")
+            self.report(name, f"{text!r} is not a rate such as 10mbit; using {DEFAULT_KBIT:g} kbit/s")
             return DEFAULT_KBIT
         base = 1024 if match[3] else 1000
         power = " kmgt".index(match[2] or " ")

@@ -52,14 +52,16 @@ def convert_documents(documents: Sequence[FileDocument]) -> tuple[str, Sequence[
                 _ignore_bookkeeping(thing)
                 objects[tool].append(thing)
             elif thing.data:
-                thing.leave_out(f"{thing.get_text('kind', 'this document')} is left out: it is of no known chaos tool")
+                thing.leave_out(
+                    f"{thing.get_text('kind', 'this document')} is skipped: not from a supported chaos tool"
+                )
     convert_chaos_mesh(conversion, objects[CHAOS_MESH])
     convert_litmus(conversion, objects[LITMUS_CHAOS])
     for document in documents:
         ledger.report_unsettled(FieldPlace(document, ""), document.data)
     if len(conversion.faults) > 1 and conversion.total_s > MAX_DURATION_S:
         message = (
-            f"faults and pauses take {conversion.total_s:g} s; an experiment's duration is {MAX_DURATION_S:g} s at most"
+            f"faults and pauses take {conversion.total_s:g}s; the maximum experiment duration is {MAX_DURATION_S:g}s"
         )
         ledger.add_difference(FieldPlace(documents[0], ""), "", message)
     source = documents[0].source
@@ -71,12 +73,12 @@ def convert_documents(documents: Sequence[FileDocument]) -> tuple[str, Sequence[
     titles = [title for t in things if (title := t.open_fields("metadata").get_text("name"))]
     conversion.title = ", ".join(dict.fromkeys(titles[:3]))
     head = [
-        f"Converted from {source}, a file of {names}.",
+        f"Converted from {source} ({names}).",
         "The hypothesis is only that the cluster recovers; write your own.",
         *(f"Different: {line}" for line in lines),
     ]
     if ledger.ignored_names:
-        head.append(f"Without influence on the faults: {', '.join(ledger.ignored_names)}.")
+        head.append(f"No effect on the faults: {', '.join(ledger.ignored_names)}.")
     text = yaml.safe_dump(conversion.build_experiment(names), sort_keys=False, allow_unicode=True, width=100)
     return "".join(f"# {clean_line(line)}\n" for line in head) + text, lines
 
@@ -128,9 +130,8 @@ def _refuse_unknown_content(documents: Sequence[FileDocument]) -> None:
         f"the kind {', '.join(kinds)}" if kinds else f"a file without `method` (its fields: {clean_line(fields, 100)})"
     )
     raise ReadingError(
-        f"{documents[0].source}: {clean_line(description, 300)} cannot be converted; "
-        "files of Chaos Toolkit, Chaos Mesh, "
-        "LitmusChaos and Toxiproxy can. Save an object that is embedded in another as a file of its own"
+        f"{documents[0].source}: {clean_line(description, 300)} cannot be converted; supported formats are Chaos "
+        "Toolkit, Chaos Mesh, LitmusChaos and Toxiproxy. Save embedded objects as separate files"
     )
 
 
@@ -138,7 +139,7 @@ def _list_differences(document: ExperimentDocument) -> list[str]:
     """Return how a file of Chaos Toolkit runs differently once it is imported."""
     if not document.data.get("rollbacks") or "rollbacks" in read_mapping(document.data.get("runtime")):
         return []
-    message = "they always run here, also after an interruption or a hypothesis that fails at the start"
+    message = "they always run, even after an interruption or a failed initial hypothesis check"
     return [f"{document.locate_field('rollbacks')}: rollbacks: {message}"]
 
 

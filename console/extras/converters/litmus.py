@@ -48,7 +48,7 @@ def convert_litmus(conversion: Conversion, objects: Sequence[ForeignFields]) -> 
             spec.report_value("schedule", RUNS_ONCE)
             engines.append(spec.open_fields("engineTemplateSpec"))
         else:
-            thing.leave_out(f"{kind} is left out: it describes no fault")
+            thing.leave_out(f"{kind} is skipped: it describes no fault")
     used_names = set()
     for engine in engines:
         engine.ignore(*_RUNNER_FIELDS)
@@ -59,12 +59,12 @@ def convert_litmus(conversion: Conversion, objects: Sequence[ForeignFields]) -> 
             defaults = [definitions[name]] if name in definitions else []
             _add_experiment(conversion, name, _read_variables(*defaults, attributes.open_fields("components")), engine)
             for probe in attributes.open_list("probe"):
-                probe.leave_out(f"{probe.get_text('name')!r} is left out; write it under `steady-state-hypothesis`")
+                probe.leave_out(f"{probe.get_text('name')!r} is skipped; add it under `steady-state-hypothesis`")
     for name, definition in definitions.items():
         if not engines:
             _add_experiment(conversion, name, _read_variables(definition), None)
         elif name not in used_names:
-            definition.leave_out(f"{name} is left out: no engine of the file runs it")
+            definition.leave_out(f"{name} is skipped: no ChaosEngine in the file runs it")
 
 
 def _read_variables(*owners: ForeignFields) -> ForeignFields:
@@ -92,11 +92,11 @@ def _add_experiment(conversion: Conversion, name: str, variables: ForeignFields,
     convert = _CONVERTER_BY_NAME.get(name)
     if convert is None:
         instead = "a fault can target `host:NAME`" if name.startswith("node-") else LIST_OF_FAULTS
-        variables.leave_out(f"no fault here is like {name}; {instead}")
+        variables.leave_out(f"no equivalent fault for {name}; {instead}")
         return
     ramp_s = variables.get_seconds("RAMP_TIME") or 0.0
     default_s = _DURATION_BY_EXPERIMENT.get(name, DEFAULT_DURATION_S)
-    _report_assumed(variables, "TOTAL_CHAOS_DURATION", f"{default_s:g} s")
+    _report_assumed(variables, "TOTAL_CHAOS_DURATION", f"{default_s:g}s")
     duration_s = variables.get_number("TOTAL_CHAOS_DURATION", "s", default_s)
     conversion.pause_s += ramp_s
     convert(ForeignFault(conversion, variables, _read_choice(variables, engine), duration_s))
@@ -107,7 +107,7 @@ def _add_experiment(conversion: Conversion, name: str, variables: ForeignFields,
 
 def _report_assumed(variables: ForeignFields, name: str, assumed_value: str) -> None:
     if not variables.has_value(name):
-        variables.report("", f"{name} is left to the ChaosExperiment in the cluster; {assumed_value} is assumed")
+        variables.report("", f"{name} comes from the in-cluster ChaosExperiment; assuming {assumed_value}")
 
 
 def _read_choice(variables: ForeignFields, engine: ForeignFields | None) -> TargetChoice:
@@ -145,10 +145,10 @@ def _list_pod_names(fields: ForeignFields, name: str, key: str = POD_NAME_KEY) -
 
 def _repeat_kill(fault: ForeignFault, grace_s: float) -> None:
     """Add a kill at the beginning of each interval."""
-    _report_assumed(fault.fields, "CHAOS_INTERVAL", f"{DEFAULT_INTERVAL_S} s")
+    _report_assumed(fault.fields, "CHAOS_INTERVAL", f"{DEFAULT_INTERVAL_S}s")
     every_s = fault.fields.get_number("CHAOS_INTERVAL", "s", DEFAULT_INTERVAL_S)
     if every_s < 1:
-        fault.fields.report("CHAOS_INTERVAL", f"{every_s:g} s is too short; 1 s instead")
+        fault.fields.report("CHAOS_INTERVAL", f"{every_s:g}s is too short; using 1s")
         every_s = 1
     replace(fault, every_s=every_s, times=math.ceil((fault.duration_s or 0) / every_s)).convert_kill(grace_s)
 
@@ -156,7 +156,7 @@ def _repeat_kill(fault: ForeignFault, grace_s: float) -> None:
 def _convert_pod_delete(fault: ForeignFault) -> None:
     _report_assumed(fault.fields, "FORCE", "true")
     is_forced = fault.fields.get_word("FORCE", (*_TRUE_WORDS, *_FALSE_WORDS), "true") in _TRUE_WORDS
-    fault.fields.report("", "the process ends and starts again; its pod is not deleted")
+    fault.fields.report("", "the process is restarted; its pod is not deleted")
     _repeat_kill(fault, 0.0 if is_forced else STOP_GRACE_S)
 
 
@@ -184,12 +184,12 @@ def _convert_cpu_hog(fault: ForeignFault) -> None:
 
 
 def _convert_memory_hog(fault: ForeignFault) -> None:
-    fault.fields.report("", "instead of filling the memory, the limit of the container is lowered")
+    fault.fields.report("", "lowers the container memory limit instead of allocating memory")
     fault.convert_to(FaultWord.MEMORY)
 
 
 def _convert_io_stress(fault: ForeignFault) -> None:
-    fault.fields.report("", "instead of a load on the disk, the rate of writes is limited")
+    fault.fields.report("", "throttles writes instead of generating disk load")
     fault.convert_to(FaultWord.DISK_SLOW)
 
 
@@ -199,7 +199,7 @@ def _convert_disk_fill(fault: ForeignFault) -> None:
         return
     share = fault.fields.get_text("FILL_PERCENTAGE", "80")
     fault.fields.report(
-        "FILL_PERCENTAGE", f"instead of {share} %, a file of a fixed size is written; `megabytes` sets it"
+        "FILL_PERCENTAGE", f"writes a fixed-size file instead of filling {share}%; set the size with `megabytes`"
     )
     fault.convert_to(FaultWord.DISK_FULL)
 

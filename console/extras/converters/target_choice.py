@@ -22,7 +22,7 @@ _CLUSTER_KEYS = ("app.kubernetes.io/instance", "pingcap.com/cluster", "release",
 _POD_NAME = re.compile(r"[a-z0-9][a-z0-9.-]{0,252}")
 _LABEL_TERM = re.compile(r"([\w./-]++)\s*(?:(!=|==?)\s*([\w.-]*)|(in|notin)\s*\(([^()]*)\))")
 _TERM_SEPARATOR = re.compile(r",(?![^()]{0,1000}\))")
-_ANY_MEMBER = "any store or PD member is the target instead"
+_ANY_MEMBER = "targeting any store or PD member instead"
 
 
 class PodCondition(Struct, frozen=True):
@@ -87,17 +87,17 @@ def choose_targets(conditions: Sequence[PodCondition]) -> TargetChoice:
         rank = _rank_condition(condition)
         found = {role for value in condition.values if (role := guess_role(value))}
         if condition.key in _CLUSTER_KEYS:
-            condition.report("is not compared; choose the cluster with `--kube --cluster NAME`")
+            condition.report("is ignored; select the cluster with `--kube --cluster NAME`")
         elif not condition.values or (condition.excludes and (rank == 0 or not _are_role_names(condition))):
-            condition.report(f"is not compared: {BY_ROLE}")
+            condition.report(f"is ignored: {BY_ROLE}")
         elif condition.excludes:
             roles -= found
-            condition.report("leaves only stores and PD members here, and no other pods")
+            condition.report("matches only stores and PD members, not other pods")
         elif is_decided and (rank == 0 or not found & roles or not _are_role_names(condition)):
-            condition.report(f"is not compared: {BY_ROLE}")
+            condition.report(f"is ignored: {BY_ROLE}")
         elif not found:
             is_last = not any(guess_role(v) for c in conditions if c.key not in _CLUSTER_KEYS for v in c.values)
-            condition.report(f"is no part of a TiKV cluster; {_ANY_MEMBER}" if is_last else "is not compared")
+            condition.report(f"is not part of a TiKV cluster; {_ANY_MEMBER}" if is_last else "is ignored")
         else:
             roles = found & roles if is_decided or found != {Role.LOAD} else found
             is_decided = True
@@ -120,11 +120,11 @@ def _read_values(condition: PodCondition) -> list[str]:
     """Return the pods that a condition names, and note values that name no component or only hint at a role."""
     known_values = [value for value in condition.values if guess_role(value)]
     if unknown_values := [value for value in condition.values if value not in known_values]:
-        condition.report(f"names {', '.join(unknown_values)}, which is no part of a TiKV cluster and is left out")
+        condition.report(f"includes {', '.join(unknown_values)}, which is not part of a TiKV cluster and is skipped")
     if condition.key in _NAME_KEYS and all(map(_POD_NAME.fullmatch, known_values)):
         return known_values
     if condition.key in _NAME_KEYS or not _are_role_names(condition):
-        condition.report(f"is taken for a role by its words: {BY_ROLE}")
+        condition.report(f"is interpreted as a role: {BY_ROLE}")
     return []
 
 
@@ -144,7 +144,7 @@ def choose_selector(fields: ForeignFields, kind: str, choice: TargetChoice) -> s
     one = pods[0] if pods else _ONE_BY_ROLE[role]
     if role is Role.LOAD or len(pods) == 1:
         if choice.count > 1:
-            fields.report(field, f"{choice.count} pods are asked for, and `{one}` is only one")
+            fields.report(field, f"{choice.count} pods requested, but `{one}` selects only one")
         return one
     if choice.count == 1 and not choice.percent:
         if pods:
@@ -158,10 +158,10 @@ def choose_selector(fields: ForeignFields, kind: str, choice: TargetChoice) -> s
             return several
     else:
         several = f"{one}:{choice.count}" if choice.count and not choice.percent else _ALL_BY_ROLE[role]
-    wanted_count = f"{choice.percent:g} %" if choice.percent else choice.count or "all"
+    wanted_count = f"{choice.percent:g}%" if choice.percent else choice.count or "all"
     fields.report(
         field,
-        f"the experiment begins with one target instead of {wanted_count}; once that is confirmed, write "
-        f"`target: {several}`, raise `max_targets` and run it with `--limit`",
+        f"the experiment starts with one target instead of {wanted_count}; once confirmed, set `target: {several}`, "
+        "raise `max_targets` and run it with `--limit`",
     )
     return one

@@ -26,18 +26,18 @@ def _add_proxy(conversion: Conversion, proxy: ForeignFields) -> None:
     role = by_port or guess_role(host) or guess_role(proxy.get_text("name"))
     proxy.ignore("name", "listen")
     anybody = f"any {role or 'store or PD member'} may be the target instead of {upstream}"
-    proxy.report("upstream", f"{anybody}; write `target: {host}` if it has this name here")
+    proxy.report("upstream", f"{anybody}; set `target: {host}` if that is its component name")
     choice = TargetChoice(role)
     if proxy.data.get("enabled") is False:
-        proxy.report("enabled", "clients get no answer, instead of a refused connection")
+        proxy.report("enabled", "clients time out instead of getting connection refused")
         ForeignFault(conversion, proxy, choice, None).convert_to(FaultWord.ISOLATE_CLIENTS)
     for toxic in proxy.open_list("toxics"):
         kind = toxic.get_text("type")
         if kind not in _CONVERTER_BY_NAME:
-            toxic.leave_out(f"no fault here is like {kind}; {LIST_OF_FAULTS}")
+            toxic.leave_out(f"no equivalent fault for {kind}; {LIST_OF_FAULTS}")
             continue
         if conversion.faults:
-            toxic.report("", f"toxics act at once: {IN_TURN}")
+            toxic.report("", f"the original toxics run concurrently: {IN_TURN}")
         toxic.ignore("name")
         _CONVERTER_BY_NAME[kind](ForeignFault(conversion, toxic, choice, None), toxic.open_fields("attributes"))
 
@@ -59,7 +59,7 @@ def _convert_timeout(fault: ForeignFault, attributes: ForeignFields) -> None:
 
 
 def _convert_reset(fault: ForeignFault, _attributes: ForeignFields) -> None:
-    fault.fields.report("type", "clients get no answer, instead of a reset connection")
+    fault.fields.report("type", "clients time out instead of getting a connection reset")
     fault.convert_to(FaultWord.ISOLATE_CLIENTS)
 
 

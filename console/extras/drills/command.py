@@ -123,12 +123,12 @@ _json = click.option("--json", "as_json", is_flag=True, help="Print the result a
 
 @click.group()
 def drill() -> None:
-    """Find out what is wrong with a simulated cluster.
+    """Practice diagnosing faults on the simulator.
 
     \b
     Examples:
-      chaos-console drill run                          the next drill for you
-      chaos-console drill answer pause tikv1 --since "30 s"    from another terminal, while it runs
+      chaos-console drill run                          start your next drill
+      chaos-console drill answer pause tikv1 --since 30s    from another terminal, while it runs
       chaos-console drill progress --team
     """
 
@@ -160,23 +160,21 @@ def list_drills(as_json: bool) -> int:
     ]
     print_table(table_rows, ("drill", "level", "best", ""))
     next_drill = choose_next_drill(attempts, load_drills(), now)
-    click.echo(
-        f"\nnext: chaos-console drill run {next_drill}" if next_drill else "\nall passed; come back in some days"
-    )
+    click.echo(f"\nnext: chaos-console drill run {next_drill}" if next_drill else "\nall passed; review in a few days")
     return ExitCode.OK
 
 
 @drill.command("run")
 @click.argument("name", required=False, shell_complete=DRILL_OR_ALL)
-@click.option("--seed", type=click.IntRange(0, 2**31), help="Choose the case of the drill by this number.")
+@click.option("--seed", type=click.IntRange(0, 2**31), help="Random seed for the drill variant.")
 @click.option(
-    "--scripted", is_flag=True, help="Let a scripted operator do the drill without a screen, once right and once wrong."
+    "--scripted", is_flag=True, help="Run headless with a scripted operator, once correctly and once incorrectly."
 )
 @_json
 def run_drill(name: str | None, seed: int | None, scripted: bool, as_json: bool) -> int:
-    """Open the console on a drill; without a name on the next one for you.
+    """Start a drill in the console; defaults to your next drill.
 
-    `drill run all` lets a scripted operator do every drill right and wrong, and fails if a wrong one passes.
+    `drill run all` scripts a correct and an incorrect attempt at every drill, and fails if an incorrect one passes.
     """
     if name is not None and name.isdecimal() and 0 < int(name) <= len(load_drills()):
         name = list(load_drills())[int(name) - 1]
@@ -234,7 +232,7 @@ def _run_scripted(names: list[str], seed: int, as_json: bool) -> int:
             [{"drill": n, "level": lv, "result": p, "right": a, "wrong": b, "seed": seed} for n, lv, p, a, b in rows]
         )
     else:
-        print_table(rows, ("drill", "level", "result", "done right", "done wrong"))
+        print_table(rows, ("drill", "level", "result", "correct", "incorrect"))
     return ExitCode.OK if all(r.fair for r in results) else ExitCode.CHECK_FAILED
 
 
@@ -250,7 +248,7 @@ def _send_to_drill(act: str, text: str = "") -> DrillReply:
 
 @drill.command("hint")
 def buy_hint() -> int:
-    """Buy the next hint of the running drill."""
+    """Show the next hint (costs points)."""
     reply = _send_to_drill("hint")
     click.echo(f"{reply.said}  ({reply.sheet.left} left, {reply.sheet.price} points each)")
     return ExitCode.OK
@@ -258,11 +256,11 @@ def buy_hint() -> int:
 
 @drill.command("answer")
 @click.argument("words", nargs=-1, required=True, metavar="KIND [COMPONENT]")
-@click.option("--since", metavar="TIME", help='When it began: "0:42" as on the timeline, or "30 s" ago.')
+@click.option("--since", metavar="TIME", help='Onset: timeline time ("0:42") or time ago ("30s").')
 @click.option("--evidence", metavar="TEXT", help="The evidence for your answer.")
-@click.option("--action", metavar="TEXT", help="The action that you recommend.")
+@click.option("--action", metavar="TEXT", help="Your recommended action.")
 def answer_drill(words: tuple[str, ...], since: str | None, evidence: str | None, action: str | None) -> int:
-    """Answer the running drill. Exit 1 if it has ended and was not passed."""
+    """Answer the running drill. Exits 1 if the drill is failed."""
     details = {"since": since, "evidence": evidence, "action": action}
     parts = [" ".join(words), *(f"{name} {text.replace(';', ',')}" for name, text in details.items() if text)]
     reply = _send_to_drill("answer", "; ".join(parts))
@@ -275,13 +273,13 @@ def answer_drill(words: tuple[str, ...], since: str | None, evidence: str | None
 @drill.command("score")
 @_json
 def show_score(as_json: bool) -> int:
-    """Show the state of the running drill, or else the result of the last one."""
+    """Show the running drill's status, or the last result."""
     try:
         sheet = read_sheet(build_options().home)
     except NoDrillError:
         attempts = _list_attempts(_read_user())
         if not attempts:
-            raise CommandError("no drill was tried yet", ExitCode.USAGE) from None
+            raise CommandError("no drill attempts yet", ExitCode.USAGE) from None
         if as_json:
             emit_json(to_builtins(attempts[-1]))
         else:
@@ -303,12 +301,10 @@ def show_score(as_json: bool) -> int:
 
 
 @drill.command("progress")
-@click.option(
-    "--team", "whole_team", is_flag=True, help="Show the progress of everybody who works with this data folder."
-)
+@click.option("--team", "whole_team", is_flag=True, help="Show progress for all users of this data directory.")
 @_json
 def show_progress(whole_team: bool, as_json: bool) -> int:
-    """Show your progress by level, the drills that are due again, and the next one."""
+    """Show progress by level, drills due for review, and the next drill."""
     now = time.time()
     if whole_team:
         learners = list_learners(_list_attempts(""), load_drills())
@@ -326,7 +322,7 @@ def show_progress(whole_team: bool, as_json: bool) -> int:
                 )
                 for r in learners
             ]
-            print_table(table_rows, ("who", "passed", "levels", "points", "tries", "still known"))
+            print_table(table_rows, ("who", "passed", "levels", "points", "tries", "retention"))
         return ExitCode.OK
     attempts = _list_attempts(_read_user())
     rows = list_progress(attempts, load_drills(), now)
@@ -343,19 +339,19 @@ def show_progress(whole_team: bool, as_json: bool) -> int:
         click.echo(f"{name:<9} {'■' * passed_count}{'·' * (count - passed_count)}  {passed_count} of {count}")
     if due:
         click.echo(f"due again: {', '.join(due)}")
-    click.echo(f"next: chaos-console drill run {next_drill}" if next_drill else "all passed; come back in some days")
+    click.echo(f"next: chaos-console drill run {next_drill}" if next_drill else "all passed; review in a few days")
     return ExitCode.OK
 
 
 @drill.command("reset")
 @click.argument("name", required=False, default="", shell_complete=DRILL)
-@click.option("--yes", is_flag=True, help="Go on without asking for confirmation.")
+@click.option("--yes", is_flag=True, help="Skip the confirmation prompt.")
 def reset_attempts(name: str, yes: bool) -> int:
     """Delete your attempts at one drill, or at all of them."""
     if name and name not in load_drills():
         raise build_not_found_failure("drill", name, load_drills())
     user = _read_user()
-    if not yes and not click.confirm(f"Delete the attempts of {user} at {name or 'every drill'}?"):
+    if not yes and not click.confirm(f"Delete {user}'s attempts at {name or 'every drill'}?"):
         return ExitCode.OK
     count = run_async(query_database(lambda db: delete_attempts(db, user, name)))
     click.echo(f"{count} attempts deleted")
@@ -372,7 +368,7 @@ def reset_attempts(name: str, yes: bool) -> int:
     help="Check this certificate instead of writing one.",
 )
 def write_certificate(level: str | None, path: Path | None) -> int:
-    """Write and seal the certificate of a finished level: of LEVEL, or of your highest one."""
+    """Write and seal a certificate for LEVEL, or your highest completed level."""
     if path is not None:
         wrong = run_async(query_database(lambda db: learning_path.find_changes(db, path)))
         click.echo("\n".join(wrong) or "unchanged since it was sealed")
@@ -386,7 +382,7 @@ def write_certificate(level: str | None, path: Path | None) -> int:
     if not levels or (level is not None and numbers[level] not in levels):
         finished_levels = ", ".join(LEVEL_NAMES[n] for n in levels) or "none yet"
         raise CommandError(
-            f"a level is finished when each of its drills was passed (you have: {finished_levels})",
+            f"pass every drill in a level to complete it (completed: {finished_levels})",
             ExitCode.CHECK_FAILED,
         )
     chosen_level = numbers[level] if level is not None else levels[-1]
@@ -398,6 +394,6 @@ def write_certificate(level: str | None, path: Path | None) -> int:
             )
         )
     except (StorageError, OSError, ValueError) as error:
-        raise CommandError(f"the certificate cannot be written: {error}", ExitCode.NOT_RUN) from error
+        raise CommandError(f"failed to write the certificate: {error}", ExitCode.NOT_RUN) from error
     click.echo(str(certificate))
     return ExitCode.OK

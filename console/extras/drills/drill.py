@@ -78,7 +78,7 @@ def read_drill(path: Path) -> Drill:
     known_faults = {*FaultWord, NO_FAULT}
     for ok, reason in (
         (drill.level in LEVEL_NAMES, "level must be 1 to 4"),
-        (set(drill.faults) <= known_faults, f"no fault is called {', '.join(set(drill.faults) - known_faults)}"),
+        (set(drill.faults) <= known_faults, f"unknown fault {', '.join(set(drill.faults) - known_faults)}"),
         (bool(drill.faults or drill.task or drill.reads), "one of faults, deed or reads is required"),
         (bool(drill.event) or drill.reads or drill.task is not None, "event is required"),
     ):

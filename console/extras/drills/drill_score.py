@@ -66,10 +66,10 @@ def parse_answer(text: str, now: float) -> DrillAnswer:
         raise DrillAnswerError(MISSING_ANSWER)
     if fault not in {*FaultWord, NO_FAULT}:
         near = find_nearest(fault, FaultWord)
-        raise DrillAnswerError(f"no fault is called {fault}{f'; did you mean {near}?' if near else ''}")
+        raise DrillAnswerError(f"unknown fault {fault}{f'; did you mean {near}?' if near else ''}")
     details = {name: value.strip() for name, _, value in (part.partition(" ") for part in rest if part)}
     if unknown := details.keys() - {"since", "evidence", "action"}:
-        raise DrillAnswerError(f"{min(unknown)} is unknown: after the component you can add since, evidence and action")
+        raise DrillAnswerError(f"unknown field {min(unknown)}: expected since, evidence or action after the component")
     since = _parse_onset(details["since"], now) if details.get("since") else None
     return DrillAnswer(fault, component.strip(), since, details.get("evidence", ""), details.get("action", ""))
 
@@ -79,7 +79,7 @@ def _parse_onset(text: str, now: float) -> float:
     if (clock := _CLOCK_PATTERN.fullmatch(text)) is not None:
         return int(clock[1]) * 60 + float(clock[2])
     if (ago := _AGO_PATTERN.fullmatch(text)) is None:
-        raise DrillAnswerError(f"since {text}: a time as on the timeline (0:42), or how long ago (30 s)")
+        raise DrillAnswerError(f"since {text}: expected a timeline time (0:42) or time ago (30s)")
     unit = ago[2] or ""
     unit_s = 60 if unit.startswith("min") else 1
     return now - float(ago[1]) * unit_s
@@ -128,7 +128,7 @@ def evaluate_drill(drill: Drill, answer: DrillAnswer, truth: Truth, task: TaskRe
         shares_by_part["deed"] = (task.share, task.message)
     decisive_parts = {part for part in ("kind", "place", "deed") if part in shares_by_part}
     time_limit_s = drill.minutes * 60
-    shares_by_part["time"] = (max(0.0, 1 - answer.after / time_limit_s), f"{answer.after:.0f} s of {time_limit_s:.0f}")
+    shares_by_part["time"] = (max(0.0, 1 - answer.after / time_limit_s), f"{answer.after:.0f}s of {time_limit_s:.0f}s")
     # The other parts count only if these are correct.
     all_correct = all(shares_by_part[part][0] for part in decisive_parts)
     counted_shares = {
@@ -166,7 +166,7 @@ def _evaluate_onset(answer: DrillAnswer, truth: Truth) -> tuple[float, str]:
     difference_s = abs(answer.since - truth.began)
     return float(
         difference_s <= ONSET_TOLERANCE_S
-    ), "right" if difference_s <= ONSET_TOLERANCE_S else f"{difference_s:.0f} s off"
+    ), "right" if difference_s <= ONSET_TOLERANCE_S else f"{difference_s:.0f}s off"
 
 
 def _evaluate_words(text: str, words: Sequence[str]) -> tuple[float, str]:
@@ -174,7 +174,7 @@ def _evaluate_words(text: str, words: Sequence[str]) -> tuple[float, str]:
     if not text:
         return 0.0, "not answered"
     has_word = any(w in text.lower() for w in words)
-    return float(has_word), "right" if has_word else f"it would have been: {', '.join(words[:3])}"
+    return float(has_word), "right" if has_word else f"expected: {', '.join(words[:3])}"
 
 
 def _join_components(places: Iterable[str]) -> str:
@@ -224,10 +224,10 @@ class TaskWatch:
         }
         self.result = evaluates[self._task.does](view)
         if self.result is None and is_late:
-            self.result = TaskResult(0.0, f"not done within {self._task.within:.0f} s")
+            self.result = TaskResult(0.0, f"not done within {self._task.within:.0f}s")
 
     def _format_duration(self, view: View) -> str:
-        return f"after {view.now - (self.due or view.now):.0f} s"
+        return f"after {view.now - (self.due or view.now):.0f}s"
 
     def _evaluate_repair(self, view: View) -> TaskResult | None:
         if list_failing(view.cluster) or is_load_stalled(view.cluster) or view.now - (self.due or 0.0) < MIN_HEALTHY_S:
@@ -240,14 +240,12 @@ class TaskWatch:
             n for n, box in view.cluster.instances.items() if box.started > self._start_times.get(n, 0)
         ]
         if restarted_components:
-            return TaskResult(0.25, f"healthy again, but {', '.join(restarted_components)} was restarted needlessly")
-        return TaskResult(1.0, f"healthy again {self._format_duration(view)}, and nothing was restarted")
+            return TaskResult(0.25, f"recovered, but {', '.join(restarted_components)} was restarted unnecessarily")
+        return TaskResult(1.0, f"recovered {self._format_duration(view)} without a restart")
 
     def _evaluate_abort(self, view: View) -> TaskResult | None:
         if not self._was_fault_running:
-            return (
-                TaskResult(EARLY_ABORT_SHARE, "it was aborted before there was a reason") if view.injections else None
-            )
+            return TaskResult(EARLY_ABORT_SHARE, "aborted too early") if view.injections else None
         if view.active:
             return None
         return TaskResult(1.0, f"everything was reverted {self._format_duration(view)}")
@@ -268,11 +266,11 @@ class TaskWatch:
                 mistakes.append(f"{len(i.targets)} targets, one suffices")
             duration_s = i.expires_wall - i.began_wall
             if duration_s > self._task.seconds + 1:
-                mistakes.append(f"it could have lasted {duration_s:.0f} s")
+                mistakes.append(f"a duration of {duration_s:.0f}s is too long")
         if len(injections) > 1:
             mistakes.append(f"{len(injections)} injections, one suffices")
         share = max(0.0, 1.0 - 0.5 * len(mistakes))
-        return TaskResult(share, "; ".join(mistakes) or "one target, a short time, and reverted")
+        return TaskResult(share, "; ".join(mistakes) or "one target, short duration, reverted")
 
     def _evaluate_refutation(self, view: View) -> TaskResult | None:
         live = [i for i in self._list_new_injections(view) if i.state.live and i.called is not None]

@@ -32,7 +32,7 @@ def parse_repair(text: str) -> tuple[str, str]:
     """Return the repair and the component that a text like `unpause tikv1` names. Raises RepairError."""
     words = text.split()
     if len(words) != 2:
-        raise RepairError(f"a repair is two words, as in `unpause tikv1`; there are {', '.join(REPAIRS)}")
+        raise RepairError(f"expected ACTION COMPONENT, such as `unpause tikv1`; actions: {', '.join(REPAIRS)}")
     if words[0] not in REPAIRS:
         raise RepairError(describe_not_found("repair", words[0], REPAIRS))
     return words[0], words[1]

@@ -41,8 +41,8 @@ class _LearnerLookups:
 
     def __init__(self, lookups: Lookups) -> None:
         self._lookups = lookups
-        self.tickets = Tickets(why_none="in a drill the tickets are shown after your answer")
-        self.audit = AuditReader(why_none="in a drill the audit log is shown after your answer")
+        self.tickets = Tickets(why_none="tickets are hidden until you answer the drill")
+        self.audit = AuditReader(why_none="the audit log is hidden until you answer the drill")
         self.search = TextSearch()
         self.reports = lookups.reports
         self.figures = lookups.figures
@@ -108,7 +108,7 @@ class LearnerSession:
     def diagnose(self, incident: str = "") -> str:
         """Refuse to diagnose until the learner has answered."""
         if self._drill.hidden:
-            return "in a drill the diagnosis is yours: :answer KIND COMPONENT"
+            return "in a drill, you diagnose: :answer KIND COMPONENT"
         return self._session.diagnose(incident)
 
 

@@ -28,20 +28,20 @@ def build_page(user: str, level: int, attempts: Sequence[Attempt], drills: dict[
     for drill in (d for d in drills.values() if d.level == level):
         best = max((a for a in attempts if a.drill == drill.name), key=lambda a: a.points)
         day = format_utc_date(best.at_wall)
-        took = f"{best.seconds:.0f} s"
+        took = f"{best.seconds:.0f}s"
         rows.append(f"| {drill.title} | {best.points} | {took} | {best.hints} | {best.seed} | {day} |")
     return "\n".join(
         [
             f"# {escape_markdown(user, 80)} has finished the level *{LEVEL_NAMES[level]}*",
             "",
-            f"Every drill of this level was passed ({PASSING_POINTS} of 100 points or more) on simulated clusters of "
-            "Chaos Console.",
+            f"Passed every drill in this level (at least {PASSING_POINTS} of 100 points) on Chaos Console simulated "
+            "clusters.",
             "",
             *format_table_head("drill", "points", "time", "hints", "seed", "day"),
             *rows,
             "",
-            f"Written {format_utc(now)}. `SHA256SUMS` beside this page holds its sum; the audit log of the machine "
-            "that wrote it has the seal.",
+            f"Issued {format_utc(now)}. The checksum is in `SHA256SUMS` in this directory; the seal is in the issuing "
+            "host's audit log.",
             "",
         ]
     )

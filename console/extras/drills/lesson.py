@@ -35,24 +35,22 @@ if TYPE_CHECKING:
 # Section: its correct text, and the one with a mistake.
 SECTION_TEXTS = {
     "impact": (
-        "For 42 s no write was served; 126,000 operations were not done, 4 % of the day's error budget.",
+        "Writes stalled for 42s; 126,000 operations were lost, 4% of the daily error budget.",
         "Some users had a bad experience.",
     ),
     "timeline": (
-        "- 10:02:11 tikv1 stops answering\n- 10:02:13 the console's probe notices, an alert goes out\n"
-        "- 10:02:30 PD calls it Disconnected\n- 10:02:41 its container is resumed\n- 10:02:53 throughput is "
-        "what it was",
-        "- 10:02:11 tikv1 stops answering\n- 10:02:30 PD calls it Disconnected\n"
-        "- 10:02:13 the console's probe notices, an alert goes out\n- 10:02:41 its container is resumed",
+        "- 10:02:11 tikv1 stops responding\n- 10:02:13 a probe detects it and an alert fires\n- 10:02:30 PD reports "
+        "it as Disconnected\n- 10:02:41 its container is resumed\n- 10:02:53 throughput recovers",
+        "- 10:02:11 tikv1 stops responding\n- 10:02:30 PD reports it as Disconnected\n- 10:02:13 a probe detects it "
+        "and an alert fires\n- 10:02:41 its container is resumed",
     ),
     "cause": (
-        "A backup script froze the container to copy its volume. Nothing told the script that the store was in use.",
+        "A backup script paused the container to copy its volume. It had no check for whether the store was in use.",
         "Human error: the operator on duty should have known that the script was running.",
     ),
     "actions": (
-        "- owner: storage team, until 2026-02-01: the script asks PD for the store's leaders and waits until "
-        "they have left\n"
-        "- owner: on-call lead, until 2026-01-20: alert on a store that accepts and does not answer",
+        "- owner: storage team, due 2026-02-01: make the script wait until PD reports no leaders on the store\n- "
+        "owner: on-call lead, due 2026-01-20: alert on running but unresponsive stores",
         "- be more careful when scripts run\n- try to react sooner in future",
     ),
 }
@@ -60,9 +58,9 @@ MISTAKE_COUNT = 2
 CHECK_PERIOD_S = 0.25
 START_TIMEOUT_S = 60.0
 COLLEAGUE_FAULT_S = 300.0  # the duration of a colleague's fault
-ANSWER_PROMPT = "w opens the question and the form; :answer KIND COMPONENT is quicker; space buys a hint"
-REPAIR_PROMPT = "Answered; now repair it: w has the form and the addresses"
-TASK_PROMPT = "w opens the question; space buys a hint"
+ANSWER_PROMPT = "w: question and answer form; or use :answer KIND COMPONENT; Space: hint (costs points)"
+REPAIR_PROMPT = "Answered. Now repair it; w: repair form and addresses"
+TASK_PROMPT = "w: question; Space: hint (costs points)"
 
 
 class FlawedText(Struct, frozen=True):
@@ -151,7 +149,7 @@ class Lesson:
             await self._update()
             await asyncio.sleep(CHECK_PERIOD_S)
         await self._run_blocking(self._events.revert_all)
-        self._show_text("Learned", f"{self.score.points} points. {'; '.join(self.score.lines)}. {drill.learned}")
+        self._show_text("Lesson", f"{self.score.points} points. {'; '.join(self.score.lines)}. {drill.learned}")
 
     async def _update(self) -> None:
         session = self._session
@@ -292,7 +290,7 @@ class Lesson:
             self._reading_result = result
             return result.message
         if not self._drill.faults:
-            return "this drill has no question: it asks you to act"
+            return "this drill requires an action, not an answer"
         try:
             answer = parse_answer(text, self._session.now())
         except DrillAnswerError as problem:
@@ -305,7 +303,7 @@ class Lesson:
             return "" if self.score is None else f"{self.score.points} points: {'; '.join(self.score.lines)}"
         self._show_goal()
         preliminary = evaluate_drill(self._drill, self._answer, Truth(self._events.correct_components, self.began))
-        repair = "Now repair it, here or from another terminal: `w` has the form and the addresses; the time is running"
+        repair = "Now repair it, here or from another terminal: `w` shows the form and addresses; the clock is running"
         return f"{'; '.join(preliminary.lines[:2])}. {repair}"
 
     def next_chapter(self) -> None:

@@ -89,7 +89,7 @@ def read_sheet(home: Path) -> DrillSheet:
     path = home / EXCHANGE_FOLDER / SHEET_FILE
     try:
         if time.time() - path.stat().st_mtime > MAX_SHEET_AGE_S:
-            raise NoDrillError("the drill that ran here has crashed")
+            raise NoDrillError("the last drill crashed")
         return msgspec.json.decode(text_file.read_file(path, caps.OWN_FILE), type=DrillSheet)
     except (OSError, ValueError) as error:
         raise NoDrillError("no drill is running; `chaos-console drill run` opens one") from error
@@ -110,4 +110,4 @@ def send_request(home: Path, request: DrillRequest) -> DrillReply:
             return reply
         time.sleep(CHECK_PERIOD_S / 2)
     (folder / f"asked-{name}.json").unlink(missing_ok=True)
-    raise NoDrillError(f"the drill did not answer within {REPLY_TIMEOUT_S:g} s")
+    raise NoDrillError(f"the drill did not respond within {REPLY_TIMEOUT_S:g}s")

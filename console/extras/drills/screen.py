@@ -53,7 +53,7 @@ class FieldPrompt(Prompt):
         return self.field_name.capitalize()
 
     def build_footer(self) -> Line:
-        return line(("enter", "key"), (" keep", "dim"), (" · ", "faint"), ("esc", "key"), (" cancel", "dim"))
+        return line(("enter", "key"), (" save", "dim"), (" · ", "faint"), ("esc", "key"), (" cancel", "dim"))
 
     def build_rows(self, columns: int) -> list[Row]:  # noqa: ARG002
         fitting_rows = [Row(line((c, "strong")), c) for c in self.choices if self.input.value.lower() in c]
@@ -78,8 +78,8 @@ class FieldPrompt(Prompt):
 
 
 NO_DRILL = (
-    "A drill is a simulated cluster with something wrong: find out what. Select one below; enter closes this console, "
-    "which reverts its faults, and opens the drill."
+    "In a drill, you diagnose a fault on a simulated cluster. Select one below; Enter reverts active faults, closes "
+    "this console and starts the drill."
 )
 DRILL_COLUMNS = (
     Column("title", "DRILL", width=30, keep=100),
@@ -91,10 +91,10 @@ SUBMIT_KEY = "give"
 LITTLE_TIME_S = 60.0
 FIELD_HINTS = {
     "kind": "the fault, or none",
-    "component": "the affected component; separate several with commas; empty if there is none",
-    "since": "as on the timeline (0:42), or how long ago (30 s)",
+    "component": "affected components, comma-separated; empty if none",
+    "since": "timeline time (0:42) or time ago (30s)",
     "evidence": "the evidence for your answer",
-    "action": "the action that you would take",
+    "action": "your recommended action",
     "sections": "the sections with a mistake, separated by spaces",
     "repair": "unpause, start, restart or connect, and the component, as in `unpause tikv1`",
 }
@@ -146,7 +146,7 @@ class DrillQuestion(Listing):
         if sheet.points is not None:
             rows += [EMPTY_LINE, *(line((part, "t")) for part in sheet.parts)]
             rows += [EMPTY_LINE, *(line((part, "ok")) for part in wrap(sheet.learned, columns))]
-            mode = f"failure mode {sheet.mode}: M lists it, with its signs and what looks like it"
+            mode = f"failure mode {sheet.mode}: M lists it, with symptoms and similar modes"
             if sheet.mode:
                 rows += [line((part, "dim")) for part in wrap(mode, columns)]
         if sheet.tools:

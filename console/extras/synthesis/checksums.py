@@ -37,7 +37,7 @@ def build_sums(files: Iterable[Path], folder: Path) -> str:
             else resolved_path
         )
         if clean_line(name, 4096) != name or "\\" in name:
-            raise ValueError(f"{clean_line(name, 200)}: a name that the list of checksums cannot hold")
+            raise ValueError(f"{clean_line(name, 200)}: invalid file name for a checksum list")
         rows.append(f"{hash_file(path)}  {name}")
     return "".join(f"{row}\n" for row in sorted(rows, key=lambda r: r[66:]))
 
@@ -61,7 +61,7 @@ async def find_changes(db: Database, session: str, written_path: Path, summary: 
     """Return what has changed since the seal, one line each. Raises StorageError."""
     seal = await _find_seal(db, session, _resolve_path(written_path))
     if seal is None:
-        return [f"the audit log of this machine holds no seal of session {session} in this folder"]
+        return [f"the local audit log has no seal for session {session} in this directory"]
     verification = await audit.verify(db)
     log = [f"the audit log itself: {verification.fault}"] if verification.fault else []
     return [*_list_changes(seal, written_path, summary, folder), *log]

@@ -32,11 +32,9 @@ if TYPE_CHECKING:
     TextFindings = tuple[list[Contradiction] | None, list[str]]
 
 MAX_INPUTS = 50
-EMPTY_NOTE = (
-    "no --input and no --run: the decision is open; write it into the record, and seal that with `synth notarize`"
-)
+EMPTY_NOTE = "no --input or --run: the decision is open; add it to the record, then seal it with `synth notarize`"
 RULES_NOTE = (
-    "texts read by rules of thumb: no ANTHROPIC_API_KEY is set; the rules compare words, and can miss most; "
+    "analyzed with keyword heuristics, which can miss most contradictions: ANTHROPIC_API_KEY is not set; "
     "--local-model finds more"
 )
 
@@ -61,28 +59,26 @@ def _add_step_options(command: Callback) -> Callback:
     command = group_options("options", _StepArgs)(command)
     for option in reversed(
         (
-            click.option("--topic", metavar="TEXT", help="Name the topic of the discussion."),
-            click.option(
-                "--session", metavar="NAME", help="Give the files this name. [default: the day and the topic]"
-            ),
-            click.option("--participants", metavar="A,B", default="", help="Name the people who took part."),
-            click.option(
-                "--input", "inputs", metavar="FILE", multiple=True, help="Read this file as a part of the discussion."
-            ),
-            click.option("--run", "run_id", metavar="RUN", help="Sum up this run of an experiment."),
+            click.option("--topic", metavar="TEXT", help="Discussion topic."),
+            click.option("--session", metavar="NAME", help="Session name for the files. [default: date and topic]"),
+            click.option("--participants", metavar="A,B", default="", help="Participant names."),
+            click.option("--input", "inputs", metavar="FILE", multiple=True, help="Discussion file to analyze."),
+            click.option("--run", "run_id", metavar="RUN", help="Experiment run to summarize."),
             click.option(
                 "--local-model",
                 is_flag=True,
-                help="Read the texts with a model on this machine, and send them nowhere. Needs the extra nli; "
-                "the first use downloads 840 MB.",
+                help=(
+                    "Use a local model; no text leaves this host. Requires the nli extra; downloads 840 MB on "
+                    "first use."
+                ),
             ),
-            click.option("--model-folder", metavar="FOLDER", help="Like --local-model, with the models from FOLDER."),
+            click.option("--model-folder", metavar="DIR", help="Like --local-model, with models from DIR."),
             click.option(
                 "--out",
-                metavar="FOLDER",
+                metavar="DIR",
                 default="synthesis_output",
                 show_default=True,
-                help="Keep the files in this folder.",
+                help="Output directory.",
             ),
             click.option("--force", is_flag=True, help="Overwrite an existing session."),
             click.option("--json", "as_json", is_flag=True, help="Print the result as JSON."),
@@ -96,7 +92,7 @@ def _add_step_options(command: Callback) -> Callback:
 @_add_step_options
 @click.pass_context
 def synth(context: click.Context, /, options: _StepArgs) -> int:
-    """Sum up a run or a discussion: contradictions and decision.
+    """Summarize a run or discussion: contradictions, decision.
 
     \b
     Examples:
@@ -107,7 +103,7 @@ def synth(context: click.Context, /, options: _StepArgs) -> int:
     """
     if context.invoked_subcommand is not None:
         if _is_local(options):  # a step ignores these options, and could send the texts to Anthropic
-            raise CommandError("--local-model and --model-folder belong after the name of the step", ExitCode.USAGE)
+            raise CommandError("--local-model and --model-folder must follow the step name", ExitCode.USAGE)
         return ExitCode.OK
     return _run_step("all", options)
 
@@ -115,7 +111,7 @@ def synth(context: click.Context, /, options: _StepArgs) -> int:
 @synth.command("contradictions")
 @_add_step_options
 def find_contradictions(options: _StepArgs) -> int:
-    """List the claims that contradict each other, their authors, and what would decide between them."""
+    """List contradictory claims, their authors, and how to resolve them."""
     return _run_step("contradictions", options)
 
 
@@ -143,15 +139,13 @@ def notarize_files(options: _StepArgs) -> int:
 @synth.command("summary")
 @_add_step_options
 def write_summary(options: _StepArgs) -> int:
-    """Write the summary for a reader."""
+    """Write a readable summary."""
     return _run_step("summary", options)
 
 
 @synth.command("verify")
-@click.option("--session", metavar="NAME", required=True, help="Check the files of this name.")
-@click.option(
-    "--out", metavar="FOLDER", default="synthesis_output", show_default=True, help="Keep the files in this folder."
-)
+@click.option("--session", metavar="NAME", required=True, help="Session to verify.")
+@click.option("--out", metavar="DIR", default="synthesis_output", show_default=True, help="Output directory.")
 @click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
 def verify_seal(session: str, out: str, as_json: bool) -> int:
     """Compare a session's files with their seal; exit 1 if a byte has changed."""
@@ -186,7 +180,7 @@ def _run_step(step: str, options: _StepArgs) -> int:
     try:
         result = _execute_step(step, files, topic, options)
     except OSError as error:
-        raise CommandError(f"the files cannot be written: {error}", ExitCode.NOT_RUN) from error
+        raise CommandError(f"failed to write the files: {error}", ExitCode.NOT_RUN) from error
     except ValueError as error:
         raise CommandError(str(error), ExitCode.USAGE) from error
     if options.as_json:
@@ -295,10 +289,10 @@ async def _ask_language_model(material: SynthesisInput) -> TextFindings:
     try:
         contradictions = await model_reader.find_contradictions(material.statements, settings)
     except DiagnosisError as error:
-        return None, [f"texts read by rules of thumb: the model could not be asked: {error}"]
+        return None, [f"analyzed with heuristics: the model request failed: {error}"]
     if contradictions is None:
         return None, [] if settings.is_available else [RULES_NOTE]
-    return contradictions, [f"texts read by {settings.model}"]
+    return contradictions, [f"analyzed by {settings.model}"]
 
 
 def _list_sealed_inputs(material: SynthesisInput) -> list[Path]:
@@ -322,7 +316,7 @@ async def _read_material(db: Database, topic: str, options: _StepArgs) -> Synthe
         raise ValueError(f"{len(inputs)} inputs; {MAX_INPUTS} at most")
     run = await runs.find_run(db, options.run_id) if options.run_id else None
     if options.run_id and run is None:
-        raise ValueError(f"no run {options.run_id!r}; `chaos-console experiment runs` shows them")
+        raise ValueError(f"run {options.run_id!r} not found; see `chaos-console experiment runs`")
     texts = {str(p): _read_input(p) for p in inputs}
     participants = tuple(p.strip() for p in options.participants.split(",") if p.strip())
     return SynthesisInput(topic, participants, texts, inputs, run)

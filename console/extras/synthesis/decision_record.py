@@ -172,7 +172,7 @@ def draw_svg(dot: str) -> bytes:
     """Draw a graph with Graphviz. Raises NotDrawnError."""
     program = shutil.which("dot")
     if program is None:
-        raise NotDrawnError("not drawn: Graphviz (`dot`) is not on this machine")
+        raise NotDrawnError("not drawn: Graphviz (`dot`) is not installed")
     try:
         result = subprocess.run(
             [program, "-Tsvg"], input=dot.encode(), capture_output=True, timeout=DRAW_TIMEOUT_S, check=False

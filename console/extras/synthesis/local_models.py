@@ -98,8 +98,8 @@ def _download_model(model: HubModel, announce: Callable[[str], None]) -> Path:
             paths = [hub.hf_hub_download(model.repository, name, revision=model.revision) for name in MODEL_FILES]
         except Exception as error:  # the hub passes on the errors of its transports, which share no base class
             raise LocalModelError(
-                f"{model.repository} cannot be downloaded ({_describe_error(error.__cause__ or error)}); "
-                "check the connection, or give a copy with --model-folder"
+                f"failed to download {model.repository} ({_describe_error(error.__cause__ or error)}); check the "
+                "connection, or pass a local copy with --model-folder"
             ) from error
     return Path(paths[0]).parent
 
@@ -113,7 +113,7 @@ def _load_model(path: Path, model_class: str) -> tuple[Any, Any]:
         return transformers.AutoTokenizer.from_pretrained(path, **options), model.requires_grad_(requires_grad=False)
     except Exception as error:  # the parsers of damaged files raise plain `Exception`
         raise LocalModelError(
-            f"the model in {path} cannot be loaded ({_describe_error(error)}); download it again"
+            f"failed to load the model in {path} ({_describe_error(error)}); download it again"
         ) from error
 
 
@@ -122,8 +122,8 @@ def _import_library(name: str) -> Any:
         return import_module(name)
     except (ImportError, OSError) as error:
         raise LocalModelError(
-            f"--local-model needs the extra nli ({_describe_error(error)}); "
-            "run `pip install -e '.[nli]'` in the console's source folder"
+            f"--local-model requires the nli extra ({_describe_error(error)}); run `pip install -e '.[nli]'` in the "
+            "source directory"
         ) from error
 
 

@@ -74,7 +74,7 @@ def find_contradictions(
     statements: Sequence[Statement], evaluate: SentenceClassifier
 ) -> tuple[list[Contradiction], list[str]]:
     """Return the contradictions of the rules and of the model, and notes on who read the texts and on what was cut."""
-    notes = [f"texts read on this machine by {evaluate.name} and by rules of thumb"]
+    notes = [f"analyzed locally with {evaluate.name} and heuristics"]
     if len(statements) >= MAX_STATEMENTS:
         notes.append(f"only the first {MAX_STATEMENTS} sentences were read; split the texts")
     pairs = _list_pairs(statements, evaluate)

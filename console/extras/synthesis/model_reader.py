@@ -74,7 +74,7 @@ async def find_contradictions(statements: Sequence[Statement], settings: ModelSe
     try:
         pairs = msgspec.json.decode(answer, type=_Answer).contradictions
     except (msgspec.DecodeError, RecursionError) as error:
-        raise DiagnosisError("the model's answer does not have the requested form") from error
+        raise DiagnosisError("the model response has an invalid format") from error
     found_by = f"read by {settings.model}"
     claims = {n: s.claim for n, s in enumerate(statements, 1)}
     return [

@@ -50,7 +50,7 @@ def _check_hypothesis(run: StoredRun, facts: RunFacts) -> Iterator[Contradiction
         )
     if not failed:
         report = Claim("report", run.why, f"{run.folder}/report.md")
-        proposal = "find the weakest fault that the cluster bears, and limit the hypothesis to it"
+        proposal = "find the weakest fault that the cluster tolerates, and limit the hypothesis to it"
         yield Contradiction(
             "the hypothesis", operator, report, "measure the steady state again", run.why, proposal=proposal
         )
@@ -73,9 +73,9 @@ def _check_control_plane(facts: RunFacts) -> Iterator[Contradiction]:
     yield Contradiction(
         f"the health of {target}",
         Claim("PD", f"nothing is wrong with {target}", "no report from PD during the run"),
-        Claim(counted_by, f"{target} fails", f"detected after {float(after):.1f} s"),
-        f"ask {target} itself, at its own port",
-        f"it did not answer as before; {counted_by} saw that after {float(after):.1f} s",
+        Claim(counted_by, f"{target} fails", f"detected after {float(after):.1f}s"),
+        f"probe {target} directly",
+        f"it stopped responding normally; {counted_by} detected that after {float(after):.1f}s",
         proposal=f"do not rely on PD for this failure: alert on the findings of {counted_by}",
     )
 
@@ -94,7 +94,7 @@ def _check_diagnosis(run: StoredRun, facts: RunFacts) -> Iterator[Contradiction]
         Claim(
             "operator", f"the fault was in {', '.join(_read_names(facts, 'intended'))}", f"the journal of run {run.id}"
         ),
-        "open the journal of injections",
+        "check the injection journal",
         verdict,
         proposal="trust the journal, and check this diagnosis before acting on it in a real incident",
     )

@@ -36,7 +36,7 @@ MAX_ABSTRACT_LENGTH = 1000  # characters
 def check_session_name(text: str) -> str:
     """Return the name if it is valid. Raises ValueError if it is no file name, or leads to another folder."""
     if not _NAME_PATTERN.fullmatch(text) or ".." in text:
-        raise ValueError(f"{clean_line(text, 60)!r} cannot name a session: letters, digits, dots, dashes, at most 80")
+        raise ValueError(f"invalid session name {clean_line(text, 60)!r}: use up to 80 letters, digits, dots or dashes")
     return text
 
 
@@ -226,7 +226,7 @@ def write_summary(
         *format_table_head("file", "sum"),
         *(f"| `{_escape_text(row[66:])}` | `{row[:64]}` |" for row in sums),
         "",
-        "Sealed in the audit log of the machine that wrote it: `chaos-console synth verify` checks the files by it.",
+        "Sealed in the originating host's audit log; verify the files with `chaos-console synth verify`.",
     ]
     return files.write_file(files.summary, "\n".join(lines) + "\n")
 

@@ -60,9 +60,7 @@ def propose_resolution(first_claim: Claim, second_claim: Claim, figures: tuple[s
         goal = f"{goals[0].source} ({goals[0].evidence})"
         return f"take the statement of {goal} as the goal, and the other as the state to change"
     if goals:
-        return (
-            "both are wishes: try the one that is easier to revert, and agree first on the result that ends the trial"
-        )
+        return "both are preferences: agree on exit criteria, then try the one that is easier to revert"
     if figures is not None:
         return f"plan for the worse of {figures[0]} and {figures[1]} until both are measured under the same conditions"
     return "neither is better supported: plan for the worse case, and ask each side when and where it was true"
@@ -144,7 +142,7 @@ def _find_suspicions(a: Meaning, b: Meaning, mentions: Mapping[str, int]) -> Ite
     if _rejects_amount(a, b) or _rejects_amount(b, a):
         yield "an amount proposed and rejected", "find out which amount is needed"
     if _denies_subject(a, b) or _denies_subject(b, a):
-        yield "present and absent", "look whether it exists"
+        yield "present and absent", "check whether it exists"
     for group in load_lexicon().choices:
         one = a.content & group
         other_terms = b.content & group

@@ -1,1 +1,1 @@
-"""The console without a screen: it observes for days, sends alerts, and answers requests over HTTP."""
+"""Headless mode: long-running monitoring, alerting and HTTP endpoints."""

@@ -40,7 +40,7 @@ WEEK_S = 7 * 86400.0
 def list_topics() -> Mapping[str, str]:
     """Return the modes that need no file, with their titles, and a command for each tension of the product."""
     modes = {m.name: m.title for m in load_modes().values() if m.takes != "file" and m.name != DEFAULT_MODE}
-    tensions = {f"{RESOLVE_PREFIX}{n}": f"{t.title}, in measured figures" for n, t in load_tensions().items()}
+    tensions = {f"{RESOLVE_PREFIX}{n}": f"{t.title}, with metrics" for n, t in load_tensions().items()}
     return modes | tensions
 
 
@@ -90,7 +90,7 @@ class KillSwitch:
             return f"Nothing was reverted: {error}"
         lines = [f"{r.kind} on {r.component}: {r.outcome.value}, {r.detail}" for r in report.results]
         lines += [*report.failed, *report.unreachable, *report.write_errors, *report.swept]
-        return "\n".join(lines) or "Nothing was injected. No fault can be injected until the console is armed."
+        return "\n".join(lines) or "No active faults. Injection is blocked until the console is armed."
 
 
 def build_chat_context(
@@ -104,7 +104,7 @@ def build_chat_context(
         until = time.time()
         db = session.resources.db
         if db is None:
-            return "There are no figures with --pd, because it uses no database."
+            return "KPIs are unavailable with --pd, which uses no database."
         rows = (await load_period_figures(db, until - WEEK_S, until, session.resources.mode.value)).kpis
         width = max(len(k.name) for k in rows)
         return "\n".join(f"{k.result.label:<7}  {k.name:<{width}}  {k.value_text or '-'}" for k in rows)
@@ -115,7 +115,7 @@ def build_chat_context(
             async with open_database(home, repair=True) as db:
                 await AuditTrail(db, describe_operator()).append("chat", row)
         except StorageError as error:  # a revert must not depend on the log
-            LOG.error("the audit log could not be written: %s", error)
+            LOG.error("failed to write the audit log: %s", error)
 
     async def store_answer_time(seconds: float) -> None:
         if (db := session.resources.db) is not None:
@@ -123,7 +123,7 @@ def build_chat_context(
             try:
                 await record_answer_time(db, session.resources.mode.value, answer)
             except StorageError as error:
-                LOG.warning("the time of an answer could not be written: %s", error)
+                LOG.warning("failed to save a response time: %s", error)
 
     def start_storing(seconds: float) -> None:
         session.start_task(f"answer time {uuid.uuid4()}", store_answer_time(seconds))  # one task runs for each name

@@ -36,7 +36,7 @@ from console.util.safe_output import clean_line
 @click.command("schedule")
 @click.option("--json", "as_json", is_flag=True, help="Print a JSON list.")
 def show_schedule(as_json: bool) -> int:
-    """List the jobs that `watch` repeats. They stand in [schedule] of the settings, and run while a watch does."""
+    """List scheduled `watch` jobs. They are set under [schedule] in the config file and run while `watch` runs."""
     settings = build_options().settings.schedule
     jobs = run_async(query_database(lambda db: list_jobs(db, settings)))
     if as_json:
@@ -53,19 +53,19 @@ def show_schedule(as_json: bool) -> int:
         ]
         print_table(rows, ("job", "next (utc)", "last (utc)", "result"))
     else:
-        click.echo("not configured: set failure_modes or weekly_report in [schedule] of the settings")
+        click.echo("not configured: set failure_modes or weekly_report under [schedule] in the config file")
     return ExitCode.OK
 
 
 @click.group()
 def bot() -> None:
-    """Set up the slash commands of Discord and Slack. `watch --port` answers them."""
+    """Set up Discord and Slack slash commands. `watch --port` serves them."""
 
 
 @bot.command("commands")
-@click.option("--json", "as_json", is_flag=True, help="Print the commands as the JSON that Discord registers.")
+@click.option("--json", "as_json", is_flag=True, help="Print the Discord registration JSON.")
 def list_commands(as_json: bool) -> int:
-    """List the commands that a chat can send."""
+    """List the available slash commands."""
     from .chats import list_topics
 
     if as_json:
@@ -83,7 +83,7 @@ def list_commands(as_json: bool) -> int:
 
 @bot.command("register")
 def register_commands() -> int:
-    """Register them with Discord: afterwards the [discord] application of the settings has exactly these commands.
+    """Register the commands with Discord, replacing those of the configured [discord] application.
 
     \b
     Example:
@@ -93,11 +93,11 @@ def register_commands() -> int:
 
     settings = build_options().settings.discord
     if not settings.application:
-        raise CommandError("not configured: set the application in [discord] of the settings", ExitCode.USAGE)
+        raise CommandError("not configured: set the application under [discord] in the config file", ExitCode.USAGE)
     try:
         count = discord.register_commands(settings, resolve_secret(settings.token), build_commands(list_topics()))
     except MissingSecretError as error:
-        raise CommandError(f"the bot's token: {error}", ExitCode.USAGE) from error
+        raise CommandError(f"bot token: {error}", ExitCode.USAGE) from error
     except ApiError as error:
         raise CommandError(f"Discord: {error}", ExitCode.UNREACHABLE) from error
     click.echo(f"{count} commands; an administrator adds the bot at {settings.invitation_url}")
@@ -109,14 +109,14 @@ def register_commands() -> int:
 @click.option("--port", type=click.IntRange(1, 65535), help="Serve /metrics, /health and /ready at this port.")
 @click.option("--host", default="127.0.0.1", show_default=True, metavar="ADDRESS", help="The address to listen on.")
 def watch(port: int | None, host: str, cluster_args: ClusterArgs) -> int:
-    """Observe, explain and alert until interrupted. This command cannot inject anything.
+    """Monitor, diagnose and alert until interrupted. Never injects faults.
 
-    Exit 5 if a critical alert reached none of the routes in the settings.
+    Exits 5 if a critical alert could not be delivered to any route.
 
     \b
     Examples:
       chaos-console watch --project mylab --port 9108
-      chaos-console watch --pd http://pd:2379            beside a cluster without Docker
+      chaos-console watch --pd http://pd:2379            without Docker
     """
     return run_async(_run_watch(build_options(cluster_args, read_only=True), host, port))
 
@@ -144,7 +144,7 @@ async def _run_watch(options: Options, host: str, port: int | None) -> int:
             if not options.settings.alerts or not (unsent := watch.router.tracker.list_unsent()):
                 raise
             last = f"{unsent[-1].title}: {unsent[-1].reason}"
-            message = f"{pluralize(len(unsent), 'critical alert')} reached nobody; the last one: {last}"
+            message = f"failed to deliver {pluralize(len(unsent), 'critical alert')}; most recent: {last}"
             raise CommandError(message, ExitCode.UNREACHABLE) from None
     except (RouteError, MissingSecretError) as error:
         raise CommandError(str(error), ExitCode.USAGE) from error
@@ -157,20 +157,20 @@ async def _run_watch(options: Options, host: str, port: int | None) -> int:
 
 
 def _describe_start(project: str, settings: Settings, host: str, port: int | None) -> str:
-    routes = ", ".join(r.name for r in settings.alerts) or "nobody (define routes as [[alerts]] in the settings)"
+    routes = ", ".join(r.name for r in settings.alerts) or "nobody (define [[alerts]] routes in the config file)"
     page = f"; http://{host}:{port}/metrics" if port is not None else ""
     return f"watching {clean_line(project, 100)}; alerts go to {routes}{page}"
 
 
 @click.group()
 def alerts() -> None:
-    """List and test the routes by which `watch` sends alerts."""
+    """List and test alert routes for `watch`."""
 
 
 @alerts.command("list")
 @click.option("--json", "as_json", is_flag=True, help="Print a JSON list.")
 def list_routes(as_json: bool) -> int:
-    """List the routes, without the addresses that are in the settings."""
+    """List alert routes, omitting their addresses."""
     routes = build_options().settings.alerts
     rows = [
         (
@@ -180,7 +180,7 @@ def list_routes(as_json: bool) -> int:
             ",".join(r.components) or "all",
             ",".join(r.kinds) or "all",
             r.quiet,
-            f"{r.unacknowledged:g} min" if r.unacknowledged else "",
+            f"{r.unacknowledged:g}min" if r.unacknowledged else "",
         )
         for r in routes
     ]
@@ -188,7 +188,7 @@ def list_routes(as_json: bool) -> int:
     if as_json:
         emit_json([dict(zip(names, row, strict=True)) for row in rows])
     elif not rows:
-        click.echo("not configured: define routes as [[alerts]] in the settings")
+        click.echo("not configured: define [[alerts]] routes in the config file")
     else:
         print_table(rows, names)
     return ExitCode.OK
@@ -197,21 +197,21 @@ def list_routes(as_json: bool) -> int:
 @alerts.command("test")
 @click.argument("route")
 def send_test(route: str) -> int:
-    """Send a test message to one route, now."""
+    """Send a test alert to one route."""
     from console.extras.watch.alerts.alert import Alert, Phase
     from console.extras.watch.alerts.delivery import DeliveryError, deliver_alert
 
     from .alerts.alert import RouteError, resolve_address
 
     settings_route = find_route(route)
-    text = "This is a test of Chaos Console; nothing has happened."
+    text = "This is a Chaos Console test alert. No action is needed."
     alert = Alert(
         key=f"test/{int(time.time())}",
         phase=Phase.BEGAN,
         severity="info",
         fault="test",
         component="",
-        title="test: alerts arrive",
+        title="test: alert delivery",
         text=text,
         at=time.time(),
     )
@@ -219,5 +219,5 @@ def send_test(route: str) -> int:
         deliver_alert(resolve_address(settings_route), alert)
     except (DeliveryError, RouteError) as error:
         raise CommandError(f"{route}: {error}", ExitCode.UNREACHABLE) from error
-    click.echo(f"{route} has accepted it")
+    click.echo(f"{route} accepted the test alert")
     return ExitCode.OK

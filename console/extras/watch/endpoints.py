@@ -72,7 +72,7 @@ class ForgedRequests:
             async with open_database(self._home) as db:
                 await audit.append(db, "watch", FORGED_ACTION, row)
         except StorageError as error:
-            LOG.error("the audit log could not be written: %s", error)
+            LOG.error("failed to write the audit log: %s", error)
             self._by_path += by_path
             self._pending_event.set()
 

@@ -91,31 +91,27 @@ class MetricsCollector(Struct, frozen=True, eq=False):  # a registry keeps colle
         yield from _collect_observation(view)
         yield from self._collect_counters()
         routes = [(name, float(not error)) for name, error in self.routes().items()]
-        yield _build_gauges("route_up", "1 where alerts arrive", "route", routes)
-        yield _build_gauge(
-            "loop_lag_seconds", "the longest delay of this process's event loop in the last minute", self.lag.worst_s
-        )
+        yield _build_gauges("route_up", "1 if the route is delivering alerts", "route", routes)
+        yield _build_gauge("loop_lag_seconds", "maximum event loop lag in the last minute", self.lag.worst_s)
 
     def _collect_counters(self) -> Iterator[Metric]:
         tally = self.tally
-        yield _build_counter("incidents_seen", "detected incidents, including flickers", tally.incidents)
+        yield _build_counter("incidents_seen", "detected incidents, including transient ones", tally.incidents)
         yield _build_counters(
-            "injected", "faults that were injected, by any console of this lab", "kind", tally.injections.items()
+            "injected", "faults injected in this lab by any console", "kind", tally.injections.items()
         )
-        yield _build_counter("reverts", "faults that were reverted", tally.reverts)
-        yield _build_counter("diagnoses", "diagnoses that were finished", tally.diagnoses)
-        yield _build_counters(
-            "model_tokens", "tokens of the model's requests and answers", "direction", tally.tokens.items()
-        )
-        yield _build_counter("model_cost_usd", "cost of the model's answers, if the price is known", tally.cost_usd)
+        yield _build_counter("reverts", "reverted faults", tally.reverts)
+        yield _build_counter("diagnoses", "completed diagnoses", tally.diagnoses)
+        yield _build_counters("model_tokens", "model input and output tokens", "direction", tally.tokens.items())
+        yield _build_counter("model_cost_usd", "model cost, if pricing is known", tally.cost_usd)
         yield _build_counters("chat_commands", "commands from a chat", "command", self.command_counts.items())
 
 
 def _collect_cluster(view: View) -> Iterator[Metric]:
     yield _build_gauge("level", "0 green, 1 yellow, 2 orange, 3 red, -1 blind", _LEVELS[view.level])
-    yield _build_gauge("injections", "faults that are injected in this lab", len(view.active))
+    yield _build_gauge("injections", "active faults in this lab", len(view.active))
     health_values = [(h.name, float(h.well)) for role in SERVER_ROLES for h in evaluate_components(view.cluster, role)]
-    yield _build_gauges("component_well", "1 if all vantage points agree that it is healthy", "name", health_values)
+    yield _build_gauges("component_well", "1 if all sources report the component as healthy", "name", health_values)
     open_severities = [
         view.verdicts[i.id].severity for i in view.incidents if i.ended is None and i.id in view.verdicts
     ]
@@ -123,20 +119,20 @@ def _collect_cluster(view: View) -> Iterator[Metric]:
     yield _build_gauges("incidents", "open incidents", "severity", counts)
     if view.cluster.workload.intervals:
         ops = view.cluster.workload.intervals[-1].ops
-        yield _build_gauge("client_ops", "operations/s of the client's last interval", ops)
+        yield _build_gauge("client_ops", "client ops/s in the last interval", ops)
 
 
 def _collect_observation(view: View) -> Iterator[Metric]:
     """Build the metrics of the observation itself and of the detection times."""
     cluster = view.cluster
     sources = [(name, float(source.ok)) for name, source in cluster.sources.items()]
-    yield _build_gauges("source_up", "1 where a source of observations works", "name", sources)
+    yield _build_gauges("source_up", "1 if the source is up", "name", sources)
     polls = [(name, cluster.get_port_probe(name).rtt_ms) for name in cluster.probes]
     poll_seconds = [(name, ms / 1000) for name, ms in polls if ms is not None]
-    yield _build_gauges("poll_seconds", "how long a component took to answer its last probe", "name", poll_seconds)
+    yield _build_gauges("poll_seconds", "response time of the component's last probe", "name", poll_seconds)
     timer = view.timer
     lanes = [(lane, t - timer.zero) for lane, t in timer.lanes if t is not None] if timer is not None else []
-    text = "from the newest fault to its detection by each vantage point"
+    text = "time to detect the latest fault, by source"
     yield _build_gauges("detection_seconds", text, "lane", [(lane, s) for lane, s in lanes if s >= 0])
 
 

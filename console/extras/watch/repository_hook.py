@@ -53,7 +53,9 @@ class PullReviews:
     def start(self, pull: PullRequest) -> None:
         """Start the review of one: GitHub waits ten seconds for the answer to its delivery."""
         if len(self._review_tasks) >= MAX_WAITING_REVIEWS:
-            LOG.warning("pull request #%s is not reviewed: %s others wait", pull.number, len(self._review_tasks))
+            LOG.warning(
+                "skipping review of pull request #%s: %s others are queued", pull.number, len(self._review_tasks)
+            )
             return
         task = asyncio.create_task(self._review(pull))
         self._review_tasks.add(task)

@@ -31,8 +31,8 @@ from .scheduled_jobs import run_schedule
 
 CHECK_PERIOD_S = 0.5
 FINAL_DELIVERY_S = 5.0  # time to deliver the last alerts before the exit
-NO_SCHEDULE = "no scheduled jobs: their last times cannot be kept without a database"
-NO_ESCALATION = "no escalation: there are no tickets to acknowledge without a database"
+NO_SCHEDULE = "no scheduled jobs: scheduling requires a database"
+NO_ESCALATION = "no escalation: tickets require a database"
 
 
 class Watch:
@@ -88,7 +88,7 @@ class Watch:
             if port is not None:
                 await stack.enter_async_context(serve_status(host, port, self._build_collector(chats), routes))
             if handlers:
-                chat_text = f"answered at {', '.join(handlers)}" if port is not None else "answered only with --port"
+                chat_text = f"served at {', '.join(handlers)}" if port is not None else "served only with --port"
                 self._print_line(f"signed requests are {chat_text}")
             await asyncio.to_thread(write_unsent_alerts, self._home, self._lab, ())  # those of an earlier watch
             self._session.start_task("alerts", self.router.run())

@@ -70,7 +70,7 @@ async def run_schedule(db: Database, settings: ScheduleSettings, print_line: Cal
         try:
             await run_due_jobs(db, settings, time.time(), print_line)
         except StorageError as error:
-            LOG.warning("the schedule cannot be read or written: %s", error)
+            LOG.warning("failed to read or write the schedule: %s", error)
             await asyncio.sleep(RETRY_S)  # a report whose result was not stored would be sent with every check
         await asyncio.sleep(CHECK_PERIOD_S)
 
@@ -104,12 +104,12 @@ async def _run_command(words: tuple[str, ...], home: str) -> tuple[int, str]:
             start_new_session=True,
         )
     except OSError as error:
-        return ExitCode.NOT_RUN, f"it could not be started: {error}"
+        return ExitCode.NOT_RUN, f"failed to start: {error}"
     try:
         async with asyncio.timeout(JOB_TIMEOUT_S):
             output, _ = await child.communicate()
     except TimeoutError:
-        return ExitCode.NOT_RUN, f"it did not end within {JOB_TIMEOUT_S:g} s"
+        return ExitCode.NOT_RUN, f"timed out after {JOB_TIMEOUT_S:g}s"
     finally:
         if child.returncode is None:
             with suppress(ProcessLookupError):

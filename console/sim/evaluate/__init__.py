@@ -1,1 +1,1 @@
-"""The evaluation: faults staged in simulated worlds, and the diagnoses scored by the truth, faster than real time."""
+"""Evaluation: injects simulated faults and scores diagnoses against ground truth, faster than real time."""

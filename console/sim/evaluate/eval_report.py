@@ -33,9 +33,7 @@ def list_violations(result: EvalResult) -> list[str]:
         for family, max_seconds in MAX_DETECTION_S.items():
             times = numbers["time_to_detect_s"].get(family)
             if times and times["n"] and (times["median"] is None or times["median"] > max_seconds):
-                out.append(
-                    f"{mode}: {family} is detected after {times['median']} s in the median, more than {max_seconds} s"
-                )
+                out.append(f"{mode}: median time to detect {family} is {times['median']}s, above {max_seconds}s")
     for mode, numbers in result["busy"].items():
         out += _check_limits(f"{mode}, busy", numbers, BUSY_FLOOR_BY_MEASURE, {})
     if "sequences" in result:
@@ -79,7 +77,7 @@ def render_markdown(result: EvalResult, took_s: float | None = None) -> str:
     if "sequences" in result:
         lines += ["## Sequences, host-aware", "", *_format_sequences(result["sequences"]), ""]
     if result["baselines"]:
-        lines += ["## Simple baselines on the same flights", "", *_format_baselines(result["baselines"]), ""]
+        lines += ["## Simple baselines on the same runs", "", *_format_baselines(result["baselines"]), ""]
     for mode, numbers in result["modes"].items():
         lines += [f"## Diagnoses by scenario: {mode}", "", *_format_confusion(numbers["confusion"]), ""]
     lines += ["## Mistakes", "", *_list_mistakes(result["flights"]), ""]
@@ -89,12 +87,10 @@ def render_markdown(result: EvalResult, took_s: float | None = None) -> str:
 def _format_header(result: EvalResult, took_s: float | None) -> list[str]:
     first: Mapping[str, Any] = next(iter(result["modes"].values()), {})
     seeds = ", ".join(str(s) for s in result["seeds"])
-    summary = f"{first.get('flights', 0)} flights ({first.get('controls', 0)} controls), seeds {seeds}, "
+    summary = f"{first.get('flights', 0)} runs ({first.get('controls', 0)} controls), seeds {seeds}, "
     summary += f"{result['simulated_s'] / 3600:.1f} simulated hours"
-    caveat = (
-        "These are catalogue faults on a simulated cluster; do not compare the figures with those of real incidents."
-    )
-    return [summary + (f" in {took_s:.0f} s." if took_s is not None else "."), "", caveat]
+    caveat = "These are catalog faults on a simulated cluster; the results are not comparable with real incidents."
+    return [summary + (f" in {took_s:.0f}s." if took_s is not None else "."), "", caveat]
 
 
 def _format_headline(n: ModeFigures) -> list[str]:
@@ -106,7 +102,7 @@ def _format_headline(n: ModeFigures) -> list[str]:
                 (
                     f"detect, {family}: median / p95",
                     f"{_format_seconds(t['median'])} / {_format_seconds(t['p95'])}",
-                    f"< {aim:g} s",
+                    f"< {aim:g}s",
                 )
             )
     rows += [
@@ -118,12 +114,12 @@ def _format_headline(n: ModeFigures) -> list[str]:
         ("fault top-1 / top-3", f"{_format_share(n['fault_top1'])} / {_format_share(n['fault_top3'])}", ""),
         ("component top-1", _format_share(n["component_top1"]), ""),
         ("both, before the revert", _format_share(n["both_while_it_lasts"]), ""),
-        ("injected faults left out", format_left_out(n["left_out"]), ""),
+        ("injected faults excluded", format_left_out(n["left_out"]), ""),
         ("Brier", str(n["brier"]), f"<= {AIM_BRIER}"),
         ("precision / recall", f"{_format_share(n['precision'])} / {_format_share(n['recall'])}", ""),
         (
             "false alarms in controls",
-            f"{n['false_alarms_in_controls']} in {n['quiet_days']} days (95 %: below "
+            f"{n['false_alarms_in_controls']} in {n['quiet_days']} days (95%: below "
             f"{n['false_alarms_per_day_upper_95']} a day)",
             "0",
         ),
@@ -146,11 +142,11 @@ def _format_sequences(n: SequenceFigures) -> list[str]:
     rows = [
         (f"{n['sequences']} sequences", "reached", "aim"),
         ("---", "---", "---"),
-        ("stated faults with one incident, named and dated", f"{n['stated_right']:.1%} of {n['stated']}", "100%"),
-        ("grey faults that clients felt, named", f"{n['felt_named']:.1%} of {n['felt']}", f">= {AIM_TOP1:.0%}"),
-        ("injected faults left out", f"{format_left_out(n['left_out'])}, {n['left_out_named']} of them named", ""),
+        ("explicit faults: one incident, correct cause and onset", f"{n['stated_right']:.1%} of {n['stated']}", "100%"),
+        ("gray faults with client impact, diagnosed", f"{n['felt_named']:.1%} of {n['felt']}", f">= {AIM_TOP1:.0%}"),
+        ("injected faults excluded", f"{format_left_out(n['left_out'])}, {n['left_out_named']} of them diagnosed", ""),
         ("incidents without a cause", str(n["without_cause"]), "0"),
-        ("sure names that were replaced", str(n["renamed"]), "0"),
+        ("confident diagnoses revised", str(n["renamed"]), "0"),
     ]
     return [*_format_table(rows), "", *(f"- {line}" for line in n["mistakes"])]
 
@@ -232,4 +228,4 @@ def _format_share(value: float | None) -> str:
 
 
 def _format_seconds(value: float | None) -> str:
-    return "missed" if value is None else f"{value:.2f} s"
+    return "missed" if value is None else f"{value:.2f}s"

@@ -154,7 +154,7 @@ def _parse_fault(path: Path, name: str, entry: Any) -> ExpectedFault:
         return replace(expected, why=str(entry.get("why", expected.why)))
     except (AttributeError, KeyError, TypeError, ValueError) as error:
         raise ExpectationError(
-            f"{path}: [{name!r}] {entry!r}: component, from and until are needed ({error})"
+            f"{path}: [{name!r}] {entry!r}: component, from and until are required ({error})"
         ) from error
 
 
@@ -330,7 +330,9 @@ def format_result(result: Mapping[str, RecordsResult]) -> str:
     """Format the result as text: the score, its parts, and every mark without full points."""
     lines: list[str] = []
     for mode, totals in result.items():
-        lines.append(f"{mode}: score {totals['score']:.2f} over {len(totals['records'])} records, {totals['hours']} h")
+        lines.append(
+            f"{mode}: score {totals['score']:.2f} over {len(totals['records'])} recordings, {totals['hours']}h"
+        )
         for family in ("plain", "grey"):
             shares = totals[family]
             if shares["n"]:
@@ -338,20 +340,20 @@ def format_result(result: Mapping[str, RecordsResult]) -> str:
                     f"{k.replace('_', ' ')} {shares[k]:.0%}" for k in ("component", "kind", "kind_of_two")
                 )
                 lines.append(
-                    f"  {family}: {shares['n']}, {reported}, detected after {shares['detect_median_s']} s (median)"
+                    f"  {family}: {shares['n']}, {reported}, detected after {shares['detect_median_s']}s (median)"
                 )
         lines.append(
             f"  false incidents: {totals['false']}, {totals['false_sure']} of them "
             f"with a confidence above {CONFIDENT_FROM}"
         )
-        lines.append(f"  injected faults left out: {format_left_out(totals['left_out'])}")
+        lines.append(f"  injected faults excluded: {format_left_out(totals['left_out'])}")
         for record in totals["records"]:
             lines += [
-                f"    {record['file']} {m['at_s']:.0f} s: {m['expected']}, diagnosed {m['said']}"
+                f"    {record['file']} {m['at_s']:.0f}s: {m['expected']}, diagnosed {m['said']}"
                 for m in record["marks"]
                 if m["points"] < 1
             ]
             for i in record["false"]:
                 message = f"{i['fault']} {i['component']} ({i['confidence']:.2f})"
-                lines.append(f"    {record['file']} {i['began_s']:.0f} s: false {message}")
+                lines.append(f"    {record['file']} {i['began_s']:.0f}s: false {message}")
     return "\n".join(lines)

@@ -186,7 +186,7 @@ def _is_correct_fault(answer: str, accepted_words: Iterable[str]) -> bool:
 
 def _describe_false_alarm(incident: FlightIncident) -> str:
     fault, component, _ = incident.ranked[0] if incident.ranked else ("?", "?", 0.0)
-    return f"{incident.opened:+.1f} s {fault} {component}"
+    return f"{incident.opened:+.1f}s {fault} {component}"
 
 
 # -- all together --------------------------------------------------------------------------------------------------

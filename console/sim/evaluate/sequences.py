@@ -67,7 +67,7 @@ class SequenceStep(Struct, frozen=True):
         return FaultWord.KILL if self.act == "crash" else self.act
 
     def __str__(self) -> str:
-        return f"{self.act} {self.component} from {self.began:.0f} to {self.until:.0f} s"
+        return f"{self.act} {self.component} from {self.began:.0f} to {self.until:.0f}s"
 
 
 class SequenceResult(Struct, frozen=True):
@@ -185,7 +185,7 @@ def run_sequence(seed: int) -> SequenceResult:
     renamed = [names for names in run.sure_names.values() if len(names) > 1]
     counts.update(without_cause=len(left), renamed=len(renamed))
     mistakes += [f"without a cause: {_describe_incident(j)}" for j in left]
-    mistakes += [f"renamed although sure: {sorted(map(' '.join, names))}" for names in renamed]
+    mistakes += [f"confident diagnosis revised: {sorted(map(' '.join, names))}" for names in renamed]
     return SequenceResult(seed, counts, tuple(mistakes), run.observer.t)
 
 
@@ -196,7 +196,7 @@ def _is_about(diagnosed_incident: DiagnosedIncident, step: SequenceStep) -> bool
 
 def _describe_incident(diagnosed_incident: DiagnosedIncident) -> str:
     d = diagnosed_incident.diagnosis
-    return f"{d.fault} {d.component} ({d.confidence:.2f}) from {diagnosed_incident.incident.began:.1f} s"
+    return f"{d.fault} {d.component} ({d.confidence:.2f}) from {diagnosed_incident.incident.began:.1f}s"
 
 
 def _affects_clients(step: SequenceStep, first_fault_t: float, intervals: Sequence[Interval]) -> bool:

@@ -1,4 +1,4 @@
-"""The catalogue of failure scenarios: one data file each, and a loader that reports every mistake in them."""
+"""Failure scenario catalog: one data file per scenario, and a validating loader."""
 
 from .scenario import CorrectDiagnosis, Scenario, ScenarioError, Stage, load_scenarios
 

@@ -79,7 +79,7 @@ class Scenario(Struct, frozen=True):
     def not_checkable(self) -> str:
         """Why the scenario cannot be checked here; empty if it can."""
         if not self.stage.act:
-            return self.reason or "it cannot be staged here"
+            return self.reason or "it cannot be simulated"
         return self.answer.not_checkable
 
 
@@ -196,9 +196,9 @@ def _build_scenario(file: _Table) -> Scenario:
         look_alikes=file.read_table("look_alikes").read_texts(),
     )
     if scenario.where != "live" and not scenario.reason:
-        raise ScenarioError(f"{file.where}: where = {scenario.where!r} needs a reason")
+        raise ScenarioError(f"{file.where}: where = {scenario.where!r} requires a reason")
     if scenario.stage.act and not scenario.answer.faults:
-        raise ScenarioError(f"{file.where} [answer]: faults is empty, and the scenario can be staged")
+        raise ScenarioError(f"{file.where} [answer]: faults must not be empty for a runnable scenario")
     for table in (file, stage, answer):
         table.check_all_read()
     return scenario

@@ -1,6 +1,6 @@
-# Every tier loses one of its own, then a store by name: ten minutes, a regular check of what has held before.
+# A ten-minute regression check: fail one component in each tier, then stores by name.
 title: "Each tier loses one"
-description: Client, control plane and storage in turn; the stores one after the other. For a nightly run.
+description: Fails the client, the control plane and each store in sequence. For nightly runs.
 experiments:
   - tier-client
   - tier-control-plane
@@ -10,8 +10,8 @@ experiments:
     matrix:
       target: [tikv0, tikv1, tikv2]
 budget:
-  time: 1200                    # seconds of the cluster, all runs together
+  time: 1200                    # cluster time in seconds, across all runs
   blast_radius: {max_targets: 1, target_seconds: 400}
   slo: {availability: 99.9, window: 604800, throughput_percent: 40}
-  error_budget: 50              # percent of what the SLO allows in its window
+  error_budget: 50              # percent of the SLO error budget
 stop_on: [failed]

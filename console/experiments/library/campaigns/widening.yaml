@@ -1,6 +1,6 @@
-# From one store to two: what takes more comes after what confirms less, whatever the order here. Needs --limit 2.
+# Widens from one store to two. Smaller experiments run first, regardless of list order. Requires --limit 2.
 title: "From one store to two"
-description: N-1 by chance, by the most critical store, then N-2; the first rejected run ends it.
+description: Random N-1, critical-store N-1, then N-2. Stops at the first rejected run.
 experiments:
   - domain-n-2                  # widens domain-n-1, so it is run after it
   - domain-n-1

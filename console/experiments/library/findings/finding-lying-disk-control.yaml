@@ -1,6 +1,6 @@
 title: "Honest disks lose no acknowledged write"
 description: >-
-  The control of finding-lying-disk: all stores are killed at once and started, and their disks keep what they had.
+  Control for finding-lying-disk: all stores are killed simultaneously and restarted with their disks intact.
 tags: [tikv, finding]
 method:
   - type: action
@@ -19,7 +19,7 @@ extensions:
       stores: 3
     target_component: all-stores
     hypothesis: >-
-      When all stores lose their power at once, the system should keep every acknowledged write.
+      When all stores lose power simultaneously, the system should keep every acknowledged write.
     environment: test
     blast_radius: {max_targets: 3}
     allow_quorum_loss: true

@@ -1,7 +1,7 @@
 title: "Disks that lie about a sync lose acknowledged writes"
 description: >-
-  A documented danger: Raft relies on a sync that holds. All stores lose their power, and each disk the last five
-  seconds of writes that it had acknowledged. The run is expected to be rejected.
+  A documented risk: Raft relies on durable fsync. All stores lose power, and each disk drops the last five seconds
+  of acknowledged writes. The run is expected to be rejected.
 tags: [tikv, finding]
 method:
   - type: action
@@ -20,7 +20,7 @@ extensions:
       stores: 3
     target_component: all-stores
     hypothesis: >-
-      When all stores lose their power at once, the system should keep every acknowledged write.
+      When all stores lose power simultaneously, the system should keep every acknowledged write.
     environment: test
     blast_radius: {max_targets: 3}
     allow_quorum_loss: true

@@ -1,6 +1,6 @@
 title: "A store returns by a snapshot"
 description: >-
-  The control of finding-snapshot-panic: the same settings and the same absence, with room for snapshots.
+  Control for finding-snapshot-panic: the same settings and downtime, with space for snapshots.
 tags: [tikv, finding]
 method:
   - type: action

@@ -1,8 +1,8 @@
 title: "A full folder of snapshots ends a healthy store"
 description: >-
-  The open bug https://github.com/tikv/tikv/issues/18406. A store returns after its leaders have dropped the log
-  that it lacks. One of them cannot write the snapshot, and panics after five tries. The setting only shortens the
-  absence that this takes. The run is expected to be rejected.
+  Open bug https://github.com/tikv/tikv/issues/18406. A store returns after its leaders have truncated the log it
+  needs. One leader fails to write the snapshot and panics after five attempts. The setting only shortens the
+  required downtime. The run is expected to be rejected.
 tags: [tikv, finding]
 method:
   - type: action

@@ -1,6 +1,6 @@
 title: "The usual lease serves no stale read"
 description: >-
-  The control of finding-stale-read: the same cut, with the usual lease and election timeout.
+  Control for finding-stale-read: the same partition, with the default lease and election timeout.
 tags: [tikv, finding]
 method:
   - type: action
@@ -21,7 +21,7 @@ extensions:
         - raftstore.hibernate-regions=false
     target_component: tikv0
     hypothesis: >-
-      When a store is cut off from the other stores, the system should answer no read with an old value.
+      When a store is partitioned from the other stores, the system should serve no stale reads.
     environment: test
     blast_radius: {max_targets: 1}
     baseline_s: 5

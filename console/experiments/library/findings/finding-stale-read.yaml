@@ -1,8 +1,8 @@
 title: "A long lease on one store serves stale reads"
 description: >-
-  A danger of two documented settings. A store compares its lease only with its own election timeout. With both
-  raised on one store, the others elect a new leader while the old one still answers reads. Hibernation is off only
-  to make that election come sooner. The run is expected to be rejected.
+  A risk from two documented settings. A store validates its lease only against its own election timeout. With both
+  raised on one store, the others elect a new leader while the old one still serves reads. Hibernation is disabled
+  only to speed up that election. The run is expected to be rejected.
 tags: [tikv, finding]
 method:
   - type: action
@@ -25,7 +25,7 @@ extensions:
         - tikv0:raftstore.raft-store-max-leader-lease=50s
     target_component: tikv0
     hypothesis: >-
-      When a store is cut off from the other stores, the system should answer no read with an old value.
+      When a store is partitioned from the other stores, the system should serve no stale reads.
     environment: test
     blast_radius: {max_targets: 1}
     baseline_s: 5

@@ -1,4 +1,4 @@
-"""Checks of files without a model: each module covers one kind of file and reports weaknesses with their remedies."""
+"""Rule-based file checks: one module per file type, reporting issues and fixes."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def format_weaknesses(weaknesses: Sequence[Weakness], checked_points: str) -> st
     Only a file that has neither is said to have no weakness.
     """
     if not weaknesses:
-        return f"No weakness was found. Checked: {checked_points}."
+        return f"No issues found. Checked: {checked_points}."
     unread = [w for w in weaknesses if w.gravity == UNREAD]
     ranked_weaknesses = sorted(
         (w for w in weaknesses if w.gravity != UNREAD), key=lambda w: _GRAVITY_ORDER.index(w.gravity)

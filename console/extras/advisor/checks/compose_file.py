@@ -23,10 +23,10 @@ MAX_NESTING = 10  # of variables in the defaults of others
 _DOLLAR_SIGN = "\ue000"  # stands for `$$` until all variables are replaced
 _UNKNOWN_MARK = "\ue001"
 _VARIABLE_PATTERN = re.compile(r"\$\{\w++(?::?([-?+])([^${}]*+))?\}|\$[A-Za-z_]\w*+")
-CRITICAL_PORTS = {2379: "PD", 2380: "PD's peers", 20160: "TiKV", 20180: "TiKV's status", 2375: "Docker"}
+CRITICAL_PORTS = {2379: "PD", 2380: "PD peer", 20160: "TiKV", 20180: "TiKV status", 2375: "Docker"}
 KNOWN_PORTS = {**CRITICAL_PORTS, 4000: "TiDB", 9090: "Prometheus", 3000: "Grafana"}
 _PORT_RANGE = re.compile(r"(\d{1,5})(?:-(\d{1,5}))?")
-_REMEDY = "Use Compose's secrets, or a variable of the shell such as `${NAME:?}`."
+_REMEDY = "Use Compose secrets or an environment variable such as `${NAME:?}`."
 _PAIR_FIELDS = ("environment", "labels", "args", "annotations", "options", "driver_opts")
 _REFERENCE_FIELDS = ("secrets", "credential_spec", "ports", "volumes", "depends_on", "networks", "image", "env_file")
 _SWITCH_WORDS = "true|false|yes|no|on|off|none|null|enabled?|disabled?|required|optional|[01]"
@@ -43,8 +43,8 @@ _DRIVER_ACCOUNT = re.compile(r"(?<![\w.-])[\w.-]++:\$VARIABLE@")
 _NO_PASSWORD_NAME = re.compile(r"(?i)ALLOW_(?:EMPTY_(?:ROOT_)?PASSWORD|NONE_AUTHENTICATION)")
 MAX_TEXT_LENGTH = 4000  # characters that are searched for addresses at once
 CHECKED_POINTS = (
-    "ports open to everybody, the Docker socket, privileges, host namespaces, secrets written out, production labels, "
-    "images without a version, missing limits"
+    "exposed ports, the Docker socket, privileges, host namespaces, plaintext secrets, production labels, unpinned "
+    "images, missing limits"
 )
 MAX_EXTENDS = 20  # services that extend each other in a row
 _SOCKET_PATH = re.compile(
@@ -114,8 +114,10 @@ def check_port(location: str, port: Any, *, is_member: bool = False) -> Iterator
     if reach == "":
         return
     if reach is None or ports is None:
-        reason = "has a variable without a default" if UNKNOWN_VALUE in host + target else "is in no form of Compose"
-        yield Weakness(UNREAD, location, f"`{port}` {reason}, so it may be open to other machines")
+        reason = (
+            "has a variable without a default" if UNKNOWN_VALUE in host + target else ("is not valid Compose syntax")
+        )
+        yield Weakness(UNREAD, location, f"`{port}` {reason}, so it may be exposed to other hosts")
         return
     is_tcp = protocol.lower() in ("", "tcp")
     known_ports = [n for n in KNOWN_PORTS if is_tcp and int(ports[1]) <= n <= int(ports[2] or ports[1])]
@@ -141,7 +143,7 @@ def _describe_reach(host: str) -> str | None:
         return "" if host == "localhost" else None
     if (getattr(address, "ipv4_mapped", None) or address).is_loopback:
         return ""
-    return "every address of this machine" if address.is_unspecified else f"the network of {address}"
+    return "all interfaces" if address.is_unspecified else f"the network of {address}"
 
 
 def find_secrets(location: str, data: Mapping[str, Any]) -> Iterator[Weakness]:
@@ -158,16 +160,16 @@ def find_secrets(location: str, data: Mapping[str, Any]) -> Iterator[Weakness]:
         elif isinstance(value, list) and any(isinstance(item, Mapping) for item in value):
             yield from find_secrets(place, {str(n): item for n, item in enumerate(value)})
         elif _has_secret(" ".join(map(interpolate, value if isinstance(value, list) else [value]))):
-            yield Weakness(CRITICAL, place, "a secret is in the file in plain text", _REMEDY)
+            yield Weakness(CRITICAL, place, "plaintext secret in the file", _REMEDY)
 
 
 def _check_variable(location: str, name: str, value: str) -> Iterator[Weakness]:
     is_named = is_secret_name(name) and not _NO_SECRET_NAME.search(name)
     is_literal = bool(value) and UNKNOWN_VALUE not in value and not _NO_SECRET_VALUE.fullmatch(value)
     if _NO_PASSWORD_NAME.search(name) and is_true(value):
-        yield Weakness(WARNING, location, f"{name} lets everybody log in")
+        yield Weakness(WARNING, location, f"{name} allows anyone to log in")
     elif (is_named and is_literal) or _has_secret(value):
-        yield Weakness(CRITICAL, location, f"the value of {name} is in the file in plain text", _REMEDY)
+        yield Weakness(CRITICAL, location, f"{name} is stored in plaintext", _REMEDY)
 
 
 def _has_secret(text: str) -> bool:
@@ -202,11 +204,11 @@ def find_weaknesses(data: Mapping[str, Any]) -> list[Weakness]:
     services = read_mapping(data.get("services"))
     weaknesses = []
     if not services:
-        weaknesses.append(Weakness(UNREAD, "services", "there is no mapping of services"))
+        weaknesses.append(Weakness(UNREAD, "services", "missing or not a mapping"))
     for name, own_fields in services.items():
         location = f"services.{name}"
         if not isinstance(own_fields, Mapping):
-            weaknesses.append(Weakness(UNREAD, location, "it is no mapping of fields"))
+            weaknesses.append(Weakness(UNREAD, location, "not a mapping"))
             continue
         service = _extend_service(own_fields, services)
         weaknesses += [w for check in _SERVICE_CHECKS for w in check(location, service)]
@@ -235,7 +237,7 @@ def _check_other_parts(data: Mapping[str, Any]) -> Iterator[Weakness]:
         if field == "include":
             yield Weakness(UNREAD, "include", f"the services of {value} are in other files", "Review those too.")
         elif field not in _TOP_FIELDS and not str(field).startswith("x-"):
-            yield Weakness(UNREAD, str(field), "it is no part of a Compose file that the checks know")
+            yield Weakness(UNREAD, str(field), "unknown top-level Compose field")
         elif field in ("configs", "volumes", "secrets"):
             for name, part in read_mapping(value).items():
                 options = read_mapping(read_mapping(part).get("driver_opts"))
@@ -252,16 +254,16 @@ def _check_form(location: str, service: ComposeService) -> Iterator[Weakness]:
             yield Weakness(UNREAD, place, f"`{value}` is not in this file", "Review it too.")
         elif field in (*_LIST_FIELDS, "environment", "labels"):
             if not isinstance(value, list if field in _LIST_FIELDS else (list, Mapping)):
-                yield Weakness(UNREAD, place, "it is no list")
+                yield Weakness(UNREAD, place, "not a list")
             elif field in ("cap_add", "security_opt") and UNKNOWN_VALUE in interpolate(value):
-                yield Weakness(UNREAD, place, "it has a variable without a default")
+                yield Weakness(UNREAD, place, "contains a variable without a default")
             elif field == "volumes_from" and "container:" in str(value):
                 yield Weakness(UNREAD, place, "the mounts of another container are not in this file")
         elif field in (*_NAMESPACE_FIELDS, "privileged"):
             if interpolate(value) == UNKNOWN_VALUE:
-                yield Weakness(UNREAD, place, "it is a variable without a default")
+                yield Weakness(UNREAD, place, "variable without a default")
         elif not _KNOWN_FIELD.fullmatch(str(field)):
-            yield Weakness(UNREAD, place, "it is no field of a service that the checks know")
+            yield Weakness(UNREAD, place, "unknown service field")
 
 
 def _check_ports(location: str, service: ComposeService) -> Iterator[Weakness]:
@@ -284,7 +286,7 @@ def _check_mounts(location: str, service: ComposeService) -> Iterator[Weakness]:
             source, _, target = interpolate(re.sub(r"^\$(\{HOME\}|HOME\b)", "~", str(volume))).partition(":")
         if source == UNKNOWN_VALUE and not _SOCKET_PATH.search(target):
             yield Weakness(
-                UNREAD, f"{location}.volumes", f"a variable without a default names what is mounted at {target}"
+                UNREAD, f"{location}.volumes", f"the mount source for {target} is a variable without a default"
             )
         elif target:  # a path alone is a new, empty volume
             yield from _check_host_path(f"{location}.volumes", target if source == UNKNOWN_VALUE else source)
@@ -293,11 +295,11 @@ def _check_mounts(location: str, service: ComposeService) -> Iterator[Weakness]:
 def _check_host_path(location: str, source: str) -> Iterator[Weakness]:
     path = posixpath.normpath(source)
     if _SOCKET_PATH.search(path):
-        message = "the engine's socket is mounted: a process in this container can become root on the host"
-        yield Weakness(CRITICAL, location, message, "Remove it, or use a proxy that only allows reading.")
+        message = "the Docker socket is mounted: a process in this container can become root on the host"
+        yield Weakness(CRITICAL, location, message, "Remove it, or use a read-only proxy.")
     elif path in ("/", "//") or _HOST_PATH.fullmatch(path):
         gravity = WARNING if path.strip("/") else CRITICAL
-        yield Weakness(gravity, location, f"{path} of the host is mounted", "Mount only the folder that it needs.")
+        yield Weakness(gravity, location, f"host path {path} is mounted", "Mount only the required directory.")
 
 
 def _check_privileges(location: str, service: ComposeService) -> Iterator[Weakness]:
@@ -306,23 +308,21 @@ def _check_privileges(location: str, service: ComposeService) -> Iterator[Weakne
         parts |= {f"{location}.{hook}.{n}": read_mapping(step) for n, step in enumerate(read_list(service.get(hook)))}
     for place, part in parts.items():
         if is_true(part.get("privileged")):
-            message = "the container has all rights of the host's root"
-            yield Weakness(CRITICAL, f"{place}.privileged", message, "Add only the capability that it needs.")
+            message = "the container has root privileges on the host"
+            yield Weakness(CRITICAL, f"{place}.privileged", message, "Add only the required capabilities.")
     added_capabilities = {interpolate(c).upper().removeprefix("CAP_") for c in read_list(service.get("cap_add"))}
     if strong := sorted(_STRONG_CAPABILITIES & added_capabilities):
-        yield Weakness(WARNING, f"{location}.cap_add", f"{', '.join(strong)} gives rights outside the container")
+        yield Weakness(WARNING, f"{location}.cap_add", f"{', '.join(strong)} grants privileges outside the container")
     for space in _NAMESPACE_FIELDS:
         if interpolate(service.get(space)) == "host":
-            remedy = (
-                "Its ports are the host's, and network faults would hit the host." if space == "network_mode" else ""
-            )
+            remedy = "It binds host ports, and network faults would affect the host." if space == "network_mode" else ""
             yield Weakness(WARNING, f"{location}.{space}", "it shares the host's namespace", remedy)
     for option in map(interpolate, read_list(service.get("security_opt"))):
         if re.search(r"unconfined|label[:=]disable", option):
             yield Weakness(WARNING, f"{location}.security_opt", f"{option} disables a protection")
     for field in ("devices", "device_cgroup_rules"):
         if service.get(field):
-            yield Weakness(WARNING, f"{location}.{field}", "the container can use devices of the host")
+            yield Weakness(WARNING, f"{location}.{field}", "the container can access host devices")
 
 
 def _check_labels(location: str, service: ComposeService) -> Iterator[Weakness]:
@@ -332,7 +332,7 @@ def _check_labels(location: str, service: ComposeService) -> Iterator[Weakness]:
         yield Weakness(
             CRITICAL,
             f"{location}.labels",
-            f"it is labelled production, and {ALLOW_LABEL}=true allows faults",
+            f"labeled production, but {ALLOW_LABEL}=true allows faults",
             "The guard refuses them; remove the label.",
         )
 
@@ -340,10 +340,10 @@ def _check_labels(location: str, service: ComposeService) -> Iterator[Weakness]:
 def _check_image_and_memory(location: str, service: ComposeService) -> Iterator[Weakness]:
     name = interpolate(service.get("image"))
     if name.endswith(UNKNOWN_VALUE):
-        yield Weakness(UNREAD, f"{location}.image", "a variable without a default gives its version")
+        yield Weakness(UNREAD, f"{location}.image", "the image tag is a variable without a default")
     elif name and "@" not in name and (":" not in name.rpartition("/")[2] or name.endswith(":latest")):
         yield Weakness(
-            NOTE, f"{location}.image", f"{name} has no fixed version, so the next start may run another one", "Pin it."
+            NOTE, f"{location}.image", f"{name} is unpinned, so the next start may run a different version", "Pin it."
         )
     limits = read_mapping(read_mapping(read_mapping(service.get("deploy")).get("resources")).get("limits"))
     if not (service.get("mem_limit") or limits.get("memory") or service.get("extends")):

@@ -14,9 +14,8 @@ from . import CRITICAL, NOTE, UNREAD, WARNING, Weakness
 from .compose_file import check_port
 
 CHECKED_POINTS = (
-    "secrets, checks that are switched off, shells and eval, SQL put together by hand, "
-    "swallowed exceptions, requests without a deadline, "
-    "sleeping tests, tests that vanish, code without tests"
+    "secrets, disabled checks, shell and eval calls, SQL injection, swallowed exceptions, missing timeouts, sleeps "
+    "in tests, deleted tests, untested code"
 )
 MAX_ADDED_LINES = 400  # added lines; more are hard to review at once
 _FILE_LINE = re.compile(r"^\+\+\+ (?:b/)?(.+?)\s*$")
@@ -29,24 +28,29 @@ _BINARY_LINE = re.compile(r"^Binary files .{1,500}? and (?:b/)?(.+) differ$", re
 _SQL_START = r"\s*(select\b.{1,200}\bfrom|insert into|update \S+ set|delete from)\b"
 # Gravity, pattern in an added line, meaning, remedy.
 _LINE_PATTERNS: tuple[tuple[str, str, str, str], ...] = (
-    (CRITICAL, r"verify\s*=\s*False|InsecureSkipVerify|--insecure\b|CERT_NONE", "certificates are not checked", ""),
+    (
+        CRITICAL,
+        r"verify\s*=\s*False|InsecureSkipVerify|--insecure\b|CERT_NONE",
+        "certificate verification is disabled",
+        "",
+    ),
     (
         CRITICAL,
         r"shell\s*=\s*True|os\.system\(",
-        "a shell reads what may come from outside",
-        "Give a list of arguments.",
+        "possible shell injection",
+        "Pass an argument list.",
     ),
     (
         CRITICAL,
         r"(?<![\w.])(eval|exec)\(|pickle\.loads?\(|yaml\.load\((?!.*Safe)",
-        "data from outside may be executed",
+        "untrusted data may be executed",
         "Parse it.",
     ),
     (
         CRITICAL,
         rf"""(?i)\bf["']{_SQL_START}.{{0,300}}\{{|["']{_SQL_START}.{{0,300}}["']\s*(\+|%\s|\.format\()"""
         rf"""|Sprintf\("{_SQL_START}.{{0,300}}%[sv]""",
-        "an SQL statement is put together from values",
+        "values are interpolated into an SQL statement",
         "Pass them as parameters.",
     ),
     (CRITICAL, r"privileged:\s*true|docker\.sock", "a container gets access to the host", ""),
@@ -54,31 +58,33 @@ _LINE_PATTERNS: tuple[tuple[str, str, str, str], ...] = (
         WARNING,
         r"except\s*:|except (Base)?Exception\s*:\s*(pass)?$",
         "every exception is swallowed",
-        "Name the one expected.",
+        "Catch a specific exception.",
     ),
-    (WARNING, r"(requests\.(get|post|put)|urlopen)\((?!.*timeout)", "a request without a deadline may never end", ""),
-    (WARNING, r"iptables\s+-F|rm -rf? /|docker (system|volume) prune", "it may delete the data of others", ""),
+    (WARNING, r"(requests\.(get|post|put)|urlopen)\((?!.*timeout)", "a request without a timeout can hang", ""),
+    (WARNING, r"iptables\s+-F|rm -rf? /|docker (system|volume) prune", "may delete unrelated data", ""),
     (NOTE, r"\b(TODO|FIXME|XXX)\b", "unfinished work", ""),
     (NOTE, r"^\s*(print\(|console\.log\(|dbg!\()", "looks like forgotten debug output", ""),
 )
 
 # Pattern of a changed line or of the key above it, the subject, the experiment, and the question that this answers.
 PLAN_RULES = (
-    (r"\bimage\b", "an image", "domain-rolling-restart", "are clients served while the stores restart in turn"),
+    (r"\bimage\b", "an image", "domain-rolling-restart", "is the cluster available during a rolling restart"),
     (r"volumes|data.dir|sync.log|tmpfs", "data storage", "data-no-loss-on-crash", "do writes survive a crash"),
-    (r"replicas|location.labels|\bzone\b|^\s*tikv-?\d+:\s*$", "redundancy", "domain-n-1", "may a store still be lost"),
+    (r"replicas|location.labels|\bzone\b|^\s*tikv-?\d+:\s*$", "redundancy", "domain-n-1",
+     "is a store failure still tolerated"),
     (r"initial.cluster|election|\blease\b|^\s*pd-?\d+:\s*$", "an election", "infra-pd-leader-killed",
      "does another member take over in time"),
-    (r"mem_limit|memory|block.cache", "memory", "infra-memory-pressure", "what happens when a store has too little"),
+    (r"mem_limit|memory|block.cache", "memory", "infra-memory-pressure", "what happens when a store runs low"),
     (r"\bcpus?\b|cpu_|cpuset", "CPU", "infra-cpu-starvation", "does one starved store slow down all clients"),
-    (r"capacity|reserve.space", "disk space", "infra-disk-full", "is a full store noticed in time"),
+    (r"capacity|reserve.space", "disk space", "infra-disk-full", "is a full disk detected in time"),
     (r"timeout|deadline|\bretr(?:y|ies)|backoff", "a timeout or retry", "infra-api-latency",
-     "do clients bear a slow store"),
-    (r"networks|\bports\b|advertise", "the network", "infra-db-connection-loss", "does a cut-off store come back"),
+     "do clients tolerate a slow store"),
+    (r"networks|\bports\b|advertise", "the network", "infra-db-connection-loss", "does a partitioned store recover"),
     (r"\bdns\b|extra_hosts|hostname", "name resolution", "infra-dns-failure", "does a store work without it"),
-    (r"\brestart\b|healthcheck|depends_on", "a restart rule", "tier-storage", "does a failed store recover"),
-    (r"schedule.limit|store.limit|scheduler", "scheduling", "domain-rebalance-timeout", "does rebalancing end in time"),
-    (r"threads|threadcount|concurrency|pool.size", "concurrency", "load-ramp", "how much load does the cluster take"),
+    (r"\brestart\b|healthcheck|depends_on", "a restart policy", "tier-storage", "does a failed store recover"),
+    (r"schedule.limit|store.limit|scheduler", "scheduling", "domain-rebalance-timeout",
+     "does rebalancing finish in time"),
+    (r"threads|threadcount|concurrency|pool.size", "concurrency", "load-ramp", "how much load can the cluster handle"),
 )  # fmt: skip
 _PROSE_PATH = re.compile(r"\.(?:md|rst|txt)$")
 
@@ -134,10 +140,10 @@ def find_weaknesses(text: str) -> list[Weakness]:
 def list_unread(text: str) -> list[Weakness]:
     """Return the parts of a diff that its lines do not show enough of."""
     files = dict.fromkeys(c.file for c in parse_changes(text))
-    reason = "of a Compose file only the added lines were checked"
+    reason = "only the added lines of this Compose file were checked"
     unread = [Weakness(UNREAD, f, reason, "Review the whole file too.") for f in files if _COMPOSE_PATH.search(f)]
     unread += [Weakness(UNREAD, name, "the file is binary") for name in _BINARY_LINE.findall(text)]
-    return unread or ([] if files else [Weakness(UNREAD, "the change", "it has no added or removed line")])
+    return unread or ([] if files else [Weakness(UNREAD, "the change", "no added or removed lines")])
 
 
 def _check_line(changed_line: ChangedLine) -> Iterator[Weakness]:
@@ -149,15 +155,15 @@ def _check_line(changed_line: ChangedLine) -> Iterator[Weakness]:
         yield Weakness(
             CRITICAL,
             location,
-            "a secret is written into the change",
-            "Remove it, and replace the secret, as it has been exposed.",
+            "the change contains a secret",
+            "Remove and rotate the exposed secret.",
         )
     for gravity, pattern, description, remedy in _LINE_PATTERNS:
         if re.search(pattern, changed_line.text):
             yield Weakness(gravity, location, description, remedy)
     if _TEST_PATH.search(changed_line.file) and re.search(r"\bsleep\(\s*[\d.]+", changed_line.text):
         yield Weakness(
-            WARNING, location, "a test sleeps for a fixed time and fails on a busy machine", "Wait for the condition."
+            WARNING, location, "a fixed sleep makes the test flaky on a busy host", "Wait for the condition."
         )
 
 
@@ -172,7 +178,10 @@ def _check_change(lines: list[ChangedLine]) -> Iterator[Weakness]:
     }
     if code and not tests:
         yield Weakness(
-            WARNING, ", ".join(code[:3]), "code changes and no test does", "Add a test that fails without this change."
+            WARNING,
+            ", ".join(code[:3]),
+            "code changed without test changes",
+            "Add a test that fails without this change.",
         )
     if count[False] > count[True]:
         yield Weakness(
@@ -185,7 +194,7 @@ def _check_change(lines: list[ChangedLine]) -> Iterator[Weakness]:
         yield Weakness(
             NOTE,
             f"{len(files)} files",
-            f"{len(added_lines):,} lines are added at once",
+            f"{len(added_lines):,} lines added in one change",
             "Smaller changes are easier to review.",
         )
 

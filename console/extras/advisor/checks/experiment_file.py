@@ -11,9 +11,7 @@ from console.model.experiment import Experiment
 
 from . import CRITICAL, NOTE, WARNING, Weakness
 
-CHECKED_POINTS = (
-    "what the validator asks for, a hypothesis that can be refuted, blast radius, abort conditions, time to recover"
-)
+CHECKED_POINTS = "validation rules, a falsifiable hypothesis, blast radius, abort conditions, time to recover"
 _MEASURABLE_TEXT = re.compile(r"\d|within|above|below|no (errors?|loss)|zero", re.IGNORECASE)
 LONG_DURATION_S = 300
 
@@ -35,24 +33,24 @@ def _check_experiment(experiment: Experiment) -> Iterator[Weakness]:
         yield Weakness(
             WARNING,
             "hypothesis",
-            "it cannot be refuted: it has no figure, and there are no criteria",
-            "Say how much, and within what time.",
+            "not falsifiable: it has no threshold and no criteria",
+            "Specify a threshold and a time limit.",
         )
     if experiment.max_targets > 1 and not experiment.widens:
         yield Weakness(
             WARNING,
             "blast_radius",
-            f"{experiment.max_targets} targets at once, without a smaller run before it",
-            "Run it with one first, and name that under `widens`.",
+            f"{experiment.max_targets} concurrent targets without a smaller run first",
+            "Run it with one target first, and reference that experiment in `widens`.",
         )
     if not experiment.abort_if:
         yield Weakness(
             NOTE,
             "abort_if",
-            "it has no abort condition of its own",
-            "Add for instance `throughput < 30% for 10 s`.",
+            "no abort condition is defined",
+            "Add one, such as `throughput < 30% for 10 s`.",
         )
     if experiment.duration_s > LONG_DURATION_S:
-        yield Weakness(NOTE, "duration", f"{experiment.duration_s:.0f} s: most effects are visible within one minute")
+        yield Weakness(NOTE, "duration", f"{experiment.duration_s:.0f}s: most effects are visible within one minute")
     if experiment.allow_quorum_loss:
-        yield Weakness(WARNING, "allow_quorum_loss", "a majority may be lost: nothing is served until it is back")
+        yield Weakness(WARNING, "allow_quorum_loss", "quorum may be lost, causing an outage until it is restored")

@@ -255,7 +255,7 @@ class LogSummary:
             if len(complaints) >= 2 * MAX_KINDS:
                 frequent = sorted(complaints.items(), key=lambda item: -item[1].count)[:MAX_KINDS]
                 complaints = self._complaints[gravity] = dict(frequent)
-                self._gaps["There are too many kinds of messages to count each exactly."] = None
+                self._gaps["Too many distinct messages; counts are approximate."] = None
             example = format_entry(lines[index], entry)[:MAX_KEPT_LENGTH]
             if gravity == FATAL and example.endswith(":") and index + 1 < len(lines):  # Rust's reason follows
                 example += f" {lines[index + 1][len(entry.prefix) :][:MAX_KEPT_LENGTH]}"
@@ -289,11 +289,11 @@ class LogSummary:
         """Return the lines by level, what could not be read, and the complaints, the gravest first."""
         counts = [f"{self._levels[level]:,} {level}" for level in _LEVEL_ORDER if self._levels[level]]
         if counts and self._levels[""]:
-            counts.append(f"{self._levels['']:,} without a level, which were not judged")
-        counts_text = f": {', '.join(counts)}." if counts else ", none with a level that is known, so none was judged."
+            counts.append(f"{self._levels['']:,} without a level (skipped)")
+        counts_text = f": {', '.join(counts)}." if counts else ", none with a recognized level, so none were analyzed."
         head = " ".join((f"{pluralize(self._line_count, 'line')}{counts_text}", *gaps, *self._gaps))
         rows = [*self._list_rows(FATAL), *self._list_restarts(), *self._list_rows(ERROR), *self._list_rows(WARN)]
-        return "\n".join([head, "", "The gravest first:", "", *rows]) if rows else head
+        return "\n".join([head, "", "Most severe first:", "", *rows]) if rows else head
 
     def _list_rows(self, gravity: str) -> list[str]:
         """Return fatal messages in their order, with the last of them; of other ones the most frequent."""
@@ -310,7 +310,7 @@ class LogSummary:
         ]
         if len(level_complaints) > limit:
             lines = pluralize(sum(c.count for c in level_complaints) - sum(c.count for c in shown_items), "line")
-            rows.append(f"- and {pluralize(len(level_complaints) - limit, 'more kind')} of {gravity}, in {lines}")
+            rows.append(f"- and {pluralize(len(level_complaints) - limit, 'more type')} of {gravity}, in {lines}")
         return rows
 
     def _list_restarts(self) -> list[str]:
@@ -320,15 +320,15 @@ class LogSummary:
         rows = []
         for writer, program, process in all_processes[:MAX_SHOWN_PROCESSES]:
             process_text = f"{program} ({clean_line(writer, 80)})" if writer else program
-            abrupt = f"{process.abrupt_starts:,} of them without an orderly end before, as after a kill or a crash"
+            abrupt = f"{process.abrupt_starts:,} of them after an unclean shutdown, such as a kill or crash"
             ends = (
                 f"{abrupt}; first in line {process.abrupt_line:,}"
                 if process.abrupt_starts
-                else "each after an orderly end"
+                else "each after a graceful shutdown"
             )
             rows.append(f"- {pluralize(process.starts, 'start')} of {process_text}, {ends}")
         hidden_count = len(all_processes) - MAX_SHOWN_PROCESSES
-        return [*rows, f"- and {hidden_count:,} more that started again"] if hidden_count > 0 else rows
+        return [*rows, f"- and {hidden_count:,} more that restarted"] if hidden_count > 0 else rows
 
 
 def _was_running(writer: str, lines: list[str], index: int) -> bool:

@@ -7,9 +7,7 @@ from collections.abc import Iterator
 
 from . import CRITICAL, NOTE, WARNING, Weakness
 
-CHECKED_POINTS = (
-    "impact in figures, a timeline in order, who noticed and when, causes beyond a person, actions with an owner"
-)
+CHECKED_POINTS = "quantified impact, a chronological timeline, detection, blameless causes, action items with owners"
 _TIME_PATTERN = re.compile(r"\b([01]?\d|2[0-3]):([0-5]\d)(?::([0-5]\d))?\b")
 _BLAME_PATTERN = re.compile(
     r"\b(human error|operator error|careless|should have known|forgot to|(his|her|their) (fault|mistake)|to blame)\b",
@@ -42,7 +40,7 @@ def _check_impact(text: str) -> Iterator[Weakness]:
         yield Weakness(WARNING, "impact", "this section is missing", "Who was affected, how much and for how long?")
     elif not re.search(r"\d", body):
         yield Weakness(
-            WARNING, "impact", "it has no figure", "Operations lost, seconds without service, share of users."
+            WARNING, "impact", "not quantified", ("Add operations lost, downtime, or the percentage of users affected.")
         )
 
 
@@ -50,7 +48,7 @@ def _check_timeline(text: str) -> Iterator[Weakness]:
     body = find_section(text, "timeline", "course")
     times = [int(h) * 3600 + int(m) * 60 + int(s or 0) for h, m, s in _TIME_PATTERN.findall(body)]
     if len(times) < 3:
-        yield Weakness(WARNING, "timeline", "it has fewer than three times", "Add onset, detection, action and end.")
+        yield Weakness(WARNING, "timeline", "fewer than three timestamps", "Add onset, detection, action and end.")
     first_unordered = next((n for n in range(1, len(times)) if times[n] < times[n - 1]), None)
     if first_unordered is not None:
         yield Weakness(
@@ -73,7 +71,7 @@ def _check_cause(text: str) -> Iterator[Weakness]:
 def _check_actions(text: str) -> Iterator[Weakness]:
     actions = [m["text"] for m in _ACTION_LINE.finditer(find_section(text, "actions?", "change", "next", "follow"))]
     if not actions:
-        yield Weakness(WARNING, "actions", "there are none, so the same can happen again")
+        yield Weakness(WARNING, "actions", "no action items, so the incident can recur")
     for action in actions:
         if _VAGUE_PATTERN.search(action):
             yield Weakness(

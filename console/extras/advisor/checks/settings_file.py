@@ -12,7 +12,7 @@ from console.util.secret_names import is_secret_name
 
 from . import CRITICAL, NOTE, UNREAD, WARNING, Weakness
 
-CHECKED_POINTS = "secrets written out, blast radius, missing abort conditions, an unencrypted model address, TLS"
+CHECKED_POINTS = "plaintext secrets, blast radius, missing abort conditions, an unencrypted model URL, TLS"
 _REFERENCE_PREFIXES = ("env:", "secret:", "file:")
 _REMOTE_HTTP = re.compile(r"http://(?:[^/@]*+@)?+(?!(127\.0\.0\.1|localhost|\[::1\])(:\d+)?(/|$))", re.IGNORECASE)
 _ROUTE_WITH_KEY = re.compile(r"^(pagerduty|discord|slack|tgram|mailtos?|msteams)[:/]", re.IGNORECASE)
@@ -36,18 +36,16 @@ def _read_table(data: Mapping[str, Any], name: str) -> Mapping[str, Any]:
 
 
 def _check_secrets(data: Mapping[str, Any]) -> Iterator[Weakness]:
-    remedy = "Write `env:NAME`."
+    remedy = "Use `env:NAME`."
     for name, value in _read_table(_read_table(data, "diagnose"), "headers").items():
         if not str(value).startswith(_REFERENCE_PREFIXES) and is_secret_name(str(name)):
-            yield Weakness(CRITICAL, f"diagnose.headers.{name}", "the secret is in the file in plain text", remedy)
+            yield Weakness(CRITICAL, f"diagnose.headers.{name}", "plaintext secret in the file", remedy)
     routes = data.get("alerts")
     if isinstance(routes, list):
         for route in routes:
             to = str(route.get("to") if isinstance(route, Mapping) else "")
             if _ROUTE_WITH_KEY.match(to):
-                yield Weakness(
-                    CRITICAL, "alerts.to", f"the key of {to.partition(':')[0]} is in the file in plain text", remedy
-                )
+                yield Weakness(CRITICAL, "alerts.to", f"the {to.partition(':')[0]} key is stored in plaintext", remedy)
 
 
 def _check_safety(data: Mapping[str, Any]) -> Iterator[Weakness]:
@@ -55,7 +53,10 @@ def _check_safety(data: Mapping[str, Any]) -> Iterator[Weakness]:
     limit = safety.get("limit", 1)
     if isinstance(limit, int) and limit > 1:
         yield Weakness(
-            WARNING, "safety.limit", f"{limit} targets may have a fault at once", "One target is enough for most tests."
+            WARNING,
+            "safety.limit",
+            f"allows concurrent faults on {limit} targets",
+            "One target is enough for most tests.",
         )
     if safety.get("abort_if") == []:
         yield Weakness(

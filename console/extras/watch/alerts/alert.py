@@ -118,7 +118,7 @@ class IncidentAlerts:
         self._ended_incidents.update(dict.fromkeys(merged_ids))
         sent_alerts = ((self._keys[name], self._register.get(self._keys[name])) for name in sorted(merged_ids))
         return [
-            self._build_end(key, last_alert, "It is part of another incident.", wall)
+            self._build_end(key, last_alert, "Merged into another incident.", wall)
             for key, last_alert in sent_alerts
             if last_alert
         ]
@@ -175,7 +175,7 @@ class IncidentAlerts:
             return []
         earlier_alerts = self._earlier_alerts
         self._earlier_alerts = {}
-        text = "It has ended, at a time when no watch was running."
+        text = "Ended while `watch` was not running."
         return [self._build_end(key, last_alert, text, wall) for key, last_alert in earlier_alerts.items()]
 
     def _build_alert(
@@ -184,7 +184,10 @@ class IncidentAlerts:
         verdict = j.diagnosis
         component = j.incident.component or "the cluster"
         prefix = {Phase.BEGAN: "", Phase.CHANGED: "now ", Phase.OVER: "ended: "}[phase]
-        lines = [verdict.narrative, f"Do: {verdict.action}" if phase is not Phase.OVER and not verdict.is_over else ""]
+        lines = [
+            verdict.narrative,
+            f"Action: {verdict.action}" if phase is not Phase.OVER and not verdict.is_over else "",
+        ]
         return Alert(
             key=key,
             phase=phase,

@@ -42,7 +42,7 @@ def describe_refusal(log_lines: Sequence[tuple[str, str]]) -> str:
     Args:
         log_lines: Level and text of apprise's lines.
     """
-    summary = next((text for level, text in reversed(log_lines) if level in ("WARNING", "ERROR")), "it gave no reason")
+    summary = next((text for level, text in reversed(log_lines) if level in ("WARNING", "ERROR")), "no reason given")
     details = [detail for level, text in log_lines if level == "DEBUG" and (detail := _read_detail(text))]
     return clean_line(": ".join([summary.rstrip(". "), *details[-1:]]), 250)
 
@@ -83,11 +83,11 @@ def check_address(address: str) -> None:
     kind, _, rest = address.partition(":")
     if kind == "pagerduty" and not rest.startswith("//"):
         if not rest.partition("@")[0]:
-            raise DeliveryError("pagerduty: needs the key of a service", final=True)
+            raise DeliveryError("pagerduty: requires a service integration key", final=True)
     elif kind == "file":
         path = Path(rest).expanduser()
         if not rest or path.is_dir() or not path.parent.is_dir():
-            raise DeliveryError(f"file:{rest} is no file in a folder that exists", final=True)
+            raise DeliveryError(f"file:{rest} must be a file in an existing directory", final=True)
     else:
         _build_notifier(address)
 
@@ -160,7 +160,7 @@ def deliver_report(address: str, title: str, text: str, files: Sequence[Path] = 
 
     kind, _, rest = address.partition(":")
     if kind == "pagerduty" and not rest.startswith("//"):
-        raise DeliveryError("PagerDuty accepts incidents only, no reports", final=True)
+        raise DeliveryError("PagerDuty accepts incidents, not reports", final=True)
     if kind == "file":
         _append_line(Path(rest).expanduser(), {"title": title, "text": text, "at": time.time()})
     else:
@@ -220,9 +220,9 @@ def _build_notifier(address: str, *, follows: bool = False) -> Any:
         scheme = address.partition("://")[0].lower()
         if scheme in ("http", "https"):
             raise DeliveryError(
-                f"a webhook begins with {scheme.replace('http', 'json')}://, not {scheme}://", final=True
+                f"a webhook URL must start with {scheme.replace('http', 'json')}://, not {scheme}://", final=True
             )
-        raise DeliveryError("apprise does not know this kind of address, or a part of it is missing", final=True)
+        raise DeliveryError("unsupported or incomplete apprise URL", final=True)
     if "overflow=" not in address:
         for service in notifier:  # a text that is too long for a service becomes several messages
             service.overflow_mode = apprise.OverflowMode.SPLIT

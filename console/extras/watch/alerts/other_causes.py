@@ -68,7 +68,7 @@ class Escalation:
             try:
                 await self.escalate_due()
             except StorageError as error:
-                LOG.warning("tickets cannot be read, so none is escalated: %s", error)
+                LOG.warning("failed to read tickets; skipping escalation: %s", error)
             await asyncio.sleep(CHECK_PERIOD_S)
 
     async def escalate_due(self) -> None:
@@ -88,10 +88,10 @@ class Escalation:
         is_early = self._wall() - ticket.began_wall < route.unacknowledged * 60
         if is_early or (last_alert is not None and route.name in last_alert.routes):
             return
-        minutes = f"{route.unacknowledged:g} min"
-        advice = f"Do: {ticket.action}" if ticket.action else ""
+        minutes = f"{route.unacknowledged:g}min"
+        advice = f"Action: {ticket.action}" if ticket.action else ""
         title = f"{ticket.id} not acknowledged for {minutes}: {_get_fault(ticket)} of {ticket.component}"
-        acknowledge_hint = f"`chaos-console tickets ack {ticket.id}` tells the others that you are working on it."
+        acknowledge_hint = f"Acknowledge it with `chaos-console tickets ack {ticket.id}`."
         text = build_text(ticket.narrative, advice, acknowledge_hint, injected=self._list_injected_faults())
         alert = _build_alert(ticket, Phase.BEGAN, title, text, self._wall())
         if should_send(route, alert, datetime.now().astimezone()):
@@ -156,7 +156,7 @@ class AuditAlerts:
             severity = "warning"
             kind = "production"
             title = "a fault in production was refused"
-            text = f"{clean_line(row.actor, 200)} asked for it: {reason}"
+            text = f"Requested by {clean_line(row.actor, 200)}: {reason}"
         elif row.action == "escalation" and data.get("lab") == self._lab:
             severity = "critical" if data.get("severity") == "critical" else "warning"
             kind = "experiment"

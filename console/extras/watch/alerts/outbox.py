@@ -56,7 +56,7 @@ class Outbox:
             try:
                 self._write_file(name, {"route": route, "alert": to_builtins(alert)})
             except OSError as error:
-                LOG.warning("an alert could not be written to disk and is kept in memory: %s", error)
+                LOG.warning("failed to write an alert to disk; keeping it in memory: %s", error)
                 self._unwritten.append(QueuedAlert(None, route, alert))
 
     def _write_file(self, name: str, content: object) -> None:

@@ -99,4 +99,4 @@ class AlertRegister:
             )
             temporary.replace(self._path)
         except OSError as error:
-            LOG.warning("the sent alerts could not be stored: %s", error)
+            LOG.warning("failed to save sent alerts: %s", error)

@@ -157,7 +157,7 @@ class RouteQueue:
             self._pause = min(MAX_PAUSE_S, max(MIN_PAUSE_S, self._pause * 2))
             self._next_at = time.time() + max(requested_wait_s, self._pause)
             if self.error != str(error):
-                LOG.warning("alerts to %s do not arrive: %s", self._route.name, error)
+                LOG.warning("failed to deliver alerts to %s: %s", self._route.name, error)
             self.error = str(error)
             self._report(queued_alert.alert, self._route.name, self.error)
             if not (isinstance(error, DeliveryError) and error.final):
@@ -221,12 +221,12 @@ class AlertRouter:
             reasons = []
             for name, way in self._route_states.items():
                 if not should_send(way.route, alert, datetime.now().astimezone()):
-                    reasons.append(f"{name} does not take it")
+                    reasons.append(f"{name} filters it out")
                 elif way.route.unacknowledged:
                     continue  # it gets the ticket, if nobody acknowledges that in time
                 elif _has_reached_limit(way):
                     way.omitted += 1
-                    reasons.append(f"{name} has had the {way.route.per_hour} messages of this hour")
+                    reasons.append(f"{name} reached its limit of {way.route.per_hour} messages per hour")
                 else:
                     self.queue_for_route(name, alert)
             if len(reasons) == len(self._route_states):

@@ -44,7 +44,7 @@ def describe_capacity(view: View) -> str:
             used_bytes += max(0.0, size - free)
     if len(sizes) > 1:
         remaining_size = sum(sizes) - max(sizes)  # the worst case is the loss of the largest store
-        share = f"{used_bytes / remaining_size:.0%}" if remaining_size > 0 else "more than all"
+        share = f"{used_bytes / remaining_size:.0%}" if remaining_size > 0 else "over 100%"
         lines.append(f"Without the largest store, the data would need {share} of the others' space.")
     return "\n".join(lines) or "PD has not reported any store yet."
 
@@ -94,7 +94,7 @@ async def diagnose_incident(context: ChatContext, request: ChatRequest) -> str:
     view = context.session.view()
     chosen_incidents = [i for i in view.incidents if request.text in (i.id, i.component)]
     if request.text and not chosen_incidents:
-        return "There is no incident of that name; `incidents` lists them."
+        return "Incident not found; `incidents` lists them."
     if not request.operator:
         diagnoses = [
             view.verdicts[i.id] for i in chosen_incidents or list_open(view.incidents) if i.id in view.verdicts
@@ -154,7 +154,7 @@ async def search_texts(context: ChatContext, request: ChatRequest) -> str:
     more_lines = [f"and {len(results) - MAX_ENTRIES} more"] if len(results) > MAX_ENTRIES else []
     return (
         "\n".join([*(_format_result(f) for f in results[:MAX_ENTRIES]), *more_lines])
-        or "No text contains all of these words."
+        or "No results match all of these words."
     )
 
 
@@ -201,7 +201,7 @@ def _format_incident(view: View, incident: Incident) -> str:
         if diagnosis is not None
         else "not diagnosed yet"
     )
-    return f"{incident.id} {incident.component}: {summary}, for {max(0.0, view.now - incident.began):.0f} s"
+    return f"{incident.id} {incident.component}: {summary}, for {max(0.0, view.now - incident.began):.0f}s"
 
 
 def _format_ticket(t: Ticket) -> str:
@@ -213,7 +213,7 @@ def _format_ticket(t: Ticket) -> str:
 
 def _format_diagnosis(author: str, diagnosis: Diagnosis) -> str:
     headline = f"{diagnosis.fault} of {diagnosis.component}, {diagnosis.confidence:.0%} ({author})"
-    advice = () if diagnosis.is_over else (f"Do: {diagnosis.action}",)
+    advice = () if diagnosis.is_over else (f"Action: {diagnosis.action}",)
     return "\n".join((headline, diagnosis.narrative, *advice))
 
 

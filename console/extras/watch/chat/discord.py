@@ -61,7 +61,9 @@ class Discord:
         if interaction.get("type") != COMMAND_INTERACTION:
             raise ValueError("an interaction that is not a command")
         if str(interaction.get("guild_id") or "") != self._settings.guild:
-            return Reply(body=_build_message("This console answers only the members of its own server.", private=True))
+            return Reply(
+                body=_build_message("This console only responds to members of its configured server.", private=True)
+            )
         return await self._run_command(interaction, self._parse_request(interaction))
 
     def _parse_request(self, interaction: Mapping[str, Any]) -> ChatRequest:
@@ -102,7 +104,7 @@ class Discord:
             try:
                 await asyncio.to_thread(call_api, "PATCH", url, message, REQUEST_HEADERS)
             except ApiError as error:
-                LOG.warning("Discord did not accept a late answer: %s", error)
+                LOG.warning("Discord rejected a deferred response: %s", error)
                 if error.final:
                     return
                 await asyncio.sleep(min(MAX_RETRY_WAIT_S, max(1.0, error.wait_s)))

@@ -50,7 +50,7 @@ class Slack:
             return Reply()
         deliver = partial(self._send_answer, form.get("response_url", ""))
         text = await self.late_answers.wait_or_defer(self._commands.run_command(self._parse_request(form)), deliver)
-        return Reply(body=_build_message("The answer will follow." if text is None else text))
+        return Reply(body=_build_message("Working on it." if text is None else text))
 
     def _parse_request(self, form: Mapping[str, str]) -> ChatRequest:
         name = clean_line(form.get("command", "").lstrip("/"), 32)
@@ -66,12 +66,12 @@ class Slack:
 
     async def _send_answer(self, url: str, text: str) -> None:
         if not url.startswith(self._settings.answers):
-            LOG.warning("the address for a late answer is not one of Slack's")
+            LOG.warning("the deferred response URL is not a Slack URL")
             return
         try:
             await asyncio.to_thread(call_api, "POST", url, _build_message(text))
         except ApiError as error:
-            LOG.warning("Slack did not accept a late answer: %s", error)
+            LOG.warning("Slack rejected a deferred response: %s", error)
 
 
 def _build_message(text: str) -> dict[str, str]:

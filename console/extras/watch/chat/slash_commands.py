@@ -48,13 +48,13 @@ async def revert_with_code(context: ChatContext, request: ChatRequest) -> str:
             or time.monotonic() > valid_until
             or not secrets.compare_digest(code.encode(), request.text.encode())
         ):
-            return "This code is wrong or older than a minute. Send `revert` without a code for a new one."
+            return "Invalid or expired code (valid for 1min). Send `revert` without a code for a new one."
         return await context.actions.revert_all()
     injections = await context.actions.list_injected()
     code = secrets.token_hex(3)
     context.revert_codes[request.who] = (code, time.monotonic() + CODE_LIFETIME_S)
     injected_lines = (
-        "\n".join(f"  {clean_line(i, 200)}" for i in injections) or "  no known fault; leftovers will be searched for"
+        "\n".join(f"  {clean_line(i, 200)}" for i in injections) or "  no known faults; will scan for leftovers"
     )
     return (
         f"This reverts, on every cluster of this console:\n{injected_lines}\n"
@@ -75,31 +75,29 @@ class SlashCommand(Struct, frozen=True):
 
 
 _BUILT_IN_COMMANDS = (
-    SlashCommand("status", "the state of the cluster", answers.describe_status),
+    SlashCommand("status", "cluster status", answers.describe_status),
     SlashCommand("incidents", "open incidents and tickets", answers.list_incidents),
-    SlashCommand("diagnose", "the diagnosis of an incident", answers.diagnose_incident, "incident"),
+    SlashCommand("diagnose", "diagnose an incident", answers.diagnose_incident, "incident"),
     SlashCommand(
         "ask",
-        "a question about the cluster, its past or a fault",
+        "ask about the cluster, its history or a fault",
         answers.answer_question,
         "question",
         argument_required=True,
     ),
     SlashCommand(
         "search",
-        "words in tickets, reports, notes, faults and scenarios",
+        "search tickets, reports, notes, faults and scenarios",
         answers.search_texts,
         "words",
         argument_required=True,
     ),
-    SlashCommand("stats", "key figures of the last seven days with their targets", answers.report_figures),
-    SlashCommand("capacity", "space, regions and leaders of each store, and without one", answers.report_capacity),
-    SlashCommand(
-        "docs", "the parts of the system; with a name: a fault or scenario, explained", answers.explain_fault, "name"
-    ),
+    SlashCommand("stats", "KPIs and targets for the last seven days", answers.report_figures),
+    SlashCommand("capacity", "space, regions and leaders per store, and N-1 headroom", answers.report_capacity),
+    SlashCommand("docs", "describe the system, or a named fault or scenario", answers.explain_fault, "name"),
     SlashCommand(
         "ack",
-        "acknowledge a ticket: you work on it",
+        "acknowledge a ticket",
         acknowledge_ticket,
         "ticket",
         argument_required=True,
@@ -113,7 +111,7 @@ _BUILT_IN_COMMANDS = (
         for_operators=True,
         private=True,
     ),
-    SlashCommand("invite", "the address that adds the bot to a server", answers.get_invitation, private=True),
+    SlashCommand("invite", "bot invite URL", answers.get_invitation, private=True),
 )
 
 
@@ -137,12 +135,10 @@ class SlashCommands:
         command = self.all.get(request.command)
         if command is None:
             near = find_nearest(request.command, self.all)
-            return (
-                f"There is no command of that name{f'; did you mean {near}?' if near else ''} ({', '.join(self.all)})"
-            )
+            return f"Unknown command{f'; did you mean {near}?' if near else ''} ({', '.join(self.all)})"
         self.usage_counts[command.name] += 1
         if self._is_too_frequent(request.who):
-            return f"That was more than {MAX_PER_MINUTE} commands in a minute; wait a little."
+            return f"Rate limit of {MAX_PER_MINUTE} commands per minute exceeded; try again shortly."
         began = time.monotonic()
         answer = await self._answer_command(command, request)
         self.context.record_answer_time(time.monotonic() - began)
@@ -152,17 +148,17 @@ class SlashCommands:
         if command.for_operators:
             await self.context.audit(request, allowed=request.operator)
             if not request.operator:
-                return f"{command.name} is for operators, and the console's settings do not name you as one."
+                return f"{command.name} is for operators, and you are not listed as one in the config file."
         if command.argument_required and not request.text:
-            return f"{command.name} needs a {command.argument}."
+            return f"{command.name} requires a {command.argument}."
         try:
             async with asyncio.timeout(ANSWER_TIMEOUT_S):
                 return clean_block(await command.answer(self.context, request), MAX_ANSWER_LENGTH) or "nothing"
         except TimeoutError:
-            return f"There was no answer within {ANSWER_TIMEOUT_S:.0f} s."
+            return f"Timed out after {ANSWER_TIMEOUT_S:.0f}s."
         except Exception:  # the user has to learn of every error
-            LOG.exception("the chat command %s", command.name)
-            return "The command failed; the console's log has the error."
+            LOG.exception("chat command %s failed", command.name)
+            return "The command failed; see the console log."
 
     def _is_too_frequent(self, user: str) -> bool:
         now = time.monotonic()

@@ -56,7 +56,7 @@ def open_issue(settings: GitHubSettings, token: str, title: str, body: str) -> s
     answer = read_mapping(request_github(settings, token, "POST", "issues", issue))
     issue_url = clean_line(answer.get("html_url") or "", 300)
     if not issue_url:
-        raise ApiError("the answer has no address of the issue")
+        raise ApiError("the response contains no issue URL")
     return issue_url
 
 
@@ -67,7 +67,7 @@ async def open_ticket_issue(db: Database, settings: GitHubSettings, ticket: str)
     StorageError.
     """
     if not settings.repository:
-        raise SettingsError("not configured: set `repository` in [github] of the settings")
+        raise SettingsError("not configured: set `repository` under [github] in the config file")
     found, text = await draft_postmortem(db, ticket)
     earlier_urls = [e.text for e in await list_entries(db, found.id) if e.what == ISSUE_ENTRY]
     if earlier_urls:

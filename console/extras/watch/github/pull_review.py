@@ -75,7 +75,7 @@ def review_pull_request(settings: GitHubSettings, token: str, pull: PullRequest)
         reviews += filter(None, [review])
     if not reviews:
         return ""
-    head = "**Chaos Console** checked the files that the cluster is run with."
+    head = "**Chaos Console** checked the cluster deployment files."
     text = "\n\n".join((COMMENT_MARK, head, *unread[-MAX_REVIEWS:], *reviews))
     answer = read_mapping(_write_comment(settings, token, pull, prepare_text(text)))
     return clean_line(answer.get("html_url") or "", 300)
@@ -102,7 +102,7 @@ def _review_file(settings: GitHubSettings, token: str, pull: PullRequest, file: 
     name = str(file["filename"])
     answer = read_mapping(request_github(settings, token, "GET", f"contents/{quote(name)}?ref={pull.head}"))
     if answer.get("encoding") == "none" or "content" not in answer:
-        raise ValueError("GitHub sent no content, as for a file of more than 1 MB")
+        raise ValueError("GitHub returned no content; the file may exceed 1 MB")
     text = decode_text(base64.b64decode(str(answer["content"])), caps.GITHUB_ANSWER)
     kind, weaknesses, checked = check_material(AttachedFile(name, text))
     if kind not in REVIEWED_KINDS:
