@@ -177,7 +177,7 @@ services:
         --store=tikv --path=sql-pds:2379 --advertise-address=tidb0 --config=/tmp/tidb.toml
     ports: ["127.0.0.1:${TIDB_PORT:-4000}:4000", "127.0.0.1:${TIDB_STATUS_PORT:-10080}:10080"]
 
-  # `--profile observability`: docs/observability.md. Each image is the pinned one with its configuration copied in.
+  # `--profile observability`: docs/alerts.md. Each image is the pinned one with its configuration copied in.
   prometheus:
     <<: *observability
     build: { context: "${OBSERVABILITY:-./console/extras/watch/observability}", target: prometheus }

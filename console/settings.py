@@ -212,7 +212,7 @@ class AlertRoute(msgspec.Struct, forbid_unknown_fields=True):
     unacknowledged: float = 0  # minutes; only incidents that nobody has acknowledged by then are reported
 
 
-NO_APPLICATION = "No Discord application is configured. See docs/chat.md to add one."
+NO_APPLICATION = "No Discord application is configured. See docs/alerts.md to add one."
 
 
 class DiscordSettings(msgspec.Struct, forbid_unknown_fields=True):

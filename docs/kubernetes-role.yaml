@@ -1,18 +1,18 @@
-# All that the console asks of a cluster in one namespace. kubectl apply -n NAMESPACE -f kubernetes-role.yaml
+# Permissions that Chaos Console needs in one namespace: kubectl apply -n NAMESPACE -f kubernetes-role.yaml
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata: {name: chaos-console}
 rules:
 - {apiGroups: [""], resources: [pods], verbs: [get, list, watch, delete]}
 - {apiGroups: [""], resources: [pods/log], verbs: [get]}
-- {apiGroups: [""], resources: [pods/proxy], verbs: [get, create, delete]}  # PD and the stores; create, delete: faults of PD's settings
-# For the console's own load and reads, and the consistency check; with TLS between the components it replaces pods/proxy:
+- {apiGroups: [""], resources: [pods/proxy], verbs: [get, create, delete]}  # monitoring; create and delete are for PD faults
+# For the built-in workload, read probes and consistency check. With cluster TLS, it replaces pods/proxy:
 # - {apiGroups: [""], resources: [pods/portforward], verbs: [get, create]}
-- {apiGroups: [""], resources: [namespaces], verbs: [get]}  # its label says whether faults are allowed
+- {apiGroups: [""], resources: [namespaces], verbs: [get]}  # reads the allow label
 - apiGroups: [chaos-mesh.org]
   resources: [podchaos, networkchaos, iochaos, stresschaos, dnschaos, timechaos]
   verbs: [get, list, create, patch, delete]
-- {apiGroups: [chaos-mesh.org], resources: [podnetworkchaos, podiochaos], verbs: [get, patch]}  # withdraws what a node cannot apply
+- {apiGroups: [chaos-mesh.org], resources: [podnetworkchaos, podiochaos], verbs: [get, patch]}  # withdraws faults that a node cannot apply
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

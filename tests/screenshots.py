@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import re
 import sys
 import tempfile
 from collections.abc import Callable, Iterator, Sequence
@@ -29,6 +30,16 @@ SEED = 1
 DEADLINE_S = 120.0
 WIDE_SIZE, COMPACT_SIZE = (120, 40), (80, 24)
 Wanted = Callable[[View], bool]
+MARGIN_PX = 230
+TITLE_BAR_PX = 41  # Rich draws the terminal below a window title bar.
+CALLOUTS = (
+    ("1 Topology", "left", ("Store health", "and region", "leaders")),
+    ("2 Throughput", "left", ("Client impact:", "lost throughput", "is red")),
+    ("3 Faults", "left", ("Active faults", "and time left")),
+    ("4 Detection", "right", ("Time to detect,", "per source")),
+    ("5 Diagnosis", "right", ("Root cause", "and evidence")),
+    ("Timeline", "right", ("Recent events",)),
+)
 
 
 def _tells_of_clients(view: View) -> bool:
@@ -57,7 +68,30 @@ def draw_demo() -> Iterator[tuple[str, str]]:
     pictures = [replace(p, chapter=None) for p in play_store_kill()]
     for name, (size, wanted) in DEMO_PICTURES.items():
         shown = next(p for p in pictures if wanted(p))
-        yield name, asyncio.run(draw_svg(shown, size))
+        svg = asyncio.run(draw_svg(shown, size))
+        yield name, svg
+        if name == "detected":
+            yield "tour", annotate(svg)
+
+
+def annotate(svg: str) -> str:
+    """Add the tour's callouts in the margins, each level with the title it describes."""
+    view_box = re.search(r'viewBox="0 0 ([\d.]+) ([\d.]+)"', svg)
+    assert view_box is not None
+    width, height = float(view_box[1]), float(view_box[2])
+    callouts = []
+    for title, side, lines in CALLOUTS:
+        anchor = re.search(rf'<text [^>]* y="([\d.]+)"[^>]*>[^<]*{title.replace(" ", "&#160;")}', svg)
+        assert anchor is not None, f"the dashboard does not show {title!r}"
+        y = round(float(anchor[1])) + TITLE_BAR_PX
+        x, base, tip = (-MARGIN_PX, -20, 6) if side == "left" else (width + 20, width + 20, width - 6)
+        callouts += [
+            f'<rect x="{x}" y="{y - 28}" width="{MARGIN_PX - 20}" height="{30 * len(lines) + 12}" fill="#ffd866"/>',
+            f'<path d="M{base} {y - 20}L{tip} {y - 7}L{base} {y + 6}Z" fill="#ffd866"/>',
+            *(f'<text x="{x + 10}" y="{y + 30 * row}">{line}</text>' for row, line in enumerate(lines)),
+        ]
+    svg = svg.replace(view_box[0], f'viewBox="{-MARGIN_PX} 0 {width + 2 * MARGIN_PX} {height}"')
+    return svg.replace("</svg>", f'<g font-family="sans-serif" font-size="24">{"".join(callouts)}</g></svg>')
 
 
 async def main() -> int:

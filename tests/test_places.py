@@ -111,7 +111,7 @@ def test_every_kind_is_in_the_manual(kind: str) -> None:
 
 def test_every_word_of_an_answer_is_in_the_contract() -> None:
     text = " ".join(CONTRACT.read_text(encoding="utf-8").split())
-    listed = text.split("Words for `fault`: ", 1)[1].split(".", 1)[0]
+    listed = text.split("Values of `fault`: ", 1)[1].split(".", 1)[0]
     assert listed.split(", ") == list(DIAGNOSIS_WORDS), (
         "the words of docs/flight-record.md are those of DIAGNOSIS_WORDS, in their order"
     )

@@ -14,7 +14,7 @@ from tests.source_copy import ROOT, copy_source, run_tests_in
 def read_snippets() -> list[str]:
     """Return the blocks of code in the section about a fault, in their order."""
     page = (ROOT / "docs/extending.md").read_text(encoding="utf-8")
-    section = page.partition("## A fault kind")[2].partition("\n## ")[0]
+    section = page.partition("## Add a fault type")[2].partition("\n## ")[0]
     return [textwrap.dedent(code) for code in re.findall(r"```python\n(.*?) *```", section, re.DOTALL)]
 
 

@@ -175,7 +175,7 @@ def _normalize_words(text: str) -> str:
 
 
 def _quote_section(words: Sequence[str]) -> list[Fact]:
-    """Return the section whose heading names a word of the question, such as `A detector`, the first word first."""
+    """Return the section whose heading names a word of the question, such as `detector`, the first word first."""
     for word in map(_normalize_words, words):
         for page in DESIGN_PAGES:
             for title, text in manual_pages.read_whole_sections(page).items():

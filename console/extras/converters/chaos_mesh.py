@@ -30,7 +30,7 @@ MAX_TEMPLATES = 100  # each counts as often as it is used
 _INTERVAL_PREFIX = "@every "
 _LEFT_OUT = {
     "Task": "its container and dependent steps are skipped; use an activity of type process to run a command",
-    "StatusCheck": "write the request as a probe of `steady-state-hypothesis`, as in docs/chaostoolkit.md",
+    "StatusCheck": "write the request as a probe of `steady-state-hypothesis`, as in docs/experiment-files.md",
 }
 
 

@@ -86,7 +86,7 @@ def test_only_the_sections_are_wrapped() -> None:
     ("question", "page"),
     [
         ("how do I uninstall", "install"),
-        ("how do I write a tape", "screencasts"),
+        ("how do I write an asciicast", "screencasts"),
         ("which fault for a slow network", "faults"),
         ("what does exit code 4 mean?", "commands"),
         ("what is a region?", "glossary"),

@@ -1,6 +1,6 @@
 """The kubeconfig: which API server, as whom, in which namespace. It is found, merged and read as kubectl does it.
 
-The client libraries at hand ignore `as`, and need many times the time for a list of pods. docs/kubeconfig.md has the
+The client libraries at hand ignore `as`, and need many times the time for a list of pods. docs/kubernetes.md has the
 meaning of each field.
 """
 
