@@ -74,7 +74,9 @@ class Applier:
                 raise NotAppliedError("the kill switch was pressed")
             injection, call = await self._call_engine(kind, injection)
             if call.cancelled():
-                raise NotAppliedError(f"{injection.kind} on {injection.component} was canceled")
+                raise NotAppliedError(
+                    f"{injection.kind} on {injection.component} was canceled or expired before it took effect"
+                )
             call.result()
             injection = await self._advance_state(injection, InjectionEvent.CALL_ANSWERED)
             effect = await self._wait_for_effect(kind, self._lab.at_host(injection.host), read_undo(injection))

@@ -10,6 +10,7 @@ import pytest
 
 from console.faults.scratch.config_check import is_accepted
 from console.faults.scratch.lifecycle import ScratchRequest
+from console.faults.scratch.readiness import advance_layout
 from console.model.scratch import ScratchSpec
 from console.model.ycsb_keys import build_key, find_split_keys
 from console.platforms.docker import images, preflight, scratch_host
@@ -17,6 +18,7 @@ from console.platforms.docker.compose_lab import YCSB_RECORDS
 from console.platforms.docker.engine import Engine, EngineError, find_endpoint
 from console.platforms.docker.engine.compose import find_compose_file
 from console.session import scratch_labs
+from console.tikv.pd_client import PdResponse
 
 MIB = 1 << 20
 
@@ -118,14 +120,14 @@ def test_an_invalid_memory_limit_is_refused(value, monkeypatch):
     ("output", "expected"),
     [
         ("config check successful", True),
-        ("unknown configuration options: raft, raftstore.other", True),
-        ("unknown configuration options: raftstore", False),
-        ("deprecated configuration\nConfig contains undefined item: x, raftstore.key", False),
+        ("unknown configuration options: raft, raftdb.other", True),
+        ("unknown configuration options: raftdb", False),
+        ("deprecated configuration\nConfig contains undefined item: x, raftdb.key", False),
         ("Segmentation fault", False),
     ],
 )
 def test_config_check_decides_about_an_unlisted_key(output, expected):
-    assert is_accepted("raftstore.key", output) is expected
+    assert is_accepted("raftdb.key", output) is expected
 
 
 def test_split_keys_divide_the_workload_evenly():
@@ -134,3 +136,28 @@ def test_split_keys_divide_the_workload_evenly():
     counts = Counter(bisect.bisect(boundaries, build_key(n).encode()) for n in range(YCSB_RECORDS))
     assert sorted(counts) == list(range(6))
     assert min(counts.values()) > YCSB_RECORDS / 7
+
+
+async def test_empty_regions_do_not_count_toward_the_balance():
+    leaders = {b"": 3, b"r": 1, b"user1": 1, b"user2": 2, b"x0": 2, b"x1": 3}
+    peers = [{"id": store, "store_id": store} for store in (1, 2, 3)]
+
+    class Pd:
+        async def request_any(self, method, path, body=None):
+            if path == "/operators":
+                leaders[list(leaders)[body["region_id"] - 1]] = body["to_store_id"]
+            regions = [
+                {"id": number, "start_key": key.hex(), "peers": peers, "leader": {"store_id": store}}
+                for number, (key, store) in enumerate(leaders.items(), 1)
+            ]
+            stores = [{"store": {"id": store, "state_name": "Up"}} for store in (1, 2, 3)]
+            return PdResponse("pd0", 200, {"regions": regions, "stores": stores})
+
+    assert await advance_layout(Pd(), [b"user1", b"user2"]) == "Balancing leaders"
+    assert await advance_layout(Pd(), [b"user1", b"user2"]) is None
+    assert {leaders[key] for key in (b"r", b"user1", b"user2")} == {1, 2, 3}
+
+
+def test_a_typo_is_found_in_a_table_that_config_check_ignores():
+    assert not is_accepted("raftstore.raft-base-tick-intervall", "config check successful")
+    assert is_accepted("raftstore.region-compact-check-interval", "config check successful")

@@ -18,6 +18,17 @@ CONFIG_DEADLINE_S = 10.0
 MAX_NAMED_KEYS = 20
 _REJECTED_KEYS = re.compile(r"(?:unknown configuration options|contains undefined item): ([\w.?, -]+)")
 _PARSED = re.compile(r"config check successful|deprecated")  # PD prints its warnings instead of the success line
+# TiKV's `--config-check` accepts any key in these tables (`serde(flatten)`), so it cannot detect a typo there.
+_UNCHECKED_TABLES = ("raftstore.", "raft-engine.")
+# Their valid or retired keys that `/config` omits (components/raftstore/src/store/config.rs).
+_HIDDEN_RAFTSTORE_KEYS = frozenset((
+    "check-peers-availability-interval", "check-request-snapshot-interval", "check-then-compact-force-bottommost-level",
+    "check-then-compact-top-n", "clean-stale-peer-delay", "compaction-filter-enabled",
+    "enable-partitioned-raft-kv-compatible-learner", "inspect-network-interval", "raft-msg-flush-interval",
+    "raft-reject-transfer-leader-duration", "region-compact-check-interval", "region-compact-check-step",
+    "region-compact-min-redundant-rows", "region-compact-min-tombstones", "region-compact-redundant-rows-percent",
+    "region-compact-tombstones-percent", "region-max-size", "region-split-size", "sync-log",
+))  # fmt: skip
 
 
 async def check_settings(host: ScratchHost, record: ScratchRecord, pd: PdClient, emit: ProgressListener) -> None:
@@ -45,6 +56,8 @@ async def check_settings(host: ScratchHost, record: ScratchRecord, pd: PdClient,
 
 def is_accepted(key: str, output: str) -> bool:
     """Return whether the output of `--config-check` shows that the server knows a key."""
+    if key.startswith(_UNCHECKED_TABLES):
+        return key.removeprefix("raftstore.") in _HIDDEN_RAFTSTORE_KEYS
     match = _REJECTED_KEYS.search(output)
     if match is None:
         return _PARSED.search(output) is not None

@@ -45,6 +45,9 @@ async def advance_layout(pd: PdClient, split_keys: Sequence[bytes]) -> str | Non
     if missing := [key.hex() for key in split_keys if key not in starts]:
         await pd.request_any("POST", "/regions/split", {"split_keys": missing}, deadline_s=SPLIT_DEADLINE_S)
         return "Splitting regions"
+    if split_keys:  # PD also creates empty keyspace regions, whose leaders serve nothing.
+        first_start = max((start for start in starts if start < min(split_keys)), default=b"")
+        regions = [region for region in regions if first_start <= region.start <= max(split_keys)]
     # An even share needs only leader transfers if every store has every replica. Otherwise PD's balancer competes.
     is_fully_replicated = all(store in region.peers for region in regions for store in stores)
     quota = len(regions) // len(stores) if is_fully_replicated else 1

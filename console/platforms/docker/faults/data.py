@@ -61,7 +61,12 @@ class DuplicateStore(FaultKind[DockerLab, TwinUndo]):
             await asyncio.sleep(REFUSAL_POLL_S)
 
     async def _is_running(self, lab: DockerLab, undo: TwinUndo) -> bool:
-        return bool((await second_container.read_state(lab, undo, TWIN_ROLE)).get("Running"))
+        try:
+            return bool((await second_container.read_state(lab, undo, TWIN_ROLE)).get("Running"))
+        except EngineError as error:
+            if not error.missing:
+                raise
+            raise EngineError("the second store was removed while starting; use a longer duration") from error
 
     async def check_effect(self, lab: DockerLab, undo: TwinUndo) -> str:
         if await self._list_accepted_twins(lab, undo):
