@@ -17,6 +17,17 @@ from .fact import AdviceRequest, Fact
 _DEFAULT_TARGETS = {Role.STORE: "random", Role.PD: "pd-leader", Role.LOAD: "load"}
 PROPOSED_DURATION_S = 60
 _PD_AS_TARGET = r"\bpd(?:'s)?[ -](?:leader|follower|member|node)"
+_INJECTION_VERB = r"\b(?:inject|simulate|emulate)\b"
+_REQUEST = r"\bhow (?:to|(?:do|can|would) (?:i|we))\b|\b(?:want|need|please|make|cause|what to use)\b"
+_DAMAGE = (
+    r"\b(?:kill|crash|dead|stop|restart|pause|freeze|hang|break|partition|isolate|slow|delay|latency|loss|drop|fill"
+    r"|throttle|corrupt)"
+)
+_CLUSTER_PART = r"\b(?:store|node|server|process|leader|pd|tikv|tidb|disk|network|connection|packet|client)"
+_OTHER_INTENT = (
+    r"\b(?:why|revert|undo|roll ?back|cancel|prevent|forbid|avoid|fix|repair|recover|detect|diagnose|tell|know|find"
+    r"|who|never|don'?t|from \w+ing)\b"
+)
 _DURATION_PATTERN = re.compile(r"(?i)\bfor (\d{1,4}) ?(s|secs?|seconds?|m|mins?|minutes?)\b")
 
 
@@ -49,8 +60,19 @@ def _find_client_effect(kind: str, request: AdviceRequest) -> str:
     return fitting_scenarios[0].signature.get("workload", "") if fitting_scenarios else ""
 
 
+def _asks_for_fault(request: AdviceRequest) -> bool:
+    """Return whether the user wants to inject a fault. Sharing a word with a fault's name is not enough."""
+    matches = request.question.has_match
+    if matches(_OTHER_INTENT):
+        return False
+    is_request = matches(_REQUEST) or matches(rf"^\W*{_DAMAGE}")
+    return matches(_INJECTION_VERB) or (is_request and matches(_DAMAGE) and matches(_CLUSTER_PART))
+
+
 def propose_injection(spec: Fault, request: AdviceRequest) -> tuple[SuggestedAction, ...]:
-    """Propose to inject the kind, but not in a drill or in a read-only session."""
+    """Propose the fault if the user asked for one, but never in a drill or a read-only session."""
+    if not _asks_for_fault(request):
+        return ()
     if request.cluster_view is None or request.cluster_view.read_only or request.sources.in_drill:
         return ()
     fitting_components = [c for c in request.question.components if _can_inject(spec, c, request)]
