@@ -54,7 +54,7 @@ async def test_syncs_fail_and_the_revert_restarts_the_store_with_its_data(
         await kind.apply(lab, undo)
         await wait_for_log("[Errno 5]")
         assert (await bed.run_docker("wait", store.id)).strip() == "1"
-        assert await kind.check_effect(lab, undo) == f"{STORE} has ended itself"
+        assert await kind.check_effect(lab, undo) == f"{STORE} exited"
         assert not all(check.ok for check in (await kind.verify(lab, undo))[:2])
     finally:
         await kind.revert(lab, undo)

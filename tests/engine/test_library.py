@@ -59,10 +59,10 @@ async def test_experiment_runs_to_its_stated_result(
     """Confirmed, reverted, with every mandatory gate; canary records went through the store protocol."""
     relax_deadlines(monkeypatch.setattr)
     run = await _run_experiment(name, shipped, tmp_path)
-    if run.refused == "UNAVAILABLE" or "needs a spare store" in run.why:
+    if run.refused == "UNAVAILABLE" or "requires a spare store" in run.why:
         pytest.skip(run.why)
     if run.experiment.stale_reads:
-        assert run.why.startswith("consistency was violated")
+        assert run.why.startswith("consistency violation")
         return
     missed = [(v.criterion, v.actual) for v in run.verdicts if v.passed is not True]
     assert (run.status, run.rollback) == (Status.CONFIRMED, Outcome.COMPLETE), (run.why, missed, run.gates)

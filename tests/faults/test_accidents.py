@@ -70,7 +70,7 @@ async def test_damaged_database_is_set_aside_and_reported(bed: Bed, sessions: Se
     (home / "console.db").write_bytes(b"SQLite format 3\0" + b"\xff" * 8000)
     session = await sessions()
     assert any("the journal was found damaged" in e.text for e in session.timeline.events)
-    assert "look at the cluster" in session.view().disarmed
+    assert "check the cluster" in session.view().disarmed
     kept = [p for p in home.iterdir() if p.name.startswith("console.db.") and not p.name.endswith(("-wal", "-shm"))]
     assert len(kept) == 1
     assert kept[0].read_bytes().endswith(b"\xff" * 100)

@@ -38,9 +38,9 @@ async def test_watchdog_reverts_the_fault_of_an_inject_command(bed: Bed, shell: 
     assert await bed.snapshot_service("tikv1") == picture
     assert list_steps(shell.database, done.data["id"])[-2:] == ["reverting", "reverted"]
     reason = read_revert_reason(shell.database, done.data["id"])
-    assert reason == "its duration is over, so the watchdog reverts it"
+    assert reason == "duration expired, so the watchdog reverts it"
     gone = await shell.run("injections")
-    assert (gone.code, gone.out.strip()) == (0, "nothing is injected")
+    assert (gone.code, gone.out.strip()) == (0, "no active faults")
     audit = await shell.run("audit", "verify", "--json")
     assert (audit.code, audit.data["intact"]) == (0, True)
 
@@ -50,7 +50,7 @@ async def test_a_fault_that_ends_with_its_call_promises_no_revert(shell: Shell) 
     done = await shell.run("inject", "restart", "tikv1", *shell.cluster_options)
     assert done.code == 0, done.err
     assert "restart on tikv1, done: " in done.out
-    assert "reverted by itself" not in done.out
+    assert "auto-reverts" not in done.out
 
 
 @pytest.mark.thorough
@@ -126,7 +126,7 @@ async def test_revert_disarms_and_arm_allows_injection_again(bed: Bed, shell: Sh
     dry = await shell.run("inject", "pause", "tikv1", *shell.cluster_options, "--dry-run", "--json")
     assert (dry.code, dry.data["refused"], dry.data["targets"]) == (0, None, [bed.name("tikv1")])
     nothing = await shell.run("revert")
-    assert (nothing.code, nothing.out.strip()) == (0, "nothing is injected")
+    assert (nothing.code, nothing.out.strip()) == (0, "no active faults")
 
 
 @pytest.mark.thorough
@@ -160,7 +160,7 @@ async def test_usage_refusal_and_absence_have_their_exit_codes(bed: Bed, shell: 
         (2, "nothing", ["revert", "nothing"]),
         (3, "WRONG_TARGET", ["inject", "client-paused", "tikv1", *shell.cluster_options]),
         (2, "NO_TARGET", ["inject", "kill", "tikv9", *shell.cluster_options]),
-        (5, "cannot be used", ["inject", "kill", "tikv1", "--docker-host", "unix:///nowhere.sock"]),
+        (5, "is unavailable", ["inject", "kill", "tikv1", "--docker-host", "unix:///nowhere.sock"]),
         (5, "no project", ["status", "--project", "nobody", "--docker-host", bed.docker_host]),
     ]
     began = await bed.read_time()

@@ -54,9 +54,9 @@ async def test_rolling_restart_stops_while_the_clients_stall(
     began = await bed.read_time()
     refused = await hand.inject("rolling-restart", "all-stores", grace=1)
     assert isinstance(refused, Refusal)
-    reason = "the clients do 0 operations/s, 100 before"
-    assert f"tikv0 has not recovered within {timeout_s:g} s: {reason}" in refused.reason
-    assert "tikv1, tikv2: left alone" in refused.reason
+    reason = "throughput is 0 ops/s (baseline 100)"
+    assert f"tikv0 has not recovered within {timeout_s:g}s: {reason}" in refused.reason
+    assert "tikv1, tikv2: skipped" in refused.reason
     assert {s: await bed.snapshot_service(s) for s in rest} == rest
     after = {s: (await bed.inspect(s))["State"]["StartedAt"] for s in before}
     assert [s for s in before if after[s] != before[s]] == ["tikv0"]
@@ -87,7 +87,7 @@ async def test_a_rolling_restart_starts_a_client_again_that_does_not_reconnect(
     done = await hand.actor.inject(request, read_monitored_cluster)
     assert not isinstance(done, Refusal), done
     assert [s for s in before if await read_start(s) == before[s]] == []
-    assert "did not reconnect and was started again" in repr(done[0])
+    assert "did not reconnect and was restarted" in repr(done[0])
 
 
 @pytest.mark.thorough

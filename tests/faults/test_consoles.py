@@ -47,7 +47,7 @@ async def test_fault_expires_by_itself(bed: Bed, sessions: Sessions, kind: str, 
     await bed.wait_until(is_reverted, "the end of the injection")
     assert await bed.snapshot_service(target) == picture
     texts = [e.text for e in session.view().timeline]
-    assert any("reached its end" in t for t in texts)
+    assert f"{injection.kind} on {injection.component} expired" in texts
     assert any(": COMPLETE, reverted" in t for t in texts)
 
 
@@ -56,8 +56,8 @@ async def _wait_for_the_end(session: Session) -> None:
 
 
 REASONS: list[tuple[str, dict[str, Any], Callable[[Session], Awaitable[object]]]] = [
-    ("asked for", {}, lambda session: session.operations.revert(session.view().active[0].id)),
-    ("its duration is over", {"duration_s": 6}, _wait_for_the_end),
+    ("requested", {}, lambda session: session.operations.revert(session.view().active[0].id)),
+    ("duration expired", {"duration_s": 6}, _wait_for_the_end),
     ("abort condition: stores < 3", {"abort_if": ("stores < 3",)}, _wait_for_the_end),
     ("kill switch", {}, lambda session: session.operations.revert_all("kill switch")),
     ("quit", {}, lambda session: session.close("quit")),
@@ -120,7 +120,7 @@ async def test_fault_outlives_a_console_only_if_detached(bed: Bed, sessions: Ses
     injection = await inject_or_fail(first, "pause", "tikv1", 60)
     left, said = await first.operations.detach()
     assert left
-    assert said.startswith("left in the system: pause on tikv1; reverted within ")
+    assert said.startswith("still active: pause on tikv1; auto-revert within ")
     assert await first.close("quit") == ()
     assert (await bed.inspect("tikv1"))["State"]["Paused"]
     second = await sessions(record=False)

@@ -32,10 +32,10 @@ def read_settings(world: World) -> tuple[str, set[object]]:
             3,
             "tikv1",
             40,
-            "a repair needs a spare store: 2 stores would stay for 3 replicas; start the cluster with 4 stores",
+            "a repair requires a spare store: 2 stores would remain for 3 replicas; start the cluster with 4 stores",
         ),
-        (4, "tikv1", 39, "down_time is for a store, and is 0 or at least 40 s"),
-        (4, "pd1", 40, "down_time is for a store, and is 0 or at least 40 s"),
+        (4, "tikv1", 39, "down_time applies only to stores and must be 0 or at least 40s"),
+        (4, "pd1", 40, "down_time applies only to stores and must be 0 or at least 40s"),
     ],
 )
 def test_unsupported_down_time_is_refused_before_any_change(
@@ -62,7 +62,7 @@ def test_a_tikv_that_would_rewrite_its_file_is_refused(
         async with open_virtual_session(1, cluster=ClusterSpec(stores=4)) as session:
             await session.wait_until(lambda: session.now() > 3, 10)
             refusal = await session.operations.inject(InjectionRequest(kind, "tikv1", params))
-            assert "this fault needs TiKV 7.4" in str(refusal)
+            assert "this fault requires TiKV 7.4" in str(refusal)
             assert read_settings(get_world_lab(session).world) == ("30m0s", set())
 
     run_in_virtual_time(play())

@@ -19,10 +19,10 @@ from .fixtures import Hand, Hands
 @pytest.mark.parametrize(
     ("kind", "command", "why"),
     [
-        ("kill", "start", "tikv1 was started anew"),
-        ("pause", "unpause", "something else has undone it: tikv1 is running"),
-        ("latency", "restart", "tikv1 was started anew"),
-        ("disk-slow", "restart", "tikv1 was started anew"),
+        ("kill", "start", "tikv1 was restarted"),
+        ("pause", "unpause", "it was reverted externally: tikv1 is running"),
+        ("latency", "restart", "tikv1 was restarted"),
+        ("disk-slow", "restart", "tikv1 was restarted"),
     ],
 )
 async def test_a_command_from_outside_ends_a_fault(bed: Bed, hand: Hand, kind: str, command: str, why: str) -> None:
@@ -50,4 +50,4 @@ async def test_the_watchdog_ends_a_detached_fault_that_was_undone(hands: Hands) 
     injection = await hand.inject_or_fail("eviction", "tikv1")
     await pd_admin.request_pd(actor.lab, "DELETE", f"/schedulers/evict-leader-scheduler-{injection.undo['store']}")
     assert await asyncio.wait_for(run_watchdog(actor.lab, actor.db, idle_s=1.0), 60) == 1
-    assert "it ended early: something else has undone it" in (await actor.journal.get(injection.id)).note
+    assert "ended early: it was reverted externally" in (await actor.journal.get(injection.id)).note

@@ -25,7 +25,7 @@ def list_defaults(kind: str) -> dict[str, float]:
         ("memory", "tikv1 uses 100 MB now"),
         ("disk-slow", "tikv1 writes 300 kB/s now"),
         ("bandwidth", "tikv1 sends 900 kbit/s now"),
-        ("disk-full", "this fills 1% of the 99 GiB that tikv1 has free"),
+        ("disk-full", "this fills 1% of the 99 GiB free on tikv1"),
     ],
 )
 def test_a_default_without_an_effect_comes_with_a_value_that_has_one(kind: str, said: str) -> None:
@@ -47,13 +47,13 @@ def test_a_default_without_an_effect_comes_with_a_value_that_has_one(kind: str, 
 )
 def test_no_value_is_offered_if_none_has_an_effect(kind: str, use: TargetUse) -> None:
     effect = predict_effect(FAULTS[kind], list_defaults(kind), use)
-    assert "no value is expected to have an effect" in effect.text
+    assert "expect no effect at any value" in effect.text
     assert (effect.is_felt, effect.offer) == (False, {})
 
 
 def test_store_without_leaders_has_little_effect() -> None:
     effect = predict_effect(FAULTS["latency"], list_defaults("latency"), replace(IDLE, leads_nothing=True))
-    assert (effect.text, effect.is_felt) == ("tikv1 leads no region, so clients will hardly feel this", False)
+    assert (effect.text, effect.is_felt) == ("tikv1 has no region leaders, so expect little client impact", False)
 
 
 @pytest.mark.parametrize("kind", FAULTS)

@@ -112,12 +112,12 @@ def test_a_fault_of_a_shared_network_would_hit_others() -> None:
     for kind in ("flapping", "partition", "latency"):
         hosts = find_refusal(change_container(build_situation(kind), "tikv1", network_mode="host"))
         assert hosts is not None
-        assert "the whole machine" in hosts.reason
+        assert "the entire host" in hosts.reason
         joined = find_refusal(
             change_container(build_situation(kind), "tikv1", network_mode="container:" + "pd1" * 8, networks={})
         )
         assert joined is not None
-        assert "has the network of pd1" in joined.reason
+        assert "shares a network namespace with pd1" in joined.reason
     assert find_refusal(change_container(build_situation("kill"), "tikv1", network_mode="host")) is None
 
 
@@ -207,23 +207,23 @@ def test_a_majority_may_be_taken_only_when_it_is_asked_for_and_the_limit_allows_
 
 
 def test_preview_counts_the_remaining_stores() -> None:
-    assert describe_quorum_effect(build_situation()) == "2 of 3 stores stay; the majority holds"
-    assert "PD would lose its majority" in describe_quorum_effect(build_situation("kill", ("pd0", "pd1"), limit=5))
-    assert describe_quorum_effect(build_situation("client-paused", ("ycsb",))) == "no majority is touched"
+    assert describe_quorum_effect(build_situation()) == "2 of 3 stores remain; quorum holds"
+    assert "PD would lose quorum" in describe_quorum_effect(build_situation("kill", ("pd0", "pd1"), limit=5))
+    assert describe_quorum_effect(build_situation("client-paused", ("ycsb",))) == "quorum is unaffected"
 
 
 @pytest.mark.parametrize("how", [{"running": False, "state": "exited"}, {"paused": True, "state": "paused"}])
 def test_preview_counts_a_lost_store_once(how: dict[str, object]) -> None:
     assert (
         describe_quorum_effect(change_container(build_situation("stop"), "tikv1", **how))
-        == "2 of 3 stores stay; the majority holds"
+        == "2 of 3 stores remain; quorum holds"
     )
-    assert "tikv0 is lost already" in describe_quorum_effect(change_container(build_situation("stop"), "tikv0", **how))
+    assert "tikv0 is already down" in describe_quorum_effect(change_container(build_situation("stop"), "tikv0", **how))
 
 
 def test_preview_warns_of_an_allowed_quorum_loss() -> None:
     both = build_situation("kill", ("tikv0", "tikv1"), limit=2, allow_quorum_loss=True)
-    assert "any region would lose its majority" in describe_quorum_effect(both)
+    assert "any region would lose quorum" in describe_quorum_effect(both)
 
 
 @pytest.mark.thorough
@@ -260,7 +260,7 @@ def test_region_majority_counts_its_own_replicas() -> None:
     refused = find_refusal(build_situation("kill", ("tikv1",), shortage=thin))
     assert refused is not None
     assert (refused.code, "region 7 has 2 of 3 replicas" in refused.reason) == ("QUORUM", True)
-    assert "it loses its majority" in describe_quorum_effect(build_situation("kill", ("tikv1",), shortage=thin))
+    assert "it loses quorum" in describe_quorum_effect(build_situation("kill", ("tikv1",), shortage=thin))
     assert find_refusal(build_situation("kill", ("tikv0",), shortage=thin)) is None
     assert find_refusal(build_situation("kill", ("tikv1",), shortage=thin, allow_quorum_loss=True)) is None
     assert find_refusal(build_situation("cpu", ("tikv1",), shortage=thin)) is None, "it takes nobody away"
@@ -332,4 +332,4 @@ def test_the_majority_holds_above_a_background_fault_too() -> None:
 )
 def test_blast_radius_refusal_gives_the_total(targets: tuple[str, ...], live: object, already: str) -> None:
     refusal = find_refusal(build_situation(targets=targets, live=live))
-    assert refusal.reason == f"2 targets would have a fault{already}; the blast radius is 1"
+    assert refusal.reason == f"2 targets would have a fault{already}; the limit is 1 (`safety.limit`)"

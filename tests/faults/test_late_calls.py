@@ -115,7 +115,7 @@ async def test_helper_created_too_late_is_removed(bed: Bed, door: Doorway, monke
     engine = Engine(find_endpoint(door.url), deadline_s=0.5)
     lab = await DockerLab.create(engine, bed.project)
     door.hold("create?name=chaos-console-once")
-    with pytest.raises(EngineError, match="did not answer"):
+    with pytest.raises(EngineError, match="did not respond"):
         await helper.run_once(lab, "late", ("probe",), helper.HelperSpec(join="", command=()))
     door.let_go()
     (late,) = await bed.wait_until(bed.list_helpers, "the helper")

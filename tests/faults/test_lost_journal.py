@@ -33,8 +33,8 @@ UNMARKED_KINDS = [
     ("kill", "tikv1", "tikv1 is exited with code 137"),
     ("cpu", "tikv1", "tikv1: CpuQuota is"),
     ("memory", "tikv1", "tikv1: Memory is"),
-    ("partition", "tikv1", "tikv1 is on no network"),
-    ("eviction", "tikv1", "PD evicts the leaders of tikv1"),
+    ("partition", "tikv1", "tikv1 has no network"),
+    ("eviction", "tikv1", "PD is evicting leaders from tikv1"),
     ("store-limit", "tikv1", "limit of tikv1 is 0.1, not"),
 ]
 
@@ -67,7 +67,7 @@ async def test_damaged_journal_is_reported_until_acknowledged(bed: Bed, shell: S
     for words in (["injections"], ["doctor", "--docker-host", bed.docker_host]):
         said = await shell.run(*words)
         assert (said.code, "damaged" in said.err + said.out) == (1, True), said
-        assert "nothing is injected" not in said.out
+        assert "no active faults" not in said.out
     revert = await shell.run("revert")
     assert (revert.code, "damaged" in revert.err, "tikv1 is paused" in revert.err) == (1, True, True)
     refused = await shell.run("inject", "kill", "tikv2", *shell.cluster_options)

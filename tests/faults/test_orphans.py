@@ -84,7 +84,7 @@ async def test_console_sweeps_at_its_start(
     await crash_console(bed, shell, ("one-way", "store", "verified"), watched=False)
     assert len(await bed.list_helpers()) == 1
     session = await sessions(home=tmp_path / "another", record=False)
-    reported = "which no live injection needs; removed"
+    reported = "not used by any active injection; removed"
     assert await session.wait_until(lambda: any(reported in e.text for e in session.timeline.events), 30)
 
     async def has_no_helpers() -> bool:  # the new console briefly runs helpers of its own
@@ -153,7 +153,8 @@ def test_search_failure_is_reported_once_for_all_targets() -> None:
     helper = Orphan("helper", "c1", "chaos-console-hold-9f", "9f")
     blind = [Orphan("unseen", f"c{n}", f"pd{n}", unchecked_reason="no such program") for n in range(3)]
     assert describe_sweep([(helper, ""), *((o, o.unchecked_reason) for o in blind)]) == [
-        ("found helper container chaos-console-hold-9f (injection 9f), which no live injection needs; removed", False),
-        ("rules or files of this console may be left in pd0, pd1, pd2, which could not be checked: no such program",
+        ("found helper container chaos-console-hold-9f (injection 9f), not used by any active injection; removed",
+         False),
+        ("fault rules or files may remain in pd0, pd1, pd2, which could not be checked: no such program",
          True),
     ]  # fmt: skip

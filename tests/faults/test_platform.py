@@ -81,6 +81,6 @@ def test_docker_keeps_its_addresses(installed: None, address: str) -> None:
 
 
 async def test_an_address_that_no_platform_owns_is_an_error(tmp_path: Path) -> None:
-    with pytest.raises(OpenError, match="no platform has addresses that begin with paper://") as raised:
+    with pytest.raises(OpenError, match="unknown platform scheme paper://") as raised:
         await open_session(Options(address=ADDRESS, home=tmp_path))
     assert raised.value.code is ExitCode.USAGE

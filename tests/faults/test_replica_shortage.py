@@ -74,7 +74,7 @@ async def test_oversized_list_is_unread_and_not_taken_for_empty() -> None:
         lambda check: listed if check == "pending-peer" else build_http_response(200, EMPTY_ANSWER)
     )
     assert found == {}
-    assert "30,000 regions lack a replica (pending-peer)" in unread
+    assert "30,000 regions are under-replicated (pending-peer)" in unread
     assert paths == list(REGION_CHECKS), "it was asked for once, and broken off after its count"
 
 
@@ -89,7 +89,7 @@ async def test_oversized_list_is_unread_and_not_taken_for_empty() -> None:
 )
 async def test_missing_response_is_not_taken_for_no_shortage(answer: bytes) -> None:
     _, unread, _ = await ask_shortage(lambda check: answer)
-    assert "lack a replica" in unread
+    assert "under-replicated" in unread
 
 
 @pytest.mark.thorough
@@ -113,4 +113,4 @@ async def test_a_store_is_spared_while_too_many_regions_lag_behind() -> None:
         await lab.close()
         await engine.close()
         bed.close()
-    assert "regions lack a replica (pending-peer)" in found.unread
+    assert "regions are under-replicated (pending-peer)" in found.unread

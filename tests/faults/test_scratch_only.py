@@ -22,7 +22,7 @@ from .test_every_kind import check_refusal
 @pytest.mark.thorough
 @pytest.mark.parametrize("kind", [kind for kind, fault in FAULTS.items() if fault.needs_scratch])
 async def test_ordinary_lab_refuses_destructive_faults(bed: Bed, hand: Hand, kind: str) -> None:
-    await check_refusal(bed, hand, kind, "tikv1", "UNAVAILABLE", "only in a scratch lab")
+    await check_refusal(bed, hand, kind, "tikv1", "UNAVAILABLE", "requires a scratch lab")
 
 
 async def test_only_the_containers_that_the_console_has_made_count(
@@ -37,5 +37,5 @@ async def test_only_the_containers_that_the_console_has_made_count(
     ids = ["another" if name == "tikv1" else containers[name].id for name in record.spec.server_names]
     record = replace(record, instances=tuple(ids))
     assert (await kind.plan(lab, containers["tikv0"], InjectionSpec("a", {}, 1)))["lab"] == lab.project
-    with pytest.raises(PlatformError, match="none of the stores"):
+    with pytest.raises(PlatformError, match="not one of the scratch lab's original stores"):
         await kind.plan(lab, containers["tikv1"], InjectionSpec("a", {}, 1))

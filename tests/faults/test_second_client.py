@@ -31,5 +31,5 @@ def test_hot_keys_are_one_record_whatever_the_lab_has(
 
 
 def test_other_program_is_not_taken_for_the_client() -> None:
-    with pytest.raises(EngineError, match="not a go-ycsb one"):
+    with pytest.raises(EngineError, match="not running go-ycsb"):
         add_properties(["sysbench"], ["run"], ["threadcount=1"])

@@ -38,9 +38,9 @@ async def inject_pause(bed: Bed, console: RunTerminal) -> None:
     for _ in range(60):
         await asyncio.to_thread(console.send, PAUSE_COMMAND)
         try:
-            await asyncio.to_thread(console.read_until, "expected signs", 3)
+            await asyncio.to_thread(console.read_until, "symptoms", 3)
             await asyncio.to_thread(console.send, b"\r")
-            await asyncio.to_thread(console.read_until, "FAULT LIVE", 3)
+            await asyncio.to_thread(console.read_until, "FAULT ACTIVE", 3)
         except AssertionError:
             await asyncio.to_thread(console.send, b"\x1b")
             continue

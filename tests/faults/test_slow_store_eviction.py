@@ -44,7 +44,7 @@ def answer(monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.mark.usefixtures("answer")
 async def test_warning_names_the_store_the_end_and_the_remedy() -> None:
     said = await describe_eviction(_Lab(7), TARGET)  # type: ignore[arg-type]
-    assert "PD found tikv1 slow and keeps all leaders away from it until" in said
+    assert "PD marked tikv1 as slow and keeps its leaders evicted until" in said
     assert '{"recovery-duration": 60}' in said
     assert '{"recovery-duration": 1800}' in said
 
@@ -96,7 +96,7 @@ async def test_foreign_changes_are_left_and_named(bed: Bed, lab: Lab, hand: Hand
     theirs = await set_recovery(lab, 700)
     (changed,) = await hand.actor.revert_injections([injection])
     (older,) = await hand.actor.revert_injections([await cause_eviction(bed, lab, hand)])
-    assert all("keeps all leaders away" in result.remains for result in (changed, older))
+    assert all("keeps its leaders evicted" in result.remains for result in (changed, older))
     assert await read_config(lab) == theirs
 
 
@@ -139,4 +139,4 @@ async def test_a_pd_that_does_not_name_its_store_gets_the_warning(bed: SimBed, h
     injection = await hand.inject_or_fail("disk-slow", "tikv1", 600, kilobytes=64)
     await bed.wait_until(is_held, "the eviction", 60)
     (result,) = await hand.actor.revert_injections([injection.id])
-    assert "PD found tikv1 slow and probably keeps all leaders away" in result.remains
+    assert "PD marked tikv1 as slow and probably keeps its leaders evicted" in result.remains

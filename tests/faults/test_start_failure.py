@@ -29,7 +29,7 @@ note: run with `RUST_BACKTRACE=1` environment variable to display a backtrace
         (format_entry("FATAL", "of the old lab") + WELCOME + format_entry("FATAL", "port taken"), "", "port taken"),
         ("", "error: unknown option --x\n\nUSAGE:\nFor more information try --help\n", "unknown option --x"),
         (format_entry("ERROR", "no space") + format_entry("INFO", "failed to greet"), NOTICE, '["no space"]'),
-        ("", NOTICE, "it said nothing"),
+        ("", NOTICE, "no output"),
     ],
     ids=range(7),
 )

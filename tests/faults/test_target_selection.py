@@ -56,7 +56,7 @@ def test_selector_forms_choose_their_targets(selector: str, services: list[str])
 
 
 def test_unknown_name_in_a_list_is_named() -> None:
-    with pytest.raises(SelectorError, match=r"'tikv9' selects nothing; this fault can target tikv0, tikv1, tikv2"):
+    with pytest.raises(SelectorError, match=r"'tikv9' matches no target; this fault can target tikv0, tikv1, tikv2"):
         choose_targets("tikv0,tikv9")
 
 
@@ -80,7 +80,7 @@ def test_region_selectors_choose_its_stores() -> None:
     assert choose_targets("store-of-region:7", region_holders=where) == ["tikv2"]
     assert choose_targets("stores-of-region:7", region_holders=where) == ["tikv0", "tikv2"]
     assert choose_targets("store-of-region:7", region_holders=(["tikv0"], None)) == [], "no leader, no target"
-    with pytest.raises(SelectorError, match="by its number"):
+    with pytest.raises(SelectorError, match="expected a region ID"):
         parse_region("store-of-region:x")
 
 
@@ -143,18 +143,18 @@ def test_host_selector_chooses_its_components() -> None:
     assert choose_targets("host:a", tuple(Role), boxes=boxes) == ["pd0", "tikv0"]
     assert choose_targets("host:b", boxes=boxes) == ["tikv1", "tikv2"]
     assert choose_targets("host:any", boxes=boxes) in (["tikv0"], ["tikv1", "tikv2"])
-    with pytest.raises(SelectorError, match="there is no such host"):
+    with pytest.raises(SelectorError, match="no such host"):
         choose_targets("host:c", boxes=boxes)
-    with pytest.raises(SelectorError, match="a single engine"):
+    with pytest.raises(SelectorError, match="a single Docker engine"):
         choose_targets("host:a")
 
 
 def test_zone_selector_chooses_its_components() -> None:
     boxes = [replace(c, zone="a" if c.service in ("pd0", "tikv0") else "b") for c in ALL_CONTAINERS]
     assert choose_targets("zone:a", tuple(Role), boxes=boxes) == ["pd0", "tikv0"]
-    with pytest.raises(SelectorError, match="there is no such zone"):
+    with pytest.raises(SelectorError, match="no such zone"):
         choose_targets("zone:c", boxes=boxes)
-    with pytest.raises(SelectorError, match="are not known"):
+    with pytest.raises(SelectorError, match="zones are unknown"):
         choose_targets("zone:a")
 
 

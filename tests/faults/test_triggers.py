@@ -197,7 +197,7 @@ async def test_a_store_that_has_taken_the_address_stays(bed: SimBed, hand: Hand,
     await remove_helper(hand.actor.lab, row)  # the sweep
     (result,) = await hand.actor.revert_injections([injection.id])
     assert result.outcome is Outcome.COMPLETE, result.detail
-    assert "store 9001 at its address stays" in result.verified[-1]
+    assert "store 9001 at the same address was kept" in result.verified[-1]
     assert bed.server.call(list_states) == [StoreState.UP] * 4
 
 
@@ -226,7 +226,7 @@ async def test_the_tombstone_of_another_store_is_never_removed(bed: SimBed, hand
     bed.server.call(lambda world: world.pd.stores.metas.update({99: buried}))
     refusal = await hand.inject("scale-out", "tikv1")
     assert isinstance(refusal, Refusal)
-    assert "it has that of store 99" in refusal.reason
+    assert "has one for store 99" in refusal.reason
 
 
 # -- all three -------------------------------------------------------------------------------------------------------

@@ -127,7 +127,7 @@ async def test_the_kill_switch_names_the_engine_that_does_not_answer(hosts: TwoH
     assert results["tikv0"].outcome is Outcome.COMPLETE
     assert results["tikv1"].outcome is Outcome.FAILED
     assert "b: " in results["tikv1"].detail
-    assert "does not end by itself" in results["tikv1"].detail
+    assert "does not expire automatically" in results["tikv1"].detail
     assert (hosts.read_status("tikv0"), hosts.read_status("tikv1")) == ("running", "paused")
     await hosts.door.open()
 
@@ -145,7 +145,7 @@ async def test_a_host_is_a_target(hosts: TwoHosts, session: Session) -> None:
     assert hosts.read_status("tikv1") == hosts.read_status("pd1") == "paused"
     unknown = await session.operations.inject(InjectionRequest("pause", "host:c"))
     assert isinstance(unknown, Refusal)
-    assert unknown.reason == "host:c: there is no such host (there are: a, b)"
+    assert unknown.reason == "host:c: no such host (available: a, b)"
 
 
 async def test_a_cut_leaves_out_no_peer_on_another_host(hosts: TwoHosts) -> None:
@@ -167,5 +167,5 @@ async def test_status_names_an_engine_that_is_frozen(hosts: TwoHosts) -> None:
     )
     output = (await process.communicate())[0].decode()
     hosts.door.let_go()
-    assert "the engine of b did not answer" in output
+    assert "the engine on b did not respond" in output
     assert "None" not in output

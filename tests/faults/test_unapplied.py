@@ -107,7 +107,7 @@ async def test_injection_without_an_undo_needs_a_manual_revert(bed: Bed, lab: Do
     (damaged,) = await hand.actor.journal.list_live()
     result = await revert_procedure.revert_one(lab, hand.actor.journal, damaged)
     assert result.outcome is Outcome.FAILED
-    assert "revert it by hand" in result.detail
+    assert "revert it manually" in result.detail
     assert [i.id for i in await hand.actor.journal.list_live()] == [done.id]
     await hand.actor.revert_injections([done.id])
 

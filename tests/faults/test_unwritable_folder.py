@@ -36,12 +36,12 @@ async def test_faults_are_reverted_with_an_unwritable_folder(
     assert [i.id for i in await list_injections(everything=False)] == [done.id]
     reverted = await revert_labs(None)
     assert [r.outcome for r in reverted.results] == [Outcome.COMPLETE]
-    assert any("the journal cannot be written" in why for why in reverted.write_errors)
+    assert any("failed to write the journal" in why for why in reverted.write_errors)
     assert not (await bed.inspect("tikv1"))["State"]["Paused"]
     await bed.run_docker("pause", bed.name("tikv1"))
     session = await sessions(home=home)
     assert session.view().journal, "on screen, in the header"
-    assert any("the journal cannot be written" in e.text for e in session.timeline.events)
+    assert any("failed to write the journal" in e.text for e in session.timeline.events)
     assert not (await bed.inspect("tikv1"))["State"]["Paused"], "its start puts back what the journal has"
     refused = await session.operations.inject(InjectionRequest("pause", "tikv2"))
     assert isinstance(refused, Refusal)

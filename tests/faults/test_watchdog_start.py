@@ -48,7 +48,7 @@ async def test_failing_watchdog_is_an_error_at_once(tmp_path: Path, monkeypatch:
     db = await Database.open(tmp_path / "console.db")
     failing = [sys.executable, "-c", "raise SystemExit(3)"]
     monkeypatch.setattr(watchdog, "spawn_watchdog", lambda *_: subprocess.Popen(failing))
-    with pytest.raises(OSError, match=r"the watchdog ended with code 3; see .*watchdog\.log"):
+    with pytest.raises(OSError, match=r"the watchdog exited with code 3; see .*watchdog\.log"):
         await _ensure_running(db)
     await db.close()
 
