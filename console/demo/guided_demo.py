@@ -499,7 +499,7 @@ class GuidedDemo:
             self._stage.show_caption(captions.summarize_demo(outcome, self._session.consistency.state))
             for milestone, seconds in captions.list_milestones(timer):
                 name = name_vantage(milestone, self._session.view().cluster)
-                self._stage.print_line(f"{name:>12}  {'-' if seconds is None else f'{seconds - timer.zero:.1f} s'}")
+                self._stage.print_line(f"{name:>12}  {'-' if seconds is None else f'{seconds - timer.zero:.1f}s'}")
         if self._check.summary:
             self._stage.print_line(self._check.summary)
         if run is not None and run.score is not None:

@@ -55,12 +55,12 @@ DEFAULTS_BY_ACT = {
     ChapterAct.HEALTH: ActDefaults(
         ChapterFocus.TOPOLOGY,
         "Health",
-        "Each region is replicated across several stores. A star marks its leader.",
+        "Each region is replicated across several stores, and a star marks its leader.",
     ),
     ChapterAct.LOAD: ActDefaults(
         ChapterFocus.THROUGHPUT,
         "Load",
-        "Clients read and write continuously. The chart shows their throughput.",
+        "Clients read and write continuously, and the chart shows their throughput.",
     ),
     ChapterAct.INJECT: ActDefaults(ChapterFocus.TOPOLOGY, "Fault", "The console injects a fault."),
     ChapterAct.REGIONS: ActDefaults(

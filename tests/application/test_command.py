@@ -53,18 +53,18 @@ def run_console(*words: str) -> subprocess.CompletedProcess[str]:
 @pytest.mark.parametrize(
     ("words", "message"),
     [
-        ("app test", "give --url URL or --check COMMAND"),
+        ("app test", "pass --url URL or --check COMMAND"),
         ("app test -- shop", "--url is missing"),
         (f"app test --url {URL} --check true", "one probe"),
         ("app test --url 127.0.0.1:8080", "must begin with http://"),
         ("app test --check 'a", "--check: No closing quotation"),
-        (f"app test --url {URL}", "name its cluster"),
+        (f"app test --url {URL}", "specify its cluster"),
         (f"app test --url {URL} --only store-kil -- shop", "did you mean 'store-kill'"),
-        (f"app test --url {URL} --sim --docker -- shop", "no other cluster can be named"),
+        (f"app test --url {URL} --sim --docker -- shop", "cannot specify a cluster"),
         (f"app test --url {URL} --sim --speed 5", "cannot keep up"),
         ("app test --url sim:stuck --live", "only on the simulated cluster"),
-        ("demo app --project lab", "name your own with --url"),
-        (f"demo --record a.cast --url {URL}", "no real application"),
+        ("demo app --project lab", "specify your app with --url"),
+        (f"demo --record a.cast --url {URL}", "does not support a real app"),
     ],
 )
 def test_a_wrong_command_line_gets_one_line(capsys: pytest.CaptureFixture[str], words: str, message: str) -> None:
@@ -103,7 +103,7 @@ def test_a_program_that_never_becomes_ready_is_quoted_and_nothing_is_injected() 
     result = run_console("app", "test", "--sim", "--url", URL, "--", "sh", "-c", "echo no database; exit 4")
     assert result.returncode == 6
     assert "  | no database" in result.stderr
-    assert "not ready: its process has ended with exit code 4; nothing was injected" in result.stderr
+    assert "not ready: it exited with exit code 4; nothing was injected" in result.stderr
 
 
 @pytest.mark.thorough
@@ -114,7 +114,7 @@ def test_a_crash_is_found_with_its_output_and_a_control(tmp_path: Path) -> None:
         result = run_console("app", "test", *options, *shop)
     assert result.returncode == 1, result.stderr
     (row,) = json.loads(result.stdout)["faults"]
-    assert (row["verdict"], row["reason"]) == ("crashed", "its process ended with exit code 7")
+    assert (row["verdict"], row["reason"]) == ("crashed", "the app exited with exit code 7")
     assert row["panics"] == row["output"][-1:] == ["panic: the leader has changed, token=[redacted]"]
-    assert row["control"].startswith("a new process works at once")
+    assert row["control"].startswith("a restarted process works within")
     assert ET.parse(tmp_path / "junit.xml").find("testsuite[@name='pd-leader-transfer']//failure") is not None

@@ -88,6 +88,6 @@ def test_a_hang_is_measured_to_a_second_and_a_half_with_few_probes_open(began: f
     application, cluster = run_in_virtual_time(probe_hanging(began, began + seconds))
     (stall,) = list_stalls(cluster.application)
     assert seconds <= stall.seconds <= seconds + 1.5
-    assert cluster.application.error == "no answer within 10 s"
+    assert cluster.application.error == "timed out after 10s"
     assert application.most_open <= 11
     assert all(later - earlier > 0.99 for earlier, later in zip(application.sent, application.sent[4:], strict=False))

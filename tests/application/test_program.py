@@ -91,7 +91,7 @@ async def test_a_program_runs_as_the_user_who_called_sudo(monkeypatch: pytest.Mo
 @pytest.mark.parametrize(("own_uid", "caller"), [(1001, "1000"), (0, "4000000123"), (0, "me")])
 def test_rights_that_cannot_be_given_up_are_refused(monkeypatch: pytest.MonkeyPatch, own_uid: int, caller: str) -> None:
     monkeypatch.setattr(os, "geteuid", lambda: own_uid)
-    with pytest.raises(ProgramError, match="start the application yourself"):
+    with pytest.raises(ProgramError, match="start the app manually"):
         choose_user({"SUDO_UID": caller})
 
 

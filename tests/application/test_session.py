@@ -42,7 +42,7 @@ def test_a_sound_application_survives_and_its_store_is_hit(tmp_path: Path) -> No
     store, leader, restart = run_in_virtual_time(play_faults(tmp_path, "sim:healthy", *names))
     assert [trial.verdict for trial in (store, leader, restart)] == ["survived", "survived", "not played"]
     assert store.longest_stall_s > 5 < leader.longest_stall_s
-    assert (restart.reason, restart.exit_code) == ("it needs a scratch lab", 0)
+    assert (restart.reason, restart.exit_code) == ("requires a scratch lab", 0)
 
 
 def test_a_stuck_application_serves_only_after_the_revert(tmp_path: Path) -> None:
@@ -64,7 +64,7 @@ def test_a_new_process_is_the_control_and_the_next_fault_begins_clean(
     monkeypatch.setattr(SimulatedApplication, "probe", fail_for_good)
     first, second = run_in_virtual_time(play_faults(tmp_path, "sim:healthy", "store-kill", "pd-leader-kill"))
     assert (first.verdict, first.error) == (Survival.NEVER, "the region has no leader")
-    assert first.control.startswith("a new process works at once")
+    assert first.control.startswith("a restarted process works within")
     assert second.stalls[0].began < 2 < second.cluster_back_s
 
 
@@ -74,7 +74,7 @@ def test_nothing_is_injected_while_the_application_was_never_ready(monkeypatch: 
 
     async def inject() -> str:
         async with open_virtual_session(1, application=ApplicationSettings("sim:healthy")) as session:
-            with pytest.raises(NotReadyError, match=r"no probe has passed within 60 s \(HTTP 503\)"):
+            with pytest.raises(NotReadyError, match=r"no probe passed within 60s \(HTTP 503\)"):
                 await session.application.wait_until_ready()
             return (await session.operations.inject(InjectionRequest("kill", "tikv0"))).code
 
@@ -85,20 +85,20 @@ def test_nothing_is_injected_while_the_application_was_never_ready(monkeypatch: 
 def test_the_demo_shows_the_application_on_the_map_in_the_state_and_on_the_card() -> None:
     played = play_demo(find_script("app"), 1)
     assert played.code == 0
-    sentence = "the cluster serves again, and the application has not for "
+    sentence = "the cluster has recovered, but the app is still down after "
     late = next(view for view in played.frames if build_cluster_status(view).state.summary.startswith(sentence))
     for size in ((80, 24), (120, 40), (160, 48)):
         text = asyncio.run(read_map(late, size))
         assert " application " in text
         assert "stuck for " in text
     last = played.frames[-1]
-    assert "application stalled" in ClosingCard(last).format_text()
+    assert "app stalled" in ClosingCard(last).format_text()
     lines = [
         event.text.partition(" for ")[0].partition(" after ")[0] for event in last.timeline if event.source == "app"
     ]
     assert lines == [
-        "the application is ready",
-        "the application stalls",
-        "the cluster serves again, and the application has not",
-        "the application serves again",
+        "app ready",
+        "app stalled",
+        "the cluster has recovered, but the app is still down",
+        "app recovered",
     ]

@@ -108,7 +108,7 @@ def test_the_return_of_a_restarted_cluster_lies_after_the_revert() -> None:
 def test_a_panic_is_quoted_although_the_application_lives_on() -> None:
     trial = evaluate_trial(PAUSE, fold_seconds(panics=["panic: a", "panic: a"]), INJECTED)
     assert (trial.verdict, trial.panics, trial.exit_code) == (Survival.SURVIVED, ("panic: a",), 0)
-    assert "printed a panic" in list_advice([trial])[0]
+    assert "the app panicked" in list_advice([trial])[0]
 
 
 def test_the_gravest_exit_code_wins_and_a_test_of_nothing_does_not_pass() -> None:
@@ -124,7 +124,7 @@ def test_the_gravest_exit_code_wins_and_a_test_of_nothing_does_not_pass() -> Non
 def test_the_application_is_called_late_only_while_the_cluster_is_known_to_serve() -> None:
     silent = range(21, 51)
     late = describe_lag(fold_seconds(50, no_timestamps=range(21, 35), silent=silent))
-    assert late == "the cluster serves again, and the application has not for 30 s"
+    assert late == "the cluster has recovered, but the app is still down after 30s"
     assert not describe_lag(fold_seconds(50, no_timestamps=range(21, 45), silent=silent))
     assert not describe_lag(fold_seconds(50, unread=range(1, 51), silent=silent))
     assert is_failing(fold_seconds(50, failing=silent).application)
@@ -135,7 +135,7 @@ def test_the_application_is_the_source_on_clients_beside_a_load_generator() -> N
     cluster = fold_seconds(50, silent=range(21, 33))
     assert fold(cluster, Observation(50, YCSB, "line", line)).workload == cluster.workload
     stats = build_client_stats(cluster, 20, None)
-    assert (stats.stalled_s, stats.summarize()) == (13, "application stalled 13 s")
+    assert (stats.stalled_s, stats.summarize()) == (13, "app stalled 13s")
 
 
 @pytest.mark.parametrize(

@@ -155,7 +155,7 @@ def _kill_store(console: WatchedProgram) -> None:
     console.send(b"inject kill store-with-most-leaders\r")
     console.read(3.0)
     console.send(b"\r")
-    console.wait_for_text("FAULT LIVE")
+    console.wait_for_text("FAULT ACTIVE")
 
 
 def _measure_keys(program: WatchedProgram, keys: list[bytes]) -> float | None:

@@ -102,10 +102,10 @@ def test_pd_lease_shows_tidb_liveness_without_a_platform() -> None:
     cluster = fold(Cluster(), _list_in_etcd(1, tidb0=True, tidb1=False, node=True))
     assert cluster.sql_servers["tidb0"].status_address == "tidb0:10080"
     assert [(h.name, h.well) for h in evaluate_components(cluster, Role.TIDB)] == [("node:4000", True), ("tidb0", True)]
-    assert list_notes(cluster) == ["PD remembers the SQL server tidb1, which no longer runs"]
+    assert list_notes(cluster) == ["PD still lists SQL server tidb1, which is not running"]
     cluster = fold(cluster, _list_in_etcd(2, tidb0=False, tidb1=False, node=True))
-    assert list_reasons(cluster, []) == ["tidb0 is lost: its lease in PD ended"]
-    assert list_reasons(fold(Cluster(), _list_in_etcd(1, tidb0=False)), []) == ["tidb0 is lost: its lease in PD ended"]
+    assert list_reasons(cluster, []) == ["tidb0 is down: its PD lease expired"]
+    assert list_reasons(fold(Cluster(), _list_in_etcd(1, tidb0=False)), []) == ["tidb0 is down: its PD lease expired"]
 
 
 def _scrape(cluster: Cluster, rounds: range, per_round: int | None) -> Cluster:

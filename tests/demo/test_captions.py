@@ -19,10 +19,10 @@ def build_timer(reverted: float | None = None, **lanes: float | None) -> Timer:
 
 def test_detection_caption_says_whether_pd_has_noticed() -> None:
     assert describe_detection(build_timer(pd=None)) == (
-        "The console saw the fault after 0.1 s, and PD, the cluster's own control plane, has not noticed yet."
+        "The console detected the fault in 0.1s; PD, the control plane, has not noticed yet."
     )
     assert describe_detection(build_timer()).endswith("has not noticed yet."), "a sign in its data is no notice"
-    assert describe_detection(replace(build_timer(), pd_noticed=29.0)).endswith("noticed it after 19.0 s.")
+    assert describe_detection(replace(build_timer(), pd_noticed=29.0)).endswith("control plane, took 19.0s.")
 
 
 def test_detection_caption_says_that_pd_cannot_notice_a_kind() -> None:
@@ -32,21 +32,21 @@ def test_detection_caption_says_that_pd_cannot_notice_a_kind() -> None:
 @pytest.mark.parametrize(
     ("check", "words"),
     [
-        (None, "the data was not checked"),
-        (CheckState("c"), "the check has no verdict"),
-        (CheckState("c", analysis=Analysis(Verdict.VALID)), "the check found no lost or wrong data"),
-        (CheckState("c", analysis=Analysis(Verdict.VIOLATED)), "the check found a violation"),
+        (None, "consistency not checked"),
+        (CheckState("c"), "consistency check inconclusive"),
+        (CheckState("c", analysis=Analysis(Verdict.VALID)), "no data lost or corrupted"),
+        (CheckState("c", analysis=Analysis(Verdict.VIOLATED)), "consistency violation found"),
         (
             CheckState("c", analysis=Analysis(Verdict.VIOLATED), was_stale=True),
-            "the check caught the stale reads that it had asked for",
+            "the check caught the deliberate stale reads",
         ),
     ],
 )
 def test_the_last_caption_says_what_clients_and_data_suffered(check: CheckState | None, words: str) -> None:
     outcome = FaultOutcome(
-        "kill tikv1", 0.1, 19.0, "clients stalled 12 s", is_injected=True, is_in_force=False, began_before_session=False
+        "kill tikv1", 0.1, 19.0, "clients stalled 12s", is_injected=True, is_in_force=False, began_before_session=False
     )
-    assert summarize_demo(outcome, check) == f"The fault was seen in 0.1 s, clients stalled 12 s, and {words}."
+    assert summarize_demo(outcome, check) == f"Fault detected in 0.1s; clients stalled 12s; {words}."
 
 
 def test_changed_diagnosis_is_reported() -> None:

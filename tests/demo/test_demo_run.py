@@ -33,7 +33,7 @@ async def test_a_demo_is_kept_with_its_report(tmp_path: Path) -> None:
     assert (row.id, row.status, row.rollback, row.mode) == (run.id, "HYPOTHESIS_CONFIRMED", "COMPLETE", "SIMULATED")
     text = (Path(row.folder) / "report.md").read_text()
     assert "Demo: A store freezes" in text
-    assert "kind ✓ component ✓" in text
+    assert "type ✓ component ✓" in text
     assert "within the intended radius" in text
     assert "nothing was injected" not in text
     assert run.ended_wall - run.began_wall > 30, "the cluster's time"
@@ -48,6 +48,6 @@ async def test_a_program_plays_a_whole_demo() -> None:
     assert (run.status, run.rollback) == (Status.CONFIRMED, Outcome.COMPLETE)
     assert run.intended[0].startswith("tikv")
     assert run.deviated == run.intended
-    assert any("nothing was served for" in text for text in run.unexpected)
+    assert any("the longest full stall lasted" in text for text in run.unexpected)
     assert run.advice
     assert "the cluster has recovered" in lines

@@ -182,19 +182,19 @@ async def test_demo_runs_to_its_end(auto: bool) -> None:
     assert demo.deviations == []
     assert [number for number, line in lines if line == ""] == list(range(1, len(CHAPTERS) + 1))
     assert stage.injected == [("kill", "store-with-most-leaders")]
-    assert stage.reasons == ["the demo reverts it", "the demo has ended"]
+    assert stage.reasons == ["demo revert step", "the demo has ended"]
     said = [line for _, line in lines]
     for line in (
-        "1 of 1 stores are Up, pd0 leads PD",
+        "1 of 1 stores are Up, PD leader: pd0",
         "throughput is 100 ops/s",
-        "kill on tikv1 for at most 300 s",
-        "       pd  11.0 s",
-        "rules: kill of tikv1, 90 % sure",
-        "do: start it again",
-        "kill on tikv1: COMPLETE in 2.0 s",
+        "kill on tikv1 for up to 300s",
+        "       pd  11.0s",
+        "rules: kill on tikv1, 90% confidence",
+        "action: start it again",
+        "kill on tikv1: COMPLETE in 2.0s",
         "the cluster has recovered",
-        "    reverted  20.0 s",
-        "flight record: /records/x.jsonl",
+        "    reverted  20.0s",
+        "recording: /records/x.jsonl",
     ):
         assert line in said
 
@@ -218,7 +218,7 @@ async def test_partial_revert_sets_the_exit_code() -> None:
     stage = DemoSession(outcome=Outcome.PARTIAL)
     code, lines, _ = await play_demo(stage)
     assert code == 4
-    assert (8, "kill on tikv1: PARTIAL in 2.0 s") in lines
+    assert (8, "kill on tikv1: PARTIAL in 2.0s") in lines
 
 
 def stop_at(stage: DemoSession, last: int) -> Callable[[int], Any]:
@@ -256,7 +256,7 @@ async def test_abandoned_wait_is_reported_and_is_no_failure() -> None:
     stage = DemoSession(lanes=(("docker", 10.2), ("probe", 10.4), ("pd", None), ("workload", 11.0)))
     code, lines, demo = await play_demo(stage)
     assert (code, demo.deviations) == (0, [])
-    assert demo.skipped == ["the demo went on after 0 s, before PD's own figures showed the fault"]
+    assert demo.skipped == ["the demo continued after 0s, before PD metrics detected the fault"]
     assert f"deviation: {demo.skipped[0]}" in [line for _, line in lines]
 
 
@@ -283,11 +283,11 @@ async def test_timeout_is_reported_and_the_demo_continues() -> None:
     stage.load_on = False
     code, lines, demo = await play_demo(stage)
     assert code == 0
-    assert demo.deviations == ["nothing was detected within 30 s", "the diagnosis failed: no answer"]
+    assert demo.deviations == ["nothing was detected within 30s", "the diagnosis failed: no answer"]
     said = [line for _, line in lines]
     assert "load is on" in said
     assert "       pd  not detected yet" in said
-    assert "deviation: nothing was detected within 30 s" in said
+    assert "deviation: nothing was detected within 30s" in said
 
 
 async def test_going_back_to_the_fault_reverts_it_first() -> None:
@@ -303,7 +303,7 @@ async def test_going_back_to_the_fault_reverts_it_first() -> None:
     code, lines, _ = await play_demo(stage, auto=False)
     assert code == 0
     assert [number for number, line in lines if line == ""] == [1, 2, 3, 4, 5, 4, 3, 4, 5, 6, 7, 8, 9]
-    assert stage.reasons == ["the presenter goes back", "the demo reverts it", "the demo has ended"]
+    assert stage.reasons == ["returning to the previous chapter", "demo revert step", "the demo has ended"]
     assert len(stage.injected) == 2
 
 
@@ -316,7 +316,7 @@ async def test_expected_refusal_does_not_end_the_demo() -> None:
     assert code == 0
     assert demo.deviations == []
     assert (5, "refused, as expected (QUORUM): that is the majority") in lines
-    assert "The guard refuses: that is the majority." in stage.captions
+    assert "Refused by the guard: that is the majority." in stage.captions
 
 
 async def test_caption_announces_no_event_early() -> None:
@@ -334,7 +334,7 @@ async def test_kill_switch_ends_the_demo() -> None:
     stage.on_wait = lambda number: stage.kill() if number == 4 else None
     code, _, demo = await play_demo(stage)
     assert code == 130
-    assert demo.deviations == ["the kill switch ended the demo; press A to arm the console again"]
+    assert demo.deviations == ["the kill switch ended the demo; press A to re-arm"]
     assert stage.live == []
 
 
@@ -351,8 +351,8 @@ async def test_fault_stays_hidden_until_the_audience_has_guessed() -> None:
     assert code == 0
     assert covered == [False, False, False, True, False, False, False]
     assert said == [
-        "there is no kind of fault called kil; kill?",
-        "there is no component called tikv; tikv1?",
+        "unknown fault type kil; kill?",
+        "unknown component tikv; tikv1?",
         ANSWER_FORM,
         "kill tikv1: recorded",
     ]
@@ -389,7 +389,7 @@ async def test_the_caption_says_that_space_starts_a_stopped_store(monkeypatch: p
     monkeypatch.setattr(GuidedDemo, "_is_healthy", lambda _: start.called)
     stage = DemoSession()
     await play_demo(stage, auto=False)
-    assert "The cluster is not whole: tikv1 does not run; space starts it." in stage.captions
+    assert "tikv1 is not running. Press space to start it." in stage.captions
 
 
 async def test_an_automatic_demo_names_the_command_for_a_stopped_store(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -27,7 +27,7 @@ EXPECTED_LINES = {
     "refused": "refused, as expected (QUORUM)",
     "rolling-restart": "rolling-restart on tikv0",
     "game-master": "hidden on hidden",
-    "app": "the cluster serves again, and the application has not for",
+    "app": "the cluster has recovered, but the app is still down after",
 }
 
 
@@ -54,12 +54,12 @@ def test_every_script_is_played() -> None:
 def test_the_demo_shows_the_race_with_pd_and_ends_on_the_card() -> None:
     frames = [view for view in play_demo(load_scripts()["store-kill"], seed=2).frames if view.chapter]
     captions = {view.chapter.caption for view in frames}
-    assert any(c.startswith("The console saw the fault") and c.endswith("has not noticed yet.") for c in captions)
-    assert any("noticed it after" in c for c in captions)
+    assert any(c.startswith("The console detected the fault") and c.endswith("has not noticed yet.") for c in captions)
+    assert any("control plane, took" in c for c in captions)
     assert all(c.endswith((".", "?")) and ". " not in c for c in captions), "one sentence each"
     assert all(view.cluster.consistency.is_running for view in frames if view.active)
     assert frames[-1].focus == "card"
-    assert frames[-1].chapter.caption.endswith("the check found no lost or wrong data.")
+    assert frames[-1].chapter.caption.endswith("no data lost or corrupted.")
 
 
 @pytest.mark.thorough
@@ -70,7 +70,7 @@ def test_game_master_fault_is_detected_and_timed(seed: int) -> None:
     lines = [line for _, _, line in played.lines]
     assert played.code == 0
     assert "the cluster has recovered" in lines
-    assert any(line.startswith("the diagnosis compared with the truth: kind ✓ component ✓") for line in lines), lines
+    assert any(line.startswith("diagnosis vs. injected fault: type ✓ component ✓") for line in lines), lines
     secret = next(v.timer for v in played.frames if v.timer and v.timer.title == "a hidden fault" and v.timer.diagnosed)
     assert any(at for _, at in secret.lanes)
 
@@ -79,9 +79,9 @@ def test_game_master_fault_is_detected_and_timed(seed: int) -> None:
 def test_self_ending_fault_has_ended_in_every_view() -> None:
     frames = play_demo(load_scripts()["rolling-restart"], seed=1).frames
     card = " ".join(ClosingCard(frames[-1]).format_text().split())
-    assert re.search(r"rolling-restart 3 servers \d+ s 0.0 s over before PD noticed", card), card
+    assert re.search(r"rolling-restart 3 servers \d+s 0.0s ended before PD noticed", card), card
     assert "checked throughout the fault" in card
-    assert not [event for event in frames[-1].timeline if "its fault lasts" in event.text]
+    assert not [event for event in frames[-1].timeline if "fault still active" in event.text]
     assert not [view for view in frames if UNSEEN in build_cluster_status(view).unhealthy_components.values()]
 
 
@@ -95,7 +95,7 @@ def test_scripts_use_only_existing_kinds() -> None:
     [
         ("title = 1", "title"),
         ('title = "x"\nchapter = []', "no chapter"),
-        ('title = "x"\nblast_radius = 0\n[[chapter]]\ndoes = "health"', "blast_radius is 0"),
+        ('title = "x"\nblast_radius = 0\n[[chapter]]\ndoes = "health"', "targets, got 0"),
         ('title = "x"\n[[chapters]]\ndoes = "health"', "did you mean 'chapter'"),
         ("title =", "Invalid value"),
     ],
@@ -118,10 +118,10 @@ def test_invalid_script_is_a_one_line_error(tmp_path: Path, text: str, why: str)
         ('caption = "x"', "it has no `does`"),
         ('does = "health"\nspoken = 1', "spoken"),
         ('does = "health"\nread_s = "long"', "read_s: Expected"),
-        ('does = "health"\nread_s = -1', "read_s is -1"),
-        ('does = "health"\nkind = "kill"', "kind needs a chapter that injects"),
+        ('does = "health"\nread_s = -1', "seconds, got -1"),
+        ('does = "health"\nkind = "kill"', "kind requires an inject chapter"),
         ('does = "detect"\nlanes = ["dokker"]', "did you mean 'docker'"),
-        ('does = "inject"', "needs a kind and a target"),
+        ('does = "inject"', "requires kind and target"),
         ('does = "inject"\nkind = "kil"\ntarget = "tikv1"', "did you mean 'kill'"),
         ('does = "inject"\nkind = "kill"\ntarget = "tikv1"\nrefused = "QUORAM"', "did you mean 'QUORUM'"),
         ('does = "inject"\nkind = "kill"\ntarget = "tikv1"\nparams = { delay = 1 }', "no parameter 'delay'"),

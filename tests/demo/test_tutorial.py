@@ -34,7 +34,7 @@ async def _finish_lesson() -> list[str]:
         await _wait_for_step(session, 1)
         await asyncio.sleep(10)  # time for the monitoring to begin
         await _inject(session, "pause")
-        await _wait_for_step(session, 1, "pause is injected, but kill is asked for")
+        await _wait_for_step(session, 1, "You injected pause, but this step needs kill")
         await asyncio.sleep(1)  # time for the engine to pause the container
         await session.operations.revert_all("", disarm=False)
         await asyncio.sleep(30)  # time for the cluster to recover

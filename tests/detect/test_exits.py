@@ -75,7 +75,7 @@ def test_exit_is_classified_by_its_status_and_log(name: str, code: int | None, h
     pipeline = end_server(name, code, **how)
     assert [diagnosed.diagnosis.fault for diagnosed in pipeline.diagnosed] == [fault]
     assert count_crashes(pipeline) == (fault == "crash")
-    assert ("none was seen" in format_card(pipeline)) == (fault != "crash")
+    assert ("none detected" in format_card(pipeline)) == (fault != "crash")
 
 
 def test_a_segmentation_fault_counts_although_a_fault_ordered_the_end() -> None:
@@ -86,7 +86,7 @@ def test_exit_without_a_status_is_not_surely_a_kill() -> None:
     pipeline = end_server("tikv1", None, reason=EndReason.SILENT)
     (diagnosed,) = pipeline.diagnosed
     assert [hypothesis.fault for hypothesis in diagnosed.diagnosis.hypotheses] == ["kill", "crash"]
-    assert diagnosed.diagnosis.narrative.startswith("tikv1 ended without a shutdown")
-    assert "not excluded: tikv1" in format_card(pipeline)
+    assert diagnosed.diagnosis.narrative.startswith("tikv1 exited abruptly")
+    assert "possible: tikv1" in format_card(pipeline)
     injected = Timer("kill tikv1", ENDED, injection="a", kind="kill", incident=diagnosed.incident.id)
-    assert "none beside the injected faults" in format_card(pipeline, injected)
+    assert "no unexpected crashes" in format_card(pipeline, injected)

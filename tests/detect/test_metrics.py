@@ -63,7 +63,7 @@ def test_slow_disk_finding_gives_the_write_latency() -> None:
     for cluster in (*(scrape_appends(5.0 * n, {}) for n in range(6)), scrape_appends(30, {"tikv1": 40})):
         run_detector(detector, ledger, cluster)
     finding = ledger.active[Vantage.PROBE, Symptom.DISK_WAITS, "tikv1"]
-    assert finding.text == "a write to tikv1's log takes 40 ms (normally 4 ms)"
+    assert finding.text == "tikv1's Raft log writes take 40ms (baseline 4ms)"
 
 
 def test_slow_commits_end_when_the_store_leads_nothing_any_more() -> None:

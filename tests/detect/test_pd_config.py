@@ -25,7 +25,7 @@ def list_limit_findings(*rates: float | None) -> list[str]:
 
 def test_lowered_store_limit_is_reported_with_its_old_value() -> None:
     (text,) = list_limit_findings(15, 0.1)
-    assert text == "tikv1's store limit was cut from 15 peers a minute to 0.1"
+    assert text == "tikv1's store limit was cut from 15 to 0.1 peers/min"
 
 
 @pytest.mark.parametrize(

@@ -16,7 +16,7 @@ from .test_model_client import build_kill_bundle
 
 @pytest.mark.parametrize("reason", ["max_tokens", "model_context_window_exceeded"])
 def test_an_answer_at_a_limit_names_the_limit(reason: str) -> None:
-    with pytest.raises(DiagnosisError, match="hit the limit"):
+    with pytest.raises(DiagnosisError, match="token limit"):
         check_complete(SimpleNamespace(stop_reason=reason))
 
 

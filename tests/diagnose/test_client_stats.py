@@ -25,7 +25,7 @@ from console.ui.widgets.header import build_header_parts, compose_header
 from console.util.structs import replace
 
 MAX_ERROR_S = 2.0
-CLAIMS = ("kept their speed", "keep their speed", "were slowed", "at worst", "Clients")
+CLAIMS = ("unaffected", "saw latency", "dropped to", "Clients")
 
 
 class UnheardClient:
@@ -111,20 +111,20 @@ CALM = {t: {} for t in range(1, 41)}
 @pytest.mark.parametrize(
     ("rounds", "message"),
     [
-        (CALM, "The console's own reads did not stall. Other clients were not measured."),
-        (CALM | build_stall(15, 15), "The console's own reads did not stall. Other clients were not measured."),
-        (CALM | build_stall(15, 26), "The console's own reads stalled for 12 s, in 3 of 9 sampled regions."),
+        (CALM, "Read probes did not stall. Other clients were not measured."),
+        (CALM | build_stall(15, 15), "Read probes did not stall. Other clients were not measured."),
+        (CALM | build_stall(15, 26), "Read probes stalled for 12s, in 3 of 9 sampled regions."),
         (
             CALM | build_stall(15, 18) | build_stall(25, 27),
-            "The console's own reads stalled for 4 s (7 s in all), in 3 of 9 sampled regions.",
+            "Read probes stalled for 4s (7s total), in 3 of 9 sampled regions.",
         ),
         (
             CALM | build_stall(15, 26) | {t: {"stalled": [1], "waited_s": t - 14} for t in range(23, 27)},
-            "The console's own reads stalled for 12 s, in 3 of 9 sampled regions (all of them for 8 s).",
+            "Read probes stalled for 12s, in 3 of 9 sampled regions (all of them for 8s).",
         ),
         (
             CALM | {t: {"served": [[1, 110.0]]} for t in range(15, 25)},
-            "The console's own reads took up to 110 ms (normally 2 ms). Other clients were not measured.",
+            "Read probes took up to 110ms (baseline 2ms). Other clients were not measured.",
         ),
         ({t: {} for t in CALM if not 15 <= t <= 25}, NOT_MEASURED),
         ({t: {"regions": 0} for t in CALM}, NOT_MEASURED),
@@ -143,8 +143,7 @@ def test_check_clients_count_while_no_other_client_reports() -> None:
         tick = {"began": t - 1, "ended": t, "tested": 100, "served": served, "served_s": served * 0.004}
         cluster = fold(cluster, Observation(t, CHECK, "state", {"run": "a", "phase": "recording", "ticks": [tick]}))
     assert (
-        describe_client_stats(build_client_stats(cluster, 18.0, 28.0), is_open=False)
-        == "The check's clients stalled for 6 s."
+        describe_client_stats(build_client_stats(cluster, 18.0, 28.0), is_open=False) == "Check clients stalled for 6s."
     )
     assert (cluster.workload.counted_by, cluster.workload.intervals[-1].mean_us) == ("check", pytest.approx(4000))
     assert fold(cluster, Observation(31, CHECK, "state", {"run": "a", "phase": "ended"})).workload.finished

@@ -28,7 +28,7 @@ def test_exclusive_hypotheses_carry_the_deciding_test() -> None:
     assert ambiguity is not None
     assert ambiguity.between == ("pause of tikv1", "partition of tikv1")
     assert ambiguity.probe == "port"
-    assert "accepts a connection" in ambiguity.test
+    assert "accepts connections" in ambiguity.test
 
 
 @pytest.mark.parametrize(

@@ -91,7 +91,7 @@ async def test_reading_is_limited_only_by_the_whole_deadline(server: Server) -> 
     server[0].behaviour.read_s = 3
     assert isinstance((await collect_chunks(create_client(server[1], silence=2)))[-1], DiagnosisAnswer)
     _, line = await collect_failure(create_client(server[1], timeout=0.2))
-    assert "within 0.2 s; raise diagnose.timeout" in line
+    assert "timed out after 0.2s; raise diagnose.timeout" in line
 
 
 @pytest.mark.parametrize(
@@ -100,10 +100,10 @@ async def test_reading_is_limited_only_by_the_whole_deadline(server: Server) -> 
         ("400", "exceeds the available context size"),
         ("401", "ANTHROPIC_API_KEY"),
         ("404", "model 'local-model' not found; check diagnose.model"),
-        ("error", "in the middle of the answer: Overloaded"),
-        ("max-tokens", "limit of"),
+        ("error", "mid-response: Overloaded"),
+        ("max-tokens", "token limit"),
         ("cut", "ended early"),
-        ("reset", "connection was lost"),
+        ("reset", "connection lost"),
         ("text", "does not match the schema"),
         ("stall", "raise diagnose.silence"),
     ],

@@ -238,6 +238,4 @@ async def test_endless_response_is_cut_off(
         async for _ in model.stream_diagnosis(KILL_BUNDLE, FAULTS):
             pass
     await model.close()
-    assert re.search(
-        r"answer is too long|connection was lost during the answer|status 500|cannot be reached", str(failed.value)
-    )
+    assert re.search(r"response is too long|connection lost mid-response|status 500|is unreachable", str(failed.value))

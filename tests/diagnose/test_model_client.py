@@ -113,11 +113,11 @@ async def test_thinking_shows_before_the_first_word(endpoint: ScriptedEndpoint) 
 @pytest.mark.parametrize(
     ("scenario", "said", "keeps"),
     [
-        ("error", "overloaded_error, in the middle", True),
+        ("error", "overloaded_error mid-response", True),
         ("refusal", "declined", False),
-        ("max-tokens", "limit of", True),
-        ("cut", "the answer ended early", True),
-        ("reset", "the connection was lost during the answer", True),
+        ("max-tokens", "token limit", True),
+        ("cut", "the response ended early", True),
+        ("reset", "connection lost mid-response", True),
         ("401", "ANTHROPIC_API_KEY", False),
         ("429", "rate limited (429): This request would exceed", False),
         ("500", "api_error, status 500", False),
@@ -136,7 +136,7 @@ async def test_each_failure_has_its_own_line_and_keeps_the_partial_text(
 
 
 @pytest.mark.parametrize(
-    ("scenario", "said"), [("stall", "no data for"), ("hang", "not finished"), ("pings", "not finished")]
+    ("scenario", "said"), [("stall", "no data for"), ("hang", "response timed out"), ("pings", "response timed out")]
 )
 async def test_silent_model_times_out(endpoint: ScriptedEndpoint, scenario: str, said: str) -> None:
     endpoint.queue_scenarios([scenario])
@@ -154,7 +154,7 @@ async def test_unreachable_model_is_reported_with_its_url(
 ) -> None:
     monkeypatch.setenv("ANTHROPIC_API_KEY", API_KEY)
     _, line = await collect_failure(ModelClient(ModelSettings(base_url=url, is_local=is_local)))
-    assert f"cannot be reached at {url}" in line
+    assert f"is unreachable at {url}" in line
 
 
 @pytest.mark.thorough
@@ -320,4 +320,4 @@ async def test_socks_proxy_is_used(endpoint: ScriptedEndpoint, monkeypatch: pyte
         monkeypatch.setenv("all_proxy", f"socks5://127.0.0.1:{proxy.sockets[0].getsockname()[1]}")
         _, line = await collect_failure(create_diagnostician(endpoint))
     assert greetings == [b"\5\1\0"]
-    assert "cannot be reached" in line
+    assert "is unreachable" in line

@@ -74,7 +74,7 @@ def format_case(act: str, target: str) -> str:
 def format_unstaged() -> str:
     """Return the first sentences of the kinds that the simulator does not stage, or tells by another word."""
     reported = {diagnosis.fault for case in CASES for diagnosis in tell_fault(*case)}
-    words = {"c": "tikv1", "has": "has", "was": "was", "age": "28 s", "lasted": "28 s"}
+    words = {"c": "tikv1", "has": "has", "was": "was", "age": "28s", "lasted": "28s"}
     return "\n".join(
         format_text(
             f"{s.fault}, from its table", *(t.format(**words) for t in (s.during, s.after, f"Action: {s.action}"))
@@ -99,15 +99,15 @@ def test_narrative_is_short_during_and_after_the_fault(act: str, target: str) ->
     assert (after.fault, after.is_over) == (during.fault, True)
     for diagnosis in (during, after):
         assert len(diagnosis.narrative.partition(". ")[0].split()) <= MAX_FIRST_WORDS
-        assert not re.search(r"[:;{}]|\d\.\d+ s\b", diagnosis.narrative), "no colon, and whole seconds"
+        assert not re.search(r"[:;{}]|\d\.\d+s\b", diagnosis.narrative), "no colon, and whole seconds"
         assert not re.search(r"\b[A-Z_]{5,}\b", " ".join(diagnosis.commands)), "no blanks"
-        assert not (target.startswith("pd-") and re.search(r"[Ii]ts \d* ?leader|leads no region", diagnosis.narrative))
+        assert not (target.startswith("pd-") and re.search(r"[Ii]ts \d* ?leader|has no leaders", diagnosis.narrative))
 
 
 @pytest.mark.parametrize("fault", load_signatures())
 def test_every_first_sentence_is_short_with_three_names(fault: str) -> None:
     signature = load_signatures()[fault]
-    words = {"c": "a, b and c", "has": "have", "was": "were", "age": "28 s", "lasted": "28 s"}
+    words = {"c": "a, b and c", "has": "have", "was": "were", "age": "28s", "lasted": "28s"}
     for adapted in (signature, *(signature.adapt_to([clue]) for clue in signature.when)):
         for template in (adapted.during, adapted.after):
             message = re.sub(r": \{crash_log\}\..*", ".", template).format(**words)  # those are the server's own

@@ -137,5 +137,5 @@ def test_ground_truth_is_reported_only_on_request() -> None:
 def test_narrative_lists_the_symptoms_if_no_signature_fits() -> None:
     incident = evaluate_flight("cpu_quota_leader", blind=True)["incidents"][0]
     assert incident["confidence"] < 0.5
-    assert "of their usual" in incident["narrative"]
+    assert "ops/s (baseline " in incident["narrative"]
     assert incident["component"] == "cluster"

@@ -28,25 +28,25 @@ def test_a_present_stall_is_told_apart_from_the_reads() -> None:
     cluster = fold_rounds(build_rounds(20, range(15, 21)))
     stats = build_client_stats(cluster, 10.0, None)
     assert (measure_present_timestamp_stall(cluster), measure_present_stall(cluster), stats.stalled_s) == (6, 0, 0)
-    assert stats.summarize(is_final=False) == "no transaction could begin for 6 s or more, own reads did not stall"
+    assert stats.summarize(is_final=False) == "transactions blocked for 6s or more, read probes did not stall"
     words = describe_client_stats(stats, is_open=True)
-    assert words.startswith("No transaction can begin")
-    assert "PD has given no timestamp for 6 s. The console's own reads are served." in words
+    assert words.startswith("TSO is unavailable")
+    assert "transactions have been blocked for 6s. Read probes are succeeding." in words
 
 
 def test_past_stalls_of_timestamps_and_reads_have_their_own_lengths() -> None:
     rounds = build_rounds(40, range(15, 29))
     rounds |= {t: rounds[t] | fields for t, fields in build_stall(20, 23).items()}
     stats = build_client_stats(fold_rounds(rounds), 10.0, 35.0)
-    assert stats.summarize() == "no transaction could begin for 14 s, own reads stalled 4 s"
+    assert stats.summarize() == "transactions blocked for 14s, read probes stalled 4s"
     words = describe_client_stats(stats, is_open=False)
-    assert words.startswith("No transaction could begin for 14 s")
-    assert "PD gave no timestamp. The console's own reads stalled for 4 s" in words
+    assert words.startswith("TSO was unavailable, blocking transactions for 14s")
+    assert "for 14s. Read probes stalled for 4s" in words
 
 
 def test_one_slow_timestamp_is_no_stall() -> None:
     stats = build_client_stats(fold_rounds(build_rounds(40, range(15, 16))), 10.0, 35.0)
-    assert stats.summarize() == "own reads did not stall"
+    assert stats.summarize() == "read probes did not stall"
 
 
 def test_a_round_without_the_figure_measures_no_timestamps() -> None:
@@ -68,7 +68,7 @@ def test_the_timeline_does_not_end_a_stall_that_is_no_longer_measured() -> None:
     timeline = Timeline()
     for t in rounds:
         timeline.observe(Observation(t, READER, "round", {}), fold_rounds({n: rounds[n] for n in range(1, t + 1)}))
-    assert [event.text for event in timeline.events] == ["no transaction can begin"]
+    assert [event.text for event in timeline.events] == ["transactions blocked"]
 
 
 @pytest.mark.thorough
@@ -77,10 +77,10 @@ async def test_a_frozen_pd_leader_stalls_transactions_and_no_raw_client() -> Non
     views = await asyncio.to_thread(play, f"pause {leader}", 20, "revert", 8)
     stalled_view = next(view for view in views if measure_present_timestamp_stall(view.cluster) == 6)
     status = build_cluster_status(stalled_view)
-    assert (status.state.summary, status.client_state) == ("no transaction can begin for 6 s", None)
-    assert "clients: no transaction can begin for 6 s" in await read_map(stalled_view, (80, 24))
-    assert "clients: served · no transaction can begin for 6 s" in await read_map(stalled_view, (120, 40))
+    assert (status.state.summary, status.client_state) == ("transactions blocked 6s", None)
+    assert "clients: transactions blocked 6s" in await read_map(stalled_view, (80, 24))
+    assert "clients: served · transactions blocked 6s" in await read_map(stalled_view, (120, 40))
     begin, end = (event.text for event in views[-1].timeline if event.source == "clients")
-    assert begin == "no transaction can begin"
-    length = end.removeprefix("transactions can begin again after ")
-    assert f"no transaction could begin for {length}" in ClosingCard(views[-1]).format_text()
+    assert begin == "transactions blocked"
+    length = end.removeprefix("transactions resumed after ")
+    assert f"transactions blocked for {length}" in ClosingCard(views[-1]).format_text()

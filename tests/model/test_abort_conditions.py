@@ -53,7 +53,7 @@ def test_condition_survives_the_round_trip(text: str, shown: str) -> None:
     [
         ("", "expected METRIC"),
         ("errors = 5%", "expected METRIC"),
-        ("mood > 3", "no metric 'mood'"),
+        ("mood > 3", "unknown metric 'mood'"),
         ("errors > 5", "measured in %"),
         ("stores < 2 s", "measured in no unit"),
         ("errors > -5%", "expected METRIC"),
@@ -103,7 +103,7 @@ def test_unmeasurable_condition_does_not_trip(metric: str) -> None:
 
 
 def test_share_without_a_baseline_is_refused() -> None:
-    with pytest.raises(AbortError, match="no throughput to take a share of"):
+    with pytest.raises(AbortError, match="requires baseline throughput"):
         start_watch(["throughput < 30%"], Cluster())
     assert start_watch([], Cluster(), ["throughput < 30%"]).check_cluster(Cluster(t=9))[1] is None
 

@@ -61,20 +61,20 @@ def test_a_store_that_only_pd_can_see_is_evaluated_by_its_heartbeats(
 @pytest.mark.parametrize(
     ("cluster", "condition", "why"),
     [
-        (build_store_cluster(), Condition.WELL, "PD calls it Up"),
-        (build_store_cluster(SILENT_ONCE), Condition.WELL, "PD calls it Up"),
+        (build_store_cluster(), Condition.WELL, "PD reports it as Up"),
+        (build_store_cluster(SILENT_ONCE), Condition.WELL, "PD reports it as Up"),
         (build_store_cluster(SILENT_PROBE), Condition.LOST, "silent"),
         (build_store_cluster(REFUSED_PROBE), Condition.LOST, "refused"),
-        (build_store_cluster(state="Disconnected"), Condition.ILL, "PD calls it Disconnected"),
-        (build_store_cluster(state="Down"), Condition.ILL, "PD calls it Down"),
+        (build_store_cluster(state="Disconnected"), Condition.ILL, "PD reports it as Disconnected"),
+        (build_store_cluster(state="Down"), Condition.ILL, "PD reports it as Down"),
         (build_store_cluster(state="Offline"), Condition.LEAVING, "1 regions to move"),
         (build_store_cluster(SILENT_PROBE, state="Offline"), Condition.LOST, "silent"),
-        (build_store_cluster(state="Tombstone", container="exited"), Condition.REMOVED, "it has left the cluster"),
+        (build_store_cluster(state="Tombstone", container="exited"), Condition.REMOVED, "removed from the cluster"),
         (build_store_cluster(container="paused"), Condition.LOST, "its container is paused"),
         (build_store_cluster(container="exited"), Condition.LOST, "its container is exited"),
-        (build_store_cluster(state=None), Condition.UNKNOWN, "its port is ok, PD says nothing of it"),
-        (build_store_cluster(Probe(), None), Condition.UNKNOWN, "nothing was heard"),
-        (Cluster(), Condition.UNKNOWN, "nothing was heard"),
+        (build_store_cluster(state=None), Condition.UNKNOWN, "its port is ok, no status from PD"),
+        (build_store_cluster(Probe(), None), Condition.UNKNOWN, "no data received"),
+        (Cluster(), Condition.UNKNOWN, "no data received"),
     ],
 )
 def test_store_condition_has_its_reason(cluster: Cluster, condition: Condition, why: str) -> None:

@@ -13,7 +13,7 @@ from console.model.observation import Observation
 from console.util.structs import replace
 
 WELL = PdStore(1, "tikv0:20160", "Up", 1, 4, 12, 1, capacity="100GiB", available="50GiB")
-FULL = "TiKV refuses writes below its reserve, by default 5 GiB"
+FULL = "TiKV rejects writes below its reserve (default 5 GiB)"
 
 
 def build_cluster(pd: PdStore, **regions: int) -> Cluster:
@@ -24,14 +24,14 @@ def build_cluster(pd: PdStore, **regions: int) -> Cluster:
     ("pd", "regions", "said"),
     [
         (WELL, {}, []),
-        (replace(WELL, available="4.9GiB"), {}, [f"tikv0 has 4.9 GiB of its disk left; {FULL}"]),
-        (replace(WELL, available="0B"), {}, [f"tikv0 has no space left on its disk; {FULL}"]),
-        (replace(WELL, capacity="50GiB", available="4GiB"), {}, [f"tikv0 has 4 GiB of its disk left; {FULL}"]),
+        (replace(WELL, available="4.9GiB"), {}, [f"tikv0 has 4.9 GiB of disk space left; {FULL}"]),
+        (replace(WELL, available="0B"), {}, [f"tikv0 has no disk space left; {FULL}"]),
+        (replace(WELL, capacity="50GiB", available="4GiB"), {}, [f"tikv0 has 4 GiB of disk space left; {FULL}"]),
         (replace(WELL, capacity="9GiB", available="3GiB"), {}, []),  # a volume this small has a reserve of its own
         (replace(WELL, available="a lot"), {}, []),
-        (replace(WELL, slow_score=100), {}, ["PD calls tikv0 slow, by the worst score there is"]),
-        (WELL, {"miss-peer": 12, "pending-peer": 3}, ["12 of 12 regions lack a replica"]),
-        (WELL, {"down-peer": 1}, ["1 of 12 regions has a replica that does not answer"]),
+        (replace(WELL, slow_score=100), {}, ["PD reports the maximum slow score for tikv0"]),
+        (WELL, {"miss-peer": 12, "pending-peer": 3}, ["12 of 12 regions are missing a replica"]),
+        (WELL, {"down-peer": 1}, ["1 of 12 regions has a down peer"]),
         (replace(WELL, state="Down"), {"down-peer": 12}, []),  # the store is the problem, and its replicas follow
         (replace(WELL, state="Tombstone", available="0B", slow_score=100), {}, []),
     ],
@@ -50,7 +50,7 @@ def test_notes_leave_the_level_green() -> None:
     assert evaluate_level(cluster, ()) is Level.GREEN
     assert list_notes(cluster) == [
         "tikv0 is leaving: 12 regions to move",
-        "tikv0: the health check of its container fails",
+        "tikv0: container health check failing",
     ]
 
 
@@ -61,9 +61,13 @@ def test_every_level_but_green_has_its_reasons() -> None:
     refusing = Cluster(t=10, members={"pd0": Member("pd0")}, sources={"pd0": source})
     for cluster, level, said in (
         (build_cluster(WELL), Level.GREEN, []),
-        (build_cluster(down), Level.RED, ["more than half of the stores are lost", "tikv0 is lost: PD calls it Down"]),
-        (build_cluster(disconnected), Level.YELLOW, ["tikv0 is ill: PD calls it Disconnected"]),
-        (refusing, Level.BLIND, ["the state of the cluster is unknown: pd0: 403 forbidden"]),
+        (
+            build_cluster(down),
+            Level.RED,
+            ["more than half of the stores are down", "tikv0 is down: PD reports it as Down"],
+        ),
+        (build_cluster(disconnected), Level.YELLOW, ["tikv0 is unhealthy: PD reports it as Disconnected"]),
+        (refusing, Level.BLIND, ["cluster state unknown: pd0: 403 forbidden"]),
     ):
         assert evaluate_level(cluster, ()) is level
         assert list_reasons(cluster, ()) == said
@@ -81,7 +85,7 @@ def test_regions_without_a_leader_are_a_problem_unless_pd_is_still_learning() ->
     def count(t: float) -> Observation:
         return answer(t, "regions", {"count": 12, "leaders": {"1": 5, "2": 4}})
 
-    assert list_problems(count(1)) == ["PD knows no leader of 3 of 12 regions"]
+    assert list_problems(count(1)) == ["PD reports no leader for 3 of 12 regions"]
     election = [answer(t, "members", {"leader": leader}) for t, leader in ((0, "pd0"), (10, "pd1"))]
     assert list_problems(*election, count(20)) == []
     assert list_problems(*election, count(100))
@@ -100,9 +104,9 @@ def test_a_store_that_only_pd_shows_keeps_restarting() -> None:
 @pytest.mark.parametrize(
     ("image", "code", "problems", "notes"),
     [
-        ("pingcap/tidb:v8.5.7", 137, ["sql, the cluster's SQL server, has exited with code 137"], []),
+        ("pingcap/tidb:v8.5.7", 137, ["sql, the cluster's SQL server, exited with code 137"], []),
         ("pingcap/tidb:v8.5.7", 0, [], []),
-        ("grafana/grafana", 1, [], ["sql, in the same project, has exited with code 1"]),
+        ("grafana/grafana", 1, [], ["sql, in the same project, exited with code 1"]),
     ],
 )
 def test_another_container_that_died_is_named(image: str, code: int, problems: list[str], notes: list[str]) -> None:

@@ -22,14 +22,14 @@ def build_cluster(percents):
 @pytest.mark.parametrize(
     ("percents", "summary"),
     [
-        ([0] * 10 + [18, 0, 145, 23, 412, 510, 478], "clients stalled 14 s, longest gap 10 s"),
-        ([0] * 16 + [12, 62, 0, 0, 77, 227, 682], "clients stalled 20 s, longest gap 16 s"),
-        ([0] * 9 + [17, 2, 3, 25, 108, 0, 118, 727], "clients stalled 15 s, longest gap 9 s"),
-        ([0] * 4 + [182, 400, 333, 102, 88, 8] + [0] * 4 + [210, 483], "clients stalled 4 s"),
-        ([0] * 9 + [40, 35, 60, 0, 0, 0, 0, 0, 300], "clients stalled 17 s, longest gap 9 s"),
-        ([0, 0, 0] + [10] * 60 + [100], "clients stalled 3 s"),
-        ([0, 0] + [40] * 60 + [0, 0, 0, 100], "clients stalled 3 s"),
-        ([0, 20, 100, 100, 100], "clients slowed by 60 %"),
+        ([0] * 10 + [18, 0, 145, 23, 412, 510, 478], "clients stalled 14s, longest gap 10s"),
+        ([0] * 16 + [12, 62, 0, 0, 77, 227, 682], "clients stalled 20s, longest gap 16s"),
+        ([0] * 9 + [17, 2, 3, 25, 108, 0, 118, 727], "clients stalled 15s, longest gap 9s"),
+        ([0] * 4 + [182, 400, 333, 102, 88, 8] + [0] * 4 + [210, 483], "clients stalled 4s"),
+        ([0] * 9 + [40, 35, 60, 0, 0, 0, 0, 0, 300], "clients stalled 17s, longest gap 9s"),
+        ([0, 0, 0] + [10] * 60 + [100], "clients stalled 3s"),
+        ([0, 0] + [40] * 60 + [0, 0, 0, 100], "clients stalled 3s"),
+        ([0, 20, 100, 100, 100], "clients slowed by 60%"),
     ],
 )
 def test_an_outage_counts_from_its_first_second_to_its_last(percents, summary):
@@ -44,8 +44,8 @@ def test_the_count_goes_on_in_the_second_stretch():
     cluster = build_cluster([0] * 9 + [40, 135, 60, 0])
     stats = build_client_stats(cluster, len(CALM), None)
     assert build_throughput_series(cluster, ()).present_loss.stall.present_s == 13
-    assert describe_client_stats(stats, is_open=True) == "Clients have been stalled for 13 s."
-    assert stats.summarize(is_final=False) == "clients stalled 13 s or more, longest gap 9 s"
+    assert describe_client_stats(stats, is_open=True) == "Clients have been stalled for 13s."
+    assert stats.summarize(is_final=False) == "clients stalled 13s or more, longest gap 9s"
 
 
 @pytest.mark.parametrize(("served_rounds", "longest_s"), [(1, 10), (2, 11), (3, 5)])
@@ -62,4 +62,4 @@ def test_a_later_incident_does_not_inherit_the_stall_of_a_load_that_has_ended():
     )
     rounds = tuple(ReadRound(1.0, 3, waited_s=t - 50 if 50 < t <= 60 else 0, t=t) for t in range(1, 151))
     cluster = Cluster(t=150.0, workload=Workload(intervals=intervals, by_stores=True), reads=OwnReads(rounds))
-    assert build_client_stats(cluster, 85.0, 150.0).summarize() == "own reads did not stall"
+    assert build_client_stats(cluster, 85.0, 150.0).summarize() == "read probes did not stall"

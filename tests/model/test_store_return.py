@@ -14,10 +14,10 @@ from console.model.store_return import StoreSigns, find_missing_sign
     ("state", "running_since", "heard_at", "missing"),
     [
         ("Up", 100.0, 101.0, ""),
-        ("Up", 100.0, 92.0, "PD has not heard from it since its start"),
+        ("Up", 100.0, 92.0, "no heartbeat to PD since it started"),
         ("Up", None, 92.0, ""),
         ("Up", 100.0, None, ""),
-        ("Disconnected", 100.0, 101.0, "PD calls it Disconnected"),
+        ("Disconnected", 100.0, 101.0, "PD reports it as Disconnected"),
     ],
 )
 def test_up_counts_only_with_a_heartbeat_since_the_start(
@@ -35,5 +35,5 @@ def test_store_health_waits_for_a_new_heartbeat() -> None:
         health = evaluate_store(Cluster(instances={"tikv0": container}, stores={"tikv0": store}), "tikv0")
         return health.failing, health.why
 
-    assert evaluate(92.0) == (True, "PD has not heard from it since its start")
-    assert evaluate(101.0) == (False, "PD calls it Up")
+    assert evaluate(92.0) == (True, "no heartbeat to PD since it started")
+    assert evaluate(101.0) == (False, "PD reports it as Up")

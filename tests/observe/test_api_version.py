@@ -33,8 +33,8 @@ def test_api_version_is_negotiated(api: str, least: str | None, spoken: str) -> 
 @pytest.mark.parametrize(
     ("reported", "why"),
     [
-        ({}, "no Docker engine"),
-        ({"ApiVersion": "soon"}, "no Docker engine"),
+        ({}, "not a Docker engine"),
+        ({"ApiVersion": "soon"}, "not a Docker engine"),
         ({"ApiVersion": "1.30", "Version": "17.06"}, "17.06.*1.30.*1.40"),
     ],
 )

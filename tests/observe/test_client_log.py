@@ -49,7 +49,7 @@ async def test_log_failure_is_reported_once_and_the_next_container_is_read(monke
     async with asyncio.timeout(10):
         await reported.wait()
     reason = "its log driver is none (configured logging driver does not support reading)"
-    assert said == [(False, f"the client's log cannot be read: {reason}")]
+    assert said == [(False, f"failed to read the workload log: {reason}")]
     client = replace(client, id="second")
     async with asyncio.timeout(10):
         await seen.wait()

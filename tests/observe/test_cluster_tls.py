@@ -61,7 +61,7 @@ async def test_missing_ca_is_a_tls_error(pki: Path) -> None:
     async with serve_tls(pki) as port:
         answer = await probe.get(f"https://127.0.0.1:{port}", "/x", 3.0)
     assert answer["error"] == probe.BAD_TLS
-    assert "cannot be verified" in answer["msg"]
+    assert "verification failed" in answer["msg"]
 
 
 async def test_configured_server_name_is_verified(pki: Path) -> None:

@@ -11,7 +11,7 @@ RUNC_ERROR = (
     " error during container init: error setting rlimit type 7: operation not permitted: unknown"
 )
 LIMIT_ERROR = "error setting rlimit type 7: operation not permitted: unknown"
-LIMIT_ADVICE = "; the engine may not give so many open files: NOFILE=<its hard limit> chaos-console up"
+LIMIT_ADVICE = "; the open file limit may be too high for the engine: NOFILE=<its hard limit> chaos-console up"
 STORES = ("tikv0", "tikv1")
 OLD_OUTPUT = [  # docker-compose 1.29
     "Creating network lab_lab",

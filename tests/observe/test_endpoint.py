@@ -102,7 +102,7 @@ def test_several_engines_are_named_by_their_hosts(home: Path) -> None:
 @pytest.mark.parametrize(
     ("address", "why"),
     [
-        ("a=lab a=default", "two engines have the name a"),
+        ("a=lab a=default", "duplicate engine name a"),
         ("a=lab tcp://x:1", "must have the form"),
         ("a=none", "'none' does not"),
     ],

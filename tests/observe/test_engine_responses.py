@@ -14,7 +14,7 @@ from console.platforms.docker.engine.output_streams import FrameDecoder
 async def read_answer(status, body):
     async def answer(reader, writer):
         await reader.readuntil(b"\r\n\r\n")
-        writer.write(b"HTTP/1.1 %d X\r\nContent-Length: %d\r\n\r\n%s" % (status, len(body), body) if status else b"")
+        writer.write(b"HTTP/1.1%d X\r\nContent-Length: %d\r\n\r\n%s" % (status, len(body), body) if status else b"")
         writer.close()
 
     async with AsyncExitStack() as stack:
@@ -35,8 +35,8 @@ async def test_a_container_that_is_gone_has_no_sample():
     ("status", "body", "message"),
     [
         (500, b'{"message": "no cgroup"}', "stats abc: no cgroup"),
-        (200, b"<html>", "an unexpected answer"),
-        (200, b"7", "an unexpected answer"),
+        (200, b"<html>", "an unexpected response"),
+        (200, b"7", "an unexpected response"),
         (200, b"[" * 200 + b"]" * 200, "nested deeper"),
         (0, b"", "the engine closed the connection"),
     ],
@@ -63,5 +63,5 @@ def test_a_frame_above_the_limit_is_refused():
 
 @pytest.mark.parametrize("url", ["tcp://127.0.0.1", "tcp://127.0.0.1:x", "ftp://127.0.0.1:1", "ssh://", "tcp://[::1"])
 async def test_an_invalid_address_is_an_error_of_the_engine(url):
-    with pytest.raises(EngineError, match="the address of the engine is invalid"):
+    with pytest.raises(EngineError, match="invalid engine address"):
         await Engine(EngineEndpoint(url, "a test")).read_version()

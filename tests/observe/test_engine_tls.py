@@ -122,7 +122,7 @@ async def test_plain_engine_is_refused_where_tls_is_expected(
     choose_context(pki, tmp_path, server.sockets[0].getsockname()[1], monkeypatch)
     engine = Engine(find_endpoint())
     try:
-        with pytest.raises(EngineError, match="does not speak TLS"):
+        with pytest.raises(EngineError, match="does not support TLS"):
             await engine.read_version()
     finally:
         await engine.close()

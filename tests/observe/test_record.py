@@ -69,14 +69,14 @@ def test_a_record_is_bounded_and_keeps_its_newest_parts(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("content", "said"),
     [
-        (b"", "not a flight record"),
-        (b"hello\n", "not a flight record"),
+        (b"", "not a recording"),
+        (b"hello\n", "not a recording"),
         (b'{"flight_record": 2}\n{"t":1,"src":"a","kind":"b"}\n', "version 2"),
         (b'{"flight_record": 1, \n', "line 1"),
         (b"\x1f\x8b\x08\x00garbage", "compressed data"),
-        (b"\x00" * 100, "not a flight record"),
-        (b'{"t":"one","src":"a","kind":"b"}\n', "not a flight record"),
-        pytest.param(gzip.compress(b"\x00" * 9_000_000), "not a flight record", id="bomb"),
+        (b"\x00" * 100, "not a recording"),
+        (b'{"t":"one","src":"a","kind":"b"}\n', "not a recording"),
+        pytest.param(gzip.compress(b"\x00" * 9_000_000), "not a recording", id="bomb"),
         (b'{"t":1,"src":"a","kind":"b","data":' + b"[" * 60 + b"]" * 60 + b"}", "nested deeper"),
         (b'{"t":1,"src":"a","kind":"b","data":1e300}', "a number that exceeds 64 bits"),
         (b'{"t":1e9,"src":"a","kind":"b"}', "not a valid time"),
@@ -130,14 +130,14 @@ def test_damaged_compressed_record_is_read_up_to_the_damage(tmp_path: Path) -> N
     path.write_bytes(whole)
     record = read_record(path)
     assert len(record.observations) > 50
-    assert record.skipped[-1].endswith("the file is cut here")
+    assert record.skipped[-1].endswith("file truncated")
 
 
 @pytest.mark.parametrize(
     ("name", "value", "said"),
     [
-        ("RECORD_PART", Cap(2000), "a record of more than 2,000 bytes"),
-        ("RECORD_PART", Cap(10**6, 10), "a record of more than 10 lines"),
+        ("RECORD_PART", Cap(2000), "a recording of more than 2,000 bytes"),
+        ("RECORD_PART", Cap(10**6, 10), "a recording of more than 10 lines"),
         ("MAX_SOURCES", 5, "more than 5 sources"),
     ],
 )

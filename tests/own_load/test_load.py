@@ -82,7 +82,7 @@ def test_load_keeps_its_rate_and_mix_and_leaves_no_key(play: Play, workload: str
         assert list_counts(session) == pytest.approx([RATE] * 5, abs=2)
         assert sum(writes) / len(writes) == pytest.approx(share, rel=0.5)
         assert (session.view().load_on, session.view().cluster.workload.counted_by) == (True, "client")
-        assert await session.operations.toggle_load() == "load off: its records are removed"
+        assert await session.operations.toggle_load() == "load off: records deleted"
         assert (world.raw.committed, session.view().load_on) == ({}, None)
         assert not await session.resources.actor.db.fetch_rows("SELECT 1 FROM check_keys")
 
@@ -161,7 +161,7 @@ def test_a_second_client_adds_requests_that_are_not_in_its_figures(play: Play, k
 
 
 @pytest.mark.parametrize(
-    ("obstacle", "reason"), [("", "`:load raw`"), ("tidb", "a TiDB has registered"), ("label", "chaos-console.allow")]
+    ("obstacle", "reason"), [("", "`:load raw`"), ("tidb", "TiDB is registered"), ("label", "chaos-console.allow")]
 )
 def test_load_writes_nothing_without_consent(play: Play, obstacle: str, reason: str) -> None:
     async def scene(session: Session) -> None:
@@ -191,7 +191,7 @@ def test_load_uses_sql_beside_a_tidb(
 
         monkeypatch.setattr(lab, "list_instances", list_instances)
         lab.world.pd.registered[b"/topology/tidb/tidb0:4000/info"] = b"{}"
-        assert "through SQL" in await session.own_load.start(LoadRequest(rate=RATE))
+        assert "over SQL" in await session.own_load.start(LoadRequest(rate=RATE))
         await asyncio.sleep(2.5)
         assert list_counts(session) == pytest.approx([RATE] * 2, abs=2)
         assert lab.world.raw.committed == {}

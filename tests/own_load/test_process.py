@@ -95,7 +95,7 @@ async def test_client_faults_are_available_while_the_own_load_runs(monkeypatch: 
         session = await open_session(Options(address=ADDRESS, record=False))
         try:
             await session.start()
-            assert "start that with `y`" in (await session.operations.inject(pause)).reason
+            assert "press `y`" in (await session.operations.inject(pause)).reason
             assert "load on" in await session.operations.set_load(on=True, request=LoadRequest(rate=10, is_raw=True))
             assert await session.wait_until(is_offered, TIMEOUT_S)
             done = await session.operations.inject(pause)

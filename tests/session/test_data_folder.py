@@ -99,4 +99,4 @@ def test_doctor_says_where_others_may_write(capsys: pytest.CaptureFixture[str]) 
     for mode, said in ((0o700, False), (0o770, True), (0o703, True), (0o755, False)):
         get_state_dir().chmod(mode)
         run(["doctor", "--docker-host", "unix:///nowhere"])
-        assert ("others can write" in capsys.readouterr().out) == said, oct(mode)
+        assert ("writable by other users" in capsys.readouterr().out) == said, oct(mode)

@@ -294,14 +294,14 @@ def test_no_recovery_is_reported_while_the_fault_lasts() -> None:
     timeline = Timeline()
     timeline.take(Injected(10.0, 10.0, build_injection(), build_injection()))
     timeline.take(IncidentChanged(20.0, IncidentChange.UPDATED, build_incident(10.1, over=20.0).incident))
-    assert timeline.events[-1].text == "no sign at tikv1 for now, though its fault lasts"
+    assert timeline.events[-1].text == "no symptoms on tikv1; fault still active"
 
 
 @pytest.mark.parametrize(
     ("failure", "words"),
     [
-        ("pd1: ConnectError All connection attempts failed", "pd1: it refuses connections"),
-        ("pd0: 500 [PD:apiutil:ErrRedirect]redirect failed", "pd0: it cannot reach PD's leader"),
+        ("pd1: ConnectError All connection attempts failed", "pd1: connection refused"),
+        ("pd0: 500 [PD:apiutil:ErrRedirect]redirect failed", "pd0: PD leader unreachable"),
         ("the certificate has expired", "the certificate has expired"),
     ],
 )

@@ -70,7 +70,7 @@ async def test_named_cluster_never_falls_back(tmp_path, monkeypatch, socket_path
         closed_port.bind(("127.0.0.1", 0))
         if named_by == "TCP":
             use_context("tunnel", f"tcp://127.0.0.1:{closed_port.getsockname()[1]}")
-        with pytest.raises(OpenError, match=r"cannot be used|no project"):
+        with pytest.raises(OpenError, match=r"is unavailable|no project"):
             await open_session(Options(home=tmp_path, record=False, **options.get(named_by, {})))
 
 

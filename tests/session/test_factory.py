@@ -37,7 +37,7 @@ async def test_session_falls_back_to_simulation_without_an_engine(tmp_path: Path
     session = await open_session(build_options(tmp_path))
     try:
         assert session.resources.mode is Mode.SIMULATED
-        assert "no Docker engine runs here" in session.view().why_simulated
+        assert "no Docker engine found" in session.view().why_simulated
         assert any("using a simulated cluster: no Docker engine" in e.text for e in session.timeline.events)
     finally:
         await session.close("over")
@@ -45,7 +45,7 @@ async def test_session_falls_back_to_simulation_without_an_engine(tmp_path: Path
 
 @pytest.mark.usefixtures("nobody")
 async def test_command_that_needs_a_cluster_gets_no_simulation(tmp_path: Path) -> None:
-    with pytest.raises(OpenError, match=r"no Docker engine runs here.*use --sim for a simulated cluster") as refused:
+    with pytest.raises(OpenError, match=r"no Docker engine found.*use --sim for a simulated cluster") as refused:
         await open_session(build_options(tmp_path, simulate=False))
     assert refused.value.code is ExitCode.UNREACHABLE
 
@@ -72,7 +72,7 @@ async def test_named_engine_that_does_not_answer_is_an_error(
     if name == "DOCKER_HOST":
         monkeypatch.setenv(name, url)
     given = {"address": url} if name == "argument" else {}
-    with pytest.raises(OpenError, match=r"cannot be used: .*the engine socket does not exist") as refused:
+    with pytest.raises(OpenError, match=r"is unavailable: .*the engine socket does not exist") as refused:
         await open_session(build_options(tmp_path, **given))
     assert refused.value.code is ExitCode.UNREACHABLE
 
@@ -90,7 +90,7 @@ async def test_an_engine_that_answers_and_cannot_be_used_is_no_reason_to_simulat
         unnamed = type(where)(where.url, "default socket")
         monkeypatch.setattr(search, "find_endpoints", lambda address=None: (unnamed,))
         monkeypatch.setattr(search, "FIND_TIMEOUT_S", 0.5)
-        with pytest.raises(OpenError, match=r"default socket.*cannot be used: no answer within 0.5 s"):
+        with pytest.raises(OpenError, match=r"default socket.*is unavailable: no response within 0.5s"):
             await open_session(build_options(tmp_path))
 
 
@@ -110,9 +110,9 @@ async def test_served_simulation_is_marked_as_simulated(tmp_path: Path) -> None:
     ("url", "why"),
     [
         ("http://127.0.0.1:99999", "Port out of range"),
-        ("http://:2379", "is not a valid address of PD"),
-        ("ftp://pd0:2379", "is not a valid address of PD"),
-        ("http://user:secret@pd0:x", "is not a valid address"),
+        ("http://:2379", "is not a valid PD address"),
+        ("ftp://pd0:2379", "is not a valid PD address"),
+        ("http://user:secret@pd0:x", "is not a valid PD address"),
     ],
 )
 async def test_invalid_pd_address_is_a_usage_error(tmp_path: Path, url: str, why: str) -> None:

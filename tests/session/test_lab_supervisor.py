@@ -132,7 +132,7 @@ async def test_one_console_has_the_lab(db: Database) -> None:
     with pytest.raises(LeaseHeldError) as held:
         await second.claim_lease()
     refused = str(held.value)
-    assert refused.startswith(f"{OWN_CONSOLE} holds this lab (process {os.getpid()} of ")
+    assert refused.startswith(f"this lab is locked by {OWN_CONSOLE} (process {os.getpid()} of ")
     assert "`q` in that console" in refused
     assert "`chaos-console revert`" in refused
     await second.release_lease()
@@ -155,7 +155,7 @@ async def test_unreleased_lease_expires(db: Database, tmp_path: Path, monkeypatc
     reopened = await Database.open_in(tmp_path)
     second = create_ticket_writer(reopened, Hands(policy=Policy("other", OTHER_CONSOLE)))
     try:
-        with pytest.raises(LeaseHeldError, match=f"^{OWN_CONSOLE} holds this lab"):
+        with pytest.raises(LeaseHeldError, match=f"^this lab is locked by {OWN_CONSOLE}"):
             await second.claim_lease()
         monkeypatch.setattr(leases, "read_boot_clock", lambda: 1e12)  # long after its end
         await second.claim_lease()
@@ -176,7 +176,7 @@ async def test_faults_of_earlier_consoles_are_reverted(db: Database) -> None:
     await mine.claim_lease()
     await mine.revert_leftovers(kept)
     assert hands.reverted == ["old"]
-    assert kept.notes == [("warn", "reverting 1 injection of an earlier console")]
+    assert kept.notes == [("warn", "reverting 1 injection from an earlier session")]
     assert [e.result.injection for e in kept.reported if isinstance(e, Reverted)] == ["old"]
 
 
@@ -199,7 +199,7 @@ async def test_a_lost_lease_ends_the_right_to_act(db: Database, monkeypatch: pyt
     await release_lease(db, LAB_ID, CONSOLE_LEASE, OWN_CONSOLE)
     assert await acquire_lease(db, LAB_ID, CONSOLE_LEASE, OTHER_CONSOLE, 60) is None
     await run_beats(mine, kept, monkeypatch, lambda: hands.refreshed > 2)
-    assert hands.lease_conflict.startswith(f"{OTHER_CONSOLE} holds this lab (process {os.getpid()} ")
+    assert hands.lease_conflict.startswith(f"this lab is locked by {OTHER_CONSOLE} (process {os.getpid()} ")
     assert [(tone, text.partition(" (")[0]) for tone, text in kept.notes] == [
         ("bad", f"the lab was taken over by {OTHER_CONSOLE}")
     ], "said once"
@@ -277,10 +277,10 @@ async def test_leftovers_without_a_journal_entry_are_reported(db: Database, monk
     assert kept.notes == [
         (
             "warn",
-            "found rules of this console in the network namespace of tikv0 (injection x1), which "
-            "no live injection needs; removed",
+            "found fault rules in the network namespace of tikv0 (injection x1), "
+            "not used by any active injection; removed",
         ),
-        ("bad", "found helper container chx, which no live injection needs; not removed: it is busy"),
+        ("bad", "found helper container chx, not used by any active injection; not removed: it is busy"),
     ]
 
 
@@ -292,7 +292,7 @@ async def test_failed_sweep_is_reported(db: Database, monkeypatch: pytest.Monkey
     kept, mine = Kept(), create_ticket_writer(db, Hands())
     await mine.claim_lease()
     await mine.sweep_leftovers(kept)
-    assert kept.notes == [("warn", "the search for leftovers of earlier consoles failed: no answer")]
+    assert kept.notes == [("warn", "failed to scan for leftover faults: no answer")]
 
 
 async def test_helpers_that_come_late_are_found_too(db: Database, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -316,4 +316,4 @@ async def test_helpers_that_come_late_are_found_too(db: Database, monkeypatch: p
     await mine.claim_lease()
     await mine.sweep_leftovers(kept)
     await mine.keep_sweeping(kept)
-    assert kept.notes == [("warn", "found helper container chx, which no live injection needs; removed")]
+    assert kept.notes == [("warn", "found helper container chx, not used by any active injection; removed")]

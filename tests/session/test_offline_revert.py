@@ -140,7 +140,7 @@ async def test_silent_engine_does_not_stop_other_reverts(world: TwoLabs) -> None
     done = await revert_labs(None)
     assert world.undone == ["second"]
     (said,) = done.unreachable
-    assert said == "first: the engine at unix:///first.sock cannot be reached: connection refused"
+    assert said == "first: the engine at unix:///first.sock is unreachable: connection refused"
     assert set(world.closed) == {"unix:///first.sock", "unix:///second.sock"}
 
 
@@ -165,7 +165,7 @@ async def test_unreadable_settings_do_not_prevent_the_revert(world: TwoLabs, tmp
     assert world.undone == ["first", "second"]
     assert all(s == Settings() for s in world.settings)
     (reason,) = done.write_errors
-    assert "the settings cannot be read" in reason
+    assert "failed to read settings" in reason
     assert "observe.poll" in reason
 
 
@@ -176,7 +176,7 @@ async def test_failed_disarm_does_not_prevent_the_revert(world: TwoLabs, monkeyp
     monkeypatch.setattr(offline_revert, "set_disarmed", moved)
     done = await revert_labs(None)
     assert world.undone == ["first", "second"]
-    assert done.write_errors == ["first: it could not be disarmed: read-only"]
+    assert done.write_errors == ["first: failed to disarm: read-only"]
     assert (await read_arming(world.db, SECOND_LAB)).disarmed
 
 
@@ -226,7 +226,7 @@ async def test_labs_of_one_name_are_distinguished(world: TwoLabs) -> None:
     assert armed == [
         "armed: lab at unix:///a.sock",
         "armed: lab at unix:///b.sock",
-        "armed: lab in simulated clusters that have ended",
+        "armed: lab in stopped simulated clusters",
     ]
 
 
@@ -236,7 +236,7 @@ async def test_down_continues_after_a_failed_revert(
     """`down` reports the failure and goes on."""
     world.broken = "engine"
     await lab_commands._revert_all("first")
-    assert "first: the engine at unix:///first.sock cannot be reached" in capsys.readouterr().err
+    assert "first: the engine at unix:///first.sock is unreachable" in capsys.readouterr().err
 
     async def raise_unusable(*_: Any, **__: Any) -> RevertReport:
         raise StorageError("console.db is no file")

@@ -70,7 +70,7 @@ async def test_a_cluster_of_any_name_is_watched_and_recorded(session: Session, n
     await session.close("over")
     kept = read_record(Path(view.record_path))
     assert len(kept.observations) >= len(build_answers(name))
-    assert "ends here" not in " ".join(e.text for e in session.view().timeline)
+    assert "recording stopped" not in " ".join(e.text for e in session.view().timeline)
 
 
 def test_details_of_any_container_can_be_shown() -> None:

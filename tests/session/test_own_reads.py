@@ -68,7 +68,7 @@ async def test_own_reads_run_elsewhere_only_on_request(tmp_path: Path, options: 
         async with run_session(Options(address=server.addresses.docker_host, home=tmp_path, **options)) as session:
             assert await wait_for_pause(session, reason)
             assert server.call(lambda world: {region.awake_until for region in world.raft.regions.values()}) == {0.0}
-            assert session.set_own_reads(is_wanted=True) == "the console's own reads are on"
+            assert session.set_own_reads(is_wanted=True) == "read probes on"
             assert await wait_for_round(session)
             session.set_own_reads(is_wanted=False)
             assert await wait_for_pause(session, TURNED_OFF)

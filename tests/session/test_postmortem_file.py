@@ -24,8 +24,8 @@ async def db(tmp_path: Path) -> AsyncIterator[Database]:
 async def test_key_writes_the_postmortem_and_the_ticket_has_its_path(db: Database, tmp_path: Path) -> None:
     said, tone = await Tickets(db, "lab/1", "ann").act("t1", TicketAct.POSTMORTEM, "")
     (path,) = (tmp_path / "postmortems").iterdir()
-    assert (said, tone) == ("post-mortem of T1 drafted; the ticket's last line says where", "good")
-    assert "its flight record cannot be read" in path.read_text()
+    assert (said, tone) == ("drafted post-mortem for T1; see the last ticket entry for the path", "good")
+    assert "failed to read its recording" in path.read_text()
     last = (await tickets.list_entries(db, "T1"))[-1]
     assert (last.what, last.text) == ("postmortem", str(path))
     assert "postmortem" not in (await draft_postmortem(db, "T1"))[1].split("## Sources")[0]
@@ -35,5 +35,5 @@ async def test_unwritable_postmortem_is_a_one_line_warning(db: Database, tmp_pat
     (tmp_path / "postmortems").symlink_to(tmp_path)
     said, tone = await Tickets(db, "lab/1", "ann").act("t1", TicketAct.POSTMORTEM, "")
     assert (tone, "symbolic link" in said) == ("warn", True)
-    with pytest.raises(tickets.TicketError, match="there is no ticket 'T9'"):
+    with pytest.raises(tickets.TicketError, match="unknown ticket 'T9'"):
         await write_postmortem(db, "ann", "T9")

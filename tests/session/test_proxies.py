@@ -46,7 +46,7 @@ async def serve_proxy(upstream, status_by_pattern):
 @pytest.mark.parametrize("path", ["/info", "/version", "/containers/json"])
 async def test_denied_engine_path_is_named(cluster, tmp_path, path):
     async with serve_proxy(cluster.docker_host, {path: 403}) as url:
-        with pytest.raises(OpenError, match=rf"cannot be used: .*GET {path} was denied with HTTP 403 \(Proxy page\)"):
+        with pytest.raises(OpenError, match=rf"is unavailable: .*GET {path} was denied with HTTP 403 \(Proxy page\)"):
             await open_session(Options(home=tmp_path, address=url))
 
 

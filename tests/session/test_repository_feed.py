@@ -57,7 +57,7 @@ async def test_evidence_has_only_changes_before_the_incident(db: Database) -> No
     for at, text in ((-7 * 3600.0, "long ago"), (-500.0, "<telemetry> two gRPC threads"), (105.0, "afterwards")):
         await watch_news.add_event(db, text, build_event(at, text))
     changes = await FeedSession(db).feed.list_changes_before(build_diagnosed_incident())
-    assert changes == ("10 min before: push ann/shop: <telemetry> two gRPC threads (ann)",)
+    assert changes == ("10min before: push ann/shop: <telemetry> two gRPC threads (ann)",)
     text = build_bundle(build_diagnosed_incident().incident, Cluster(), changes=changes).text
     assert "CHANGED IN REPOSITORIES BEFORE IT" in text
     assert "‹telemetry› two gRPC threads" in text

@@ -46,7 +46,7 @@ async def test_configured_services_are_checked(tmp_path: Path) -> None:
     assert standing["Prometheus"] == standing["Discord"] == standing["Anthropic"] == standing["e-mail"] == "up"
     assert standing["Grafana"] == standing["Loki"] == standing["GitHub"] == "down"
     assert standing["PagerDuty"] == standing["Slack"] == "not configured"
-    assert "answered 502" in found["Grafana"].detail
+    assert "returned HTTP 502" in found["Grafana"].detail
     assert not [a for a in wants_a_name.asked if "x-api-key" in {h.lower() for h in a.headers}]
 
 
@@ -59,7 +59,7 @@ async def test_service_state_time_outlives_a_session(tmp_path: Path, monkeypatch
         monkeypatch.setattr(time, "time", lambda: began + 1000)
         assert (await check_services(settings, tmp_path))["Prometheus"].since_wall == first
         assert (await check_services(settings, tmp_path))["Prometheus"] == ServiceStatus(
-            "Prometheus", ServiceState.DOWN, began + 1000, 0.0, f"{url.removeprefix('http://')}: answered 500"
+            "Prometheus", ServiceState.DOWN, began + 1000, 0.0, f"{url.removeprefix('http://')}: returned HTTP 500"
         )
     (tmp_path / "services.json").write_text("{")
     assert await check_services(settings, tmp_path / "nowhere")

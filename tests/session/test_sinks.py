@@ -73,7 +73,7 @@ def test_failing_sink_does_not_stop_the_others(logged: pytest.LogCaptureFixture)
         sinks.emit(event)
     assert before.reported == after.reported == [NOTE_EVENT, Reverted(2.0, KILL_REVERT)]
     (said,) = logged.records
-    assert "the sink Broken failed" in said.getMessage(), "once, not at every event"
+    assert "sink Broken failed" in said.getMessage(), "once, not at every event"
     assert said.exc_info is not None
 
 
@@ -84,7 +84,7 @@ def test_log_has_a_line_for_each_action(logged: pytest.LogCaptureFixture) -> Non
         IncidentChanged(1.0, IncidentChange.OPENED, build_incident()),
         Injected(1.0, 0.9, KILL_INJECTION, KILL_INJECTION),
         Refused(1.0, "kill", "tikv2", Refusal("BLAST_RADIUS", "one is enough")),
-        RevertBegun(2.0, [KILL_INJECTION], "its duration is over"),
+        RevertBegun(2.0, [KILL_INJECTION], "duration expired"),
         RevertBegun(2.0, [], "quit"),
         FaultRemoved(2.0, KILL_INJECTION),
         Reverted(3.0, KILL_REVERT),
@@ -99,7 +99,7 @@ def test_log_has_a_line_for_each_action(logged: pytest.LogCaptureFixture) -> Non
         ("INFO", "incident i1 opened: tikv1"),
         ("INFO", "injected x1: kill on tikv1"),
         ("INFO", "refused kill on tikv2: BLAST_RADIUS one is enough"),
-        ("INFO", "reverting x1: its duration is over"),
+        ("INFO", "reverting x1: duration expired"),
         ("INFO", "reverted x1: COMPLETE, put back"),
         ("INFO", "diagnosis of i1 by rules: done"),
         ("INFO", "run r1: HYPOTHESIS_CONFIRMED, rollback COMPLETE"),

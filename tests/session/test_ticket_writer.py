@@ -180,7 +180,7 @@ async def test_ticket_follows_its_incident_until_it_ends(world: TicketSession) -
     assert (kept.state, kept.incident, kept.severity, kept.began_wall) == (
         TicketState.OPEN, "i1", "critical", WALL_OFFSET + 100.0,
     )  # fmt: skip
-    assert kept.evidence[0] == "+0.0 s probe: refuses connections"
+    assert kept.evidence[0] == "+0.0s probe: refuses connections"
     world.seen = [build_diagnosed_incident(over=105.0)]
     (kept,) = await world.update_tickets()
     assert (kept.state, kept.over_wall) == (TicketState.RESOLVED, WALL_OFFSET + 105.0)
@@ -236,7 +236,7 @@ async def test_database_failure_is_reported_once_and_retried(world: TicketSessio
     await world.writer.write_tickets()
     (said,) = world.reported
     assert isinstance(said, Noted)
-    assert "tickets cannot be written" in said.text
+    assert "failed to write tickets" in said.text
     again = await Database.open_in(tmp_path)
     later = TicketSession(again, seen=world.seen)
     assert len(await later.update_tickets()) == 1
@@ -267,7 +267,7 @@ async def test_diagnosis_gets_earlier_tickets_without_their_injections(world: Ti
     again = TicketSession(world.db, now=2000.0)
     reported = await again.writer.describe_earlier_tickets(build_diagnosed_incident("i9"))
     assert reported == (
-        "tikv1 exited: seen 1 time, last 1970-01-01 02:48, lasted 5 s the last time; diagnosed as kill 90 %",
+        "tikv1 exited: seen 1 time, last 1970-01-01 02:48, lasted 5s the last time; diagnosed as kill 90%",
     )
     back = replace(
         build_diagnosed_incident("i9"),
@@ -275,9 +275,7 @@ async def test_diagnosis_gets_earlier_tickets_without_their_injections(world: Ti
     )
     again.seen = [back]
     await again.update_tickets()
-    assert await again.writer.describe_earlier_tickets(back) == (
-        "tikv1 exited: the same for the 2. time since 1970-01-01 02:48",
-    )
+    assert await again.writer.describe_earlier_tickets(back) == ("tikv1 exited: occurrence 2 since 1970-01-01 02:48",)
     text = build_bundle(build_diagnosed_incident("i9").incident, Cluster(), (), reported).text
     assert "EARLIER INCIDENTS LIKE IT" in text
     assert "x1" not in text

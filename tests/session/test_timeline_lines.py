@@ -23,7 +23,7 @@ def test_a_long_injection_has_its_line_from_its_beginning_and_has_it_once() -> N
     views = play(4, "crash-loop tikv1", 30)
     for view in (view for view in views if view.timer is not None):
         assert sum(event.text.startswith("crash-loop on tikv1") for event in view.timeline) == 1
-    assert any("for at most" in event.text for event in views[-1].timeline)
+    assert any("for up to" in event.text for event in views[-1].timeline)
 
 
 @pytest.mark.thorough

@@ -35,14 +35,14 @@ def test_every_kind_can_be_diagnosed_correctly(kind: str) -> None:
 @pytest.mark.parametrize(
     ("diagnosis", "kind", "marks", "words"),
     [
-        (build_diagnosis("pause", 5.3), "pause", "kind ✓ component ✓ onset 0.3 s off", "pause on tikv1, as diagnosed"),
+        (build_diagnosis("pause", 5.3), "pause", "type ✓ component ✓ onset 0.3s off", "pause on tikv1, as diagnosed"),
         (
             build_diagnosis("loss"),
             "corrupt",
-            "kind ✓ (shows as loss) component ✓",
+            "type ✓ (shows as loss) component ✓",
             "corrupt (shows as loss) on tikv1, as diagnosed",
         ),
-        (build_diagnosis("loss"), "kill", "kind ✗ component ✓", "kill on tikv1; the diagnosis did not name this fault"),
+        (build_diagnosis("loss"), "kill", "type ✗ component ✓", "kill on tikv1; the diagnosis missed this fault"),
     ],
 )
 def test_a_score_has_marks_for_reports_and_words_for_the_screen(diagnosis, kind, marks, words) -> None:
@@ -70,7 +70,7 @@ def test_every_revert_reports_detection_and_diagnosis() -> None:
         build_revert("pause"),
         [build_diagnosed_incident("kill", "tikv2"), build_diagnosed_incident("pause")],
     )
-    assert line == "seen after 1.5 s, rightly named pause of tikv1"
+    assert line == "detected in 1.5s, correctly diagnosed as pause on tikv1"
     assert tone == "good"
     assert score_injection(build_injection(), build_revert("pause"), [build_diagnosed_incident("loss")])[1] == "warn"
 
@@ -95,14 +95,14 @@ def test_fault_injected_through_one_member_is_scored_for_pd() -> None:
     answer = build_diagnosed_incident("scheduling-stopped", "pd")
     found = replace(answer, diagnosis=replace(answer.diagnosis, component="pd"))
     over = replace(build_revert("scheduling-stopped"), component="pd1")
-    assert score_injection(stopped, over, [found])[0].endswith("rightly named scheduling-stopped of pd")
+    assert score_injection(stopped, over, [found])[0].endswith("correctly diagnosed as scheduling-stopped on pd")
     assert score_injection(replace(stopped, kind="kill"), replace(over, kind="kill"), [found])[0].startswith("missed")
 
 
 def test_an_onset_between_two_readings_is_dated_from_the_first() -> None:
     assert score_injection(build_injection(), build_revert("pause"), [build_diagnosed_incident("pause", began=3.2)])[
         0
-    ].startswith("seen after 1.5 s")
+    ].startswith("detected in 1.5s")
     assert score_injection(
         build_injection(), build_revert("pause"), [build_diagnosed_incident("pause", began=3.2, seen=3.9)]
     )[0].startswith("missed")
@@ -124,4 +124,4 @@ def test_of_two_faults_the_shown_diagnosis_is_compared_with_its_own() -> None:
             await session.operations.revert(session.view().injections[0].id)
             return session.diagnoser.run.score.format_marks()
 
-    assert run_in_virtual_time(reveal_pause()).startswith("kind ✓ component ✓")
+    assert run_in_virtual_time(reveal_pause()).startswith("type ✓ component ✓")

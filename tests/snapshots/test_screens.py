@@ -27,9 +27,7 @@ STATES = [
     *((s, 160, 48) for s in ("healthy", "diagnosed", "crowded", "zero", "explained")),
     *((s, 200, 60) for s in ("contradicting", "crowded")),
 ]  # fmt: skip
-QUORUM_REFUSAL = Refusal(
-    "quorum", "tikv2 is down already: losing tikv0 as well would take the majority of every region"
-)
+QUORUM_REFUSAL = Refusal("quorum", "tikv2 is already down: losing tikv0 too would break quorum in every region")
 KEY_CASES = [
     ("faults", 80, 24, "detected", ("3", "enter")),
     ("timer", 80, 24, "explained", ("4", "enter")),
@@ -151,7 +149,7 @@ def test_the_kill_switch_at_work(done: bool, snap_compare: Compare) -> None:
 
 def test_no_session(snap_compare: Compare) -> None:
     async def connect() -> FakeSession:
-        raise OSError("no Docker engine answers at unix:///var/run/docker.sock")
+        raise OSError("no Docker engine found at unix:///var/run/docker.sock")
 
     async def wait_until_ready(pilot: Pilot[int]) -> None:
         for _ in range(5):

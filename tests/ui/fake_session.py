@@ -236,10 +236,10 @@ class FakeSession:
             request.kind,
             (frozen,),
             "docker kill (SIGKILL)",
-            "the container ends with code 137; the probe is refused",
-            "2 of 3 replicas stay: quorum holds, one more failure would break it",
+            "the container exits with code 137; the probe is refused",
+            "2 of 3 replicas remain: quorum holds, one more failure would break it",
             request.duration_s or 300.0,
-            "docker start, then status port and PD heartbeat are read back",
+            "docker start, then verify the status port and PD heartbeat",
             self.refusal,
         )
 
@@ -268,11 +268,11 @@ class FakeSession:
 
     async def detach(self) -> tuple[bool, str]:
         self._record("detach")
-        return True, "left in the system: kill on tikv1"
+        return True, "still active: kill on tikv1"
 
     async def toggle_load(self) -> str:
         self._record("toggle_load")
-        return "load is off"
+        return "load off"
 
     def list_experiments(self) -> tuple[ExperimentEntry, ...]:
         return fakes.EXPERIMENTS

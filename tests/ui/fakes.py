@@ -87,11 +87,11 @@ EXPERIMENTS = (
     ExperimentEntry(
         "domain-n-1", "N-1: one store is removed", "Infrastructure", "db-failure", "crash", 1,
         "When any one store is killed, the system should elect new leaders and serve half of its throughput.",
-        ("kill on random",), ("throughput >= 50%", "recovery < 120 s"), ("errors > 50% for 20 s",), 40.0,
+        ("kill on random",), ("throughput >= 50%", "recovery < 120s"), ("errors > 50% for 20s",), 40.0,
     ),
     ExperimentEntry(
         "domain-n-2", "N-2: two stores are removed", "Infrastructure", "blast-radius", "crash", 2,
-        "When two of three stores freeze, the system should stop and come back.",
+        "When two of three stores are paused, the system should stall and then recover.",
         ("pause on n-2",), ("level = RED",), (), 25.0,
     ),
 )  # fmt: skip
@@ -103,16 +103,16 @@ def build_ended_experiment() -> View:
         "domain-n-1",
         61.0,
         (
-            (61.0, "steady state", "measured for 12 s"),
+            (61.0, "steady state", "measured for 12s"),
             (73.4, "injected", "kill on tikv1"),
             (113.4, "put back", "COMPLETE"),
-            (121.0, "recovered", "steady state is back"),
+            (121.0, "recovered", "steady state restored"),
         ),
-        (("throughput >= 50%", "96.1%", True), ("recovery < 120 s", "130 s", False)),
-        (("Rollback Complete", "COMPLETE: put back and verified", True), ("No Data Corruption", "no client", None)),
+        (("throughput >= 50%", "96.1%", True), ("recovery < 120s", "130s", False)),
+        (("Rollback Complete", "COMPLETE: reverted and verified", True), ("No Data Corruption", "no client", None)),
         "HYPOTHESIS_REJECTED",
         "COMPLETE",
-        "recovery < 120 s did not hold: 130 s",
+        "recovery < 120s failed: 130s",
         "/home/op/.local/state/chaos-console/experiments/20251120T120000-ab12cd/report.md",
     )
     return build_view(experiment=ended)
@@ -123,14 +123,14 @@ def build_running_experiment() -> View:
     running = ExperimentRun(
         "domain-n-1",
         61.0,
-        ((61.0, "steady state", "measured for 12 s"), (73.4, "injected", "kill on tikv1")),
-        (("throughput >= 50%", "41.2%", False), ("recovery < 120 s", "not measured", None)),
+        ((61.0, "steady state", "measured for 12s"), (73.4, "injected", "kill on tikv1")),
+        (("throughput >= 50%", "41.2%", False), ("recovery < 120s", "not measured", None)),
         (
             ("Rollback Complete", "1 injected, nothing reverted yet", None),
-            ("No Data Corruption", "records are written, to be read back at the end", None),
-            ("Hypothesis Tested", "0 of 2 criteria hold so far", None),
-            ("Blast Radius Measured", "meant tikv1; deviates tikv1; beyond that tikv2", True),
-            ("Safety Observed", "the labels of all touched containers are read again at the end", None),
+            ("No Data Corruption", "records written; verified at the end", None),
+            ("Hypothesis Tested", "0 of 2 criteria pass so far", None),
+            ("Blast Radius Measured", "targeted tikv1; affected tikv1; collateral tikv2", True),
+            ("Safety Observed", "target container labels are rechecked at the end", None),
         ),
         phase="fault",
         phase_ends=NOW + 22,
@@ -162,7 +162,7 @@ def build_ticket(number: int, **changes: object) -> Ticket:
         last_wall=WALL - 3600.0 * number,
         began_wall=WALL - 3600.0 * number - 30,
         over_wall=WALL - 3600.0 * number,
-        evidence=("+0.1 s docker: container tikv2 exited with code 137",),
+        evidence=("+0.1s docker: container tikv2 exited with code 137",),
         diagnosis={"author": "rules", "fault": "kill", "confidence": 0.93, "narrative": "tikv2 was killed."},
         record="/home/ann/records/20251119T120000-tikvlab.jsonl",
         injection="kill on tikv2 (ab12cd34)",
@@ -177,7 +177,7 @@ TICKETS = (
 )
 SERVICE_STATES = (
     ServiceStatus("Prometheus", ServiceState.UP, WALL - 7200.0, 7200.0, "127.0.0.1:9090"),
-    ServiceStatus("Grafana", ServiceState.DOWN, WALL - 240.0, 240.0, "127.0.0.1:3000: answered 502"),
+    ServiceStatus("Grafana", ServiceState.DOWN, WALL - 240.0, 240.0, "127.0.0.1:3000: returned HTTP 502"),
     ServiceStatus("Discord", ServiceState.UP, WALL - 9 * 86400.0, 9 * 86400.0, "discord.com"),
     ServiceStatus("PagerDuty", ServiceState.ABSENT),
 )
@@ -191,7 +191,7 @@ REPORT_ENTRIES = tuple(
         ("N-1: one store is removed", "N-2: two stores are removed")[n % 2],
         ("HYPOTHESIS_CONFIRMED", "HYPOTHESIS_REJECTED", "EXPERIMENT_FAILED")[n % 3],
         ("COMPLETE", "COMPLETE", "PARTIAL")[n % 3],
-        "throughput >= 50% did not hold: 41.2%",
+        "throughput >= 50% failed: 41.2%",
         "SIMULATED",
         WALL - 3600 * n,
         83.0,
@@ -204,9 +204,9 @@ DRILL_SHEET = DrillSheet(
     name="put-back",
     title="Somebody else's pause",
     level="operator",
-    goal="A colleague froze a store and went home. Say which one, and revert it without doing harm.",
+    goal="A colleague paused a store and went home. Identify it and revert the pause safely.",
     ends=NOW + 214,
-    hints=("docker ps says which container is paused.",),
+    hints=("docker ps shows the paused container.",),
     left=1,
     price=10,
 )
@@ -218,39 +218,39 @@ TRIALS = (
         "A store crashes",
         critical=True,
         result=_DEFENDED,
-        evidence="kill tikv1 (0.98) after 0.00 s",
+        evidence="kill tikv1 (0.98) after 0.00s",
         at_wall=WALL,
         history=(_FAILED, _DEFENDED),
         signature=("docker: exited 137",),
-        action="Start it again.",
+        action="Restart it.",
     ),
     TrialEntry(
         2,
         "store-paused",
-        "A store is frozen",
+        "A store is paused",
         critical=True,
         result=_FAILED,
-        evidence="said kill tikv0, it was pause tikv0",
+        evidence="diagnosed kill tikv0, expected pause tikv0",
         at_wall=WALL,
         history=(_DEFENDED,),
         signature=("probe: silent",),
         action="Resume it.",
     ),
-    TrialEntry(3, "clock-skew", "A node's clock is wrong", critical=False, action="Fix NTP; a restart helps nothing."),
+    TrialEntry(3, "clock-skew", "A node's clock is wrong", critical=False, action="Fix NTP; a restart does not help."),
 )
 ADVICE = Advice(
     "what is wrong?",
     "answer",
     status=DiagnosisStatus.DONE,
-    text="**pause of tikv1** (98% sure). tikv1 is frozen: alive and not running, about 9 s ago: container tikv1 is"
-    " paused; tikv1 accepts connections and does not answer. Clients: throughput went to zero.\n\nWhat to do: Resume"
-    " tikv1. Do not restart it: it holds its data and needs only to run.\n\n    docker unpause tikvlab-tikv1-1",
-    sources=("live state: i1, judged by rules", "docs/faults.md: pause"),
+    text="**pause on tikv1** (98% confidence). tikv1 has been paused for 9s: container tikv1 is"
+    " paused; tikv1 accepts connections but does not respond. Clients are stalled.\n\nAction: Resume"
+    " tikv1. Its data is intact, so do not restart it.\n\n    docker unpause tikvlab-tikv1-1",
+    sources=("live state: i1, rule-based", "docs/faults.md: pause"),
     proposals=(
-        SuggestedAction("details tikv1", "its container and its log"),
+        SuggestedAction("details tikv1", "shows its details and log"),
         SuggestedAction("inject pause tikv1 60", "again"),
     ),
-    note="answered by rules; with ANTHROPIC_API_KEY a model weighs what was found",
+    note="rule-based answer; with ANTHROPIC_API_KEY a model analyzes the findings",
 )
 SEARCH_RESULTS = (
     SearchResult(FoundIn.TICKET, "T1", "pd0: refused", "…the leader pd0 was killed…", WALL - 3600.0),
@@ -267,9 +267,9 @@ AUDIT_ROWS = (
     AuditEntry(1, WALL - 99, "ann@lab", "session", "mode SIMULATED · project tikvlab"),
 )
 KPIS = (
-    Kpi("uptime tikv0", 99.98, "%", "≥ 99.9 %", KpiResult.PASS, "60.0 h", (100.0, 99.9, None, 100.0, 99.95, 100.0)),
-    Kpi("uptime tikv1", 98.2, "%", "≥ 99.9 %", KpiResult.FAIL, "60.0 h", (100.0, 100.0, None, 92.0, 99.0, 100.0)),
-    Kpi("detection p95", 1.4, "s", "≤ 20 s", KpiResult.PASS, "12 runs", (0.4, 0.4, None, None, 1.4, 0.6)),
+    Kpi("uptime tikv0", 99.98, "%", "≥ 99.9%", KpiResult.PASS, "60.0h", (100.0, 99.9, None, 100.0, 99.95, 100.0)),
+    Kpi("uptime tikv1", 98.2, "%", "≥ 99.9%", KpiResult.FAIL, "60.0h", (100.0, 100.0, None, 92.0, 99.0, 100.0)),
+    Kpi("detection p95", 1.4, "s", "≤ 20s", KpiResult.PASS, "12 runs", (0.4, 0.4, None, None, 1.4, 0.6)),
     Kpi("open critical tickets", None, "", "≤ 0", KpiResult.NO_DATA, "0 tickets"),
 )
 USAGE_SERIES = (
@@ -301,8 +301,8 @@ COMPARISON = Comparison(
     REPORT_ENTRIES[0],
     (
         ComparisonRow("status", "REJECTED", "CONFIRMED", "differs", better=True),
-        ComparisonRow("time to detect", "1.40 s", "0.40 s", "-1.00 s", better=True),
-        ComparisonRow("time to recover", "6.10 s", "12.20 s", "+6.10 s", better=False),
+        ComparisonRow("time to detect", "1.40s", "0.40s", "-1.00s", better=True),
+        ComparisonRow("time to recover", "6.10s", "12.20s", "+6.10s", better=False),
         ComparisonRow("deviated", "tikv1", "tikv1, tikv2", "differs"),
         ComparisonRow("throughput fault, ops/s", "4,043", "8,912", "+4,869", better=True),
         ComparisonRow("stores up fault", "2", "2"),
@@ -319,7 +319,7 @@ def build_starting() -> View:
         Mode.LIVE,
         "tikvlab",
         Cluster(),
-        starting="the first answer of PD at http://127.0.0.1:2379",
+        starting="PD at http://127.0.0.1:2379",
         faults=CATALOGUE,
     )
 
@@ -411,7 +411,7 @@ def build_ended() -> View:
     view = build_explained()
     assert view.timer is not None
     assert view.diagnosis is not None
-    narrative = "tikv1 was killed and was down for 20 s. Its container exited with code 137. Clients stalled for 11 s."
+    narrative = "tikv1 was killed and was down for 20s. Its container exited with code 137. Clients stalled for 11s."
     diagnosis = replace(RULES_DIAGNOSIS, narrative=narrative, is_over=True)
     return build_view(
         seq=7,
@@ -510,7 +510,7 @@ def build_replay(playing: bool = True) -> View:
 
 def build_demo() -> View:
     caption = (
-        "Nobody told the console. Docker saw the exit after 0.3 s and the probe after 0.6 s; PD will need another "
+        "The console was not notified. Docker detected the exit in 0.3s and the probe in 0.6s; PD needs another "
         "sixteen seconds, because it waits for two missed heartbeats."
     )
     return replace(build_detected(), seq=13, chapter=Chapter(4, 7, "Detection", caption, waiting=True))
@@ -518,7 +518,7 @@ def build_demo() -> View:
 
 def build_drilling() -> View:
     """Build a view of a drill with a frozen store, in which the console hides its diagnosis."""
-    caption = f"{DRILL_SHEET.goal}  w opens the question and the form; space buys a hint"
+    caption = f"{DRILL_SHEET.goal}  w: question and answer form; Space: hint"
     return replace(build_view(), seq=14, chapter=Chapter(1, 1, DRILL_SHEET.level, caption), drill=DRILL_SHEET)
 
 
@@ -547,9 +547,9 @@ def build_read_only() -> View:
 
 
 CHECK_PREVIEW_ROWS = (
-    ("clients", "9, about 100 operations a second, on registers and sets"),
+    ("clients", "9, about 100 ops/s, on registers and sets"),
     ("reads", "from leaders"),
-    ("keys", "raw keys that begin with chaos-console-check.; they are removed afterwards, also after a crash"),
+    ("keys", "raw keys with prefix chaos-console-check.; removed afterward, even after a crash"),
 )
 
 
@@ -565,7 +565,7 @@ def build_checking(*, is_violated: bool = False) -> View:
             Operation(5, "write", 44, OperationOutcome.DONE, FAULT_AT + 3.88, FAULT_AT + 3.9, "r1", "tikv0"),
             Operation(3, "read", 41, OperationOutcome.DONE, FAULT_AT + 6.4, FAULT_AT + 6.41, "r1", "tikv2"),
         )
-        reason = "Client 3 read 41 from tikv2 at 294.4 s, although the write of 44 was acknowledged at 291.9 s."
+        reason = "Client 3 read 41 from tikv2 at 294.4s, although the write of 44 was acknowledged at 291.9s."
         analysis = Analysis(Verdict.VIOLATED, reason, evidence, 4812, 7)
     check = CheckState(
         "run",

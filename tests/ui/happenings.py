@@ -45,7 +45,7 @@ INCIDENT = Incident(
             "tikv1",
             FAULT_AT,
             FAULT_AT + 0.6,
-            "status port of tikv1 refuses connections",
+            "tikv1's status port refuses connections",
         ),
         Finding(
             Vantage.WORKLOAD,
@@ -56,7 +56,9 @@ INCIDENT = Incident(
             "ops/s fell from 9,800 to 6,100",
             alone=False,
         ),
-        Finding(Vantage.PD, Symptom.DISCONNECTED, "tikv1", FAULT_AT, FAULT_AT + 17.2, "PD calls tikv1 Disconnected"),
+        Finding(
+            Vantage.PD, Symptom.DISCONNECTED, "tikv1", FAULT_AT, FAULT_AT + 17.2, "PD reports tikv1 as Disconnected"
+        ),
     ),
     ("tikv1",),
 )
@@ -67,25 +69,25 @@ OLD_INCIDENT = replace(
     opened=120.4,
     components=("pd0",),
     ended=151.0,
-    findings=(Finding(Vantage.PROBE, Symptom.SILENT, "pd0", 120.0, 120.9, "pd0 does not answer", cleared=150.2),),
+    findings=(Finding(Vantage.PROBE, Symptom.SILENT, "pd0", 120.0, 120.9, "pd0 does not respond", cleared=150.2),),
 )
 TIMELINE = (
     TimelineEvent(2.0, "console", "attached to tikvlab: 3 PD members, 3 stores", "info"),
     TimelineEvent(4.1, "pd", "PD leader is pd0", "info"),
     TimelineEvent(61.0, "operator", "load on, 8 threads, workload a", "act"),
-    TimelineEvent(120.9, "probe", "pd0 does not answer", "warn"),
-    TimelineEvent(151.0, "console", "inc-2 is over", "good"),
+    TimelineEvent(120.9, "probe", "pd0 does not respond", "warn"),
+    TimelineEvent(151.0, "console", "inc-2 ended", "good"),
 )
 FAULT_EVENTS = (
-    TimelineEvent(FAULT_AT, "operator", "inject kill tikv1, expires in 300 s", "act"),
+    TimelineEvent(FAULT_AT, "operator", "inject kill tikv1, expires in 300s", "act"),
     TimelineEvent(FAULT_AT + 0.3, "docker", "tikv1 exited with code 137", "bad"),
-    TimelineEvent(FAULT_AT + 0.6, "probe", "status port of tikv1 refuses connections", "bad"),
+    TimelineEvent(FAULT_AT + 0.6, "probe", "tikv1's status port refuses connections", "bad"),
     TimelineEvent(FAULT_AT + 2.1, "workload", "ops/s fell from 9,800 to 6,100", "warn"),
 )
 NARRATIVE = (
-    "tikv1 is gone, not slow: its container ended with exit code 137 at 04:48.3 and its status port has refused "
-    "connections since 04:48.5. PD still calls it Up because its last heartbeat is 12 s old and PD waits 20 s.\n"
-    "The other two stores hold every region's majority, so reads and writes go on; throughput fell by a third "
+    "tikv1 is down, not slow: its container exited with code 137 at 04:48.3 and its status port has refused "
+    "connections since 04:48.5. PD still reports Up because its last heartbeat is 12s old and PD waits 20s.\n"
+    "The other two stores keep quorum in every region, so reads and writes continue; throughput fell by a third "
     "while leaders moved."
 )
 KILL_DIAGNOSIS = Diagnosis(
@@ -103,31 +105,31 @@ KILL_DIAGNOSIS = Diagnosis(
                 "probe: refused since 04:48.5",
                 "the idle connection was reset",
             ),
-            ("PD still says Up",),
+            ("PD still reports Up",),
             "docker inspect: State.OOMKilled is false",
         ),
         Hypothesis(
             "memory",
             "tikv1",
             0.05,
-            ("exit code 137 is also what the OOM killer leaves",),
-            ("memory was at 31 % of its limit",),
+            ("an OOM kill also exits with code 137",),
+            ("memory was at 31% of its limit",),
             "dmesg or State.OOMKilled",
         ),
-        Hypothesis("stop", "tikv1", 0.02, (), ("a SIGTERM would have ended in code 0 or 143",), ""),
+        Hypothesis("stop", "tikv1", 0.02, (), ("SIGTERM would exit with code 0 or 143",), ""),
     ),
-    "Start tikv1 again; its data is whole, it catches up from its raft log.",
+    "Restart tikv1. Its data is intact; it catches up from the Raft log.",
     ("docker start tikvlab-tikv1-1", "docker logs --tail 50 tikvlab-tikv1-1"),
     "critical",
-    ("one more store down and regions lose their majority",),
+    ("one more store down and regions lose quorum",),
     ("tikv1",),
     FAULT_AT,
 )
 RULES_DIAGNOSIS = replace(
     KILL_DIAGNOSIS,
     confidence=0.98,
-    narrative="tikv1 was killed 22 s ago. Its container exited with code 137. It refuses connections. Clients stalled "
-    "for 11 s and are back at 6,100 ops/s. Its 12 leaders moved to tikv0 and tikv2. PD calls it Disconnected.",
+    narrative="tikv1 was killed 22s ago. Its container exited with code 137. It refuses connections. Clients stalled "
+    "for 11s and are back at 6,100 ops/s. Its 12 leaders moved to tikv0 and tikv2. PD reports it as Disconnected.",
     hypotheses=(replace(KILL_DIAGNOSIS.hypotheses[0], confidence=0.98, against=()),),
 )
 
@@ -163,7 +165,7 @@ COMPLETE_REVERT = Revert(
     "tikv1",
     Outcome.COMPLETE,
     "docker start",
-    ("container running since 05:12.4", "status port answers", "PD heartbeat is new"),
+    ("container running since 05:12.4", "status port responds", "PD heartbeat is new"),
     3.1,
 )
 PARTIAL_REVERT = Revert(
@@ -172,6 +174,6 @@ PARTIAL_REVERT = Revert(
     "tikv2",
     Outcome.PARTIAL,
     "the helper container is gone, one qdisc is left on eth0",
-    ("status port answers",),
+    ("status port responds",),
     5.0,
 )

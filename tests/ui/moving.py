@@ -192,7 +192,7 @@ class MovingSession(FakeSession):
 
     async def toggle_load(self) -> str:
         self.paused_load = not self.paused_load
-        return "load is off" if self.paused_load else "load is on"
+        return "load off" if self.paused_load else "load on"
 
     def note(self, text: str) -> None:
         self.shown = replace(

@@ -45,7 +45,7 @@ def _build_entry(
         kind,
         family,
         title,
-        f"{title}: throughput falls, the probe hears it first",
+        f"{title}: throughput falls, the probe detects it first",
         f"help for {kind}",
         targets,
         params,
@@ -54,16 +54,16 @@ def _build_entry(
     return FaultEntry(fault, Availability(not why, why, "load the module on the host" if why else ""))
 
 
-DELAY_PARAM = Param("delay", 100, 1, 2000, "ms", "added to every packet")
-JITTER_PARAM = Param("jitter", 10, 0, 500, "ms", "spread of the delay")
+DELAY_PARAM = Param("delay", 100, 1, 2000, "ms", "outbound packet delay")
+JITTER_PARAM = Param("jitter", 10, 0, 500, "ms", "delay variation")
 SHARE_PARAM = Param("share", 10, 1, 100, "%", "of one core")
 CATALOGUE = (
     _build_entry("kill", "process", "Kill", "docker kill (SIGKILL)"),
-    _build_entry("stop", "process", "Stop", "docker stop (SIGTERM, then SIGKILL after 10 s)"),
+    _build_entry("stop", "process", "Stop", "docker stop (SIGTERM, then SIGKILL after 10s)"),
     _build_entry("pause", "process", "Pause", "cgroup freezer: the process stops, its sockets stay open"),
     _build_entry("restart", "process", "Restart", "docker restart"),
     _build_entry("crash-loop", "process", "Crash loop", "killed again a second after each start"),
-    _build_entry("partition", "network", "Partition", "disconnected from every network of the project"),
+    _build_entry("partition", "network", "Partition", "disconnected from all cluster networks"),
     _build_entry(
         "isolate-pd",
         "network",

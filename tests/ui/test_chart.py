@@ -43,7 +43,7 @@ def test_a_steady_load_fills_the_chart_from_its_first_seconds() -> None:
 def test_a_stall_is_filled_and_has_its_length_on_it() -> None:
     _, *area, _ = draw_rows([3_000.0] * 50 + [0.0] * 20 + [3_000.0] * 30)
     assert area[0][AXIS_WIDTH:] == "█" * 50 + "░" * 20 + "█" * 30
-    assert sum("░ stalled 20 s ░" in row for row in area) == 1
+    assert sum("░ stalled 20s ░" in row for row in area) == 1
 
 
 def test_a_catch_up_is_cut_off_at_the_top() -> None:
@@ -55,7 +55,7 @@ def test_a_long_fault_does_not_become_the_baseline_rate() -> None:
     incident = Incident("i1", 30.0, 31.0, ())
     _, *area, _ = draw_rows([3_000.0] * 30 + [1_500.0] * 300, incidents=(incident,))
     assert area[0].startswith("  3k ┤░░░")
-    assert any("slowed 5 min" in row for row in area)
+    assert any("slowed 5min" in row for row in area)
 
 
 def test_a_rate_that_wavers_without_an_incident_is_no_loss() -> None:
@@ -123,7 +123,7 @@ def test_no_label_of_a_loss_overprints_another() -> None:
     rows = draw_rows([100] * 60 + ([0] * 2 + [100] * 7) * 6 + [100] * 6)
     labels = re.findall(r"[a-z][a-z0-9 ]*", "\n".join(rows[:-1]))
     assert labels
-    assert {label.strip() for label in labels} == {"stalled 2 s"}
+    assert {label.strip() for label in labels} == {"stalled 2s"}
 
 
 @pytest.mark.parametrize(("cells", "glyph"), [("rww", "▪"), ("rwx", "x"), ("x  ", "x"), ("r-w", "─"), ("rr?", "?")])

@@ -29,12 +29,12 @@ def test_card_lists_each_fault_with_its_measurements() -> None:
     rows = [" ".join(row.split()) for row in ClosingCard(view).format_text().splitlines()]
     stalled_s = view.verdicts[view.timers[0].incident].stalled_s
     assert rows[0] == "Chaos Console: 2 faults on a simulated TiKV cluster of 3 stores"
-    assert rows[3].startswith("1 kill tikv1 22 s 0.1 s ")
-    assert rows[3].endswith(f"stalled {stalled_s:.0f} s")
+    assert rows[3].startswith("1 kill tikv1 22s 0.1s ")
+    assert rows[3].endswith(f"stalled {stalled_s:.0f}s")
     assert rows[4].startswith("2 pause pd0 ")
-    assert rows[4].endswith("kept their speed")
+    assert rows[4].endswith("unaffected")
     assert rows[-3].endswith("no violation")
-    assert rows[-2] == "checked throughout faults 1 and 2, with reads from leaders"
+    assert rows[-2] == "checked throughout faults 1 and 2, with leader reads"
 
 
 def read_card(*timers: Timer, checks: tuple[CheckState, ...] = ()) -> list[str]:
@@ -60,16 +60,16 @@ def test_the_card_says_which_faults_each_check_covered_and_how_it_read() -> None
     first = CheckState("a", CheckPhase.ENDED, analysis=Analysis(Verdict.VALID, checked=9), recorded=(5.0, 32.0))
     second = CheckState("b", CheckPhase.ENDED, analysis=Analysis(Verdict.VIOLATED), recorded=(105.0, 125.0))
     rows = read_card(*map(build_fault, range(10, 130, 20)), checks=(first, replace(second, was_stale=True)))
-    assert "checked throughout fault 1 and during a part of fault 2, with reads from leaders" in rows
-    assert any(row.startswith("checked throughout fault 6, with stale reads from followers") for row in rows)
+    assert "checked throughout fault 1 and during part of fault 2, with leader reads" in rows
+    assert any(row.startswith("checked throughout fault 6, with stale follower reads") for row in rows)
     assert "unchecked faults 3 to 5" in rows
 
 
 def test_a_short_fault_was_reverted_before_pd_noticed_and_an_incident_is_no_fault() -> None:
     rows = read_card(build_fault(10.0), Timer("latency pd2", 50.0, lanes=(("probe", 50.0),), running=False))
     assert "1 fault on" in rows[0]
-    assert rows[3].startswith("pause tikv1 8 s 1.0 s reverted before PD noticed")
-    assert rows[5].startswith("incident without an injection")
+    assert rows[3].startswith("pause tikv1 8s 1.0s reverted before PD noticed")
+    assert rows[5].startswith("incident (not injected)")
     assert rows[6].startswith("latency pd2")
 
 
@@ -107,7 +107,7 @@ async def test_one_key_saves_a_picture_and_a_page(tmp_path) -> None:
         await d.press("S")
     page, picture = sorted((tmp_path / "cards").iterdir())
     assert f"]({picture.name})" in page.read_text()
-    assert "| 1 | kill tikv1 | 22 s | 0.1 s |" in page.read_text()
+    assert "| 1 | kill tikv1 | 22s | 0.1s |" in page.read_text()
     assert "░" in "".join(ET.parse(picture).getroot().itertext())
     assert 'url("http' not in picture.read_text()
 
@@ -131,7 +131,7 @@ def test_hosts_paths_and_markup_of_a_crash_stay_off_the_card() -> None:
         ("DOCKER_HOST=unix:///tmp/x/docker.sock", "DOCKER_HOST=an address"),
         ("flight record: /home/ann/.local/records/a.jsonl", "flight record: a.jsonl"),
         ("tikv1 runs as process 77 at db.example.org:20160", "tikv1 runs as its process at an address"),
-        ("3,000 ops/s after 1.5 s (raft.rs:701), TiKV 8.5.7", "3,000 ops/s after 1.5 s (raft.rs:701), TiKV 8.5.7"),
+        ("3,000 ops/s after 1.5s (raft.rs:701), TiKV 8.5.7", "3,000 ops/s after 1.5s (raft.rs:701), TiKV 8.5.7"),
     ],
 )
 def test_private_text_is_hidden_and_the_rest_stays(text: str, shown: str) -> None:

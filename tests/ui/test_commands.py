@@ -31,23 +31,23 @@ def test_roles_are_targets() -> None:
 @pytest.mark.parametrize(
     ("text", "says"),
     [
-        ("", "no command was entered"),
+        ("", "no command entered"),
         ("injct kill tikv1", "did you mean inject?"),
-        ("inject", "a kind and a target are required"),
+        ("inject", "requires a fault type and target"),
         ("inject kil tikv1", "did you mean kill?"),
         ("inject kill tikv7", "no target tikv7"),
-        ("inject eviction pd0", "does not work on pd0; it works on store"),
-        ("inject kill tikv1 soon", "neither a number of seconds nor NAME=VALUE"),
+        ("inject eviction pd0", "cannot target pd0; valid targets: store"),
+        ("inject kill tikv1 soon", "must be a duration in seconds or NAME=VALUE"),
         ("inject kill tikv1 duration=soon", "duration: "),
         ("inject kill tikv1 grace=5s", "no parameter grace"),
         ("inject kill tikv1 delay=3", "kill has no parameter delay; it has none"),
         ("inject latency tikv1 speed=3", "it has delay, jitter"),
         ("theme pink", "no theme pink: chaos"),
         ("seek soon", "is not a number"),
-        ("speed 0", "the speed must be above 0"),
+        ("speed 0", "speed must be greater than 0"),
         ("details", "missing component"),
-        ("details nobody", "no component nobody"),
-        ("load now", "now is no workload"),
+        ("details nobody", "unknown component nobody"),
+        ("load now", "now is not a workload"),
         ("note", "missing text"),
         ("ask", "missing question"),
         ("ask @revew x", "did you mean @review?"),
@@ -64,7 +64,7 @@ def test_cut_given_as_two_words_gets_a_usage_hint() -> None:
     entry = SAMPLE_VIEW.faults[0]
     view = replace(SAMPLE_VIEW, faults=(replace(entry, fault=replace(entry.fault, kind="cut-between")),))
     assert parse_command("inject cut-between tikv0 tikv1", view) == Problem(
-        "cut-between takes its two sides as one word: tikv0~tikv1"
+        "cut-between takes both sides as one argument: tikv0~tikv1"
     )
 
 
@@ -104,7 +104,7 @@ def test_unavailable_kinds_come_last_with_their_reason() -> None:
     from console.ui.commands import _list_inject_arguments
 
     order = _list_inject_arguments([], SAMPLE_VIEW)
-    reasons = [hint.startswith("cannot work here") for _, hint in order]
+    reasons = [hint.startswith("unavailable") for _, hint in order]
     assert reasons == sorted(reasons)
     assert reasons[-1]
 

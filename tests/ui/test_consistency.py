@@ -33,7 +33,7 @@ async def test_the_bar_has_the_counts_and_the_keys_of_the_lanes_act() -> None:
     async with open_app(size=(80, 24), view=fakes.build_checking()) as d:
         assert "4,812 operations checked, 7 unknown, no violation" in d.read_text("#throughput")
         await d.press("C", "S", "x")
-        assert "max gap 12.0 s" in d.screen_text
+        assert "max gap 12.0s" in d.screen_text
         assert " kill on tik" in d.screen_text
         assert (d.session.list_calls("stale reads"), d.session.list_calls("stop check")) == ([(True,)], [()])
         await d.press("C")
@@ -45,8 +45,8 @@ async def test_the_details_of_a_violation_are_its_lanes() -> None:
         d.app.show_details("data")
         await d.wait_until_idle()
         assert d.is_screen(ConsistencyScreen)
-        assert "write 44 at tikv0, 291.880 to 291.900 s" in d.screen_text
-        assert "read 41 at tikv2, 294.400 to 294.410 s" in d.screen_text
+        assert "write 44 at tikv0, 291.880 to 291.900s" in d.screen_text
+        assert "read 41 at tikv2, 294.400 to 294.410s" in d.screen_text
 
 
 def test_the_contradiction_stays_in_the_lanes_under_its_time() -> None:
@@ -55,5 +55,5 @@ def test_the_contradiction_stays_in_the_lanes_under_its_time() -> None:
     assert check is not None
     later = replace(check, ticks=(*check.ticks, CheckTick(900.0, 901.0, ("rrrr",) * 9)))
     axis, _, *lanes = ("".join(text for text, _ in row) for row in draw_lanes(view, later, 0.5, 80))
-    assert lanes[3].index("!") - axis.index("╷290 s") == int((294.4 - 290) / 0.5)
+    assert lanes[3].index("!") - axis.index("╷290s") == int((294.4 - 290) / 0.5)
     assert "!" in lanes[5]

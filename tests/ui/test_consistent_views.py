@@ -31,11 +31,11 @@ STORE_FAULTS = (
     *("latency", "loss", "crash-loop", "cpu-stress", "flapping"),
 )
 WORD_BY_HEADLINE = {
-    r"(\w+) was killed \d+ s ago": "dead",
-    r"(\w+) has been frozen": "frozen",
-    r"(\w+) has been cut off": "cut off",
-    r"clients have been cut off from (\w+)": "cut off",
-    r"network of (\w+) has been slow": "slow",
+    r"(\w+) was killed \d+s ago": "down",
+    r"(\w+) has been paused": "paused",
+    r"(\w+) has been partitioned": "isolated",
+    r"clients have been partitioned from (\w+)": "isolated",
+    r"(\w+) has had high network latency": "slow",
     r"(\w+) has been losing packets": "lossy",
     r"(\w+) has been in a crash loop": "crash loop",
 }
@@ -83,55 +83,59 @@ def check_frame(header: str, topology: str, throughput: str, timer: str, diagnos
         assert not re.search(r"tikv\d|pd\d", narrative)
         assert "seen: " not in timer
         return
-    if "CLIENTS WAIT LONGER" in header and timer.count("to detect") == 1 and "in effect" in faults:
+    if (
+        "CLIENTS LAGGING" in header
+        and timer.count("to detect") == 1
+        and " active" in faults.replace("No active faults", "")
+    ):
         assert not re.search(r"clients [╌ ]*not yet", timer)
     if "RECOVERING" in header:
         assert "No incident" not in narrative
-    if "STALLED" in header or "MAJORITY LOST" in header:
+    if "STALLED" in header or "QUORUM LOST" in header:
         assert not re.search(" (info|warning) ", diagnosis.splitlines()[0])
-    if re.search("SLOWED|WAIT LONGER| LOST", header):
+    if re.search("SLOWED|LAGGING| LOST| DOWN", header):
         assert " info " not in diagnosis.splitlines()[0]
     if (rate := re.search(r"clients: ([\d,]+) ops/s, slowed", topology)) is not None:
-        assert f" {rate[1]} of the usual" in throughput
-    stalled_s = find_seconds(r"clients stalled for (\d+) s", header)
-    assert find_seconds(r"clients: stalled for (\d+) s", topology) == stalled_s
-    if (told_s := find_seconds(r"Clients have been stalled for (\d+) s", narrative)) is not None and told_s > 1:
+        assert f" {rate[1]} ops/s, baseline" in throughput
+    stalled_s = find_seconds(r"clients stalled for (\d+)s", header)
+    assert find_seconds(r"clients: stalled for (\d+)s", topology) == stalled_s
+    if (told_s := find_seconds(r"Clients have been stalled for (\d+)s", narrative)) is not None and told_s > 1:
         assert stalled_s is not None
         assert abs(stalled_s - told_s) <= 1
     if stalled_s is not None:
         assert throughput.splitlines()[2].rstrip("│ ").endswith("░"), "the chart ends in its loss"
-        assert "keep their speed" not in narrative
+        assert "are unaffected" not in narrative
     if "HEALTHY" in header:
         assert not re.search("[✖‖×≈%▲┃]", read_body(topology))
-        assert "of the usual" not in throughput
+        assert not re.search(r"(?<!at )(?<![\d,])[\d,]+ \w+/s, baseline", throughput), "no loss of throughput is shown"
         assert not re.search(r"has been| ago |have been", narrative)
     elif "RECOVERING" not in header:
-        assert "No incident." not in narrative
+        assert "No incidents." not in narrative
     for pattern, word in WORD_BY_HEADLINE.items():
         for name in re.findall(pattern, narrative):
             assert word in read_box(topology, name)
-    if "Nothing seen yet" in narrative:
+    if "Not detected yet" in narrative:
         assert "not detected yet" in read_body(timer)
-    if "PD calls it" in narrative and "FAULT LIVE" in header and timer.count("to detect") == 1:
+    if "PD reports it as" in narrative and "FAULT ACTIVE" in header and timer.count("to detect") == 1:
         assert not re.search(r"PD noticed [╌ ]*not yet", timer)
 
 
 def check_faults(header: str, topology: str, timer: str, faults: str) -> None:
     listed = read_body(faults)
-    for kind, name in re.findall(r"◆ (\S+) (\w+) +(?:in effect|injecting|killed)", listed):
-        assert "FAULT LIVE" in header or "REVERTING" in header
+    for kind, name in re.findall(r"◆ (\S+) (\w+) +(?:active|injecting|killed)", listed):
+        assert "FAULT ACTIVE" in header or "REVERTING" in header
         assert f"{name}◆" in topology
         assert kind in timer
-    if "nothing is injected" in listed:
+    if "No active faults" in listed:
         assert "◆" not in topology
-        assert "FAULT LIVE" not in header
+        assert "FAULT ACTIVE" not in header
 
 
 def check_regions(header: str, topology: str, regions: str) -> None:
     if "STATE UNKNOWN" in header:
-        assert "state of the regions is unknown" in regions
+        assert "Region state is unknown" in regions
     elif "LAST CHANGE" in regions and "as of" not in regions:
-        leaderless = len(re.findall("no (?:leader|majority)", read_body(regions)))
+        leaderless = len(re.findall("no (?:leader|quorum)", read_body(regions)))
         assert leaderless == (find_seconds(r"(\d+) of 12 regions have no leader", topology) or 0)
         counts = next(row for row in regions.splitlines() if " leaders " in row)
         for number, count in enumerate(re.findall(r"\d+", counts)):
@@ -143,10 +147,10 @@ def check_outcomes(view: View) -> None:
     for timer in (each for each in view.timers if not each.running and each.incident in view.verdicts):
         clients = build_outcome(timer, view).clients
         narrative = view.verdicts[timer.incident].narrative
-        if "Clients kept their speed" in narrative and len(view.timers) == 1:
-            assert clients == "clients kept their speed"
-        if clients == "clients kept their speed":
-            assert not re.search("Clients (stalled|were slowed|got)", narrative)
+        if "Clients were unaffected" in narrative and len(view.timers) == 1:
+            assert clients == "clients unaffected"
+        if clients == "clients unaffected":
+            assert not re.search("Clients (stalled|saw latency|dropped)", narrative)
 
 
 async def check_views(views: Sequence[View]) -> None:
@@ -270,6 +274,6 @@ async def test_an_incident_that_nobody_injected_stands_apart_and_is_not_timed() 
     (view,) = await replay(dataclasses.replace(record, observations=kept), (record.duration,))
     async with open_app(view=view, size=(160, 48)) as driver:
         assert re.search(
-            r"kill tikv0 seen in 0.\d s · clients stalled \d+ s.* ▲ pause pd0 not injected here · during another fault",
+            r"kill tikv0 detected in 0.\ds · clients stalled \d+s.* ▲ pause pd0 not injected here · during another fault",
             read_body(driver.read_text("#faults")),
         )

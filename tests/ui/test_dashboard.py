@@ -74,7 +74,7 @@ async def test_where_panes_are_a_line_each_they_open_over_the_whole_screen(key: 
     async with open_app(size=(40, 10), view=fakes.build_detected()) as d:
         for title in ("Topology", "Throughput", "Faults", "Detection", "Diagnosis"):
             assert title in d.screen_text
-        for number, inside in (("1", "tikv0"), ("4", "0.3 s"), ("5", "No incident")):
+        for number, inside in (("1", "tikv0"), ("4", "0.3s"), ("5", "No incident")):
             await d.press(number)
             assert inside in d.screen_text
         await d.press("escape", "tab")
@@ -167,7 +167,7 @@ async def test_filters_belong_to_their_pane() -> None:
         await d.press("2", "slash")
         await d.type_text("!probe")
         await d.press("enter")
-        assert "pd0 does not answer" not in d.read_text("#strip")
+        assert "pd0 does not respond" not in d.read_text("#strip")
         assert "PD leader is pd0" in d.read_text("#strip")
         assert "tikv1" not in d.read_text("#topology")  # still its own filter
         await d.press("1", "escape")
@@ -188,7 +188,7 @@ async def test_esc_cancels_a_streaming_diagnosis_first_and_never_quits() -> None
     session = FakeSession(fakes.build_diagnosing(), streaming=True)
     async with open_app(session) as d:
         await d.press("5", "z", "escape")
-        assert d.notice == "diagnosis cancelled"
+        assert d.notice == "diagnosis canceled"
         assert d.app.current.zoomed  # type: ignore[attr-defined]
         await d.press("escape", "escape", "escape")
         assert not d.app.current.zoomed  # type: ignore[attr-defined]
@@ -261,7 +261,7 @@ async def test_a_copy_that_cannot_be_written_says_so_and_follows_no_link(tmp_pat
     (tmp_path / "copied.txt").symlink_to(tmp_path / "elsewhere")
     async with open_app(view=fakes.build_diagnosed(), copied_file=tmp_path / "copied.txt") as d:
         await d.press("5", "c")
-        assert "cannot be written" in d.notice
+        assert "failed to write" in d.notice
     assert (tmp_path / "elsewhere").read_text() == "as it was"
 
 
@@ -280,7 +280,7 @@ async def test_a_screenshot_that_cannot_be_saved_says_so(tmp_path: Path) -> None
     (tmp_path / "file").write_text("")
     async with open_app(screenshot_dir=tmp_path / "file") as d:
         await d.press("s")
-        assert d.notice.startswith("no screenshot")
+        assert d.notice.startswith("failed to save screenshot")
 
 
 async def test_resizing_changes_the_arrangement_and_back() -> None:

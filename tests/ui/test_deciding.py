@@ -15,7 +15,7 @@ def build_contradicting_view() -> View:
     assert view.diagnosis is not None
     assert view.diagnosis.diagnosis is not None
     ambiguity = Ambiguity(
-        ("pause of tikv1", "partition of tikv1"), "tikv1", "does its own address answer a SYN?", "port"
+        ("pause on tikv1", "partition on tikv1"), "tikv1", "does its own address answer a SYN?", "port"
     )
     found = replace(view.diagnosis.diagnosis, ambiguity=ambiguity)
     return replace(view, diagnosis=replace(view.diagnosis, diagnosis=found))
@@ -25,7 +25,7 @@ async def test_the_deciding_test_is_shown_and_enter_runs_it() -> None:
     async with open_app(size=(120, 40), view=build_contradicting_view()) as d:
         await d.press("5", "z")
         text = d.read_text("#diagnosis")
-        for said in ("pause of tikv1 or partition of tikv1?", "does its own address answer", "runs this"):
+        for said in ("pause on tikv1 or partition on tikv1?", "does its own address answer", "runs this"):
             assert said in text
         await d.press("enter")
         assert d.session.list_calls("decide") == [()]

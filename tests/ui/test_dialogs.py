@@ -37,7 +37,7 @@ async def test_f_offers_the_kinds_that_fit_and_enter_twice_injects() -> None:
         for word in (
             "docker kill (SIGKILL)",
             "quorum holds",
-            "by itself after 300 s",
+            "automatically after 300s",
             "docker start",
             "tikvlab-tikv1-1",
         ):
@@ -64,7 +64,7 @@ async def test_typing_finds_a_kind_and_esc_shows_all_again() -> None:
         await d.press(*"kill")
         assert d.overlay.sheet.cursor == "kill"
         await d.press("x")
-        assert "no kind has 'killx' in its name" in d.read_text("KindPicker Sheet")
+        assert "no fault type matches 'killx'" in d.read_text("KindPicker Sheet")
         await d.press("enter", "backspace", "enter")
         assert d.session.list_calls("preview") == [("kill", "tikv0", {}, None)]
 
@@ -240,8 +240,8 @@ async def test_commands_are_intents(line: str, call: tuple[str, tuple[object, ..
         ("seek 5", "seek works only in a replay"),
         ("next", "next works only in a demo"),
         ("abort-demo", "no demo is running"),
-        ("revert tikv2", "nothing is injected on tikv2"),
-        ("cancel", "no diagnosis is being written"),
+        ("revert tikv2", "no active faults on tikv2"),
+        ("cancel", "no diagnosis in progress"),
     ],
 )
 async def test_mistakes_get_one_clear_line(line: str, says: str) -> None:
@@ -293,7 +293,7 @@ async def test_arming_needs_a_reason() -> None:
         assert "kill switch at 14:02:11" in d.read_text("#faults")
         await d.press("A", "enter")
         assert not d.session.list_calls("arm")
-        assert "a reason is needed" in d.notice
+        assert "arming requires a reason" in d.notice
         await d.type_text("all stores are back")
         await d.press("enter")
         assert d.session.list_calls("arm") == [("all stores are back",)]

@@ -30,7 +30,7 @@ def test_clock_is_formatted() -> None:
     assert format_clock(3725) == "1:02:05"
     assert format_clock_tenths(12.39) == "00:12.3"
     assert format_clock_tenths(-1) == "00:00.0"
-    assert format_seconds(0.44) == "0.4 s"
+    assert format_seconds(0.44) == "0.4s"
 
 
 def test_numbers_are_formatted() -> None:
@@ -46,4 +46,4 @@ def test_numbers_are_formatted() -> None:
     assert format_axis_number(12_000) == "12k"
     assert format_axis_number(1_500) == "1.5k"
     assert format_bytes(610 << 20) == "610M"
-    assert [format_milliseconds(v) for v in (None, 0.42, 12.3, 1200)] == ["—", "0.4 ms", "12 ms", "1.2 s"]
+    assert [format_milliseconds(v) for v in (None, 0.42, 12.3, 1200)] == ["—", "0.4ms", "12ms", "1.2s"]

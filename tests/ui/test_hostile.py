@@ -57,7 +57,7 @@ async def test_a_failure_to_connect_is_cleaned_and_redacted() -> None:
         shown = "\n".join(b.text_shown for b in app.screen.query(Board))
         assert "NO SESSION" in shown
         assert "cannot reach" in shown
-        assert "r connects again" in shown
+        assert "r reconnect" in shown
         assert "sk-ant" not in shown
         assert is_harmless(shown)
 

@@ -28,7 +28,7 @@ async def test_figures_follow_a_longer_and_a_shorter_window() -> None:
         await d.press("K")
         assert "1 target missed" in d.read_text("#kpis")
         await d.press("right_square_bracket", "left_square_bracket", "left_square_bracket", "left_square_bracket")
-        assert "of the last day" in d.read_text("#kpis")
+        assert "for the last day" in d.read_text("#kpis")
         assert d.session.list_calls("kpis")[0] == (7,)
         assert d.session.list_calls("kpis")[-1] == (1,)
 

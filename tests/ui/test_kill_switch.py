@@ -41,7 +41,7 @@ async def test_kill_switch_works_everywhere(keys: tuple[str, ...]) -> None:
         assert d.session.list_calls("revert_all") == [("kill switch",)]
         assert isinstance(d.overlay, RevertOverlay)
         assert "COMPLETE" in d.read_text("Sheet")
-        assert "status port answers" in d.read_text("Sheet")
+        assert "status port responds" in d.read_text("Sheet")
         await d.press("escape")
         assert d.overlay is None
 
@@ -63,7 +63,7 @@ async def test_chip_state_and_mode_are_never_dropped(size: tuple[int, int]) -> N
             top = d.screen_text.splitlines()[0]
             assert "ctrl+r" in top
             assert " SIM" in top or " LIVE " in top
-            assert any(w in top for w in ("NOT REVERTED", "FAULT LIVE", "STATE UNKNOWN", "STARTING"))
+            assert any(w in top for w in ("NOT REVERTED", "FAULT ACTIVE", "STATE UNKNOWN", "STARTING"))
 
 
 @pytest.mark.parametrize(
@@ -79,7 +79,7 @@ async def test_the_header_keeps_what_matters_most(columns: int, words: tuple[str
     async with open_app(size=(columns, 10)) as d:
         await d.show(fakes.STATES["detected"])
         top = d.screen_text.splitlines()[0]
-        assert all(word in top for word in (*words, "FAULT LIVE", "ctrl+r")), top
+        assert all(word in top for word in (*words, "FAULT ACTIVE", "ctrl+r")), top
 
 
 async def test_progress_is_shown_and_cannot_be_stopped() -> None:
@@ -90,7 +90,7 @@ async def test_progress_is_shown_and_cannot_be_stopped() -> None:
         assert "reverting 1 injection" in d.read_text("Sheet")
         await d.press("escape")
         assert isinstance(d.overlay, RevertOverlay)
-        assert "cannot be stopped" in d.notice
+        assert "cannot be canceled" in d.notice
         await d.press("ctrl+r")
         assert d.notice == "already reverting"
         assert len(session.list_calls("revert_all")) == 1
@@ -100,7 +100,7 @@ async def test_progress_is_shown_and_cannot_be_stopped() -> None:
         text = d.read_text("Sheet")
         assert "PARTIAL" in text
         assert "one qdisc is left on eth0" in text
-        assert "not everything was reverted" in d.notice
+        assert "revert incomplete" in d.notice
 
 
 @parametrize_first_quick("size", [(14, 24), (14, 4), (10, 3), (4, 2), (1, 1)])
@@ -113,14 +113,14 @@ async def test_kill_switch_works_on_any_terminal_size(size: tuple[int, int]) -> 
         assert session.hold is not None
         session.hold.set()
         await d.wait_until_idle()
-        assert "not everything was reverted" in d.notice
+        assert "revert incomplete" in d.notice
 
 
 @pytest.mark.thorough
 async def test_the_finished_dialog_arms_with_the_key_that_it_names() -> None:
     async with open_app(view=fakes.build_detected()) as d:
         await d.press("ctrl+r")
-        assert "A arms it again" in d.read_text("Sheet")
+        assert "Press A to re-arm" in d.read_text("Sheet")
         await d.press("A")
         assert isinstance(d.overlay, ArmPrompt)
         await d.press("A", "B", "enter")
@@ -130,7 +130,7 @@ async def test_the_finished_dialog_arms_with_the_key_that_it_names() -> None:
 async def test_dialog_says_that_nothing_was_injected() -> None:
     async with open_app(FakeSession(results=())) as d:
         await d.press("ctrl+r")
-        assert "nothing was injected" in d.read_text("Sheet")
+        assert "no active faults to revert" in d.read_text("Sheet")
 
 
 @pytest.mark.thorough
@@ -149,7 +149,7 @@ async def test_kill_switch_before_the_session_is_remembered() -> None:
         d = Driver(app, pilot, session)
         await d.wait_until_idle()
         await d.press("ctrl+r")
-        assert "will run as soon as" in d.notice
+        assert "runs once connected" in d.notice
         gate.set()
         await d.wait_until_idle()
         await d.wait_until_idle()

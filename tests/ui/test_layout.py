@@ -55,7 +55,7 @@ async def test_map_chart_and_diagnosis_stay_in_sight_whichever_pane_has_the_focu
     async with open_app(size=size, view=view) as d:
         for pane in "12345":
             await d.press(pane)
-            assert "dead" in d.read_text("#topology")
+            assert "down" in d.read_text("#topology")
             assert "████" in d.read_text("#throughput")
             assert "tikv1 was killed" in d.read_text("#diagnosis")
 
@@ -63,6 +63,6 @@ async def test_map_chart_and_diagnosis_stay_in_sight_whichever_pane_has_the_focu
 async def test_enter_opens_a_pane_of_one_line_and_escape_closes_it() -> None:
     async with open_app(size=(80, 24), view=fakes.build_explained()) as d:
         await d.press("4", "enter")
-        assert "PD's data" in d.screen_text
+        assert "PD data" in d.screen_text
         await d.press("escape")
         assert "1 Topology" in d.screen_text

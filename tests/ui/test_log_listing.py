@@ -111,7 +111,7 @@ async def test_escape_unmarks_before_it_goes_back() -> None:
 async def test_without_a_mark_c_says_how_to_mark_and_ctrl_c_quits() -> None:
     async with open_app(LoggingSession()) as d:
         await d.press("enter", "c")
-        assert "nothing is marked" in d.notice
+        assert "nothing selected" in d.notice
         assert not d.session.list_calls("close")
         await d.press("ctrl+c")
         assert d.app.shutdown.begun

@@ -38,11 +38,11 @@ def read_inside(text: str) -> str:
     [
         ("isolate-peers", "from peers", "✖", 2),
         ("isolate-clients", "clients", "✖", 1),
-        ("partition", "entirely", "✖", 4),
+        ("partition", "from all", "✖", 4),
         ("latency", "slow", "≈", 4),
         ("loss", "lossy", "%", 4),
-        ("pause", "frozen", "×", 4),
-        ("kill", "dead", "×", 4),
+        ("pause", "paused", "×", 4),
+        ("kill", "down", "×", 4),
     ],
 )
 async def test_the_store_and_its_links_show_the_fault_without_colour(fault, word, mark, links) -> None:
@@ -70,11 +70,11 @@ async def test_a_cut_between_two_is_marked_on_its_link_and_reverted_by_its_name(
     view = await play_to_end("cut-between tikv0~tikv1", 3)
     async with open_app(view=view) as d:
         assert read_inside(d.read_text("#topology")).count("◆") == 3
-        assert "Nothing seen yet of cut-between tikv0~tikv1" in d.read_text("#diagnosis")
+        assert "Not detected yet: cut-between tikv0~tikv1" in d.read_text("#diagnosis")
         await d.press("colon")
         await d.type_text("revert tikv1~tikv0")
         await d.press("enter")
-        assert "nothing is injected" not in d.notice
+        assert "no active faults" not in d.notice
 
 
 @pytest.mark.thorough
@@ -95,7 +95,7 @@ async def test_drill_hides_the_link_and_the_state() -> None:
 async def test_six_stores_are_all_shown(size) -> None:
     text = await read_map(await play_to_end("kill tikv4", 3, stores=6), size)
     assert all(f"tikv{n}" in read_inside(text) for n in range(6))
-    assert text.count("dead") == 1
+    assert text.count("down") == 1
 
 
 @pytest.mark.thorough
@@ -166,7 +166,7 @@ def build_many_stores(count: int, **place) -> View:
 )
 async def test_the_one_dead_store_of_a_thousand_is_in_sight(place, title) -> None:
     inside = read_inside(await read_map(build_many_stores(1000, **place), (80, 24)))
-    assert all(word in inside for word in (title, "tikv700", "dead"))
+    assert all(word in inside for word in (title, "tikv700", "down"))
 
 
 async def test_a_tidb_stands_between_the_stores_and_the_clients() -> None:

@@ -80,18 +80,18 @@ async def test_stale_sources_are_named_with_age_and_error_and_their_words_fade()
 
 async def test_empty_panes_show_placeholders() -> None:
     text = await read_pane(fakes.build_starting(), "#topology")
-    assert "PD members and stores appear here" in text
-    assert "the first answer of PD" in text
+    assert "Waiting for PD members and stores" in text
+    assert "PD at http://127.0.0.1:2379" in text
 
 
 @pytest.mark.parametrize(
     ("view", "state", "says"),
     [
         (fakes.build_view(), LoadState.FLOWS, "ops/s"),
-        (fakes.build_zero_ops(), LoadState.ZERO, "no operation succeeds"),
-        (fakes.build_silent_client(), LoadState.SILENT, "no new lines for"),
-        (fakes.build_view(load_on=False), LoadState.OFF, "load is off"),
-        (fakes.build_view(cluster=Cluster(), load_on=None), LoadState.UNKNOWN, "no load has been seen"),
+        (fakes.build_zero_ops(), LoadState.ZERO, "no successful ops"),
+        (fakes.build_silent_client(), LoadState.SILENT, "no output for"),
+        (fakes.build_view(load_on=False), LoadState.OFF, "workload off"),
+        (fakes.build_view(cluster=Cluster(), load_on=None), LoadState.UNKNOWN, "no workload detected"),
     ],
 )
 async def test_silent_zero_and_no_load_are_distinguished(view: View, state: LoadState, says: str) -> None:
@@ -102,16 +102,16 @@ async def test_silent_zero_and_no_load_are_distinguished(view: View, state: Load
 @pytest.mark.thorough
 async def test_p99_says_that_it_is_since_the_start() -> None:
     for size in ((99, 24), (120, 40), (200, 60)):
-        assert "p99 since start 3.1 ms" in await read_pane(fakes.build_view(), "#throughput", size)
+        assert "p99 since start 3.1ms" in await read_pane(fakes.build_view(), "#throughput", size)
 
 
 @pytest.mark.thorough
 async def test_faults_show_the_time_left_and_earlier_results() -> None:
     text = await read_pane(fakes.build_detected(), "#faults")
-    assert "◆ kill tikv1  in effect" in text
-    assert "5 min left" in text
-    assert "one of 13 kinds" in text
-    assert "kill tikv1  seen in 0.3 s · clients" in await read_pane(fakes.build_ended(), "#faults")
+    assert "◆ kill tikv1  active" in text
+    assert "5min left" in text
+    assert "(13 types)" in text
+    assert "kill tikv1  detected in 0.3s · clients" in await read_pane(fakes.build_ended(), "#faults")
 
 
 async def test_a_revert_that_failed_is_not_shown_as_running_out() -> None:
@@ -123,7 +123,7 @@ async def test_a_revert_that_failed_is_not_shown_as_running_out() -> None:
 
 async def test_timer_has_a_lane_for_every_signal() -> None:
     text = await read_pane(fakes.build_detected(), "#timer")
-    for who, when in (("docker", "0.3 s"), ("probe", "0.6 s"), ("clients", "2.1 s"), ("PD noticed", "not yet")):
+    for who, when in (("docker", "0.3s"), ("probe", "0.6s"), ("clients", "2.1s"), ("PD noticed", "not yet")):
         assert any(who in r and when in r for r in text.splitlines()), who
     assert "PD has not noticed" in text
 
@@ -133,7 +133,7 @@ async def test_a_sign_in_the_data_of_pd_is_not_shown_as_its_notice(size: tuple[i
     view = fakes.build_detected()
     timer = replace(view.timer, lanes=(("docker", view.timer.zero), ("pd", view.timer.zero + 11)))
     text = await read_pane(replace(view, timers=(timer,)), "#timer", size)
-    assert any("PD's data" in row and "11.0 s" in row for row in text.splitlines())
+    assert any("PD data" in row and "11.0s" in row for row in text.splitlines())
     assert any("PD noticed" in row and "not yet" in row for row in text.splitlines())
 
 
@@ -143,8 +143,8 @@ async def test_stopped_timer_marks_signals_that_never_saw_the_fault() -> None:
     timer = replace(running, running=False, recovered=FAULT_AT + 40)
     text = await read_pane(replace(fakes.build_detected(), timers=(timer,)), "#timer", (160, 48))
     assert "never" in text
-    assert "40.0 s" in text
-    assert compare_with_pd(timer)[0] == "PD did not notice it"
+    assert "40.0s" in text
+    assert compare_with_pd(timer)[0] == "PD did not notice"
     assert compare_with_pd(replace(timer, reverted=FAULT_AT + 5, ended=FAULT_AT + 5))[0] == "reverted before PD noticed"
 
 
@@ -157,16 +157,16 @@ def test_the_large_figure_is_the_time_to_detect_and_stops_there() -> None:
 def test_lanes_are_times_since_zero() -> None:
     view = fakes.build_diagnosed()
     assert dict(list_lanes(view.timer, view))["PD noticed"] == pytest.approx(17.2)
-    assert compare_with_pd(view.timer)[0] == "16.9 s before PD noticed"
+    assert compare_with_pd(view.timer)[0] == "16.9s before PD noticed"
 
 
 @pytest.mark.parametrize(
     ("pd_noticed", "pd_sees", "headline"),
     [
         (None, True, "PD has not noticed yet"),
-        (None, False, "PD does not see this kind"),
-        (FAULT_AT + 20.3, True, "20.0 s before PD noticed"),
-        (FAULT_AT + 20.3, False, "20.0 s before PD noticed"),
+        (None, False, "not visible to PD"),
+        (FAULT_AT + 20.3, True, "20.0s before PD noticed"),
+        (FAULT_AT + 20.3, False, "20.0s before PD noticed"),
     ],
 )
 def test_a_lead_is_claimed_only_once_pd_has_noticed(pd_noticed: float | None, pd_sees: bool, headline: str) -> None:
@@ -182,20 +182,26 @@ def test_a_lead_is_claimed_only_once_pd_has_noticed(pd_noticed: float | None, pd
 async def test_the_time_to_which_the_lead_is_measured_is_shown(size: tuple[int, int]) -> None:
     async with open_app(view=fakes.build_explained(), size=size) as d:
         await d.press("4", "enter")
-        assert re.search(r"PD noticed[ ━●]+17\.2 s", d.read_text("#timer"))
+        assert re.search(r"PD noticed[ ━●]+17\.2s", d.read_text("#timer"))
 
 
 async def test_diagnosis_streams_then_ranks() -> None:
     async with open_app(view=fakes.build_diagnosing(), size=(160, 60)) as d:
         assert "streaming" in d.read_text("#diagnosis")
-        assert "tikv1 is gone, not slow" in d.read_text("#diagnosis")
+        assert "tikv1 is down, not slow" in d.read_text("#diagnosis")
         await d.show(fakes.build_diagnosed())
         text = d.read_text("#diagnosis")
-        for word in ("kill of tikv1 (93 % sure)", "action", "docker start tikvlab-tikv1-1", "never run by", "risks"):
+        for word in (
+            "kill on tikv1 (93% confidence)",
+            "action",
+            "docker start tikvlab-tikv1-1",
+            "never run automatically",
+            "risks",
+        ):
             assert word in text, "what to do comes before why"
         await d.press("E", "G")
         text = d.read_text("#diagnosis")
-        for word in ("− PD still says Up", "To confirm docker inspect"):
+        for word in ("− PD still reports Up", "To confirm docker inspect"):
             assert word in text
 
 
@@ -204,24 +210,24 @@ async def test_diagnosis_of_a_false_alarm_is_withdrawn() -> None:
     view = fakes.build_diagnosed()
     assert "withdrawn" not in await read_pane(view, "#diagnosis")
     nothing = tuple(replace(i, ended=NOW, sure=False) for i in view.incidents)
-    assert "withdrawn: a false alarm" in await read_pane(replace(view, incidents=nothing), "#diagnosis")
+    assert "withdrawn: false alarm" in await read_pane(replace(view, incidents=nothing), "#diagnosis")
 
 
 async def test_failure_is_one_clear_line() -> None:
     view = replace(
         fakes.build_diagnosed(),
         diagnosis=happenings.build_diagnosis_run(
-            DiagnosisStatus.FAILED, text="", answer=None, error="rate limited, asked again in 20 s"
+            DiagnosisStatus.FAILED, text="", answer=None, error="rate limited, asked again in 20s"
         ),
     )
     text = await read_pane(view, "#diagnosis")
     assert "failed" in text
-    assert "✖ rate limited, asked again in 20 s" in text
+    assert "✖ rate limited, asked again in 20s" in text
 
 
 @pytest.mark.parametrize(
     ("status", "said"),
-    [(DiagnosisStatus.STREAMING, "reading the evidence for 23 s"), (DiagnosisStatus.FAILED, "failed")],
+    [(DiagnosisStatus.STREAMING, "reading the evidence for 23s"), (DiagnosisStatus.FAILED, "failed")],
 )
 async def test_rule_diagnosis_is_shown_until_a_model_has_answered(status: DiagnosisStatus, said: str) -> None:
     view = fakes.build_explained()
@@ -229,7 +235,7 @@ async def test_rule_diagnosis_is_shown_until_a_model_has_answered(status: Diagno
     run = replace(run, started=view.now - 23, first_text=None, finished=None)
     text = await read_pane(replace(view, diagnosis=run), "#diagnosis")
     assert said in text
-    assert "rules  tikv1 was killed 22 s ago (98 % sure)." in text
+    assert "rules  tikv1 was killed 22s ago (98% confidence)." in text
     assert "paused" not in text
 
 
@@ -246,8 +252,8 @@ async def test_the_pane_follows_a_model_once_it_writes() -> None:
 async def test_the_rules_answer_with_a_headline_and_without_tokens() -> None:
     async with open_app(view=fakes.build_explained(), size=(160, 48)) as d:
         rows = d.read_text("#diagnosis").splitlines()
-        assert rows[1].strip("│┃ ") == "tikv1 was killed 22 s ago (98 % sure)."
-        assert "by rules" in rows[0]
+        assert rows[1].strip("│┃ ") == "tikv1 was killed 22s ago (98% confidence)."
+        assert "rule-based" in rows[0]
         assert "first token" not in d.screen_text
     assert "first token" in await read_pane(fakes.build_diagnosed(), "#timer", (160, 48))
 
@@ -264,7 +270,7 @@ async def test_the_action_for_an_injected_fault_is_its_revert() -> None:
     assert "x reverts the fault." in text
     assert "docker start" not in text
     watching = await read_whole_diagnosis(replace(view, read_only=fakes.build_read_only().read_only))
-    assert "Revert this injected fault where it was injected." in watching
+    assert "Revert this fault from where it was injected." in watching
     unannounced = await read_whole_diagnosis(replace(view, causes={}))
     assert "docker start tikvlab-tikv1-1" in unannounced
     assert "everts the" not in unannounced
@@ -278,7 +284,7 @@ async def test_an_ended_diagnosis_is_grey_and_offers_no_action(author: str) -> N
     async with open_app(view=view, size=(200, 70)) as d:
         text = d.read_text("#diagnosis")
         assert "ended" in text.splitlines()[0]
-        assert "tikv1 was killed and was down for 20 s (98 % sure)." in text
+        assert "tikv1 was killed and was down for 20s (98% confidence)." in text
         assert [word for word in ("action", "docker start", "risks", "To confirm") if word in text] == []
         rows = d.app.current.query_one("#diagnosis").build_rows(80)  # type: ignore[attr-defined]
         assert {style for row in rows for _, style in row.line} == {"dim"}
@@ -289,9 +295,9 @@ async def test_an_ended_diagnosis_is_grey_and_offers_no_action(author: str) -> N
 @pytest.mark.parametrize("is_over", [False, True])
 async def test_another_incident_has_a_line_while_its_cause_lasts(is_over: bool) -> None:
     view, other = fakes.build_explained(), replace(happenings.OLD_INCIDENT, ended=None)
-    frozen = replace(happenings.RULES_DIAGNOSIS, narrative="pd0 has been frozen for 7 s. More.", is_over=is_over)
+    frozen = replace(happenings.RULES_DIAGNOSIS, narrative="pd0 has been paused for 7s. More.", is_over=is_over)
     view = replace(view, incidents=(other, happenings.INCIDENT), verdicts={**view.verdicts, other.id: frozen})
-    assert ("pd0 has been frozen for 7 s. tikv1 was killed" in await read_whole_diagnosis(view)) is not is_over
+    assert ("pd0 has been paused for 7s. tikv1 was killed" in await read_whole_diagnosis(view)) is not is_over
 
 
 async def test_a_contradiction_is_shown_with_the_test_that_decides() -> None:
@@ -318,9 +324,9 @@ async def test_every_summary_says_the_essential() -> None:
         await d.press("5")
         text = d.screen_text
         assert "✖ tikv1 dead" in text
-        assert "6,100 of the usual 9,800 ops/s" in text
-        assert "◆ kill tikv1 5 min left" in text
-        assert "detected after 0.3 s" in text
+        assert "6,100 ops/s, baseline 9,800" in text
+        assert "◆ kill tikv1 5min left" in text
+        assert "detected in 0.3s" in text
 
 
 async def test_a_filter_looks_at_names_and_words_and_not_at_numbers() -> None:
@@ -390,7 +396,7 @@ async def test_a_new_fault_clears_the_old_diagnosis() -> None:
     view = fakes.build_ended()
     timers = (*view.timers, Timer("cpu-stress tikv0", NOW + 30, injection="inj-8"))
     text = await read_whole_diagnosis(replace(view, timers=timers))
-    assert "Nothing seen yet of cpu-stress tikv0." in text
+    assert "Not detected yet: cpu-stress tikv0." in text
     assert "tikv1" not in text
 
 
@@ -401,21 +407,21 @@ async def test_a_revert_changes_the_tense_before_the_signs_are_gone() -> None:
     assert not after.diagnosis.diagnosis.is_over
     text = await read_whole_diagnosis(after)
     assert "tikv2 was in a crash loop" in text
-    assert "Reverted; watching" in text
+    assert "Reverted; waiting" in text
 
 
 async def test_no_recovery_is_shown_while_the_fault_lasts() -> None:
     view = fakes.build_explained()
-    over = replace(view.diagnosis.diagnosis, narrative="tikv1 was killed. The cause is gone.", is_over=True)
+    over = replace(view.diagnosis.diagnosis, narrative="tikv1 was killed. The cause has cleared.", is_over=True)
     async with open_app(view=replace(view, verdicts={happenings.INCIDENT.id: over})) as d:
-        assert "No sign for now, though the fault lasts." in d.screen_text
+        assert "No symptoms now; fault still active." in d.screen_text
         assert "recovering" not in d.screen_text.lower()
-        assert "cause is gone" not in d.screen_text
+        assert "cause has cleared" not in d.screen_text
 
 
 @pytest.mark.thorough
 def test_only_the_cause_that_slows_the_clients_shows_their_loss() -> None:
     view = play("latency tikv2", 14, "kill pd-follower", 6)[-1]
     slow, dead = (view.verdicts[timer.incident].narrative for timer in view.timers)
-    assert "of their usual" in slow
-    assert "is told with another incident" in dead
+    assert "ops/s (baseline " in slow
+    assert "is reported under another incident" in dead

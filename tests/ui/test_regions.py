@@ -29,7 +29,7 @@ async def test_each_state_has_its_word_at_80_columns() -> None:
     async with open_app(size=(80, 24), view=fakes.build_electing(), theme="mono") as d:
         await d.press("r")
         for region, word in enumerate(("★ leader", "no leader", "tikv1 → tikv2 2s", "peer down", "lagging", "learner",
-                                       "hot", "no majority"), 1000):  # fmt: skip
+                                       "hot", "no quorum"), 1000):  # fmt: skip
             assert word in read_row(d, region)
         assert "★" not in read_row(d, 1001), "PD still names the dead store"
 
@@ -65,7 +65,7 @@ async def test_many_stores_get_a_summary_and_a_list() -> None:
 async def test_a_record_without_regions_says_so_and_can_be_played() -> None:
     async with open_app(view=fakes.build_replay()) as d:
         await d.press("r", "space")
-        assert "This record has no list of regions" in d.read_text("#regions")
+        assert "The recording has no region list" in d.read_text("#regions")
         assert "LEADERS" in d.read_text("#regions")
         assert d.session.list_calls("play_pause")
 

@@ -59,14 +59,14 @@ async def test_replay_refuses_injection() -> None:
     async with open_app(view=fakes.build_replay()) as d:
         await d.press("f")
         assert d.overlay is None
-        assert "this is a record" in d.notice
+        assert "cannot inject faults into a recording" in d.notice
         assert "READ-ONLY" not in d.read_text("Header")
 
 
 async def test_the_kill_switch_of_a_record_has_nothing_to_revert_and_says_so() -> None:
     async with open_app(view=fakes.build_replay()) as d:
         await d.press("ctrl+r")
-        assert "nothing was injected" in d.read_text("Sheet")
+        assert "no active faults to revert" in d.read_text("Sheet")
         assert not d.session.list_calls("revert_all")
 
 
@@ -74,7 +74,7 @@ async def test_the_kill_switch_of_a_record_has_nothing_to_revert_and_says_so() -
 async def test_a_record_has_no_experiment_to_run() -> None:
     async with open_app(view=fakes.build_replay()) as d:
         await d.press("e", "enter", "enter")
-        assert "No experiment can be run here" in d.read_text("#experiments")
+        assert "No experiments available" in d.read_text("#experiments")
         assert not d.session.calls
 
 
@@ -98,7 +98,7 @@ async def test_unavailable_command_is_named_in_the_notice() -> None:
 async def test_space_goes_to_the_next_chapter_in_every_pane() -> None:
     async with open_app(view=fakes.build_demo()) as d:
         assert "4/7 Detection" in d.read_text("Bars")
-        assert "space continues" in d.read_text("Bars")
+        assert "space next" in d.read_text("Bars")
         await d.press("space", "5", "space")
         assert len(d.session.list_calls("next_chapter")) == 2
 
@@ -121,7 +121,7 @@ async def test_esc_closes_overlays_first_and_ends_the_demo_when_repeated(
         await d.press("f", "escape")
         d.session.streaming = True
         await d.press("escape")
-        assert d.notice == "diagnosis cancelled"
+        assert d.notice == "diagnosis canceled"
         await d.press("z", "escape")
         assert not d.app.current.zoomed  # type: ignore[attr-defined]
         await d.press("escape")

@@ -15,7 +15,7 @@ async def test_the_selected_run_is_shown_and_moving_shows_another() -> None:
         assert "CONFIRMED" in d.read_text("#reports")
         assert "5 runs" in d.read_text("#reports")
         text = d.read_text("#reading")
-        assert "Throughput >= 50% did not hold" in text
+        assert "Throughput >= 50% failed" in text
         assert "FAIL" in text
         await d.press("j")
         assert d.session.list_calls("report")[-1] == (fakes.REPORT_ENTRIES[1].id,)
@@ -32,7 +32,7 @@ async def test_two_marked_runs_are_compared_in_the_order_they_were_marked() -> N
         await d.press("k", "m")
         assert d.session.list_calls("compare")[-1] == (fakes.REPORT_ENTRIES[1].id, fakes.REPORT_ENTRIES[0].id)
         text = d.read_text("#reading")
-        for said in ("Comparison", "+6.10 s worse", "-1.00 s better", "tikv1, tikv2"):
+        for said in ("Comparison", "+6.10s worse", "-1.00s better", "tikv1, tikv2"):
             assert said in text
         await d.press("j", "j", "m")  # a third mark replaces the older one
         assert d.session.list_calls("compare")[-1] == (fakes.REPORT_ENTRIES[0].id, fakes.REPORT_ENTRIES[2].id)
@@ -63,7 +63,7 @@ async def test_enter_reads_and_esc_comes_back_to_the_list() -> None:
 async def test_screen_handles_no_runs_and_an_unreadable_database() -> None:
     async with open_app(FakeSession(past=()), size=(80, 24)) as d:
         await d.press("R")
-        assert "No experiment has been run on this machine yet" in d.read_text("#reports")
+        assert "No experiment runs on this host yet" in d.read_text("#reports")
         await d.press("m", "enter")
     async with open_app(FakeSession(unavailable="console.db: disk I/O error"), size=(80, 24)) as d:
         await d.press("R")

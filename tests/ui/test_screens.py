@@ -92,10 +92,10 @@ async def test_incidents_are_listed_newest_first_with_their_findings() -> None:
         assert "inc-3" in rows[0]
         assert "● open" in rows[0]
         assert "○ ended" in rows[1]
-        assert "0.5 s" in rows[0]
-        assert "status port of tikv1 refuses connections" in d.read_text("#findings")
+        assert "0.5s" in rows[0]
+        assert "tikv1's status port refuses connections" in d.read_text("#findings")
         await d.press("j")
-        assert "pd0 does not answer" in d.read_text("#findings")
+        assert "pd0 does not respond" in d.read_text("#findings")
         await d.press("enter")
         assert isinstance(d.app.screen, DetailsScreen)
         assert d.app.screen.component == "pd0"
@@ -150,15 +150,15 @@ async def test_views_reach_the_screen_that_is_shown_and_the_dashboard_when_it_re
         await d.press("t")
         await d.show(fakes.build_detected())
         assert "tikv1 exited with code 137" in d.read_text("#events")
-        assert "FAULT LIVE" in d.read_text("Header")
+        assert "FAULT ACTIVE" in d.read_text("Header")
         await d.press("escape")
-        assert "dead" in d.read_text("#topology")
+        assert "down" in d.read_text("#topology")
 
 
 async def test_help_opens_and_closes_with_the_same_key() -> None:
     async with open_app() as d:
         await d.press("question_mark")
-        assert "revert every injection at once" in d.read_text("#help")
+        assert "revert all faults without confirmation" in d.read_text("#help")
         await d.press("question_mark")
         assert isinstance(d.app.screen, Dashboard)
 
@@ -170,7 +170,7 @@ async def test_every_screen_draws_before_anything_is_known() -> None:
         async with open_app(view=empty, size=size) as d:
             for keys in (("i", "escape"), ("t", "escape"), ("question_mark", "escape"), ("f",), ("5",), ("3",)):
                 await d.press(*keys)
-            assert "no target yet" in d.notice
+            assert "no targets yet" in d.notice
 
 
 async def test_connecting_can_be_tried_again() -> None:
@@ -183,7 +183,7 @@ async def test_connecting_can_be_tried_again() -> None:
     async def connect() -> FakeSession:
         tries.append(1)
         if len(tries) == 1:
-            raise OSError("no Docker engine answers")
+            raise OSError("no Docker engine found")
         return FakeSession()
 
     app = ConsoleApp(connect, theme="chaos")
@@ -192,7 +192,7 @@ async def test_connecting_can_be_tried_again() -> None:
         await d.wait_until_idle()
         await d.wait_until_idle()
         assert "NO SESSION" in d.read_text("Header")
-        assert "no Docker engine answers" in d.read_text("#strip")
+        assert "no Docker engine found" in d.read_text("#strip")
         await d.press("r")
         await d.wait_until_idle()
         assert app.connected

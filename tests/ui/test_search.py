@@ -43,7 +43,7 @@ async def test_result_without_its_own_screen_is_shown_inline() -> None:
 
 async def test_empty_and_unavailable_search_are_reported() -> None:
     for session, said in (
-        (FakeSession(found=()), "No results for these words."),
+        (FakeSession(found=()), "No results."),
         (FakeSession(unavailable="the disk is gone"), "the disk is gone"),
     ):
         async with open_app(session) as d:

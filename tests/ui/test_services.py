@@ -13,7 +13,7 @@ async def test_each_service_shows_its_state() -> None:
     async with open_app(size=(120, 40)) as d:
         await d.press("o")
         text = d.read_text("#services")
-        for said in ("● up", "Prometheus", "✖ down", "answered 502", "not configured", "2 up", "1 service down"):
+        for said in ("● up", "Prometheus", "✖ down", "returned HTTP 502", "not configured", "2 up", "1 service down"):
             assert said in text
         asked = len(d.session.list_calls("services"))
         await d.press("r")
@@ -22,8 +22,6 @@ async def test_each_service_shows_its_state() -> None:
         assert not d.app.screen.query("#services")
 
 
-@pytest.mark.parametrize(
-    ("seconds", "said"), [(0, "0 s"), (89, "89 s"), (300, "5 min"), (7200, "2 h"), (9 * 86400, "9 d")]
-)
+@pytest.mark.parametrize(("seconds", "said"), [(0, "0s"), (89, "89s"), (300, "5min"), (7200, "2h"), (9 * 86400, "9d")])
 def test_duration_is_formatted(seconds: float, said: str) -> None:
     assert format_duration(seconds) == said

@@ -20,7 +20,7 @@ def list_closes(calls: Path) -> list[str]:
 def test_signals_close_the_session_and_restore_the_terminal(number: signal.Signals, tmp_path: Path) -> None:
     calls = tmp_path / "calls"
     with Terminal("--inject", "--calls", str(calls)) as terminal:
-        terminal.read_until("FAULT LIVE")
+        terminal.read_until("FAULT ACTIVE")
         terminal.signal(number)
         assert terminal.wait() == 128 + number
         assert terminal.restored
@@ -42,7 +42,7 @@ def test_a_signal_before_there_is_a_session_ends_at_once(tmp_path: Path) -> None
 def test_closed_terminal_ends_the_console_and_reverts_all(ignore_hup: bool, tmp_path: Path) -> None:
     calls = tmp_path / "calls"
     with Terminal("--inject", "--calls", str(calls), ignore_hup=ignore_hup) as terminal:
-        terminal.read_until("FAULT LIVE")
+        terminal.read_until("FAULT ACTIVE")
         terminal.hang_up()
         assert terminal.wait() == 129
         assert len(list_closes(calls)) == 1
@@ -52,7 +52,7 @@ def test_closed_terminal_ends_the_console_and_reverts_all(ignore_hup: bool, tmp_
 def test_quit_key_restores_the_terminal(tmp_path: Path) -> None:
     calls = tmp_path / "calls"
     with Terminal("--inject", "--calls", str(calls)) as terminal:
-        terminal.read_until("FAULT LIVE")
+        terminal.read_until("FAULT ACTIVE")
         terminal.send(b"q")
         assert terminal.wait() == 0
         assert terminal.restored
@@ -64,7 +64,7 @@ def test_quit_key_restores_the_terminal(tmp_path: Path) -> None:
 def test_the_console_outlives_an_error_and_names_the_log_at_its_exit(key: bytes, call: str, tmp_path: Path) -> None:
     calls = tmp_path / "calls"
     with Terminal("--inject", "--fail-on", call, "--state", "detected", "--calls", str(calls)) as terminal:
-        terminal.read_until("FAULT LIVE")
+        terminal.read_until("FAULT ACTIVE")
         terminal.send(key)
         terminal.read_until("RuntimeError")
         terminal.send(b"q")
@@ -77,9 +77,9 @@ def test_the_console_outlives_an_error_and_names_the_log_at_its_exit(key: bytes,
 @pytest.mark.thorough
 def test_failed_close_is_reported_with_exit_code_4(tmp_path: Path) -> None:
     with Terminal("--fail-on", "close", "--state", "detected") as terminal:
-        terminal.read_until("FAULT LIVE")
+        terminal.read_until("FAULT ACTIVE")
         terminal.send(b"q")
-        terminal.read_until("closing the session failed")
+        terminal.read_until("failed to close the session")
         terminal.send(b"\r")
         assert terminal.wait() == 4
         assert terminal.restored

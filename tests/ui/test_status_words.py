@@ -29,7 +29,7 @@ from .happenings import build_injection
     [
         ("healthy", ""),
         ("starting", "STARTING"),
-        ("injected", "FAULT LIVE"),
+        ("injected", "FAULT ACTIVE"),
         ("reverting", "REVERTING"),
         ("disarmed", "DISARMED"),
         ("stuck", "NOT REVERTED"),
@@ -66,7 +66,7 @@ def test_violation_stays_shown_after_its_check_has_ended() -> None:
     check = CheckState("run", CheckPhase.ENDED, analysis=Analysis(Verdict.VIOLATED))
     assert (
         build_cluster_status(replace(view, cluster=replace(view.cluster, consistency=check))).state.summary
-        == "data violated"
+        == "consistency violated"
     )
 
 

@@ -24,7 +24,7 @@ HOSTILE_INPUT = {
 def test_no_input_delays_the_kill_switch(tmp_path: Path) -> None:
     calls = tmp_path / "calls"
     with Terminal("--inject", "--calls", str(calls)) as terminal:
-        terminal.read_until("FAULT LIVE")
+        terminal.read_until("FAULT ACTIVE")
         for sent in HOSTILE_INPUT.values():
             terminal.send(sent)
         terminal.send(b"\x12")

@@ -25,7 +25,7 @@ def test_backlog_defers_frames_and_marks_the_link_slow() -> None:
 def test_a_terminal_that_stops_reading_stops_nothing_and_sees_the_newest_picture() -> None:
     """A paused tmux or a stalled link does this; keys still work meanwhile."""
     with Terminal("--inject", COLORTERM="truecolor") as terminal:
-        terminal.read_until("FAULT LIVE")
+        terminal.read_until("FAULT ACTIVE")
         for _ in range(60):  # nobody reads, and every key would draw something
             os.write(terminal.master, b"\x0cz")
             time.sleep(0.02)

@@ -51,7 +51,7 @@ def test_unknown_names_fall_back() -> None:
 @pytest.mark.thorough
 @pytest.mark.parametrize("theme", THEMES)
 async def test_every_state_is_a_word_in_every_theme(theme: str) -> None:
-    words = {"detected": "FAULT LIVE", "disarmed": "DISARMED", "blind": "STATE UNKNOWN", "demo": "Detection"}
+    words = {"detected": "FAULT ACTIVE", "disarmed": "DISARMED", "blind": "STATE UNKNOWN", "demo": "Detection"}
     async with open_app(theme=theme) as d:
         for state, word in words.items():
             await d.show(fakes.STATES[state])
@@ -64,7 +64,7 @@ async def test_every_state_is_a_word_in_every_theme(theme: str) -> None:
 def test_no_color_is_obeyed_on_a_real_terminal(theme: str | None) -> None:
     options = ["--theme", theme] if theme else []
     with Terminal("--inject", *options, NO_COLOR="1", COLORTERM="truecolor") as terminal:
-        terminal.read_until("FAULT LIVE")
+        terminal.read_until("FAULT ACTIVE")
         terminal.send(b"q")
         terminal.wait()
         colours = {
@@ -95,7 +95,7 @@ async def test_few_colours_use_the_terminal_palette(theme: str) -> None:
         assert all(c.is_default or c.is_system_defined for c in colours)
         if theme == "mono":
             assert all(c.is_default for c in colours)
-            chip = next(s for s in segments if "FAULT LIVE" in s.text)
+            chip = next(s for s in segments if "FAULT ACTIVE" in s.text)
             assert chip.style is not None
             assert chip.style.reverse
 

@@ -18,7 +18,7 @@ async def test_open_and_earlier_tickets_share_one_screen(size: tuple[int, int]) 
         await d.press("i")
         shown = d.read_text("#incidents")
         assert "T3" in next(r for r in shown.splitlines() if "inc-3" in r)
-        assert "Earlier tickets of this cluster" in shown
+        assert "Past tickets for this cluster" in shown
         assert "■ held" in next(r for r in shown.splitlines() if "T2" in r)
 
 

@@ -24,7 +24,7 @@ def test_valid_quantity_is_parsed(text: str, unit: str, number: float) -> None:
 @pytest.mark.parametrize(
     ("text", "unit", "said"),
     [
-        ("5 GiB", "s", "5 GiB is not a finite number of s, also with a unit: ms, s, sec, m, min, h"),
+        ("5 GiB", "s", "5 GiB is not a finite number of s; accepted units: ms, s, sec, m, min, h"),
         ("soon", "s", "soon is not a finite number of s"),
         ("5s and more", "s", "is not a finite number"),
         ("--5s", "s", "is not a finite number"),

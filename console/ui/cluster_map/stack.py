@@ -2,7 +2,7 @@
 
 PD ● pd0 ★ pd1 ● pd2            peers
 ├─[tikv0  ★··★·  2 leaders ]──●──┐
-└─[tikv1  ·?···  cut off   ]──✖──┤
+└─[tikv1  ·?···  isolated  ]──✖──┤
                  clients: served ┘
 """
 

@@ -33,7 +33,7 @@ def test_empty_file_is_overwritten(tmp_path: Path) -> None:
 def test_another_file_is_left_alone(tmp_path: Path, content: bytes) -> None:
     path = tmp_path / "x.cast"
     path.write_bytes(content)
-    with pytest.raises(NotWritableError, match="is not a tape"):
+    with pytest.raises(NotWritableError, match="not an asciicast"):
         check_path(path)
     assert path.read_bytes() == content
 
@@ -41,10 +41,10 @@ def test_another_file_is_left_alone(tmp_path: Path, content: bytes) -> None:
 @pytest.mark.parametrize(
     ("place", "why"),
     [
-        (".", "is a folder"),
-        ("nowhere/x.cast", "there is no folder"),
-        ("/proc/x.cast", "cannot be written"),
-        ("/dev/null", "is not a tape"),
+        (".", "is a directory"),
+        ("nowhere/x.cast", "does not exist"),
+        ("/proc/x.cast", "failed to write"),
+        ("/dev/null", "not an asciicast"),
         ("x" * 300, "File name too long"),
     ],
 )

@@ -32,7 +32,7 @@ async def test_playback_error_is_on_the_timeline(monkeypatch: pytest.MonkeyPatch
     await asyncio.wait({session._tasks[0]})
     await asyncio.sleep(0)
     session.seek(60)
-    reported = [e for e in session.view().timeline if "cannot be shown beyond" in e.text]
+    reported = [e for e in session.view().timeline if "failed to replay past" in e.text]
     assert [e.tone for e in reported] == ["bad"]
     assert "\x1b" not in reported[0].text
     assert session.view().now <= 5
@@ -54,6 +54,6 @@ async def test_gap_of_years_is_skipped_and_progress_is_shown() -> None:
     session = ReplaySession(FlightRecord(RECORD_PATH, observations=ticks))
     reported = session.view().playback
     assert reported is not None
-    assert "judged  0%" in "".join(text for row in build_playback_bar(reported, 100) for text, _ in row)
+    assert "loaded  0%" in "".join(text for row in build_playback_bar(reported, 100) for text, _ in row)
     await session._build_frames()
     assert session.ready == 9e7

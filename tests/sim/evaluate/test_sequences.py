@@ -35,9 +35,9 @@ def test_the_plans_have_short_gaps_pairs_repeats_and_crashes() -> None:
 
 def test_the_report_says_what_it_left_out_and_a_floor_can_fail() -> None:
     counts = Counter(stated=4, stated_right=3, felt=2, felt_right=2, unfelt=5, unfelt_right=1)
-    sequences = summarize_sequences([SequenceResult(7, counts, ("pause tikv0 from 9 to 30 s: no incident",), 300.0)])
+    sequences = summarize_sequences([SequenceResult(7, counts, ("pause tikv0 from 9 to 30s: no incident",), 300.0)])
     result = {**build_result([], modes=()), "sequences": sequences}
     page = render_markdown(result)
-    assert "| injected faults left out | 5 (5: no client felt them), 1 of them named |" in page
-    assert "- seed 7: pause tikv0 from 9 to 30 s: no incident" in page
+    assert "| injected faults excluded | 5 (5: no client felt them), 1 of them diagnosed |" in page
+    assert "- seed 7: pause tikv0 from 9 to 30s: no incident" in page
     assert list_violations(result) == ["sequences: stated_right is 0.75, below 1.00"]
