@@ -101,7 +101,7 @@ class ConsoleTerminal(Terminal):
 def test_external_text_sends_no_terminal_escapes(pd: str) -> None:
     with ConsoleTerminal("--pd", pd) as terminal:
         terminal.read_until("EVIL", TIMEOUT_S)
-        terminal.read_until("is lost", TIMEOUT_S)
+        terminal.read_until("unavailable:", TIMEOUT_S)
         for _ in range(3):  # a client that asks again has finished with the last answer
             assert BOMBS_SENT.acquire(timeout=TIMEOUT_S)
         status = Path(f"/proc/{terminal.process.pid}/status")

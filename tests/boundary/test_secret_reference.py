@@ -29,7 +29,7 @@ def test_vault_reference_resolves_to_its_field(held: object) -> None:
     [
         (LocalResponse(403, {"errors": ["permission denied"]}), "Vault answered 403"),
         (LocalResponse(200, {"data": {"data": {"other": "x"}}}), "no text field of that name"),
-        (LocalResponse(0), "no answer"),
+        (LocalResponse(0), "no response"),
     ],
 )
 def test_vault_failure_is_a_one_line_error(answer: LocalResponse, said: str) -> None:

@@ -18,5 +18,5 @@ async def test_socks_proxy_that_hangs_up_is_an_api_error(monkeypatch):
     async with await asyncio.start_server(hang_up, "127.0.0.1", 0) as proxy:
         address = f"127.0.0.1:{proxy.sockets[0].getsockname()[1]}"
         monkeypatch.setenv("all_proxy", f"socks5://{address}")
-        with pytest.raises(ApiError, match=r"no answer \(ProtocolError\)"):
+        with pytest.raises(ApiError, match=r"no response \(ProtocolError\)"):
             await asyncio.to_thread(call_api, "GET", f"http://{address}")

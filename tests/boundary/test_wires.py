@@ -56,7 +56,7 @@ async def test_invalid_container_list_is_an_engine_error(said: bytes) -> None:
     async with serve_bytes(JSON_HEADERS + b"\r\n" + said) as where:
         engine = Engine(EngineEndpoint(f"tcp://{where}", "a test"))
         engine._transport.api_version = "1.41"
-        with pytest.raises(EngineError, match="the engine gave an unexpected answer"):
+        with pytest.raises(EngineError, match="the engine returned an unexpected response"):
             await engine.list_containers()
         await engine.close()
 
@@ -74,7 +74,7 @@ async def test_an_error_keeps_the_name_of_a_container_whole(container: str, name
 async def test_trickling_engine_response_times_out() -> None:
     async with serve_bytes(ENDLESS_JSON, b" ", 0.01) as where:
         engine = Engine(EngineEndpoint(f"tcp://{where}", "a test"), deadline_s=0.3)
-        with pytest.raises(EngineError, match=r"within 0.3 s|more than 0.3 s"):
+        with pytest.raises(EngineError, match=r"within 0.3s|more than 0.3s"):
             await engine.read_version()
         await engine.close()
 
@@ -125,9 +125,9 @@ def test_endless_command_output_is_cut_off() -> None:
             asked += 1
             yield b"x" * 50_000
 
-    with pytest.raises(EngineError, match="an output of more than 1 MB"):
+    with pytest.raises(EngineError, match="output rejected: more than 1 MB"):
         collect_output(print_endlessly(), COMMAND_OUTPUT, 60)
     assert asked == 21
-    with pytest.raises(EngineError, match="more than 0 s"):
+    with pytest.raises(EngineError, match="more than 0s"):
         collect_output(print_endlessly(), COMMAND_OUTPUT, 0)
     assert collect_output([b"a", b"b"], Cap(2), 60) == b"ab"

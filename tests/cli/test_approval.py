@@ -29,7 +29,7 @@ def test_a_script_is_refused_if_a_person_must_be_asked(line, tmp_path, monkeypat
 def test_approval_is_requested_only_when_needed():
     data = load_experiment(DATA_EXPERIMENT)
     assert data.add_approver(experiment_files.ask_for_approval([data], required=False)).approved_by.endswith(
-        "nobody was asked"
+        "not confirmed interactively"
     )
     assert experiment_files.ask_for_approval([load_experiment("domain-n-1")], required=True) == ""
 

@@ -79,9 +79,9 @@ def test_the_help_fits_one_screen_and_says_where_the_rest_is(
 @pytest.mark.parametrize(
     ("typed", "words"),
     [
-        ("inject tikv1 kill", "write `chaos-console inject kill tikv1`"),
-        ("inject latency tikv1 soon", "behind the target stand a time and NAME=VALUE"),
-        ("inject latency tikv1 30s --for 1m", "given twice"),
+        ("inject tikv1 kill", "use `chaos-console inject kill tikv1`"),
+        ("inject latency tikv1 soon", "expected a duration or NAME=VALUE after the target"),
+        ("inject latency tikv1 30s --for 1m", "specified twice"),
         ("inject latency tikv1 deley=200", "no parameter 'deley'"),
         ("inject --local latency tikv1 30s delay=1h", "delay = 3600000 ms is outside"),
         ("demo consistensy", "consistency"),

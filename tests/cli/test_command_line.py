@@ -34,9 +34,9 @@ def run_console(*arguments: str, **more: str) -> subprocess.CompletedProcess[str
         (("replay", "nowhere.jsonl", "--json"), 2, "nowhere.jsonl"),
         (("replay", "x", "--json", "--without", "dokcer"), 2, "dokcer"),
         (("inject", "kill"), 2, "TARGET"),
-        (("inject", "--kube", "murder", "tikv0"), 2, "no fault kind 'murder'"),
+        (("inject", "--kube", "murder", "tikv0"), 2, "unknown fault type 'murder'"),
         (("inject", "kill", "tikv0", "--param", "grace"), 2, "grace"),
-        (("inject", "kill", "tikv0", "--duration", "15m", *NO_ENGINE), 2, "900 s is outside"),
+        (("inject", "kill", "tikv0", "--duration", "15m", *NO_ENGINE), 2, "must be 1s to 600s, got 900s"),
         (("inject", "stop", "tikv0", "--param", "grace=99", *NO_ENGINE), 2, "BAD_PARAMETER"),
         (("inject", "kill", "tikv0", "--abort-if", "soon", *NO_ENGINE), 2, "BAD_ABORT"),
         (("inject", "game-master", "random", *NO_ENGINE), 5, "the engine socket does not exist"),
@@ -51,8 +51,8 @@ def run_console(*arguments: str, **more: str) -> subprocess.CompletedProcess[str
         (("inject", "kill", "tikv0", "--param", "grace=inf"), 2, "grace"),
         (("status", "--docker-host", "unix:///no/such.sock"), 5, "the engine socket does not exist"),
         (("inject", "kill", "tikv0", "--docker-host", "unix:///no/such.sock"), 5, "the engine socket does not exist"),
-        (("status", "--pd", "127.0.0.1:1", "--wait", "1"), 5, "nothing answered"),
-        (("revert", "abc"), 2, "no live injection"),
+        (("status", "--pd", "127.0.0.1:1", "--wait", "1"), 5, "no cluster data received"),
+        (("revert", "abc"), 2, "no active injection"),
         (("arm", " "), 2, "reason"),
         (("report",), 2, "--from"),
         (("export", "--out", "/no/such/folder/x"), 6, "no such directory"),
@@ -63,8 +63,8 @@ def run_console(*arguments: str, **more: str) -> subprocess.CompletedProcess[str
         (("demo", "--auto", "--scenario", "x"), 2, "store-kill"),
         (("demo", "--auto", "--scenario", "./x.toml"), 2, "x.toml: No such file"),
         (("demo", "--record", "/proc/x.cast"), 2, "/proc/x.cast"),
-        (("demo", "--record", "x.cast", "--target", "nobody"), 3, "'nobody' selects nothing"),
-        (("replay", RECORD_PATH, "--record", RECORD_PATH), 2, "not overwritten"),
+        (("demo", "--record", "x.cast", "--target", "nobody"), 3, "'nobody' matches no target"),
+        (("replay", RECORD_PATH, "--record", RECORD_PATH), 2, "refusing to overwrite"),
         (("run",), 2, "terminal"),
         ((), 2, "terminal"),
     ],
@@ -81,8 +81,8 @@ def test_failure_prints_one_line_and_sets_the_exit_code(arguments: tuple[str, ..
 def test_a_dry_run_on_a_simulated_cluster_uses_the_words_of_the_preview() -> None:
     result = run_console("inject", "kill", "tikv0", "--sim", "--dry-run")
     assert result.returncode == 0, result.stderr
-    assert "expected signs  exit code 137" in result.stdout
-    assert "expires         by itself after 300 s" in result.stdout
+    assert "symptoms        exit code 137" in result.stdout
+    assert "expires         automatically after 300s" in result.stdout
 
 
 def test_the_launcher_starts_nothing_of_the_working_directory(tmp_path: Path) -> None:
@@ -102,7 +102,7 @@ def test_lab_without_an_engine_is_a_one_line_error(command: str) -> None:
     result = run_console(command, DOCKER_HOST="unix:///no/such.sock")
     assert (result.returncode, result.stdout) == (5, "")
     (line,) = result.stderr.strip().splitlines()
-    assert line.startswith("chaos-console: no Docker engine can be used: ")
+    assert line.startswith("chaos-console: no Docker engine is available: ")
 
 
 @pytest.mark.thorough

@@ -50,7 +50,7 @@ def test_variables_and_files_are_read_as_chaos_reads_them(tmp_path: Path, monkey
         (["nothing"], "", "", "--var nothing: expected NAME"),
         (["n:int=many"], "", "", "'many'"),
         (["n:colour=red"], "", "", "type can only be"),
-        (["n:bytes=x"], "", "", "bytes cannot be passed to an activity"),
+        (["n:bytes=x"], "", "", "the bytes type is not supported"),
         ([], "a.env", "A=1\nno value\n", "a.env:2: expected NAME=VALUE"),
         ([], "a.yaml", "[1]", "expected mappings named"),
         ([], "a.yaml", "configuration: 5", "expected mappings named"),
@@ -83,11 +83,11 @@ def test_validate_reports_console_and_chaostoolkit_problems(tmp_path: Path) -> N
     assert validate_file(file)[0] == 0
     assert validate_file(file, "--var", "settle=2.5")[0] == 0
     code, said = validate_file(file, "--var", "settle=long")
-    assert (code, "method/0/pauses: before and after are seconds" in said) == (2, True)
+    assert (code, "method/0/pauses: before and after must be numbers of seconds" in said) == (2, True)
     file.write_text(
         EXPERIMENT_FILE.replace('path: "true"', "path: no-such-command").replace("blast_radius", "blast_radios")
     )
     code, said = validate_file(file)
     assert code == 2
     assert "x.yaml:9: method/0/provider/path: path 'no-such-command' cannot be found" in said
-    assert "blast_radios: no such field; did you mean blast_radius?" in said
+    assert "blast_radios: unknown field; did you mean blast_radius?" in said

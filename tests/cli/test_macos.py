@@ -55,4 +55,4 @@ def test_a_demo_is_recorded(run_on_macos, tmp_path):
 def test_local_says_that_it_needs_linux(run_on_macos):
     done = run_on_macos("status", "--local")
     (line,) = done.stderr.splitlines()
-    assert "--local needs Linux" in line
+    assert "--local requires Linux" in line

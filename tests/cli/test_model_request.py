@@ -18,7 +18,7 @@ def test_a_tier_stands_for_its_model(given, asked):
 
 def test_the_last_request_is_printed(capsys):
     assert run(["diagnose", "--last-request"]) == 6
-    assert "no request to a model is saved" in capsys.readouterr().err
+    assert "no saved model request" in capsys.readouterr().err
     folder = get_state_dir() / PROMPTS_FOLDER / "flight"
     save_prompt(folder, "1", {"model": "m"}, SimpleNamespace(components=["tikv0"]))
     save_looks(folder, "1", [])

@@ -34,12 +34,12 @@ def send_to_files(folder, *, gate_passed):
 
 def test_a_failing_route_does_not_keep_the_report_from_the_next(tmp_path):
     failure, success = send_to_files(tmp_path, gate_passed=True)
-    assert failure.startswith("the report was not sent to broken: ")
+    assert failure.startswith("failed to send the report to broken: ")
     assert success == "the report was sent to lead"
     assert json.loads((tmp_path / "lead").read_text())["title"] == "HYPOTHESIS_CONFIRMED: Each tier: client"
     assert not (tmp_path / "pager").exists()
 
 
 def test_report_with_a_failed_gate_is_not_sent(tmp_path):
-    assert "a mandatory gate has not passed" in send_to_files(tmp_path, gate_passed=False)[1]
+    assert "a mandatory gate did not pass" in send_to_files(tmp_path, gate_passed=False)[1]
     assert not (tmp_path / "lead").exists()

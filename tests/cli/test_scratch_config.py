@@ -72,14 +72,14 @@ def test_the_members_get_their_own_file(up: Up, specs: list[ScratchSpec]) -> Non
     _, errors = up("--pd-config", PD_TOML.encode())
     assert specs[0].settings == ("pd:schedule.leader-schedule-limit=8",)
     assert ": name, initial-cluster-state\n" in errors
-    assert "could not express them: label-property.reject-leader\n" in errors
+    assert "does not support them: label-property.reject-leader\n" in errors
 
 
 @pytest.mark.parametrize(
     ("option", "content", "cause"),
     [
-        ("--config", PD_TOML.encode(), "goes with --pd-config"),
-        ("--pd-config", TIKV_TOML.encode(), "goes with --config"),
+        ("--config", PD_TOML.encode(), "pass that config file with --pd-config"),
+        ("--pd-config", TIKV_TOML.encode(), "pass that config file with --config"),
         ("--config", TIKV_TOML.encode("cp1252"), "line 1 is not UTF-8"),
         ("--config", b"server_configs:\n  tikv:\n", "not TOML"),
         ("--config", b"PK\x03\x04\xff", "a zip archive"),

@@ -15,14 +15,14 @@ from console.settings import ScreenSettings, get_config_path
     [
         (
             ScreenSettings(theme="cahos"),
-            "screen.theme: there is no theme 'cahos'; did you mean 'chaos'? (there are: chaos, ",
+            "screen.theme: unknown theme 'cahos'; did you mean 'chaos'? (available: chaos, ",
         ),
-        (ScreenSettings(columns=["pd", "beet"]), "screen.columns: there is no column 'beet'; did you mean 'beat'?"),
+        (ScreenSettings(columns=["pd", "beet"]), "screen.columns: unknown column 'beet'; did you mean 'beat'?"),
         (
             ScreenSettings(keys={"diagnoze": "f5"}),
-            "screen.keys: there is no action 'diagnoze'; did you mean 'diagnose'?",
+            "screen.keys: unknown action 'diagnoze'; did you mean 'diagnose'?",
         ),
-        (ScreenSettings(keys={"diagnose": "f5, ctrl+r"}), "screen.keys: diagnose cannot have ctrl+r"),
+        (ScreenSettings(keys={"diagnose": "f5, ctrl+r"}), "screen.keys: cannot bind diagnose to ctrl+r"),
     ],
 )
 def test_settings_mistake_is_one_line_with_the_file(screen: ScreenSettings, said: str) -> None:

@@ -74,9 +74,9 @@ async def test_a_shell_dates_an_earlier_incident_by_the_journal(run_command, tmp
     await db.close()
     incident = find_store_incident(run_command)
     assert (incident["found"], incident["dated"], incident["ago_s"] // HOUR_S) == (True, True, 3)
-    assert re.search(r" \d{5} s ago ", run_command("incidents", "--wait", "2").stdout)
-    assert "tikv1 has been frozen for 3 h." in run_command("diagnose", "--wait", "2").stdout
-    assert "tikv1 has been frozen for 3 h." in run_command("ask", "what is wrong?").stdout
+    assert re.search(r" \d{5}s ago ", run_command("incidents", "--wait", "2").stdout)
+    assert "tikv1 has been paused for 3h." in run_command("diagnose", "--wait", "2").stdout
+    assert "tikv1 has been paused for 3h." in run_command("ask", "what is wrong?").stdout
 
 
 @pytest.mark.parametrize("is_console_open", [False, True])
@@ -99,7 +99,7 @@ async def test_a_shell_dates_an_earlier_incident_by_the_ticket_of_an_open_consol
     assert run_command("revert", here=False, home="elsewhere").returncode == 0
     assert (incident["found"], incident["dated"]) == (True, is_console_open)
     assert incident["ago_s"] // HOUR_S == (3 if is_console_open else 0)
-    assert f"tikv1 has been frozen for {'3 h' if is_console_open else 'at least'}" in answer
+    assert f"tikv1 has been paused for {'3h' if is_console_open else 'at least'}" in answer
     assert "As of" not in answer
 
 
@@ -117,14 +117,14 @@ def test_rule_diagnosis_remains_if_the_model_fails(run_command):
     failed = run_command("diagnose", "--json")
     answer = json.loads(failed.stdout)
     assert (failed.returncode, answer["author"], answer["component"]) == (1, "rules", "tikv1")
-    assert "cannot be reached" in answer["model_error"]
+    assert "is unreachable" in answer["model_error"]
     assert answer["model_error"] in failed.stderr
 
 
 def test_logs_are_searched_on_request_and_the_output_says_so(run_command, server):
     searched = run_command("search", "--logs", "--json", "versioninfo")
     assert {f["where"] for f in json.loads(searched.stdout)} == {"log"}
-    assert "lines of the logs of" in searched.stderr
+    assert "log lines of" in searched.stderr
     for options in ((), ("--pd", server.addresses.pd["pd0"])):
         without = run_command("search", *options, "versioninfo", here=False)
         assert without.returncode == 1
@@ -137,7 +137,7 @@ def test_a_disarmed_console_refuses_an_experiment_before_its_baseline(run_comman
     assert run_command("revert", here=False).returncode == 0
     refused = run_command("experiment", "run", "domain-n-1")
     assert (refused.returncode, refused.stdout) == (3, "")
-    assert all(part in refused.stderr for part in ("DISARMED", "`chaos-console arm REASON`", "key A"))
+    assert all(part in refused.stderr for part in ("DISARMED", "`chaos-console arm REASON`", "press A"))
     as_json = run_command("experiment", "run", "domain-n-1", "--json")
     assert (as_json.returncode, json.loads(as_json.stdout)) == (3, [])
     assert json.loads(run_command("experiment", "runs", "--json", here=False).stdout) == []

@@ -17,9 +17,9 @@ def test_every_zone_has_a_store(stores, zones, size) -> None:
 @pytest.mark.parametrize(
     ("sim", "stores", "zones", "message"),
     [
-        (None, 6, None, "--stores needs --sim"),
-        (False, None, 3, "--zones needs --sim"),
-        (True, 4, 5, "--zones 5 needs at least 5 stores, not 4"),
+        (None, 6, None, "--stores requires --sim"),
+        (False, None, 3, "--zones requires --sim"),
+        (True, 4, 5, "--zones 5 requires at least 5 stores, got 4"),
     ],
 )
 def test_an_impossible_size_is_refused(sim, stores, zones, message) -> None:

@@ -53,7 +53,7 @@ def run_console(*words: str, stdout: Any, **more: Any) -> tuple[int, str]:
 @pytest.mark.parametrize("words", COMMANDS, ids=" ".join)
 def test_unwritable_stdout_sets_the_exit_code(words: list[str]) -> None:
     with open_full_disk() as stdout:
-        said = "chaos-console: standard output cannot be written: No space left on device\n"
+        said = "chaos-console: failed to write to standard output: No space left on device\n"
         assert run_console(*words, stdout=stdout) == (1, said)
     with open_closed_pipe() as stdout:
         assert run_console(*words, stdout=stdout) == (141, ""), "as a shell reads of everybody whose reader went away"
@@ -78,7 +78,7 @@ def test_open_file_limit_is_a_one_line_error() -> None:
 
     code, said = run_console("status", "--sim", stdout=subprocess.DEVNULL, preexec_fn=limit_open_files)
     assert (code, said.count("\n")) == (6, 1), said
-    assert "Too many open files; this shell allows 20" in said
+    assert "Too many open files; the open file limit is 20" in said
 
 
 ASCII_ENVIRONMENT = {"LC_ALL": "C", "PYTHONCOERCECLOCALE": "0", "PYTHONUTF8": "0"}  # Python would make UTF-8 of it

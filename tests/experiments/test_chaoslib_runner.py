@@ -77,7 +77,7 @@ def test_references_and_rollbacks_are_read() -> None:
     whole = yaml.safe_load(convert_experiment(parse_document(yaml.safe_dump(broken).encode(), "theirs.yaml")))
     found = check_experiment(parse_document(yaml.safe_dump(whole).encode(), "theirs.yaml"))
     assert isinstance(found, list)
-    assert any("ref 'nobody': no activity has this name" in str(p) for p in found)
+    assert any("ref 'nobody': activity not found" in str(p) for p in found)
 
 
 @pytest.mark.thorough
@@ -170,7 +170,7 @@ async def test_failed_foreign_hypothesis_stops_the_run_before_any_action() -> No
     course = await Execution(import_experiment(), world, lambda what, said: None).run()
     assert world.calls == ["hypothesis", "back"], "the file wants its rollbacks always, as the importer wrote"
     run = evaluate_run(course, RunSetting("r1", "lab", "LIVE", 100.0, 160.0, ["test"], "/tmp/x.jsonl"))
-    assert (run.exit_code, run.why) == (3, "not steady before the injection: probe right-version: 2.7")
+    assert (run.exit_code, run.why) == (3, "no steady state before injection: probe right-version: 2.7")
     before = build_journal(run)["steady_states"]["before"]
     assert [(p["activity"]["name"], p["tolerance_met"]) for p in before["probes"]] == [("file-exists", False)]
 
@@ -188,7 +188,7 @@ async def test_one_process_serves_a_run_and_keeps_its_state() -> None:
         first, second = [await toolkit.perform_activity(build_python_probe("os", "getpid")) for _ in (1, 2)]
         assert first == second
         hanging = {"type": "process", "path": "sleep", "arguments": "60"}
-        with pytest.raises(RuntimeError, match="did not end within"):
+        with pytest.raises(RuntimeError, match="timed out after"):
             await toolkit.perform_activity({"type": "probe", "name": "hang", "provider": hanging, "timeout": 0.1})
         assert await toolkit.perform_activity(build_python_probe("os", "getpid")) != first
     finally:
@@ -225,5 +225,5 @@ async def test_a_providers_timeout_is_a_number_before_anything_is_done() -> None
         "provider": {**FOREIGN_EXPERIMENT["method"][0]["provider"], "timeout": "10s"},
     }
     assert await list_complaints({**FOREIGN_EXPERIMENT, "method": [step]}) == [
-        ("method/0/provider/timeout", "a provider's timeout is a number of seconds, not '10s'")
+        ("method/0/provider/timeout", "provider timeout must be a number of seconds, not '10s'")
     ]

@@ -47,7 +47,7 @@ def test_counters_that_fall_far_enough_fail_the_lowest_throughput() -> None:
 
 @pytest.mark.parametrize(
     ("stalls", "seconds", "words"),
-    [(STALL, 6.0, "own reads stalled for 6 s"), (NO_STALL, None, "did not stall"), (NO_READS, None, "not measured")],
+    [(STALL, 6.0, "probes stalled for 6s"), (NO_STALL, None, "did not stall"), (NO_READS, None, "not measured")],
 )
 def test_counters_never_give_the_outage(stalls: list[float | None], seconds: float | None, words: str) -> None:
     outage_s, message = summarize_outage(build_samples("stores", stalls))

@@ -194,7 +194,7 @@ async def test_fail_fast_ends_the_method_without_a_deviation(
     assert remove_repeats(ours) == remove_repeats(theirs)
     assert (run.status, run.exit_code) == (Status.REJECTED, 1)
     assert any(not state.met for state in run.during)
-    assert "hypothesis did not hold while the method ran" in run.why
+    assert "hypothesis failed during the method" in run.why
 
 
 # A hypothesis that holds before and after an activity, but not while it runs: only a check in between sees that.
@@ -223,7 +223,7 @@ async def test_failed_continuous_probe_is_reported_and_does_not_end_the_run(
     run, ours, theirs = await run_with_both(path, tmp_path, monkeypatch)
     assert remove_repeats(ours) == remove_repeats(theirs)
     assert run.status is Status.CONFIRMED
-    assert any("times while the method ran" in message for message in run.unexpected)
+    assert any("checks during the method" in message for message in run.unexpected)
     assert build_journal(run)["steady_states"]["during"]
 
 

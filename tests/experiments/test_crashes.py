@@ -71,13 +71,13 @@ async def test_crash_with_a_supervisor_restart_is_reported_and_kept(server: SimS
     assert await session.wait_until(lambda: session.view().cluster.instances["tikv1"].state == "running", TIMEOUT_S)
     diagnosis = next(j.diagnosis for j in session.diagnosed if j.diagnosis.fault == "crash")
     assert diagnosis.narrative.startswith(f"tikv1 crashed: {SNAPSHOT_WORDS}.")
-    assert diagnosis.action.startswith("Keep the log and a copy of the data of tikv1")
+    assert diagnosis.action.startswith("Back up the log and data of tikv1")
 
     server.call(lambda world: world.crash(world.find_container("tikv1")))
     assert await session.wait_until(lambda: list_named(session.diagnosed, "tikv1") == ["crash", "kill"], TIMEOUT_S)
     assert len(await session.list_crashes(0.0, allows_kills=True)) == 1
     unordered = await session.list_crashes(0.0, allows_kills=False)
-    assert unordered[1].summary == "tikv1 crashed: it exited with code 137, and no fault ordered that"
+    assert unordered[1].summary == "tikv1 crashed: it exited with code 137, not caused by an injected fault"
     assert (
         await session.list_crashes(0.0, [OrderedEnd("tikv1", 0.0, session.now())], allows_kills=False) == unordered[:1]
     )
@@ -128,7 +128,7 @@ def test_a_crash_after_the_revert_rejects_the_experiment(
     report = (folder / "report.md").read_text()
     assert "**Status: HYPOTHESIS_REJECTED**" in report
     assert "[FATAL]" in report.partition("## Crashes")[2]
-    assert "keep the log and a copy of the data" in report
+    assert "log and a copy of its data" in report
     assert json.loads((folder / "report.json").read_text())["chaos-console"]["crashes"][0]["place"] == "raft.rs:701"
 
 

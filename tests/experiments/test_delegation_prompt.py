@@ -71,7 +71,7 @@ def test_brief_survives_the_round_trip(path: Path) -> None:
 @pytest.mark.parametrize("text", ["", "#", "x" * 100_000, "# a\n" * 5000, "\x1b[2J \ud800", "Duration: 9999 min"])
 def test_missing_fields_are_gaps_and_not_guessed(text: str) -> None:
     draft = draft_experiment(text)
-    assert any(gap.startswith("method: no fault is named; one of ") for gap in draft.gaps)
+    assert any(gap.startswith("method: no fault specified; use one of ") for gap in draft.gaps)
     assert any(gap.startswith("hypothesis") for gap in draft.gaps)
     assert not isinstance(check_experiment(parse_document(yaml.safe_dump(draft.data).encode(), "x.yaml")), Experiment)
 
@@ -218,4 +218,4 @@ def test_a_task_with_deliverables_becomes_a_file_that_runs() -> None:
     )
     assert (e.criteria, e.abort_after) == (("recovery < 60 s",), ("errors >5%",))
     assert "A full report; N-1 pass or fail" in e.description
-    assert sum("not stated" in note for note in draft.notes) == 2
+    assert sum("not specified" in note for note in draft.notes) == 2

@@ -39,7 +39,7 @@ def evaluate(criterion, run):
 
 def test_bursts_of_errors_since_the_injection_are_added_up():
     run = watch_kill(dict.fromkeys((1, 11, 12, 30), REFUSED_LINE))
-    assert "| tikv1 | refused | failed at once | 3 | 1.0 s | 20.0 s |" in build_connections_section(run)
+    assert "| tikv1 | refused | failed at once | 3 | 1.0s | 20.0s |" in build_connections_section(run)
     assert evaluate("logged_secrets = 0", run) is True
 
 
@@ -55,8 +55,8 @@ def test_log_criteria_are_not_measured_without_a_log():
 
 def test_a_lost_store_has_no_figures_and_the_others_have_their_new_load():
     text = "\n".join(build_stores_section(watch_kill({})))
-    assert "| tikv1 | lost | 4 → - |" in text
-    assert "| tikv0 | well | 4 → 6 |" in text
+    assert "| tikv1 | down | 4 → - |" in text
+    assert "| tikv0 | healthy | 4 → 6 |" in text
 
 
 @pytest.mark.parametrize(("regions", "spare"), [(12, 0), (16, 2)])

@@ -35,7 +35,7 @@ def test_a_killed_run_is_listed_and_reverted(tmp_path: Path) -> None:
         code, said = served.run("experiment", "runs", "--json")
         (listed,) = json.loads(said)
         assert (code, listed["status"], listed["folder"]) == (0, "INTERRUPTED", "")
-        assert f"process {console.pid} ended before the run did" in listed["why"]
+        assert f"process {console.pid} exited before the run finished" in listed["why"]
         assert Path(listed["record"]).exists()
         code, said = served.run("experiment", "report", listed["id"])
         assert (code, "INTERRUPTED" in said) == (6, True)

@@ -50,4 +50,4 @@ async def test_no_criterion_is_evaluated_before_the_fault_and_no_gate_is_passed_
 async def test_unintended_deviation_is_named() -> None:
     found = await collect_statuses(FakeWorld(blame=("tikv0", "tikv1")))
     fault = [s for s in found if s.phase == "fault"][-1]
-    assert "beyond that tikv0" in next(g.message for g in fault.gates if g.name == "Blast Radius Measured")
+    assert "unintended tikv0" in next(g.message for g in fault.gates if g.name == "Blast Radius Measured")

@@ -120,10 +120,10 @@ async def test_load_steps_are_in_report_and_journal() -> None:
     text = build_report(run)
     assert "## Load steps" in text
     assert "| find-the-peak | peak | unlimited | 8,000 | 1.50 | 0.000 |" in text
-    assert "| 85-percent | 85 % | 6,800 | 6,800 | 1.50 | 0.000 |" in text
+    assert "| 85-percent | 85% | 6,800 | 6,800 | 1.50 | 0.000 |" in text
     block = build_journal(run)["chaos-console"]
     assert [load["percent"] for load in block["loads"]] == [None, 80, 85, 90, 95]
-    assert "highest mean of a load step except the peak" in text
+    assert "highest load step mean, excluding the peak" in text
 
 
 async def test_no_step_offers_less_than_the_client_does() -> None:
@@ -137,19 +137,19 @@ UNMEASURED_CASES: list[tuple[str, Callable[[], LoadedWorld], str, int]] = [
     (
         "no counts",
         lambda: LoadedWorld(served=False),
-        "could not be measured: no count of requests is served by tikv0",
+        "could not be measured: no request counters from tikv0",
         0,
     ),
     (
         "it ends",
         lambda: LoadedWorld(ends=True),
-        "find-the-peak: could not be measured: its load ended before its time",
+        "find-the-peak: could not be measured: the workload stopped early",
         1,
     ),
     (
         "they stop",
         lambda: LoadedWorld(silent_at=18),
-        "find-the-peak: could not be measured: tikv0, tikv1, tikv2 did not",
+        "find-the-peak: could not be measured: fewer than two request counter samples from tikv0, tikv1, tikv2",
         1,
     ),
 ]
@@ -195,7 +195,7 @@ async def test_the_steps_can_be_evaluated_without_the_peak() -> None:
 
     run = await run_experiment(Tired(), found)
     assert run.status is Status.REJECTED
-    assert run.why == "steps_reached >= 95% did not hold: 85.5%"
+    assert run.why == "steps_reached >= 95% failed: 85.5%"
     assert [v.passed for v in run.verdicts] == [False, True, True]
 
 
@@ -214,19 +214,19 @@ def get_arguments(whole: dict[str, Any], n: int = 2) -> dict[str, Any]:
 
 
 PERCENT_MISTAKES: list[tuple[str, Callable[[dict[str, Any]], None], str]] = [
-    ("0", lambda w: get_arguments(w).update(percent_of_peak=0), "0 is not a number of percent from 1 to 100"),
-    ("101", lambda w: get_arguments(w).update(percent_of_peak=101), "101 is not a number of percent from 1 to 100"),
-    ("text", lambda w: get_arguments(w).update(percent_of_peak="most"), "'most' is not a number of percent"),
-    ("true", lambda w: get_arguments(w).update(percent_of_peak=True), "True is not a number of percent"),
-    ("no peak", lambda w: w["method"].pop(0), "no peak is measured before it"),
-    ("a rate", lambda w: get_arguments(w, 0).update(params={"rate": 500}), "no peak is measured before it"),
+    ("0", lambda w: get_arguments(w).update(percent_of_peak=0), "0 is not a percentage from 1 to 100"),
+    ("101", lambda w: get_arguments(w).update(percent_of_peak=101), "101 is not a percentage from 1 to 100"),
+    ("text", lambda w: get_arguments(w).update(percent_of_peak="most"), "'most' is not a percentage"),
+    ("true", lambda w: get_arguments(w).update(percent_of_peak=True), "True is not a percentage"),
+    ("no peak", lambda w: w["method"].pop(0), "requires a measured peak"),
+    ("a rate", lambda w: get_arguments(w, 0).update(params={"rate": 500}), "requires a measured peak"),
     (
         "still in",
         lambda w: w["method"].pop(1),
-        "'find-the-peak' is still in effect: a revert_all step must come between",
+        "'find-the-peak' is still active: add a revert_all step in between",
     ),
-    ("both", lambda w: get_arguments(w).update(params={"rate": 5}), "the rate follows from the peak"),
-    ("other kind", lambda w: get_arguments(w).update(kind="hot-keys"), "only overload has a rate"),
+    ("both", lambda w: get_arguments(w).update(params={"rate": 5}), "the rate is derived from the peak"),
+    ("other kind", lambda w: get_arguments(w).update(kind="hot-keys"), "applies only to overload"),
 ]
 
 

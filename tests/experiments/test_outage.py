@@ -16,13 +16,13 @@ from tests.experiments.test_protocol import FakeWorld, run_experiment
     [
         ([], None, ""),
         ([90, 80, 100], 0, ""),
-        ([40, 40, 100], 0, "Throughput was below half of the baseline for 2 s"),
-        ([0, 0, 0, 40, 100], 3, "Nothing was served for 3 s"),
-        ([0, 0, 100, 100, 100, 0, 0, 0, 100], 3, "Nothing was served for 3 s at a stretch, 5 s in all"),
-        ([0, 0, 100, 0, 0, 0, 100], 6, "The longest outage lasted 6 s; nothing was served for 3 s at a stretch"),
-        ([1, 1, 1, 100], 3, "The longest outage lasted 3 s"),
-        ([0, 40, 40, 100], 1, "Nothing was served for 1 s, and less than half of the baseline for 3 s"),
-        ([None, None], None, "Throughput was not measured, so an outage would not show"),
+        ([40, 40, 100], 0, "Throughput was below 50% of baseline for 2s"),
+        ([0, 0, 0, 40, 100], 3, "Clients stalled for 3s"),
+        ([0, 0, 100, 100, 100, 0, 0, 0, 100], 3, "Clients stalled for 3s (5s in total)"),
+        ([0, 0, 100, 0, 0, 0, 100], 6, "The longest outage lasted 6s; the longest full stall lasted 3s"),
+        ([1, 1, 1, 100], 3, "The longest outage lasted 3s"),
+        ([0, 40, 40, 100], 1, "Clients stalled for 1s; throughput was below 50% of baseline for 3s"),
+        ([None, None], None, "Throughput was not measured, so an outage would go undetected"),
     ],
 )
 def test_the_longest_outage_is_named(later: list[float | None], seconds: float | None, message: str) -> None:
@@ -32,7 +32,7 @@ def test_the_longest_outage_is_named(later: list[float | None], seconds: float |
 
 async def test_report_shows_the_outage_beside_the_verdict() -> None:
     run = await run_experiment(FakeWorld(loss=1.0))
-    assert run.outage.startswith("Nothing was served for 4")
+    assert run.outage.startswith("Clients stalled for 4")
     assert build_report(run).splitlines()[4] == f"**{run.outage}.**"
     facts = build_journal(run)["chaos-console"]
     assert (facts["outage"], facts["outage_s"]) == (run.outage, run.outage_s)

@@ -175,8 +175,8 @@ async def test_confirmed_run_has_all_phases_and_consistent_figures() -> None:
         assert v.meaning
         assert f"{v.meaning} | " in text
         assert f"| {v.actual} | PASS |" in text
-    assert "| probe (the console's own requests to every port) | 0.30 s |" in text
-    assert "| PD (the cluster's control plane) | detected nothing |" in text
+    assert "| probe (direct requests to every port) | 0.30s |" in text
+    assert "| PD (control plane) | not detected |" in text
     assert "diagnosed kill of tikv1 (0.97); injected kill of tikv1" in text
     data = build_journal(run)
     assert (data["status"], data["deviated"], data["steady_states"]["after"]["steady_state_met"]) == (
@@ -193,7 +193,7 @@ async def test_confirmed_run_has_all_phases_and_consistent_figures() -> None:
 async def test_cluster_that_stays_unhealthy_is_rejected_with_its_diagnosis() -> None:
     run = await run_experiment(FakeWorld(sick_after=True), build_experiment(success_criteria=["throughput >= 50%"]))
     assert run.status is Status.REJECTED
-    assert run.why.endswith("an incident is open: tikv1; the diagnosis is kill of tikv1")
+    assert run.why.endswith("open incident: tikv1; the diagnosis is kill of tikv1")
 
 
 async def test_a_fresh_lab_is_no_recovery() -> None:
@@ -206,7 +206,7 @@ async def test_a_fresh_lab_is_no_recovery() -> None:
 
 
 ENDINGS: list[tuple[str, Callable[[], FakeWorld], Status, int, str]] = [
-    ("throughput", lambda: FakeWorld(loss=0.9), Status.REJECTED, 1, "throughput >= 50% did not hold: 10%"),
+    ("throughput", lambda: FakeWorld(loss=0.9), Status.REJECTED, 1, "throughput >= 50% failed: 10%"),
     ("no recovery", lambda: FakeWorld(sick_after=True), Status.REJECTED, 1, "recovery < 120 s"),
     ("partial", lambda: FakeWorld(outcome=Outcome.PARTIAL), Status.FAILED, 4, "Rollback Complete"),
     ("failed", lambda: FakeWorld(outcome=Outcome.FAILED), Status.FAILED, 4, "Rollback Complete"),
@@ -230,7 +230,7 @@ async def test_each_unconfirmed_run_has_its_status_and_exit_code(
 
 
 REASONS: list[tuple[FakeWorld, dict[str, Any], str]] = [
-    (FakeWorld(), {}, "its duration is over"),
+    (FakeWorld(), {}, "duration expired"),
     (FakeWorld(halt_at=20), {}, "the kill switch"),
     (FakeWorld(loss=0.9), {"abort_if": ["throughput < 20% for 3 s"]}, "abort condition: throughput < 20% for 3 s"),
 ]
@@ -337,7 +337,7 @@ async def test_cancelled_run_reverts_first() -> None:
 async def test_deviating_components_are_measured() -> None:
     run = await run_experiment(FakeWorld(blame=("tikv1", "tikv2")))
     assert (run.intended, run.deviated) == (("tikv1",), ("tikv1", "tikv2"))
-    assert "Beyond the intended: tikv2" in build_report(run)
+    assert "Unintended: tikv2" in build_report(run)
     assert any("failure domains" in a for a in run.advice)
 
 
@@ -359,24 +359,24 @@ async def test_outage_is_reported_with_its_cost() -> None:
     seconds = sum(
         b.t - a.t for a, b in itertools.pairwise(s for s in run.samples if s.phase != "baseline") if not a.ops
     )
-    assert gap.startswith(f"nothing was served for {seconds:.0f} s")
+    assert gap.startswith(f"clients stalled for {seconds:.0f}s")
     assert f"{round(seconds * 1000):,}" in gap
-    assert any("no success criterion limits throughput" in a for a in run.advice)
+    assert any("add a success criterion for throughput" in a for a in run.advice)
     assert gap in build_report(run)
     low = await run_experiment(FakeWorld(loss=0.7), build_experiment(success_criteria=["throughput >= 10%"]))
-    assert any("below half of the baseline" in s for s in low.unexpected)
-    assert any("spread leaders" in a for a in low.advice)
+    assert any("below 50% of baseline" in s for s in low.unexpected)
+    assert any("balance leaders" in a for a in low.advice)
     assert not any("success criterion" in a for a in low.advice)
     assert not (await run_experiment(FakeWorld(loss=0.3))).unexpected
 
 
-@pytest.mark.parametrize(("duration", "cause"), [(5, "lasts for one election"), (40, "longer than any election")])
+@pytest.mark.parametrize(("duration", "cause"), [(5, "lasts one election"), (40, "outlasted any election")])
 async def test_gap_longer_than_an_election_is_not_blamed_on_one(duration: int, cause: str) -> None:
     run = await run_experiment(
         FakeWorld(loss=1.0), build_experiment(success_criteria=["throughput_min >= 10%"], duration=duration)
     )
-    assert [a for a in run.advice if "complete outage" in a and cause in a]
-    assert len([a for a in run.advice if "complete outage" in a]) == 1
+    assert [a for a in run.advice if "full outage" in a and cause in a]
+    assert len([a for a in run.advice if "full outage" in a]) == 1
 
 
 async def test_missing_measure_fails_the_run_without_rejecting_it() -> None:
@@ -401,7 +401,7 @@ async def test_a_run_that_was_refused_has_measured_no_blast_radius() -> None:
     assert (gate.passed, gate.message) == (None, "not measured: nothing was injected")
     text = build_report(run)
     assert "not measured: nothing was injected" in text
-    assert "not checked: the method did not begin" in text
+    assert "not checked: the method did not start" in text
 
 
 async def test_affected_components_are_compared_with_the_intended() -> None:
@@ -451,7 +451,7 @@ async def test_injections_are_reverted_with_any_rollback_strategy(strategy: str)
     assert (run.status, run.rollback) == (Status.CONFIRMED, Outcome.COMPLETE)
     assert world.reverted_at is not None
     (said,) = [m.message for m in run.marks if m.what == "rollbacks"]
-    assert said.endswith("the injected faults are reverted in any case")
+    assert said.endswith("injected faults are always reverted")
 
 
 async def test_a_dry_run_injects_nothing_and_confirms_no_more_than_that() -> None:
@@ -459,15 +459,15 @@ async def test_a_dry_run_injects_nothing_and_confirms_no_more_than_that() -> Non
     world = FakeWorld()
     run = await run_experiment(world, replace(e, runtime=Runtime(dry="actions")))
     assert (run.status, world.injected) == (Status.CONFIRMED, None)
-    assert "nothing was injected: a dry run (actions); no criterion was judged" in run.why
-    assert "Dry run: actions were left out" in build_report(run)
+    assert "nothing was injected: a dry run (actions); no criteria were evaluated" in run.why
+    assert "Dry run: actions were skipped" in build_report(run)
     assert build_journal(run)["chaos-console"]["dry"] == "actions"
 
 
 async def test_the_count_of_logged_secrets_is_not_taken_for_a_secret() -> None:
     run = await run_experiment(FakeWorld())
     text = build_report(replace(run, effects=run.effects._replace(secret_lines=2)))
-    assert "a secret is in 2 lines" in redact_secrets(text)
+    assert "Possible secrets found in 2 lines" in redact_secrets(text)
 
 
 async def test_a_slow_revert_does_not_count_as_service_during_the_fault() -> None:
@@ -495,7 +495,7 @@ async def test_a_step_reverts_one_kind_and_leaves_the_others() -> None:
     assert [call for call in world.calls if call.startswith("put back")] == ["put back kill", "put back"]
     method[2] = build_action("return", "revert", {"kind": "kil"})
     (problem,) = check_experiment(ExperimentDocument("x.yaml", {**build_experiment().raw, "method": method}))
-    assert "the kind of fault to revert" in str(problem)
+    assert "the fault type to revert" in str(problem)
 
 
 @pytest.mark.thorough

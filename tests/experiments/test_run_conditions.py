@@ -62,8 +62,8 @@ class Starved(FakeWorld):
 async def test_poor_monitoring_neither_confirms_nor_rejects(loss: float) -> None:
     run = await run_experiment(Starved(seconds=15, loss=loss))
     assert run.status is Status.FAILED
-    assert "the console itself saw badly" in run.why
-    assert "2.5 s late" in run.why
+    assert "monitoring was degraded" in run.why
+    assert "console lag 2.5s" in run.why
 
 
 async def test_brief_console_starvation_does_not_fail_the_run() -> None:
@@ -79,4 +79,4 @@ class WithoutPd(FakeWorld):
 
 async def test_cluster_without_its_majority_has_not_recovered() -> None:
     run = await run_experiment(WithoutPd())
-    assert "only 0 of 3 PD members are well" in run.why
+    assert "only 0 of 3 PD members are healthy" in run.why

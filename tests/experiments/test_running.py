@@ -69,10 +69,10 @@ async def test_experiment_runs_to_its_stated_result(name: str, tmp_path: Path, m
             assert smaller.status is Status.CONFIRMED, smaller.why
         run = await run_experiment(RunHarness(session, tmp_path), e, lambda what, said: None)
         if name == "domain-replica-repair":  # tests/faults/test_down_time.py has a fourth store
-            assert "needs a spare store" in run.why
+            assert "requires a spare store" in run.why
             return
         if e.stale_reads:
-            assert run.why.startswith("consistency was violated")
+            assert run.why.startswith("consistency violation")
             return
         assert (run.status, run.rollback) == (Status.CONFIRMED, Outcome.COMPLETE), run.why
         assert all(g.passed for g in run.gates if g.mandatory), run.gates
@@ -124,7 +124,7 @@ async def test_a_disarmed_session_measures_no_baseline(tmp_path: Path) -> None:
         await session.start()
         install_experiments(session, tmp_path)
         await session.operations.revert_all("enough")
-        with pytest.raises(RefusedError, match="arm it first"):
+        with pytest.raises(RefusedError, match="disarmed; press A"):
             session.operations.run_experiment("domain-n-1")
         run = await run_experiment(
             RunHarness(session, tmp_path), load_experiment("domain-n-1"), lambda what, said: None

@@ -96,16 +96,16 @@ def test_each_required_field_has_its_own_message(field: str) -> None:
         ({"duration": 601}, 2, "INVALID", "from 1 to 600"),
         ({"duration": "long"}, 2, "INVALID", "'long'"),
         ({"sucess_criteria": ["errors < 1%"]}, 2, "INVALID", "did you mean success_criteria?"),
-        ({"weather": "fine"}, 2, "INVALID", "no such field; there are abort_if"),
+        ({"weather": "fine"}, 2, "INVALID", "unknown field; valid fields: abort_if"),
         ({"steady_state": {"latency": 5}}, 2, "INVALID", "did you mean latency_ms?"),
-        ({"blast_radius": {"max_targets": 1, "max_target": 2}}, 2, "INVALID", "alone"),
+        ({"blast_radius": {"max_targets": 1, "max_target": 2}}, 2, "INVALID", "expected only"),
         ({"hypothesis": "Killing a store is fine"}, 2, "INVALID", "should"),
-        ({"environment": "production"}, 3, "ENV_PRODUCTION", "is ever injected into production"),
+        ({"environment": "production"}, 3, "ENV_PRODUCTION", "never allowed in production"),
         ({"environment": "moon"}, 2, "INVALID", "test, staging, production"),
         ({"experiment_type": "Data"}, 3, "DATA_MODIFY", "approved_by"),
         ({"security": True}, 3, "SECURITY", "approved_by"),
         ({"blast_radius": {"max_targets": 0}}, 2, "INVALID", "max_targets"),
-        ({"success_criteria": ["mood > 3"]}, 2, "INVALID", "no metric 'mood'"),
+        ({"success_criteria": ["mood > 3"]}, 2, "INVALID", "unknown metric 'mood'"),
         ({"success_criteria": ["detection < 5 %"]}, 2, "INVALID", "measured in s"),
         ({"abort_if": ["errors"]}, 2, "INVALID", "entry 1"),
         ({"abort_if": ["errors > 1%", {"if": "errors"}]}, 2, "INVALID", "entry 2: abort condition 'errors'"),
@@ -154,7 +154,7 @@ def test_json_is_accepted_like_yaml() -> None:
 
 @pytest.mark.parametrize(
     ("argument", "value", "said"),
-    [("kind", "meltdown", "no fault kind"), ("duration", 601, "from 1 to 600"), ("params", {"x": 1}, "takes")],
+    [("kind", "meltdown", "unknown fault type"), ("duration", 601, "from 1 to 600"), ("params", {"x": 1}, "accepts")],
 )
 def test_injections_are_checked_too(argument: str, value: Any, said: str) -> None:
     whole = build_data()
@@ -170,7 +170,7 @@ def test_all_problems_are_reported_in_file_order() -> None:
 
 
 @pytest.mark.parametrize(
-    ("raw", "said"), [(b"\xff", "UTF-8"), (b"a: [", "neither YAML nor JSON"), (b"- 1", "mapping"), (b"", "mapping")]
+    ("raw", "said"), [(b"\xff", "UTF-8"), (b"a: [", "invalid YAML or JSON"), (b"- 1", "mapping"), (b"", "mapping")]
 )
 def test_document_that_is_no_experiment_is_refused(raw: bytes, said: str) -> None:
     with pytest.raises(ReadingError, match=f"^x.yaml.*{said}"):
@@ -238,7 +238,7 @@ def build_file(**changes: Any) -> dict[str, Any]:
         ),
         ({"runtime": {"rollbacks": {"strategy": "sometimes"}}}, "runtime/rollbacks/strategy", "default, always"),
         ({"runtime": {"hypothesis": {"frequency": "often"}}}, "runtime/hypothesis/frequency", "seconds"),
-        ({"runtime": {"hypothesis": {"fail_fast": 1}}}, "runtime/hypothesis/fail_fast", "neither true nor false"),
+        ({"runtime": {"hypothesis": {"fail_fast": 1}}}, "runtime/hypothesis/fail_fast", "must be true or false"),
     ],
 )
 def test_unknown_strategy_is_named(changes: dict[str, Any], field: str, said: str) -> None:

@@ -33,8 +33,8 @@ async def test_clock_skew_is_injected_and_reverted(
     result = await session.operations.revert(injection)
     assert result.outcome is Outcome.COMPLETE, result
     is_stuck = target == "tikv1" and offset > 0  # the date of a store never goes back
-    said = "went back again: its date stands still" if is_stuck else "is right again"
-    assert f"the clock of {target} {said}" in result.verified
+    said = "moved back again: its Date header stopped advancing" if is_stuck else "is restored"
+    assert f"{target}'s clock {said}" in result.verified
     assert read_offset(server, target) == 0
 
 
@@ -68,4 +68,4 @@ async def test_the_wrong_clock_of_the_pd_leader_is_no_incident(session: Session)
 async def test_a_skew_that_cannot_be_read_back_is_refused(session: Session) -> None:
     refused = await session.operations.inject(InjectionRequest("clock-skew", "tikv1", {"offset": 2}))
     assert isinstance(refused, Refusal)
-    assert "under 5 s" in refused.reason
+    assert "under 5s" in refused.reason

@@ -99,7 +99,7 @@ async def test_pd_fault_is_shorter_than_the_operator_failover(session: Session) 
     short, long = [await session.operations.preview(request) for request in requests]
     assert (short.refusal, short.expires_s) == (None, 240)
     assert long.refusal is not None
-    assert "240 s is the most" in long.refusal.reason
+    assert "the maximum is 240s" in long.refusal.reason
 
 
 async def test_a_stop_may_take_its_whole_grace(
@@ -130,7 +130,7 @@ async def test_a_pod_that_is_replaced_ends_its_fault(session: Session, server: S
     injection = await inject(session, "latency")
     server.call(lambda world: kube.state.replace_pod(world.find_container("tikv1"), 0))
     assert await session.wait_until(lambda: session.view().cluster.instances["tikv1"].id != before, TIMEOUT_S)
-    assert "it ended early: the pod tikv1 was replaced" in await wait_until_ended(session, injection)
+    assert "ended early: the pod tikv1 was replaced" in await wait_until_ended(session, injection)
     assert count_objects(server, kube) == 0
 
 
@@ -145,9 +145,9 @@ async def test_killed_pod_is_not_reported_as_crashed(session: Session) -> None:
     injection = await inject(session, "kill")
     assert await session.wait_until(lambda: any(j.diagnosis.fault == "kill" for j in session.diagnosed), TIMEOUT_S)
     diagnosis = session.diagnosed[-1].diagnosis
-    assert "Its container was given an image that does nothing." in diagnosis.narrative
+    assert "Its container was switched to a pause image." in diagnosis.narrative
     assert diagnosis.commands == ("kubectl describe pod tikv1 -n tidb",)
-    assert diagnosis.hypotheses[0].supporting[0].startswith("pods +0.0 s")
+    assert diagnosis.hypotheses[0].supporting[0].startswith("pods +0.0s")
     await session.operations.revert(injection)
     assert [j.diagnosis.fault for j in session.diagnosed if j.diagnosis.component == "tikv1"] == ["kill"]
 
@@ -156,7 +156,7 @@ async def test_a_full_disk_is_a_crash_that_ends_the_fault(
     session: Session, server: SimServer, kube: KubeServer
 ) -> None:
     note = await wait_until_ended(session, await inject(session, "disk-full"))
-    assert "it ended early: the container of tikv1 was started anew" in note
+    assert "ended early: the container of tikv1 was restarted" in note
     assert any("disk-full on tikv1 ended early" in e.text for e in session.timeline.events)
     assert count_objects(server, kube) == 0
 
@@ -193,7 +193,7 @@ async def test_a_fault_that_the_node_cannot_apply_is_withdrawn(
     refused = await session.operations.inject(InjectionRequest(kind, "tikv1"))
     assert failure in refused.reason
     assert cause in refused.reason
-    assert "everything that was injected has been reverted" in refused.reason
+    assert "all injected faults were reverted" in refused.reason
     assert not any(kube.state.objects.get(resource) for resource in ("networkchaos", "iochaos"))
     assert kube.state.objects["podnetworkchaos"]["tikv1"]["spec"] == foreign["spec"]
     assert not any("missed" in e.text for e in session.timeline.events)
@@ -224,4 +224,4 @@ async def test_an_experiment_goes_on_without_its_canary(session: Session) -> Non
         RunHarness(session, session.resources.database.path.parent), mock.Mock(raw={})
     ).write_canary()
     assert written is None
-    assert "the console runs no commands in containers" in reason
+    assert "container exec is not supported" in reason

@@ -102,9 +102,9 @@ def with_user(user: str) -> str:
 @pytest.mark.parametrize(
     ("text", "context", "said"),
     [
-        (LAB, "nowhere", r"config: there is no context 'nowhere' \(there are: lab, other\)"),
-        (LAB, "other", "names the cluster 'gone', which has no server"),
-        (LAB.replace("current-context: lab", ""), "", "current-context is not set; name a context: --kube CONTEXT"),
+        (LAB, "nowhere", r"config: context 'nowhere' not found \(available: lab, other\)"),
+        (LAB, "other", "references cluster 'gone', which has no server"),
+        (LAB.replace("current-context: lab", ""), "", "current-context is not set; specify one with --kube CONTEXT"),
         ("contexts: [}", "", "config: "),
         (
             SECURE.replace("AUTHORITY", 'certificate-authority-data: "%"'),
@@ -113,25 +113,29 @@ def with_user(user: str) -> str:
         ),
         (SECURE.replace("AUTHORITY", "certificate-authority: no.crt"), "", r"no\.crt: No such file"),
         (SECURE.replace("AUTHORITY", "certificate-authority: config"), "", "certificate-authority cannot be used"),
-        (SECURE.replace("AUTHORITY", "certificate-authority: a, insecure-skip-tls-verify: true"), "", "exclude each"),
+        (
+            SECURE.replace("AUTHORITY", "certificate-authority: a, insecure-skip-tls-verify: true"),
+            "",
+            "mutually exclusive",
+        ),
         (SECURE.replace("AUTHORITY", "insecure-skip-tls-verify: 'no'"), "", "at `insecure-skip-tls-verify`"),
         (SECURE.replace("AUTHORITY", "proxy-url: 'ftp://me:hidden@a'"), "", "proxy-url must be .* not 'ftp://a'"),
         (LAB.replace(":1/", ":port"), "", "server must have the form"),
-        (LAB.replace("//", "//me:hidden@"), "", "a login in the URL of server"),
-        (LAB.replace("tidb", "../x"), "", "is not the name of a namespace"),
-        (LAB.replace("name: other", "name: lab"), "", "two contexts have the name 'lab'"),
+        (LAB.replace("//", "//me:hidden@"), "", "credentials in the server URL"),
+        (LAB.replace("tidb", "../x"), "", "is not a valid namespace name"),
+        (LAB.replace("name: other", "name: lab"), "", "duplicate context name 'lab'"),
         ("users: {me: {}}", "", "users must be a list"),
-        ("a text", "", "it is no kubeconfig"),
-        (with_user("{}").replace("user: me", "user: you"), "", "names the user 'you', which no file has"),
-        (with_user('{token: "a\\nb"}'), "", "line break .* inside the kubeconfig's token"),
+        ("a text", "", "not a kubeconfig"),
+        (with_user("{}").replace("user: me", "user: you"), "", "references undefined user 'you'"),
+        (with_user('{token: "a\\nb"}'), "", "line break .* inside the kubeconfig token"),
         (with_user('{as: "a\\nb"}'), "", "has a line break"),
         (with_user("{as: a, as-groups: b}"), "", "at `as-groups`"),
         (with_user("{as-groups: [b]}"), "", "need a user in `as`"),
-        (with_user("{token: a, username: b}"), "", "token and username exclude"),
+        (with_user("{token: a, username: b}"), "", "token and username are mutually exclusive"),
         (with_user("{tokenFile: none}"), "", "tokenFile .*none: No such file"),
-        (with_user("{client-certificate: config}"), "", "needs a client-key"),
+        (with_user("{client-certificate: config}"), "", "requires a client-key"),
         (with_user("{client-certificate: config, client-key: config}"), "", "client-certificate and its key cannot"),
-        (with_user("{exec: {command: a, apiVersion: v1alpha1}}"), "", "'v1alpha1' of exec is not supported"),
+        (with_user("{exec: {command: a, apiVersion: v1alpha1}}"), "", "exec apiVersion 'v1alpha1' is not supported"),
         (with_user("{auth-provider: {name: gcp}}"), "", "auth-provider 'gcp' is not supported"),
         (with_user("{auth-provider: {name: oidc}}"), "", "lacks the id-token"),
     ],
@@ -147,5 +151,5 @@ def test_bad_kubeconfig_is_a_one_line_error(config: Path, text: str, context: st
 def test_missing_kubeconfig_is_reported(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setenv("KUBECONFIG", str(tmp_path / "none"))
     monkeypatch.delenv("KUBERNETES_SERVICE_HOST", raising=False)
-    with pytest.raises(PlatformError, match="there is no kubeconfig"):
+    with pytest.raises(PlatformError, match="no kubeconfig found"):
         load_access()

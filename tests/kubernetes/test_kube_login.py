@@ -64,7 +64,7 @@ async def test_the_old_token_serves_during_an_early_renewal(front: LoginServer, 
 async def test_a_refusal_renews_once_and_then_after_pauses(front: LoginServer, clock: SimpleNamespace) -> None:
     api = front.open_api(front.write_plugin(format_answer(token="a")))
     await ask_many(api)
-    front.token, said = "b", "the API server refuses the credentials of the plugin ./plugin (HTTP 401, Unauthorized)"
+    front.token, said = "b", "the API server rejected the credentials of the plugin ./plugin (HTTP 401, Unauthorized)"
     for step_s, runs in ((0, 2), (0.5, 2), (0.5, 3), (1, 3), (1, 4)):
         clock.now += step_s
         assert await ask_many(api) == [said]
@@ -79,7 +79,7 @@ async def test_a_failing_plugin_is_quoted_and_paused(front: LoginServer, clock: 
     for step_s, runs in ((0, 1), (0, 1), (1, 2), (1, 2), (1, 3), (3, 3)):
         clock.now += step_s
         (said,) = await ask_many(api)
-        assert said == "the kubeconfig's plugin ./plugin failed with exit code 3: log in first … -h  help"
+        assert said == "the kubeconfig plugin ./plugin failed with exit code 3: log in first … -h  help"
         assert front.count_runs() == runs
 
 
@@ -87,7 +87,7 @@ async def test_a_failing_plugin_is_quoted_and_paused(front: LoginServer, clock: 
 async def test_a_refusal_reads_the_kubeconfig_again(front: LoginServer, clock: SimpleNamespace) -> None:
     api, front.token = front.open_api({"token": "a\n"}), "b"
     front.write_config({"token": "b"}, {"server": f"{front.url}/another"})
-    assert "leads to another server" in (await ask_many(api))[0]
+    assert "points to a different server" in (await ask_many(api))[0]
     front.write_config({"token": "b", **CERTIFICATE})
     clock.now += 1
     assert await ask_many(api) == []
@@ -114,7 +114,7 @@ async def test_a_login_before_the_screen_is_kept(front: LoginServer, monkeypatch
     ("script", "fields", "said"),
     [
         ("", {"command": "./none", "installHint": "Install\n  it."}, "cannot be run: No such file .*; Install it."),
-        ("", {"interactiveMode": "Always"}, r"needs a terminal \(interactiveMode: Always\)"),
+        ("", {"interactiveMode": "Always"}, r"requires a terminal \(interactiveMode: Always\)"),
         ("exec yes", {}, "printed more than"),
         ("echo Please log in", {}, "printed no ExecCredential object: Please log in"),
         ("echo 0123456789abcdef0123", {}, "printed no ExecCredential object$"),
@@ -122,7 +122,7 @@ async def test_a_login_before_the_screen_is_kept(front: LoginServer, monkeypatch
         (format_answer(token="a", expirationTimestamp="soon"), {}, "at `expirationTimestamp`"),
         (format_answer(clientCertificateData="a"), {}, "only one of"),
         (format_answer(clientCertificateData="a", clientKeyData="b"), {}, "clientCertificateData and its key cannot"),
-        (format_answer(token="a"), {"apiVersion": "client.authentication.k8s.io/v1beta1"}, "answered with the apiV"),
+        (format_answer(token="a"), {"apiVersion": "client.authentication.k8s.io/v1beta1"}, "returned apiVersion"),
     ],
 )
 async def test_a_wrong_plugin_is_named(front: LoginServer, script: str, fields: dict[str, str], said: str) -> None:
@@ -133,7 +133,7 @@ async def test_a_wrong_plugin_is_named(front: LoginServer, script: str, fields: 
 async def test_a_silent_plugin_is_ended(front: LoginServer, monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("SILENT_TIMEOUT_S", "ATTENDED_TIMEOUT_S"):
         monkeypatch.setattr(credential_plugin, name, 0.1)
-    with pytest.raises(PlatformError, match="gave no credentials within"):
+    with pytest.raises(PlatformError, match="returned no credentials within"):
         await front.open_api(front.write_plugin("exec sleep 600")).request("GET", "/version")
 
 
@@ -170,7 +170,7 @@ async def test_a_websocket_follows_no_redirect(front: LoginServer) -> None:
     ("scheme", "refusal", "said"),
     [
         ("http", b"HTTP/1.1 407 Who are you\r\n\r\n", "refuses to connect to .*: HTTP 407 Who are you"),
-        ("socks5", b"\5\xff", "cannot be used: it demands a login"),
+        ("socks5", b"\5\xff", "cannot be used: it requires authentication"),
         ("http", b"", "cannot be used: connection refused"),
         ("socks5", b"", "cannot be used: connection refused"),
     ],
@@ -187,5 +187,5 @@ async def test_a_proxy_is_named(front: LoginServer, scheme: str, refusal: bytes,
 
 @pytest.mark.parametrize(("field", "value"), [("tls-server-name", "other.test"), ("certificate-authority", "cert.pem")])
 async def test_a_wrong_certificate_names_the_field(front: LoginServer, field: str, value: str) -> None:
-    with pytest.raises(PlatformError, match=f"certificate is not accepted .* the kubeconfig's {field}"):
+    with pytest.raises(PlatformError, match=f"certificate is not accepted .* the kubeconfig {field}"):
         await front.open_api({}, {field: value}).request("GET", "/version")

@@ -155,7 +155,7 @@ async def test_dead_store_hangs_up_and_dead_api_server_is_unknown(lab: KubeLab, 
     assert await read_reach(url) is Reach.UNKNOWN
 
 
-@pytest.mark.parametrize(("flaw", "said"), [("ca", "cannot be verified"), ("right", "portforward")])
+@pytest.mark.parametrize(("flaw", "said"), [("ca", "certificate verification failed"), ("right", "portforward")])
 async def test_a_refusal_is_no_failure_of_a_pod(kube: KubeServer, pki: Path, flaw: str, said: str) -> None:
     kube.denied.update(
         f"{permission.verb} {permission.resource}" for permission in TUNNEL_PERMISSIONS if flaw == "right"

@@ -61,8 +61,8 @@ UNPLACED = {"type": "PodScheduled", "status": "False", "reason": "Unschedulable"
         ("tikv", {"phase": "Pending", "conditions": [UNPLACED]}, "is Pending (Unschedulable: too little memory)"),
         ("tikv", wait("ContainerCreating"), "is Pending"),
         ("tikv", wait("ImagePullBackOff"), "cannot start (ImagePullBackOff)"),
-        ("tikv", {"phase": "Failed", "reason": "Evicted"}, "was ended (Evicted)"),
-        ("ours/pause:3", wait("RunContainerError", exitCode=128), "was given an image that does nothing"),
+        ("tikv", {"phase": "Failed", "reason": "Evicted"}, "was terminated (Evicted)"),
+        ("ours/pause:3", wait("RunContainerError", exitCode=128), "was switched to a pause image"),
         ("tikv", wait("CrashLoopBackOff", exitCode=1, reason="Error"), ""),
     ],
 )

@@ -70,7 +70,7 @@ async def test_missing_right_to_forward_ports_is_noted(lab: KubeLab, kube: KubeS
     kube.denied.update({"get pods/portforward", "create pods/portforward"})
     (missing,) = [p for p in await check_all(lab) if p.name == "rights"]
     assert missing.ok is None
-    assert "no load, consistency check" in missing.message
+    assert "no built-in workload, consistency check" in missing.message
     assert "resources: [pods/portforward], verbs: [get, create]" in missing.remedy
 
 
@@ -80,7 +80,9 @@ async def test_own_clients_name_the_missing_right(lab: KubeLab, kube: KubeServer
     db = await Database.open(path)
     try:
         key_space = KeySpace(build_config(lab, path, Settings(), "run", 3), lab, db)
-        with pytest.raises(PlatformError, match=r"pods/portforward is missing; `doctor --kube` prints the rule$"):
+        with pytest.raises(
+            PlatformError, match=r"missing permission for pods/portforward; `doctor --kube` prints the rule$"
+        ):
             await key_space.claim()
     finally:
         await db.close()
@@ -90,9 +92,7 @@ async def test_own_clients_name_the_missing_right(lab: KubeLab, kube: KubeServer
 async def test_faults_of_disks_are_refused_on_arm(lab: KubeLab, kube: KubeServer) -> None:
     kube.processor = "arm64"
     (refused,) = [p.message for p in await check_all(lab) if p.name == "faults" and not p.ok]
-    assert refused == (
-        "disk-slow, disk-hang, disk-full: Chaos Mesh has faults of disks for amd64 only, and node1 is arm64"
-    )
+    assert refused == ("disk-slow, disk-hang, disk-full: Chaos Mesh disk faults require amd64, and node1 is arm64")
 
 
 @pytest.mark.parametrize("kind", ["kill", "eviction"])

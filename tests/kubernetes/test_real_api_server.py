@@ -128,6 +128,6 @@ async def test_the_watch_outlives_the_server(real: RealApiServer, session: Sessi
     assert await session.wait_until(lambda: not session.view().cluster.sources[KUBE].ok, TIMEOUT_S)
     await real.start_server()
     assert await session.wait_until(lambda: session.view().cluster.sources[KUBE].ok, TIMEOUT_S)
-    assert not [e.text for e in session.timeline.events if "closed the connection" in e.text]
+    assert not [e.text for e in session.timeline.events if "connection closed" in e.text]
     await real.admin.request("DELETE", f"{PODS}/tikv2", parameters={"gracePeriodSeconds": "0"})
     assert await session.wait_until(lambda: any("tikv2 exited" in e.text for e in session.timeline.events), TIMEOUT_S)

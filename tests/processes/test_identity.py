@@ -63,7 +63,7 @@ async def test_a_microservice_of_pd_is_no_member_and_is_named_as_unwatched(serve
         lab = await find_local_lab(servers.id, NO_TLS)
         assert [facts.service for facts in await lab.list_instances()] == ["pd0"]
         await lab.disconnect()
-    assert lab.list_notes() == ["the console does not watch PD's microservices: tso"]
+    assert lab.list_notes() == ["PD microservices are not monitored: tso"]
 
 
 async def test_a_member_has_the_number_that_pd_gives_it(servers: StandIns) -> None:
@@ -98,7 +98,7 @@ async def test_a_store_is_not_evaluated_by_the_status_port_of_another(servers: S
         )
         cluster = session.view().cluster
     assert evaluate_store(cluster, "tikv1").well
-    assert list_notes(cluster)[0].endswith("own status port: tikv1")
+    assert list_notes(cluster)[0].endswith("no dedicated status port, so monitored by process and PD state only: tikv1")
 
 
 async def test_a_store_that_has_left_the_cluster_leaves_the_screen(
@@ -157,7 +157,7 @@ async def test_member_is_probed_at_its_bound_address(servers: StandIns) -> None:
     ("here", "state", "reason"),
     [
         (["tikv0"], "Up", "1 of the 4 stores that PD lists: --local sees only this host"),
-        (STORES, "Down", "127.0.0.9:7 is lost already"),
+        (STORES, "Down", "127.0.0.9:7 is already down"),
     ],
 )
 async def test_the_guard_knows_of_the_stores_of_other_hosts(
@@ -181,7 +181,7 @@ async def test_a_pd_that_is_starting_is_waited_for_and_not_blamed_on_tls(
     servers.update_pd()
     servers.start("pd0")
     monkeypatch.setattr(membership, "ID_TIMEOUT_S", 0)
-    with pytest.raises(OpenError, match="answers without a cluster id; it may be starting"):
+    with pytest.raises(OpenError, match="returned no cluster ID; it may be starting"):
         await find_local_lab(cluster_id, NO_TLS)
     monkeypatch.setattr(membership, "ID_TIMEOUT_S", DEADLINE_S)
     servers.id = cluster_id

@@ -169,7 +169,7 @@ async def test_several_clusters_are_named(servers: StandIns, tmp_path: Path) -> 
     servers.start()
     other.start()
     try:
-        with pytest.raises(OpenError, match=f"several clusters run here.*{other.id}"):
+        with pytest.raises(OpenError, match=f"multiple clusters found.*{other.id}"):
             await find_local_lab("", NO_TLS)
         lab = await find_local_lab(other.id, NO_TLS)
         assert {c.addresses[0] for c in await lab.list_instances()} == set(other.address.values())

@@ -120,7 +120,7 @@ async def test_memory_is_limited_only_where_a_process_is_alone(servers: StandIns
         (group / "cgroup.procs").write_text(str(servers.find("tikv1").pid))
         before = (group / "memory.limit_in_bytes").read_text()
         async with open_console(f"local://{servers.id}") as session:
-            assert "shares its control group" in await refuse(session, "memory", "tikv0")
+            assert "shares its cgroup" in await refuse(session, "memory", "tikv0")
             await inject(session, "memory", "tikv1", megabytes=200)
             assert int((group / "memory.limit_in_bytes").read_text()) == 200 << 20
             await revert(session)
@@ -130,7 +130,7 @@ async def test_memory_is_limited_only_where_a_process_is_alone(servers: StandIns
                 await asyncio.to_thread(httpx.get, f"http://{servers.status['tikv1']}/grow", trust_env=False)
             assert await session.wait_until(lambda: session.view().cluster.instances["tikv1"].oom, 60)
             (crash,) = await session.list_crashes(0.0, allows_kills=True)
-            assert crash.summary == "tikv1 crashed: the kernel killed it for lack of memory"
+            assert crash.summary == "tikv1 crashed: it was OOM-killed"
     finally:
         servers.end()
         wait_until(lambda: not (group / "tasks").read_text())

@@ -125,9 +125,9 @@ def test_lab_starts_is_found_and_is_removed(programs: Path, capsys: pytest.Captu
         pytest.param("--set=refuse=memory_usage_limit", 6, "is the lab's default", marks=pytest.mark.thorough),
         pytest.param("--set=killed=true", 6, "tikv0 failed to start (exit code 137", marks=pytest.mark.thorough),
         pytest.param("--set=raftstor.x=1", 6, "unknown setting tikv0:raftstor.x", marks=pytest.mark.thorough),
-        ("--version=7.1.0", 6, "is of 8.5.7, and the lab is to have 7.1.0"),
-        ("--set=storage.data-dir=/srv", 2, "chooses its own files"),
-        ("--docker", 2, "exclude each other"),
+        ("--version=7.1.0", 6, "is 8.5.7, but the lab requires 7.1.0"),
+        ("--set=storage.data-dir=/srv", 2, "manages its own paths"),
+        ("--docker", 2, "mutually exclusive"),
     ],
 )
 def test_a_lab_that_cannot_start_leaves_nothing(
@@ -166,7 +166,7 @@ async def test_nightly_builds_may_differ_and_come_after_releases(
     for kind, version in itertools.product(("pd", "tikv"), ("v8.5.0", "v8.5.0-pre")):
         write_programs(tmp_path / "components" / kind / version, f"{kind}-server")
     assert (await find_versions(""), await find_versions("nightly")) == (["v8.5.0"] * 2, nightlies)
-    with pytest.raises(PlatformError, match=f"it has pd:{nightlies[0]}"):
+    with pytest.raises(PlatformError, match=f"installed: pd:{nightlies[0]}"):
         await find_versions("7.1.0")
 
 
@@ -217,7 +217,7 @@ def test_root_ends_the_servers_of_a_user_and_not_their_imitators(programs: Path)
 def test_down_turns_to_no_other_lab_over_a_damaged_record(capsys: pytest.CaptureFixture[str]) -> None:
     (make_lab_folder("scratch-000000") / "lab.json").write_text("{")
     assert run(["down"]) == 6
-    assert "lab.json is damaged" in capsys.readouterr().err
+    assert "lab.json is corrupt" in capsys.readouterr().err
 
 
 async def test_root_is_warned(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -239,12 +239,12 @@ async def test_symlink_targets_are_not_changed(programs: Path, tmp_path: Path) -
         (outside / "tikv0.toml").write_text("# changed by its owner")
         (outside / "backup").hardlink_to(next(get_data_folder(record, "tikv2").glob("raft-engine/*")))
         before = {path: path.read_bytes() for path in outside.rglob("*") if path.is_file()}
-        assert f"is a link to {outside}/raft-engine" in await refuse(session, "damaged-file", "tikv0")
-        assert f"is a link to {outside}/tikv1" in await refuse(session, "lying-disk", "tikv1")
+        assert f"is a symlink to {outside}/raft-engine" in await refuse(session, "damaged-file", "tikv0")
+        assert f"is a symlink to {outside}/tikv1" in await refuse(session, "lying-disk", "tikv1")
         await inject(session, "damaged-file", "tikv2")
         await revert(session)
         (record.folder / "data").symlink_to((record.folder / "data").rename(tmp_path / "disk"))
-        assert await scratch_labs.remove_lab(record.name) == [f"{tmp_path}/disk stays: the lab had only a link to it"]
+        assert await scratch_labs.remove_lab(record.name) == [f"kept {tmp_path}/disk: the lab only had a symlink to it"]
     assert {path: path.read_bytes() for path in before} == before
     assert (tmp_path / "disk" / "tikv0").is_dir()
 
@@ -275,7 +275,7 @@ async def test_each_destructive_fault_has_its_effect_and_ends_in_a_fresh_lab(pro
         assert not kept.exists()
 
         of_table = InjectionRequest("damaged-file", "tikv1", {"table": 1}, allow_quorum_loss=True)
-        assert "has no table yet" in (await session.operations.preview(of_table)).refusal.reason
+        assert "has no SST file yet" in (await session.operations.preview(of_table)).refusal.reason
         await inject(session, "damaged-file", "tikv1")
         assert await session.wait_until(lambda: bool(session.view().cluster.crashes), 60)
         await revert(session)
@@ -325,4 +325,4 @@ async def test_other_clusters_refuse_destructive_faults(servers: StandIns) -> No
     servers.start()
     async with open_console(f"local://{servers.id}") as session:
         for kind in (kind for kind, fault in FAULTS.items() if fault.needs_scratch):
-            assert "only in a scratch lab" in await refuse(session, kind, "tikv0")
+            assert "requires a scratch lab" in await refuse(session, kind, "tikv0")

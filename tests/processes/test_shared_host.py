@@ -202,8 +202,8 @@ async def test_a_server_comes_back_with_all_its_settings(host: SharedHost) -> No
     ("wrapper", "reason"),
     [
         ("setpriv --ruid=0 --euid={uid}", "real, effective and saved user or group differ"),
-        ("setpriv --reuid={uid} --bounding-set=-net_raw", "other capabilities"),
-        ("unshare --mount setpriv --reuid={uid}", "a namespace of its own"),
+        ("setpriv --reuid={uid} --bounding-set=-net_raw", "different capabilities"),
+        ("unshare --mount setpriv --reuid={uid}", "a separate namespace"),
     ],
 )
 async def test_fault_that_cannot_be_reverted_is_refused(host: SharedHost, wrapper: str, reason: str) -> None:
@@ -225,7 +225,7 @@ async def test_foreign_process_does_not_replace_a_killed_server(host: SharedHost
         (host.folder["tikv0"] / "tikv.log").chmod(0o666)
         impostor = host.start_as(host.stranger, "tikv0")
         assert [c.service for c in await lab.list_instances() if not c.running] == ["tikv0"]
-        assert f"servers of {host.stranger.name} name this cluster and are left out" in lab.describe_start()
+        assert f"servers owned by {host.stranger.name} reference this cluster but are excluded" in lab.describe_start()
         assert lab.read_allowed_users() == {host.owner.uid}
     impostor.kill()
     wait_until(lambda: host.find("tikv0") is None)
@@ -259,7 +259,7 @@ async def test_control_group_name_is_never_executed(host: SharedHost, name: str)
     try:
         (group / "cgroup.procs").write_text(str(store.pid))
         async with host.open_lab() as lab:
-            with pytest.raises(PlatformError, match="has an unusual name"):
+            with pytest.raises(PlatformError, match="has an unexpected name"):
                 await plan_fault(lab, "cpu", percent=50)
     finally:
         Path(home, "cgroup.procs").write_text(str(store.pid))

@@ -137,9 +137,12 @@ async def test_a_slow_login_is_not_counted_against_the_script(host: Host) -> Non
         ("echo text >key", "no valid key"),
         (": >authorized", "authorized_keys"),
         ('echo "* $(cat key.pub)" >known', "has changed; .*ssh-keygen -R"),
-        ("echo 'UseKeychain yes' >config", "own settings: .*config: line 1"),
-        ("echo 'echo This account is not available; exit 1' >login", "runs no script .*account is not available"),
-        ("echo 'cat >/dev/null' >login", "runs no script"),
+        ("echo 'UseKeychain yes' >config", "invalid ssh config: .*config: line 1"),
+        (
+            "echo 'echo This account is not available; exit 1' >login",
+            "failed to run a script .*account is not available",
+        ),
+        ("echo 'cat >/dev/null' >login", "failed to run a script"),
     ],
 )
 async def test_a_failed_login_names_its_cause(host: Host, damage: str, cause: str) -> None:
@@ -162,7 +165,7 @@ async def test_hung_scripts_are_bounded_and_do_not_block_a_revert(host: Host, is
         for call in calls:
             call.cancel()
         await asyncio.wait(calls)
-        with pytest.raises(PlatformError, match="does not answer"):
+        with pytest.raises(PlatformError, match="did not respond"):
             await shell.run(":", deadline_s=1)
         with prioritize_revert():
             assert await shell.run(f"rm {started}; echo reverted", deadline_s=60) == "reverted\n"

@@ -128,7 +128,7 @@ async def find_refusal(servers: StandIns) -> str:
 @pytest.mark.parametrize(
     ("script", "reason"),
     [
-        ('while :; do "$@"; sleep 1; done', "starts it again in a loop"),
+        ('while :; do "$@"; sleep 1; done', "restarts it in a loop"),
         ('echo >made.toml; "$@" --config made.toml & rm made.toml; wait', "cannot read made.toml any more"),
     ],
 )
@@ -189,7 +189,7 @@ def test_a_user_cannot_name_a_service_of_the_system(group: str, found: tuple | N
         ({"systemd": "yes", "known": "yes"}, "systemctl set-property --runtime tikv.service CPUQuota=50%"),
         ({"known": "yes", "giver": "/sys/fs/cgroup/system.slice"}, "mkdir /sys/fs/cgroup/system.slice/chaos-console-"),
         ({"known": "yes"}, "the controller cpu is not enabled"),
-        ({}, "has no control groups with the controller cpu"),
+        ({}, "has no cpu cgroup controller"),
     ],
 )
 async def test_a_limit_where_version_2_does_not_hand_the_controller_down(

@@ -224,7 +224,7 @@ async def test_units_whose_ports_are_all_closed_from_here_are_explained(
         inventory = Inventory(write_meta(tmp_path, monkeypatch, topology))
         await inventory.note_units({f"pd@127.0.0.1:{port}": True})
     (note,) = inventory.list_notes()
-    assert f"none of their ports is open from this machine (tried: 127.0.0.1:{port})" in note
+    assert f"their ports are unreachable from this host (tried: 127.0.0.1:{port})" in note
 
 
 async def test_a_damaged_file_and_servers_of_unknown_roles_are_named(
@@ -327,12 +327,12 @@ async def test_an_unknown_host_key_is_refused_with_its_remedy(hosts: StandIns, t
 @pytest.mark.parametrize(
     ("row", "user", "said"),
     [
-        ({"host": "-oProxyCommand=touch x"}, "tidb", r"pd_servers\[0\].host: .* is no name"),
-        ({"host": "db1", "manage_host": "db1; id"}, "tidb", "manage_host: .* is no name"),
-        ({"host": "db1", "client_port": "1; id"}, "tidb", "client_port: .* is no port"),
-        ({"host": "db1", "ssh_port": 70000}, "tidb", "ssh_port: .* is no port"),
-        ({"host": "db1"}, "-E/tmp/x", "user: .* is no name"),
-        ({}, "tidb", "host: 'None' is no name"),
+        ({"host": "-oProxyCommand=touch x"}, "tidb", r"pd_servers\[0\].host: .* is not a valid name"),
+        ({"host": "db1", "manage_host": "db1; id"}, "tidb", "manage_host: .* is not a valid name"),
+        ({"host": "db1", "client_port": "1; id"}, "tidb", "client_port: .* is not a valid port"),
+        ({"host": "db1", "ssh_port": 70000}, "tidb", "ssh_port: .* is not a valid port"),
+        ({"host": "db1"}, "-E/tmp/x", "user: .* is not a valid name"),
+        ({}, "tidb", "host: 'None' is not a valid name"),
     ],
 )
 def test_a_value_that_could_be_a_command_is_refused(

@@ -85,14 +85,14 @@ def restore_old_head(home: Path) -> None:
 
 
 HARMS: dict[str, tuple[Callable[[Path], object], str]] = {
-    "edited": (build_sql_harm("UPDATE audit SET data = '{}' WHERE seq = 3"), "row 3 was changed"),
-    "actor": (build_sql_harm("UPDATE audit SET actor = 'bob' WHERE seq = 3"), "row 3 was changed"),
+    "edited": (build_sql_harm("UPDATE audit SET data = '{}' WHERE seq = 3"), "row 3 was modified"),
+    "actor": (build_sql_harm("UPDATE audit SET actor = 'bob' WHERE seq = 3"), "row 3 was modified"),
     "removed": (build_sql_harm("DELETE FROM audit WHERE seq = 2"), "row 2 is missing"),
     "truncated": (
         build_sql_harm(f"DELETE FROM audit WHERE seq = {ROW_COUNT}"),
-        "there were 12 rows, there are 11: the last one",
+        "expected 12 rows, found 11: the last one",
     ),
-    "emptied": (build_sql_harm("DELETE FROM audit"), "there were 12 rows, there are 0"),
+    "emptied": (build_sql_harm("DELETE FROM audit"), "expected 12 rows, found 0"),
     "reordered": (
         build_sql_harm(
             "UPDATE audit SET seq = 99 WHERE seq = 4",
@@ -101,13 +101,13 @@ HARMS: dict[str, tuple[Callable[[Path], object], str]] = {
         ),
         "row 4 does not follow",
     ),
-    "recomputed": (recompute_hashes, "row 5 was changed"),
-    "replaced": (replace_log, "row 1 was changed"),
-    "forged": (forge_row, "row 13 was changed after it was written, or written by somebody else"),
-    "dropped": (build_sql_harm("DROP TABLE audit"), "the log cannot be read"),
+    "recomputed": (recompute_hashes, "row 5 was modified"),
+    "replaced": (replace_log, "row 1 was modified"),
+    "forged": (forge_row, "row 13 was modified or forged"),
+    "dropped": (build_sql_harm("DROP TABLE audit"), "failed to read the log"),
     "another table": (
         build_sql_harm("DROP TABLE audit", "CREATE TABLE audit (seq, hash BLOB)"),
-        "the log cannot be read",
+        "failed to read the log",
     ),
     "odd values": (
         build_sql_harm(
@@ -117,12 +117,12 @@ HARMS: dict[str, tuple[Callable[[Path], object], str]] = {
         ),
         "row 1",
     ),
-    "deleted": (delete_database, "there were 12 rows, there are 0: the database was deleted or replaced"),
+    "deleted": (delete_database, "expected 12 rows, found 0: the database was deleted or replaced"),
     "head edited": (lambda home: (home / HEAD_FILE).write_text('{"count": 1} 00'), "audit.head was changed"),
     "head gone": (lambda home: (home / HEAD_FILE).unlink(), "audit.head is missing"),
-    "head taken back": (restore_old_head, "there were 10 rows, there are 1"),
+    "head taken back": (restore_old_head, "expected 10 rows, found 1"),
     "key gone": (lambda home: (home / KEY_FILE).unlink(), "audit.key is missing"),
-    "key emptied": (lambda home: (home / KEY_FILE).write_text(""), "audit.key holds no key"),
+    "key emptied": (lambda home: (home / KEY_FILE).write_text(""), "audit.key contains no key"),
     "records edited": (lambda home: (home / ANCHORS_FILE).write_text("{} 00\n"), "line 1 of records/audit-anchors.txt"),
 }
 

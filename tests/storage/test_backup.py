@@ -38,7 +38,7 @@ async def test_backup_is_complete_private_and_never_overwrites(tmp_path: Path) -
         assert copy.execute("PRAGMA integrity_check").fetchall() == [("ok",)]
         assert copy.execute("SELECT id, state FROM injections").fetchall() == [("a1", "intent")]
         assert copy.execute("SELECT COUNT(*) FROM audit").fetchall() == [(0,)]
-    with pytest.raises(StorageError, match="is not overwritten"):
+    with pytest.raises(StorageError, match="refusing to overwrite"):
         await back_up(db, target)
     restored = await Database.open(target)
     assert len(await Journal(restored, "lab/1").list_live()) == 1
@@ -66,7 +66,7 @@ def test_backup_command_writes_once(tmp_path: Path, capsys: pytest.CaptureFixtur
     copy, data = tmp_path / "copy.db", tmp_path / "all.json"
     assert command(["backup", str(copy)]) == 0
     assert command(["backup", str(copy)]) == 2
-    assert "is not overwritten" in capsys.readouterr().err
+    assert "refusing to overwrite" in capsys.readouterr().err
     assert command(["backup"]) == 0
     assert "backups/console-" in capsys.readouterr().out
     assert command(["export", "--out", str(data)]) == 0

@@ -99,7 +99,7 @@ async def test_failed_audit_write_is_reported(db: Database) -> None:
 async def test_failed_audit_write_is_logged_without_a_listener(db: Database, caplog: pytest.LogCaptureFixture) -> None:
     await db.close()
     assert not await AuditTrail(db, "tester").append("revert", {})
-    assert "the audit log could not be written" in caplog.text
+    assert "failed to write the audit log" in caplog.text
 
 
 async def test_audit_rows_form_one_chain_without_secrets(db: Database) -> None:

@@ -92,7 +92,7 @@ async def test_faults_and_scenarios_are_found_without_a_database() -> None:
 async def test_the_audit_log_is_not_read_while_a_fault_is_a_secret(db: Database) -> None:
     found = await TextSearch(db, secret=True).find("disk tikv1")
     (left,) = [f for f in found if f.where is FoundIn.AUDIT]
-    assert await TextSearch(db, secret=True).read_result(left) == ("not shown while the game master keeps a secret",)
+    assert await TextSearch(db, secret=True).read_result(left) == ("hidden while a game master fault is active",)
 
 
 async def test_runs_from_before_there_was_an_index_are_found(tmp_path: Path) -> None:

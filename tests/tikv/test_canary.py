@@ -75,8 +75,8 @@ def test_client_flags_default_to_the_known_pd() -> None:
 @pytest.mark.parametrize(
     ("access", "why"),
     [
-        (Access(None), "no load generator is running"),
-        (Access(build_client(pd=())), "the address of PD is unknown"),
+        (Access(None), "require a running load generator"),
+        (Access(build_client(pd=())), "the PD address is unknown"),
         (Access(build_client(), code=127), "no shell or no go-ycsb in ycsb"),
         (Access(build_client(), fails="the engine is away"), "the engine is away"),
     ],

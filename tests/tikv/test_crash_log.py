@@ -62,7 +62,7 @@ def summarize(text: str) -> str | None:
         ("fatal error: runtime: out of memory\n", "runtime: out of memory"),
         (
             GO_PANIC.partition("\n\n")[2].partition("\n")[2] + "\ngoroutine 9 [select]:\n",
-            "its output ends in a dump of its goroutines",
+            "its output ends in a goroutine dump",
         ),
         (
             log("10:00:00", "FATAL", '["run server failed"] [error="no space"]'),

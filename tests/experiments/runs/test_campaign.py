@@ -131,7 +131,7 @@ CAMPAIGN_ENDINGS: list[tuple[str, dict[str, Any], dict[str, Any], str, int, int,
     ("one refused", {"domain-n-1": {**FAILED_RUN, "refused": "UNAVAILABLE"}}, {}, "done", 3, 3, ""),
     ("stop on rejected", {"domain-n-1": REJECTED_RUN}, {"stop_on": ["rejected"]}, "stopped", 1, 2, "stop_on rejected"),
     ("rollback", {"tier-client": {**FAILED_RUN, "rollback": Outcome.PARTIAL}}, {}, "stopped", 4, 1, "rollback PARTIAL"),
-    ("time", {}, {"budget": {"time": 120}}, "stopped", 1, 2, "time budget: 120 of 120 s"),
+    ("time", {}, {"budget": {"time": 120}}, "stopped", 1, 2, "time budget: 120 of 120s"),
     ("not steady", {"domain-n-1": {**FAILED_RUN, "refused": "NOT_STEADY"}}, {}, "interrupted", 3, 4, "NOT_STEADY"),
 ]
 
@@ -154,7 +154,7 @@ async def test_each_campaign_outcome_has_its_exit_code(
     left = {i.state for i in found.items if i.name not in stage.ran}
     assert left <= ({ItemState.PLANNED} if state == "interrupted" else {ItemState.SKIPPED})
     text = build_report(found)
-    for part in ("Budget", "Matrix", "Trend", "Not Run"):
+    for part in ("Budget", "Matrix", "Trend", "Skipped or Unfinished"):
         assert f"## {part}" in text
     data = to_data(found)
     assert (data["exit_code"], len({i["seq"] for i in data["items"]})) == (code, 3)
@@ -168,10 +168,10 @@ async def test_error_budget_stops_the_campaign(stage: CampaignSession) -> None:
     await begin_campaign(stage, build_campaign(budget=slo))
     assert await create_runner(stage).run() is CampaignState.STOPPED
     found = await read_campaign_record(stage)
-    assert found.campaign.reason == "error budget: 50 of 43.2 s outside the SLO"
+    assert found.campaign.reason == "error budget: 50 of 43.2s outside the SLO"
     assert [i.spent.bad_s for i in found.items] == [25, 25, 0]
     assert found.items[2].reason == found.campaign.reason
-    assert "| error budget | 50 s | 43.2 s | 116% |" in build_report(found)
+    assert "| error budget | 50s | 43.2s | 116% |" in build_report(found)
 
 
 async def test_kill_switch_ends_the_campaign_and_it_can_be_resumed(stage: CampaignSession) -> None:
@@ -210,7 +210,7 @@ async def test_campaign_runs_in_one_process_at_a_time(stage: CampaignSession) ->
     first = asyncio.create_task(create_runner(stage).run())
     while not stage.ran:  # noqa: ASYNC110 - no event to wait for
         await asyncio.sleep(0.01)
-    with pytest.raises(CampaignError, match="is being carried out by process"):
+    with pytest.raises(CampaignError, match="is already being run by process"):
         await create_runner(stage).run()
     assert stage.ran == ["tier-client"]
     first.cancel()
@@ -241,12 +241,12 @@ async def test_the_trend_compares_the_same_experiment(stage: CampaignSession) ->
     stage.ends = {"domain-n-1": REJECTED_RUN}
     await create_runner(stage, "c2").run()
     text = build_report(await read_campaign_record(stage, "c2"))
-    assert "| N-1: one store is removed | recovery | 1 | 20.0 | 20.0 | 20.0 | 20.0 | the same |" in text
+    assert "| N-1: one store is removed | recovery | 1 | 20.0 | 20.0 | 20.0 | 20.0 | unchanged |" in text
     assert "| Each tier: client | detection | 0 | - | - | - | - | not measured |" in text
 
 
 @pytest.mark.parametrize(
-    ("before", "now", "said"), [(20, 20.4, "the same"), (20, 18.5, "the same"), (20, 15, "better"), (2, 3, "worse")]
+    ("before", "now", "said"), [(20, 20.4, "unchanged"), (20, 18.5, "unchanged"), (20, 15, "better"), (2, 3, "worse")]
 )
 def test_trend_says_better_or_worse(before: float, now: float, said: str) -> None:
     assert describe_trend(before, now) == said
@@ -275,7 +275,7 @@ def test_a_killed_campaign_is_resumed(tmp_path: Path) -> None:
         assert (code, json.loads(shown)["state"]) == (130, "interrupted")
         code, said = served.run("experiment", "campaign", "resume", campaign)
         assert code == ("HYPOTHESIS_REJECTED" in said), said  # as it may be on a busy machine
-        assert "interrupted: its process ended before the campaign did" in said
+        assert "interrupted: the process exited before the campaign finished" in said
         assert "1 of 1: one, attempt 2" in said
         code, shown = served.run("experiment", "campaign", "show", campaign, "--json")
         data = json.loads(shown)

@@ -124,7 +124,7 @@ async def test_a_rollback_is_confirmed_once_and_only_on_a_healthy_cluster(execut
             await ours.confirm_rollback()
         stage.cluster = Cluster(regions=Regions(12))
         await ours.confirm_rollback()
-        with pytest.raises(RefusedError, match="there is no rollback to confirm"):
+        with pytest.raises(RefusedError, match="no rollback to confirm"):
             await ours.confirm_rollback()
         assert [(row.actor, row.action) for row in await audit.read_rows(db)] == [("ann", "confirm")]
     finally:
@@ -156,21 +156,21 @@ async def test_operator_approves_an_experiment_that_changes_data(execution: Exec
     for name in ("data-no-loss-on-crash", ONE_TARGET):
         create_experiments(stage).begin(name)
     await stage.wait_until_ended()
-    assert "ann, at the screen" in execution.approved[0]
+    assert "ann, in the UI" in execution.approved[0]
     assert execution.approved[1] == ""
 
 
 @pytest.mark.parametrize(
     ("stage", "name", "why"),
     [
-        (ExperimentSession(), "no\x1b[31m-such", "no experiment no-such"),
+        (ExperimentSession(), "no\x1b[31m-such", "unknown experiment no-such"),
         (ExperimentSession(actor=False), ONE_TARGET, "only PD is known"),
         (
             ExperimentSession(read_only="console b holds this lab"),
             ONE_TARGET,
             "this console is read-only: console b holds this lab",
         ),
-        (ExperimentSession(limit=1), MANY_TARGETS, f"{MANY_TARGETS} takes 2 targets; the limit here is 1"),
+        (ExperimentSession(limit=1), MANY_TARGETS, f"{MANY_TARGETS} requires 2 targets; the limit is 1"),
     ],
 )
 def test_refused_start_gives_its_reason(execution: Execution, stage: ExperimentSession, name: str, why: str) -> None:
@@ -205,7 +205,7 @@ async def test_run_that_cannot_be_saved_has_failed(execution: Execution, error: 
     assert ours.run is not None
     assert (ours.run.status, ours.run.running) == ("EXPERIMENT_FAILED", False)
     assert str(error) in ours.run.why
-    assert stage.notes == [f"experiment {ONE_TARGET}: EXPERIMENT_FAILED, the run could not be stored: {error}"]
+    assert stage.notes == [f"experiment {ONE_TARGET}: EXPERIMENT_FAILED, failed to save the run: {error}"]
 
 
 def test_session_without_a_database_has_no_experiments() -> None:

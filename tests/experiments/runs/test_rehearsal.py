@@ -86,8 +86,8 @@ async def _check_complete(rehearsal: Rehearsal, reported: list[tuple[str, str]])
     del reported[:-4]  # drop the lines of refused attempts
     assert [(d.outcome, d.refusal) for d in done] == [(Outcome.COMPLETE, None), (None, None)], done
     assert choose_exit_code(done) == 0
-    assert [what for what, _ in reported] == ["steady state", "injected", "put back", "put back again"]
-    assert reported[-1][1] == "COMPLETE: it changed nothing"
+    assert [what for what, _ in reported] == ["steady state", "injected", "put back", "second revert"]
+    assert reported[-1][1] == "COMPLETE: no changes"
 
 
 async def _check_not_idempotent(session: Session, rehearsal: Rehearsal, monkeypatch: pytest.MonkeyPatch) -> None:
