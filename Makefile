@@ -1,14 +1,14 @@
-# The developer's whole vocabulary: run, test, check, cov, crash, soak, bench, bystander, fuzz, eval-quick, library, library-live, screenshots, demo (and lock, after a change of pyproject).
+# Run `make help` to list the targets. It prints the `##` comment on each rule.
 PYTHON ?= python3
 BIN := .venv/bin
-# --no-deps: the lock is complete, and pip would otherwise look for newer versions of packages with extras and refuse them for want of a hash.
+# --no-deps: the lock is complete. Otherwise pip re-resolves packages with extras and rejects the unhashed versions.
 INSTALL := $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-deps
 .DEFAULT_GOAL := help
-# Each of the many processes would compile its modules anew; the tests take 100 s longer then.
+# Without cached bytecode, every subprocess recompiles its modules and the tests take 100s longer.
 unexport PYTHONDONTWRITEBYTECODE
 
-help:
-	@echo "make run | test | check | cov | crash | soak | bench | bystander | fuzz | eval-quick | library | library-live | screenshots | demo | nettools"
+help: ## Show this help
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 CHECK_VERSION := -c 'import sys; sys.exit(sys.version_info < (3, 11))'
 # pip writes INSTALLER after a package's files, but treats a partly unpacked package as installed.
@@ -31,69 +31,69 @@ REINSTALL := $(shell { $(BIN)/python -I -c 'import console' && $(CHECK_PACKAGES)
 	$(INSTALL) --require-hashes -r requirements-dev.lock
 	@touch $@
 
-run: .venv/run.stamp
+run: .venv/run.stamp ## Install into .venv and open the console
 	@$(BIN)/python -m console $(ARGS)
 
-demo: .venv/run.stamp
+demo: .venv/run.stamp ## Run a guided demo
 	@$(BIN)/python -m console demo $(ARGS)
 
-test: .venv/dev.stamp
+test: .venv/dev.stamp ## Run the quick tests (slow tests: ARGS=--rest, ARGS=--longest)
 	@$(BIN)/python -m tests.run $(ARGS)
 
-check: .venv/dev.stamp
+check: .venv/dev.stamp ## Check lint, formatting, types and import contracts
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
 	$(BIN)/mypy
 	$(BIN)/lint-imports
 
-# Only packages whose tests wait for no clock: traced they took two and a half times their CPU time (28 s, 73 s). Measured: 89.6 %.
+# Coverage tracing is slow (73s of CPU instead of 28s), so timing-sensitive packages are excluded. Measured: 89.6%.
 COVERED := util model cluster detect diagnose sim/scenarios storage tikv reports experiments
 EXPERIMENTS := $(addprefix tests/experiments/test_,campaign_file.py validation.py load_ramp.py live_status.py)
 COVERAGE_FLOOR := 86
 
-cov: .venv/dev.stamp
+cov: .venv/dev.stamp ## Measure branch coverage and enforce the minimum
 	@$(BIN)/python -m pytest -q --no-header -n 2 $(patsubst %,tests/%,$(filter-out experiments,$(COVERED))) $(EXPERIMENTS) \
 		$(patsubst %,--cov=console/%,$(COVERED)) --cov-branch --cov-report=term --cov-fail-under=$(COVERAGE_FLOOR) $(ARGS)
 
-bench: .venv/dev.stamp
+bench: .venv/dev.stamp ## Benchmark the console against a minimal Textual app
 	@$(BIN)/python -m tests.bench $(ARGS)
 
-# Real programs on the loopback: whether a console that watches changes their stops, starts and elections.
-bystander: .venv/dev.stamp
+# PROGRAMS is the directory containing pd-server and tikv-server. They listen on loopback.
+bystander: .venv/dev.stamp ## Measure monitoring overhead on real servers (PROGRAMS=DIR)
 	@$(BIN)/python -m tests.bystander $(PROGRAMS) $(ARGS)
 
-eval-quick: .venv/run.stamp
+eval-quick: .venv/run.stamp ## Evaluate diagnosis accuracy on the simulator
 	@$(BIN)/python -m console eval --quick $(ARGS)
 
-# Every parser and the fold against what may come from outside; what is found is kept in tests/fuzz/corpus.
+# Failing inputs are saved in tests/fuzz/corpus.
 MINUTES := 10
 SEED := 1
-fuzz: .venv/dev.stamp
+fuzz: .venv/dev.stamp ## Fuzz the parsers and detectors (MINUTES=10 SEED=1)
 	@nice -n 19 $(BIN)/python -m tests.fuzz --minutes $(MINUTES) --seed $(SEED) $(ARGS)
 
-library: .venv/dev.stamp
+library: .venv/dev.stamp ## Run every library experiment on the simulator
 	@CHAOS_LIBRARY=all $(BIN)/python -m pytest -q -n 2 -m "not engine" tests/experiments/test_running.py $(ARGS)
 
-# Needs a Docker engine; a quarter of an hour and more.
-library-live: .venv/dev.stamp
+# This takes at least 15 minutes.
+library-live: .venv/dev.stamp ## Run the experiment library in Docker
 	@CHAOS_LIBRARY=all $(BIN)/python -m pytest -q -n 2 --dist worksteal -m engine tests/engine/test_library.py $(ARGS)
 
-# ENGINE=real: on stand-ins on a Docker engine. The same SEED goes on where it was broken off.
-crash: .venv/dev.stamp
+# ENGINE=real uses mock servers in Docker. Reusing a SEED resumes an interrupted run.
+crash: .venv/dev.stamp ## Test crash recovery (CRASHES=100 ENGINE=sim|real SEED=N)
 	@$(BIN)/python -m tests.crash --crashes $(or $(CRASHES),100) --engine $(or $(ENGINE),sim) $(if $(SEED),--seed $(SEED)) $(ARGS)
 
-# Simulated hours; ARGS="--full --speed 10": over real wires, with journal and record. --why: of which types.
+# HOURS is simulated time. ARGS="--full --speed 10" adds real network and disk I/O; --why lists growing object types.
 HOURS := 4
-soak: .venv/dev.stamp
+soak: .venv/dev.stamp ## Check a long simulated session for resource leaks (HOURS=4)
 	@nice -n 19 $(BIN)/python -m tests.soak --hours $(HOURS) $(ARGS)
 
-screenshots: .venv/dev.stamp
+screenshots: .venv/dev.stamp ## Regenerate screenshots and the GIF (requires DejaVu Sans Mono)
 	@$(BIN)/python -m tests.screenshots
 
-nettools: .venv/run.stamp
+nettools: .venv/run.stamp ## Build the fault helper image
 	@$(BIN)/python -m console nettools $(ARGS)
 
-lock:
+lock: ## Update lock files after editing pyproject.toml (requires uv)
 	uv pip compile --quiet --universal --python-version 3.11 --generate-hashes --no-header -o requirements.lock pyproject.toml
 	uv pip compile --quiet --universal --python-version 3.11 --generate-hashes --no-header -c requirements.lock --group dev -o requirements-dev.lock pyproject.toml
 	uv pip compile --quiet --universal --python-version 3.11 --generate-hashes --no-header -c requirements-dev.lock --group build -o requirements-build.lock

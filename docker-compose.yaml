@@ -1,11 +1,11 @@
 # The lab: three PD members, three TiKV stores, one go-ycsb client. `chaos-console up` starts it, `down` removes it.
 #
-# Nothing here restarts by itself: a restart policy would hide the failures this lab exists to show.
-# No container has NET_ADMIN: network faults work through a helper container in the target's own network namespace.
-# TiKV's configuration travels in an environment variable, not a bind mount, so that a remote engine works too.
+# Restart policies are disabled because they would hide failures.
+# No container has NET_ADMIN: network faults use a helper container in the target's network namespace.
+# The TiKV config is passed in an environment variable because bind mounts do not work with a remote Docker engine.
 #
 # `chaos-console up --profile tidb` sets LAB_DATA=sql-, and starts TiDB in place of go-ycsb. Raw and transactional data must not mix,
-# so LAB_DATA chooses both the volumes and PD's name: neither client finds the cluster of the other.
+# so LAB_DATA prefixes the volumes and the PD alias to keep the two clusters separate.
 
 x-labels: &labels
   chaos-console.allow: "true"
@@ -13,7 +13,7 @@ x-labels: &labels
 
 x-pd: &pd
   image: "${PD_IMAGE:-pingcap/pd:v8.5.5}"
-  # One name for whichever member runs: old builds of go-ycsb take one address only.
+  # All members share an alias because old go-ycsb builds accept only one address.
   networks: { lab: { aliases: ["${LAB_DATA:-}pds"] } }
   labels: *labels
   restart: "no"
@@ -59,8 +59,8 @@ x-tikv: &tikv
   stop_grace_period: 30s
   # An official release uses about 1.9 GB when idle: docs/live-labs.md#memory.
   mem_limit: "${TIKV_MEMORY:-4g}"
-  cpus: "${TIKV_CPUS:-1.5}"  # 0 where the engine has no CPU controller, as many rootless ones
-  # As many as this configuration needs (max-open-files above); NOFILE=1000000 where the engine may give that.
+  cpus: "${TIKV_CPUS:-1.5}"  # set to 0 without a CPU cgroup controller (common with rootless Docker)
+  # Enough for max-open-files above. Set NOFILE=1000000 if the Docker engine allows it.
   ulimits: { nofile: "${NOFILE:-20000}" }
   entrypoint: ["/bin/sh", "-c"]
   command:
@@ -140,7 +140,7 @@ services:
     ports: ["127.0.0.1:${TIKV2_STATUS_PORT:-22180}:20180", "127.0.0.1::20160"]
 
   ycsb:
-    # The one image without a version tag upstream; YCSB_IMAGE pins it to a digest of your own.
+    # Upstream has no version tags. Set YCSB_IMAGE to pin a digest.
     image: "${YCSB_IMAGE:-pingcap/go-ycsb:latest}"
     networks: [lab]
     labels: *labels
@@ -148,7 +148,7 @@ services:
     mem_limit: 512m
     depends_on: [tikv0, tikv1, tikv2]
     environment:
-      # Without batches: the batching client of some builds never reconnects to a store that has come back.
+      # Batching is disabled because some builds never reconnect to a restarted store when it is on.
       COMMON: >-
         -p tikv.pd=pds:2379 -p tikv.type=raw -p tikv.conncount=4 -p recordcount=20000
         -p threadcount=16 -p requestdistribution=uniform -p silence=false -p measurement.interval=1
@@ -177,7 +177,7 @@ services:
         --store=tikv --path=sql-pds:2379 --advertise-address=tidb0 --config=/tmp/tidb.toml
     ports: ["127.0.0.1:${TIDB_PORT:-4000}:4000", "127.0.0.1:${TIDB_STATUS_PORT:-10080}:10080"]
 
-  # `--profile observability`: docs/alerts.md. Each image is the pinned one with its configuration copied in.
+  # `--profile observability` (see docs/alerts.md). Each build adds config files to a pinned image.
   prometheus:
     <<: *observability
     build: { context: "${OBSERVABILITY:-./console/extras/watch/observability}", target: prometheus }
@@ -188,12 +188,12 @@ services:
     <<: *observability
     build: { context: "${OBSERVABILITY:-./console/extras/watch/observability}", target: grafana }
     environment:
-      # Everybody who reaches it looks, and nobody logs in: there is no password to be guessed.
+      # Access is anonymous and read-only. Login is disabled, so there is no password to guess.
       GF_AUTH_ANONYMOUS_ENABLED: "true"
       GF_AUTH_ANONYMOUS_ORG_ROLE: Viewer
       GF_AUTH_DISABLE_LOGIN_FORM: "true"
       GF_AUTH_BASIC_ENABLED: "false"
-      GF_USERS_VIEWERS_CAN_EDIT: "true"  # without saving: for looking through the logs
+      GF_USERS_VIEWERS_CAN_EDIT: "true"  # lets viewers explore logs, but not save changes
       GF_ANALYTICS_REPORTING_ENABLED: "false"
     ports: ["127.0.0.1:${GRAFANA_PORT:-3000}:3000"]
   loki:
@@ -219,7 +219,7 @@ services:
       - "${PUBLIC_ADDRESS:-127.0.0.1}:${HTTPS_PORT:-8443}:443"
   vault:
     <<: *observability
-    # For trying `vault:PATH#KEY`: it keeps everything in memory, and its root token is the one below.
+    # Dev mode, for testing `vault:PATH#KEY`: in-memory storage and the root token below.
     image: hashicorp/vault:1.18.3
     command: server -dev -dev-listen-address=0.0.0.0:8200
     environment: { VAULT_DEV_ROOT_TOKEN_ID: "${VAULT_TOKEN:-chaos-console}", SKIP_SETCAP: "1" }

@@ -1,16 +1,16 @@
 # shellcheck shell=bash
-# Keeps account of the steps of CI that could not check, so that the last line of a run names them.
+# Tracks skipped CI steps and lists them on the last line of the run.
 
-NOT_CHECKED=77 # the exit code of such a step, as in Automake
+NOT_CHECKED=77 # exit code of a skipped step, as in Automake
 unchecked=()
 
-# End a step that cannot check, with the reason as its last line.
+# Print the reason and exit the current step as skipped.
 leave_out() {
   echo "ci: NOT CHECKED: $1"
   exit "$NOT_CHECKED"
 }
 
-# Run a step that may be unable to check. The first argument says what it checks; any other failure ends the run.
+# Usage: run_optional DESCRIPTION COMMAND... A skip is recorded; any other failure aborts the run.
 run_optional() {
   local code=0
   "${@:2}" || code=$?
@@ -21,7 +21,7 @@ run_optional() {
   esac
 }
 
-# Print the last line of a run. GitHub shows it as a warning if anything was not checked.
+# Print the summary. GitHub shows it as a warning if anything was skipped.
 report_result() {
   if [ ${#unchecked[@]} = 0 ]; then
     echo "ci: every step passed"
