@@ -79,22 +79,22 @@ def test_stale_read_is_shrunk_to_three_operations_and_explained() -> None:
     analysis = check_history([*noise, *evidence, Operation(4, "read", 44, DONE, 13, 14)], Model.REGISTER)
     assert analysis.evidence == evidence
     assert analysis.reason == (
-        "Client 3 read 41 from tikv2 at 12.4 s, although the write of 44 was acknowledged at 11.9 s."
+        "Client 3 read 41 from tikv2 at 12.4s, although the write of 44 was acknowledged at 11.9s."
     )
 
 
 @pytest.mark.parametrize(
     ("rows", "reason"),
     [
-        ([("write", 1), ("read", None)], "read nothing at 2.0 s, although the write of 1 was acknowledged at 1.5 s"),
-        ([("write", 1), ("read", 7)], "read 7 at 2.0 s, although no client wrote it"),
+        ([("write", 1), ("read", None)], "read nothing at 2.0s, although the write of 1 was acknowledged at 1.5s"),
+        ([("write", 1), ("read", 7)], "read 7 at 2.0s, although no client wrote it"),
         ([("write", 1, NOT_DONE), ("read", 1)], "although the write of 1 was refused"),
-        ([("read", 1), ("write", 1)], "although the write of 1 began only at 2.0 s"),
-        ([("write", 1), ("cas", (1, 2)), ("cas", (1, 3))], "swapped 1 for 3 at 3.0 s, although the swap of 1 for 2"),
+        ([("read", 1), ("write", 1)], "although the write of 1 only started at 2.0s"),
+        ([("write", 1), ("cas", (1, 2)), ("cas", (1, 3))], "swapped 1 for 3 at 3.0s, although the swap of 1 for 2"),
         ([("write", 1), ("write", 1), ("write", 2), ("read", 1)], "no write of 1 fits in between"),
-        ([("add", 1), ("add", 2), ("read", (2,))], "without 1 at 3.0 s, although the add of 1 was acknowledged"),
+        ([("add", 1), ("add", 2), ("read", (2,))], "without 1 at 3.0s, although the add of 1 was acknowledged"),
         ([("add", 1, UNKNOWN), ("read", (1,)), ("read", ())], "although client 2 had read it"),
-        ([("add", 1, NOT_DONE), ("read", (1,))], "with 1 at 2.0 s, although the add of 1 was refused"),
+        ([("add", 1, NOT_DONE), ("read", (1,))], "with 1 at 2.0s, although the add of 1 was refused"),
         ([("add", 1), ("read", (1, 9))], "although no client added it"),
     ],
 )

@@ -105,27 +105,27 @@ def test_jepsen_history_formats_get_their_verdicts(check: Any, rows: Any, model:
 @pytest.mark.parametrize(
     ("content", "cause"),
     [
-        ("", "line 1: it is empty"),
-        (LINES[:-20], "line 6: not JSON"),
-        (json.dumps(STALE_READ)[:-1], "the list has no end"),
-        ("{:process 0, :type :invoke}", "line 1: an event is an object"),
-        (EDN[:-9], "is the file cut off?"),
-        (EDN.replace("[1 2]", "[1 2)"), "line 3: not EDN: [ is closed by another bracket"),
+        ("", "line 1: the file is empty"),
+        (LINES[:-20], "line 6: invalid JSON"),
+        (json.dumps(STALE_READ)[:-1], "unterminated list"),
+        ("{:process 0, :type :invoke}", "line 1: an event must be an object"),
+        (EDN[:-9], "is the file truncated?"),
+        (EDN.replace("[1 2]", "[1 2)"), "line 3: invalid EDN: mismatched closing bracket for ["),
         ("{:value " + "#a [" * 100_000, "nested deeper"),
-        ("0\t:invoke\t:write\t[1 3]\n", "check the history.edn beside it"),
-        (LINES + "7\n", "line 7: an event is an object"),
+        ("0\t:invoke\t:write\t[1 3]\n", "use history.edn in the same directory"),
+        (LINES + "7\n", "line 7: an event must be an object"),
         (LINES.replace('"ok"', '"okay"'), "line 2: type is 'okay'"),
         (LINES.replace("cas", "txn"), "line 3: f is 'txn'"),
-        (LINES.replace("[1, 2]", "2"), "line 3: the value of a cas is [expected, new]"),
-        (format_lines(STALE_READ[1:]), "line 1: process 0 ends a write that it has not invoked"),
+        (LINES.replace("[1, 2]", "2"), "line 3: a cas value must be [expected, new]"),
+        (format_lines(STALE_READ[1:]), "line 1: process 0 completes a write that it never invoked"),
         (format_lines(build_events(*ADD_1)), "use --model set"),
-        (LINES.encode() + b'{"f": "\xe9"}', "line 7: it is not UTF-8"),
+        (LINES.encode() + b'{"f": "\xe9"}', "line 7: invalid encoding"),
         ("[" * 100_000, "nested deeper"),
         (LINES * 2, "line 11: more than 10 events"),
-        (b"JEPSEN\0\0\0\1\x80", "but Jepsen's binary store; check the history.edn"),
-        (gzip.compress(b"run/".ljust(257, b"\0") + b"ustar\0"), "but a tar archive"),
-        (b"\xc0\xe8\x02\x05\xff", "but a binary file"),
-        ("{:perf {:valid? true},\n :op {:process 1}}", "results.edn, its own verdict"),
+        (b"JEPSEN\0\0\0\1\x80", "found Jepsen's binary store; use the run's history.edn"),
+        (gzip.compress(b"run/".ljust(257, b"\0") + b"ustar\0"), "found a tar archive"),
+        (b"\xc0\xe8\x02\x05\xff", "found a binary file"),
+        ("{:perf {:valid? true},\n :op {:process 1}}", "verdict file, results.edn"),
         ("2024-01-05 10:00:00,123{GMT}\tINFO\t[main] jepsen.core: Running test", "this is a log"),
     ],
     ids=range(22),
@@ -144,11 +144,11 @@ def test_the_folder_of_a_run_stands_for_its_one_history(tmp_path: Path, capsys: 
     def check_folder() -> tuple[int, str]:
         return run_command(["history", "check", str(tmp_path)]), capsys.readouterr().err
 
-    assert "has no history.edn" in check_folder()[1]
+    assert "no history.edn" in check_folder()[1]
     (tmp_path / "history-1.jsonl").write_text(LINES)
     assert check_folder() == (1, f"checking {tmp_path}/history-1.jsonl\n")
     (tmp_path / "history-2.jsonl").write_text(LINES)
-    assert "history-1.jsonl, history-2.jsonl; name one" in check_folder()[1]
+    assert "history-1.jsonl, history-2.jsonl; specify one" in check_folder()[1]
     (tmp_path / "history.edn").write_text(EDN)
     assert check_folder() == (1, f"checking {tmp_path}/history.edn\n")
 
@@ -166,7 +166,7 @@ def test_a_written_history_is_evaluated_with_its_clients_stores_and_times(check:
     assert code == 1
     assert output.splitlines()[:2] == [
         "violated: 2 operations checked, 1 unknown",
-        "Client 3 found nothing in a swap on tikv2 at 12.4 s, although the write of 41 was acknowledged at 11.9 s.",
+        "Client 3 found nothing in a swap on tikv2 at 12.4s, although the write of 41 was acknowledged at 11.9s.",
     ]
 
 
@@ -196,17 +196,22 @@ TRANSFER = do("transfer", {"from": 0, "to": 1, "amount": 5})
 BALANCES = read({"0": 5, "1": 5})
 FROM_ZERO = [*read(0), *do("cas", [0, 3]), *read(3)]
 CASES = {
-    "long fork": ([*do("write", [["w", 0, 1]]), *read([["r", 0, 1]])], "", 2, "steps of a transaction"),
+    "long fork": ([*do("write", [["w", 0, 1]]), *read([["r", 0, 1]])], "", 2, "transaction steps"),
     "sequential": ([*do("write", 0), *do("read", 0, [0, ["0_0"]])], "", 2, "with an argument"),
-    "versions": ([*do("write", [None, 3], [1, 3]), *read([1, 3])], "", 2, "ends with another value"),
+    "versions": ([*do("write", [None, 3], [1, 3]), *read([1, 3])], "", 2, "different invocation and completion values"),
     "dirty read": ([*do("write", 1), *do("write", 2), *do("read", 1), *do("read", 3, 3, "fail")], "", 2, "argument"),
-    "comments": ([*do("write", [1, 7]), *do("read", [1, None], [1, [7]])], "", 2, "every read gives a list"),
-    "rows with versions": ([*do("write", 1), *read({"value": 1, "version": 2})], "", 2, "every read gives a map"),
+    "comments": ([*do("write", [1, 7]), *do("read", [1, None], [1, [7]])], "", 2, "every read returns a list"),
+    "rows with versions": ([*do("write", 1), *read({"value": 1, "version": 2})], "", 2, "every read returns a map"),
     "several registers": ([*do("write", {"a": 1}), *do("write", {"b": 2}), *read({"a": 1, "b": 2})], "", 2, "maps"),
     "keys or pairs": ([*do("write", [1, 3]), *do("write", [2, 4]), *read([1, 3])], "", 2, "[key, null]"),
     "balances": (BALANCES, "", 2, "--model bank"),
-    "counter": ([*do("add", 1), *read(1)], "--model set", 2, "is a list"),
-    "unnamed add": ([*do("add", None, 1), *do("add", None, None, "info"), *read([1, 2])], "--model set", 2, "neither"),
+    "counter": ([*do("add", 1), *read(1)], "--model set", 2, "must return a list"),
+    "unnamed add": (
+        [*do("add", None, 1), *do("add", None, None, "info"), *read([1, 2])],
+        "--model set",
+        2,
+        "both unknown",
+    ),
     "one damaged read": ([*do("write", 1), *read(1), *read([1])], "", 1, "no client wrote it"),
     "invented value": ([*do("write", 1), *read(9)], "", 1, "no client wrote it.\n"),
     "first value": (FROM_ZERO, "", 2, "--initial 0"),
@@ -214,16 +219,16 @@ CASES = {
     "first value again": ([*FROM_ZERO, *read(0)], "--initial 0", 1, "swap of 0 for 3"),
     "first value lost": (read(None), "--initial 0", 1, "before the history began"),
     "first value or a read of the future": ([*FROM_ZERO, *do("write", 0)], "", 1, "--initial 0"),
-    "first value is no JSON": (FROM_ZERO, "--initial zero", 2, "is no JSON"),
+    "first value is no JSON": (FROM_ZERO, "--initial zero", 2, "is not valid JSON"),
     "register read early": ([*read(None), *do("write", 1), *do("write", 2)], "", 6, "after 2 of 2"),
     "set read early": ([*do("add", 1), *read([1]), *do("add", 2)], "--model set", 6, "1 acknowledged element"),
     "duplicate": ([*do("add", 1), *read([1, 1])], "--model set", 1, "1 2 times"),
     "added twice": ([*do("add", 1), *do("add", 1), *read([1, 1])], "--model set", 0, "valid"),
-    "damaged set": ([*do("add", 1), *read([1]), *read(1)], "--model set", 1, "a set is a list"),
+    "damaged set": ([*do("add", 1), *read([1]), *read(1)], "--model set", 1, "a set must be a list"),
     "bank read early": ([*BALANCES, *BALANCES, *TRANSFER], "--model bank", 6, "after 1 of 1"),
     "bank read once": ([*TRANSFER, *BALANCES], "--model bank", 6, "only once"),
     "no balance": ([*read({"0": 10, "1": None}), *BALANCES], "--model bank", 1, "read nothing in account 1"),
-    "no accounts": ([*BALANCES, *read(None)], "--model bank", 1, "a bank has accounts"),
+    "no accounts": ([*BALANCES, *read(None)], "--model bank", 1, "a bank must map accounts"),
     "overdrawn": (read({"0": 11, "1": -1}), "--model bank", 1, "--negative-balances"),
     "overdraft allowed": (read({"0": 11, "1": -1}), "--model bank --negative-balances", 0, "valid"),
 }

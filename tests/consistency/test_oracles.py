@@ -88,8 +88,8 @@ def test_timestamps_are_followed_across_a_change_of_the_leader(check: Check) -> 
     [
         (PlantedBug.LOST_ROW, "tikv1", Oracle.REPLICAS, "hold 50 keys with the checksum"),
         (PlantedBug.STALE_FOLLOWER, "tikv1", Oracle.FOLLOWER_READS, "had acknowledged its write"),
-        (PlantedBug.TIMESTAMP_FALLBACK, "pd-leader", Oracle.TIMESTAMPS, "had given"),
-        (PlantedBug.LEADERS_STAY_AWAY, "tikv1", Oracle.SETTLED, "after 90 s, tikv1 leads"),
+        (PlantedBug.TIMESTAMP_FALLBACK, "pd-leader", Oracle.TIMESTAMPS, "had issued"),
+        (PlantedBug.LEADERS_STAY_AWAY, "tikv1", Oracle.SETTLED, "after 90s, tikv1 leads"),
     ],
 )
 def test_a_planted_bug_is_found_by_its_oracle_alone(
@@ -105,7 +105,7 @@ def test_a_planted_bug_is_found_by_its_oracle_alone(
 @pytest.mark.thorough
 def test_absent_store_leaves_the_cluster_unsettled_and_its_replicas_untested(check: Check) -> None:
     results = {result.oracle: result for result in check(FaultWord.KILL, reverts=False).oracles}
-    assert "regions with a replica that lags behind" in results[Oracle.SETTLED].message
+    assert "regions with a lagging replica" in results[Oracle.SETTLED].message
     assert results[Oracle.REPLICAS].violations is None
 
 

@@ -81,7 +81,7 @@ def test_no_key_is_left_after_a_sigkill(tmp_path: Path, is_recorder_killed: bool
             assert count_keys(server) > 10
             reverted = run_console("revert")
             assert reverted.returncode == 0
-            assert "found the keys of the consistency check" in reverted.stdout + reverted.stderr
+            assert "found leftover keys from consistency check" in reverted.stdout + reverted.stderr
         assert (count_keys(server), list_journal(tmp_path)) == (0, [])
 
 

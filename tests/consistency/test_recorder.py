@@ -152,7 +152,7 @@ def test_each_of_five_stores_leads_a_range(check: Check) -> None:
         (PlantedBug.LOST_WRITE, FaultWord.ISOLATE_PEERS, "although"),
         (PlantedBug.LOST_WRITE, FaultWord.KILL, "although"),
         (PlantedBug.DEPOSED_READ, FaultWord.ISOLATE_PEERS, "from tikv1"),
-        (PlantedBug.DOUBLE_SWAP, "nothing", "this very swap"),
+        (PlantedBug.DOUBLE_SWAP, "nothing", "only this swap"),
     ],
 )
 def test_a_planted_bug_is_found(check: Check, bug: PlantedBug, act: str, said: str) -> None:
@@ -205,7 +205,7 @@ def test_check_load_is_no_incident_and_a_violation_is_one() -> None:
         async with open_virtual_session(1, cluster=ClusterSpec(target=200)) as session:
             await asyncio.sleep(40)
             await session.consistency.start(CheckRequest())
-            with pytest.raises(RefusedError, match="running already"):
+            with pytest.raises(RefusedError, match="already running"):
                 await session.consistency.start(CheckRequest())
             await asyncio.sleep(40)
             assert session.view().incidents == ()
@@ -224,10 +224,10 @@ def test_check_load_is_no_incident_and_a_violation_is_one() -> None:
     ("obstacle", "reason"),
     [
         ("read-only", "read-only"),
-        ("/topology/tidb/tidb0:4000/info", "a TiDB has registered"),
-        ("/tidb/ddl/global_schema_version", "a TiDB has registered"),
+        ("/topology/tidb/tidb0:4000/info", "TiDB is registered"),
+        ("/tidb/ddl/global_schema_version", "TiDB is registered"),
         ("txn", "ycsb uses transactions"),
-        ("unknown load", "not known to be raw"),
+        ("unknown load", "may hold transactional data"),
         ("no label", "chaos-console.allow"),
     ],
 )
@@ -294,7 +294,7 @@ def test_a_store_gets_keys_again_or_a_fault_on_it_is_not_tested(
     monkeypatch.setattr(recorder, "BEAT_S", 3 * recorder.BEAT_S)
     analysis = run_in_virtual_time(play()).analysis
     assert analysis.verdict is (Verdict.VALID if may_lead else Verdict.NOT_TESTED)
-    assert ("pause on tikv0 met no operation" in analysis.reason) is not may_lead
+    assert ("pause on tikv0 affected no operations" in analysis.reason) is not may_lead
 
 
 def test_a_scan_that_failed_is_no_empty_set(monkeypatch: pytest.MonkeyPatch) -> None:

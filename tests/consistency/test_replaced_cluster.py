@@ -116,7 +116,7 @@ def test_a_store_that_refuses_the_id_ends_the_work_while_pd_is_silent(monkeypatc
         replace_cluster(lab)
         monkeypatch.setattr(lab.pd, "members", list_no_members)
         assert (await client.put(b"key", b"1")).outcome is OperationOutcome.NOT_DONE
-        with pytest.raises(ClusterReplacedError, match="refuses the id"):
+        with pytest.raises(ClusterReplacedError, match="rejects cluster ID"):
             cluster.raise_if_replaced()
 
     run_in_world(play)

@@ -206,7 +206,7 @@ def test_only_a_conflict_proves_that_a_commit_failed(
     [
         (TIDB, True, ""),
         (TIDB, False, "tidb0 has not registered with this cluster's PD"),
-        (replace(TIDB, paused=True), True, "the check needs a TiDB that runs, and tidb0 is paused"),
+        (replace(TIDB, paused=True), True, "the check requires a running TiDB, but tidb0 is paused"),
         (replace(TIDB, labels={}), True, f"tidb0: the container has no label {ALLOW_LABEL}=true"),
     ],
 )
@@ -234,7 +234,7 @@ def write_reads(path: Path, *balances: Any) -> Path:
     ("second", "reason"),
     [
         ({"0": 10, "1": 0}, ""),
-        ({"0": 11, "1": -1}, "read -1 in account 1 in line 3, although no transfer may overdraw one"),
+        ({"0": 11, "1": -1}, "read -1 in account 1 in line 3, although overdrafts are not allowed"),
         ({"0": 10}, "read a total of 10 in 1 account in line 3, although client 0 read a total of 10 in 2 accounts"),
     ],
 )
@@ -246,19 +246,19 @@ def test_a_bank_keeps_its_accounts_and_overdraws_none(tmp_path: Path, second: An
 
 @pytest.mark.parametrize("value", [None, 7, [1, 2], {"0": "five"}, {"0": 2**70}])
 def test_bank_history_with_a_foreign_read_is_invalid(tmp_path: Path, value: Any) -> None:
-    with pytest.raises(HistoryError, match="line 2: the read of a bank is"):
+    with pytest.raises(HistoryError, match="line 2: a bank read must return"):
         History(write_reads(tmp_path / "h", value), Model.BANK)
 
 
 @pytest.mark.parametrize(
     ("error", "remedy"),
     [
-        (aiomysql.OperationalError(3159, "Connections using insecure transport are prohibited"), "it wants TLS"),
+        (aiomysql.OperationalError(3159, "Connections using insecure transport are prohibited"), "TLS is required"),
         (aiomysql.OperationalError(1045, "Access denied with 密码-2026"), "caching_sha2_password"),
         (aiomysql.OperationalError(2013, "Lost connection to MySQL server"), "caching_sha2_password"),
-        (aiomysql.OperationalError(1040, "Too many connections"), "TiDB's log"),
+        (aiomysql.OperationalError(1040, "Too many connections"), "the TiDB log"),
         (aiomysql.OperationalError(2003, "Can't connect"), "is its SQL port published?"),
-        (UnicodeEncodeError("latin-1", "密码-2026", 0, 2, "out of range"), "could not be converted"),
+        (UnicodeEncodeError("latin-1", "密码-2026", 0, 2, "out of range"), "text encoding error"),
     ],
 )
 @pytest.mark.usefixtures("server")

@@ -83,9 +83,9 @@ def test_report_of_a_real_record_names_fault_and_onset(record: FlightRecord) -> 
 
 @pytest.mark.thorough
 def test_gaps_of_a_record_are_reported(record: FlightRecord) -> None:
-    with pytest.raises(NotRecordedError, match="the flight record covers another time"):
+    with pytest.raises(NotRecordedError, match="the recording covers a different time range"):
         build_incident_report(record, to_wall_time(-3600), None, [])
-    with pytest.raises(NotRecordedError, match="shows no such incident"):
+    with pytest.raises(NotRecordedError, match="found no such incident"):
         build_incident_report(record, to_wall_time(15), None, ["pd0"])
-    with pytest.raises(NotRecordedError, match="does not say when"):
+    with pytest.raises(NotRecordedError, match="has no start time"):
         build_incident_report(FlightRecord(RECORD_PATH), 0.0, None, [])

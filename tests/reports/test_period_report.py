@@ -48,14 +48,14 @@ def test_incidents_are_named_with_cost_cause_and_lesson() -> None:
         for n in (0.0, 900.0)
     ]
     text = build_period_report([], 86400.0, 4 * 86400.0, [*slow, crash], earlier=[], demos=2)
-    assert "3 incidents, 11 min in all, about 41,300 operations lost. The period before: no incident." in text
-    assert "- **kill of tikv1**: Fri 02 Jan 01:00 UTC, 43 s, about 41,200 operations lost, ticket T1" in text
+    assert "3 incidents, 11min total, about 41,300 operations lost. Previous period: no incidents." in text
+    assert "- **kill of tikv1**: Fri 02 Jan 01:00 UTC, 43s, about 41,200 operations lost, ticket T1" in text
     assert "  - cause: it was &lt;b>killed" in text
-    assert "  - learnt: raise it" in text
+    assert "  - lessons learned: raise it" in text
     assert text.index("kill of tikv1") < text.index("disk-slow of tikv2**: 2 times")
     assert "- [ ] tikv2 failed 2 times" in text
-    assert "- [ ] write down what was learnt from T2" in text
-    assert "2 demos played" in text
+    assert "- [ ] document the lessons learned from T2" in text
+    assert "2 demos excluded" in text
 
 
 def test_empty_period_reports_zero_runs(
@@ -82,9 +82,9 @@ def test_report_measures_the_response_of_people() -> None:
         UnplannedOutage("tikv2", "exited", sunday_noon, until),
     ]
     text = build_period_report([], monday_noon, until, outages)
-    assert "- Acknowledged: 1 of 2, after 45 s" in text
-    assert "- Ended: 1 of 2, after 10 min (median; at most 10 min)" in text
-    assert "clock): 1" in text
+    assert "- Acknowledged: 1 of 2, after 45s" in text
+    assert "- Ended: 1 of 2, after 10min (median; max 10min)" in text
+    assert "local time): 1" in text
 
 
 def test_an_incident_that_ended_on_the_last_day_is_not_open(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -100,7 +100,7 @@ def test_an_incident_that_ended_on_the_last_day_is_not_open(tmp_path: Path, caps
     asyncio.run(store_incidents())
     assert command(["report", "--from", "1970-01-01", "--to", "1970-01-02"]) == 0
     text = capsys.readouterr().out
-    assert "43 s, ticket T1" in text
+    assert "43s, ticket T1" in text
     assert "still open, ticket T2" in text
 
 

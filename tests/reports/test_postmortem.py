@@ -31,7 +31,7 @@ TICKET = Ticket(
 HISTORY = [
     TicketEntry(INCIDENT_START, "ann@box", "opened", "tikv1: exited"),
     TicketEntry(INCIDENT_START + 9, "bob@box", "note", "restarted it | <b>by hand</b>"),
-    TicketEntry(INCIDENT_START + 30, "ann@box", "over", "well again after 30.0 s"),
+    TicketEntry(INCIDENT_START + 30, "ann@box", "over", "well again after 30.0s"),
 ]
 KILL_HYPOTHESIS = Hypothesis("kill", "tikv1", 0.9, ("exited",), (), "docker inspect")
 OOM_HYPOTHESIS = Hypothesis("memory", "tikv1", 0.05, (), ("OOMKilled is false",))
@@ -46,26 +46,26 @@ INCIDENT_REPORT = IncidentReport(
 def test_postmortem_has_the_facts_and_names_no_person() -> None:
     text = build_postmortem(PostmortemCase(TICKET, HISTORY, INCIDENT_REPORT))
     for words in (
-        "Operations lost: 12,345", "full outage of 12.3 s", "| pd | never |", "PD never detected it",
-        "**memory** on tikv1, confidence 0.05", "against: OOMKilled is false", "What caused it?",
+        "Operations lost: 12,345", "full outage of 12.3s", "| pd | never |", "PD never detected it",
+        "**memory** on tikv1, confidence 0.05", "against: OOMKilled is false", "What was the root cause?",
     ):  # fmt: skip
         assert words in text, words
     assert not {"ann@box", "bob@box"} & set(text.split())
     assert "<b>" not in text, "a note is a stranger's text"
     assert "restarted it \\|" in text
-    assert "injected" not in text, "before the reveal nothing is given away"
+    assert "injected" not in text.lower(), "before the reveal nothing is given away"
 
 
 def test_postmortem_names_the_injection_after_the_reveal() -> None:
     text = build_postmortem(PostmortemCase(replace(TICKET, injection="kill on tikv1"), HISTORY, INCIDENT_REPORT))
-    assert "It had been injected: kill on tikv1." in text
+    assert "Injected fault: kill on tikv1." in text
     assert "kill on tikv1: injected" in text
-    assert "What caused it?" not in text
+    assert "What was the root cause?" not in text
 
 
 def test_without_a_record_the_gaps_are_questions() -> None:
     text = build_postmortem(
         PostmortemCase(replace(TICKET, over_wall=None), HISTORY[:1], None, "there is no flight record of it")
     )
-    for words in ("Not measured", "Not known: there is no flight record", "still open", "No throughput was recorded"):
+    for words in ("Not measured", "Unknown: there is no flight record", "still open", "No throughput was recorded"):
         assert words in text, words

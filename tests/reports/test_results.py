@@ -143,7 +143,7 @@ def test_the_file_never_shows_an_earlier_result(tmp_path: Path) -> None:
 
 def test_a_bad_path_costs_no_run(tmp_path: Path) -> None:
     (tmp_path / "file").touch()
-    with pytest.raises(CommandError, match="cannot be written"):
+    with pytest.raises(CommandError, match="failed to write"):
         collect_results("x", tmp_path / "file" / "junit.xml", None, lambda _: pytest.fail("it ran"))
 
 

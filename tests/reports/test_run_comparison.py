@@ -60,7 +60,7 @@ async def test_single_runs_differ_in_their_outcome_and_no_figure_is_evaluated(tm
     assert (criterion.first, criterion.second, criterion.better) == ("PASS", "FAIL", False)
     assert len(found.series[0]) == len(good.samples)
     assert found.is_worse is None
-    assert "their noise is unknown until each side has 3 runs" in to_markdown(found)
+    assert "estimating noise requires 3 runs per side" in to_markdown(found)
     assert "| status | CONFIRMED | REJECTED | differs, worse |" in to_markdown(found)
     await db.close()
 
@@ -105,7 +105,7 @@ async def test_the_list_is_newest_first_and_a_lost_file_is_one_line(tmp_path: Pa
     assert [e.id for e in entries] == [bad.id, good.id]
     assert await reports.read_report(good.id) == ("# A report", "red")
     (line,) = await reports.read_report(bad.id)
-    assert "cannot be read" in line
+    assert "failed to read" in line
     assert await reports.read_report("nothing") == ("no run nothing",)
     with pytest.raises(UnavailableError, match="no run nothing"):
         await reports.compare(good.id, "nothing")
@@ -113,7 +113,7 @@ async def test_the_list_is_newest_first_and_a_lost_file_is_one_line(tmp_path: Pa
 
 
 async def test_a_record_holds_no_reports() -> None:
-    with pytest.raises(UnavailableError, match="a record holds no reports"):
+    with pytest.raises(UnavailableError, match="a recording has no reports"):
         await Reports().list_runs()
 
 
@@ -130,7 +130,7 @@ def test_compare_command_prints_the_table(
     assert command(["experiment", "compare", good, bad]) == 0
     assert "| rollback | COMPLETE | COMPLETE |  |" in capsys.readouterr().out
     assert command(["experiment", "compare", good, "zzz"]) == 2
-    assert "no run zzz; `chaos-console experiment runs` lists them" in capsys.readouterr().err
+    assert "no run zzz; see `chaos-console experiment runs`" in capsys.readouterr().err
 
 
 async def test_unfinished_run_and_campaign_are_listed_and_described(tmp_path: Path) -> None:

@@ -23,8 +23,8 @@ def test_report_shows_changes_and_unwatched_time():
     )
     ticket = replace(build_ticket(1), state=TicketState.HELD)
     text = build_text(PeriodFigures(3 * WEEK_S, 4 * WEEK_S, [], [(ticket, [])], [], []), context=context)
-    assert "incidents may have gone unseen" in text
-    assert "| 1970-01-22 | 0 s | 1 | 0 | unknown |\n| 1970-01-15 | 168.0 h | 1 | 1 | no incident |" in text
-    assert "N-1: now rejected, before confirmed" in text
+    assert "incidents may have been missed" in text
+    assert "| 1970-01-22 | 0s | 1 | 0 | unknown |\n| 1970-01-15 | 168.0h | 1 | 1 | no incidents |" in text
+    assert "N-1: now rejected, previously confirmed" in text
     assert "0 of 1 defended; failed: store-crash" in text
     assert "## Open tickets\n\n- T1, " in text

@@ -16,7 +16,7 @@ from console.util.structs import replace
 from tests.ui.fakes import build_ticket
 
 DAY_S = 86400.0
-KPIS = [Kpi("uptime <b>tikv0", 99.2, "%", "≥ 99.9 %", KpiResult.FAIL, "100 h")]
+KPIS = [Kpi("uptime <b>tikv0", 99.2, "%", "≥ 99.9%", KpiResult.FAIL, "100h")]
 
 
 def build_week() -> PeriodFigures:
@@ -46,7 +46,7 @@ def test_a_reader_without_markdown_sees_straight_columns() -> None:
 
 def test_the_plot_counts_by_day() -> None:
     drawn = draw_plot(build_week().outages, 0.0, 7 * DAY_S)
-    assert "10 min" in drawn
+    assert "10min" in drawn
     assert drawn.count("#c0392b") == 1
     assert draw_plot([], 0.0, 7 * DAY_S).count("#c0392b") == 0
 
@@ -56,7 +56,7 @@ def test_figures_as_a_table_hold_no_markup() -> None:
 
 
 def test_a_week_that_nobody_watched_is_not_called_free_of_incidents() -> None:
-    assert build_subject(PeriodFigures(0.0, 7 * DAY_S, [], [], [], [])).endswith(": not watched, no target measured")
+    assert build_subject(PeriodFigures(0.0, 7 * DAY_S, [], [], [], [])).endswith(": not monitored, no target measured")
 
 
 def test_a_simulated_week_says_so_in_subject_and_title() -> None:
@@ -66,9 +66,9 @@ def test_a_simulated_week_says_so_in_subject_and_title() -> None:
 
 
 def test_missed_targets_are_named_before_the_summary() -> None:
-    interval = Kpi("mean time between incidents", 0.05, "h", "≥ 24 h", KpiResult.FAIL, "2 in 0.1 h")
+    interval = Kpi("mean time between incidents", 0.05, "h", "≥ 24h", KpiResult.FAIL, "2 in 0.1h")
     head = build_text(replace(build_week(), kpis=[interval])).partition("## Summary")[0]
-    assert "- Target missed: mean time between incidents is 3.0 min (target ≥ 24 h)" in head
+    assert "- Target missed: mean time between incidents is 3.0min (target ≥ 24h)" in head
 
 
 def test_a_large_count_has_no_exponent() -> None:

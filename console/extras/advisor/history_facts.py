@@ -100,11 +100,7 @@ async def describe_progress(request: AdviceRequest) -> list[Fact]:
     passed = {a.drill for a in user_attempts if a.passed}
     failed = Counter(a.drill for a in user_attempts if not a.passed and a.drill not in passed)
     slow = [a for a in user_attempts if a.passed and a.seconds > 120]
-    lines = [
-        f"{pluralize(len(user_attempts), 'attempt')}, {pluralize(len(passed), 'drill')} passed.".replace(
-            "trys", "tries"
-        )
-    ]
+    lines = [f"{pluralize(len(user_attempts), 'attempt')}, {pluralize(len(passed), 'drill')} passed."]
     lines += [f"- not passed yet: {name}, tried {n} times" for name, n in failed.most_common(3)]
     if any(a.hints for a in user_attempts):
         lines.append(f"- hints cost you {sum(a.hints for a in user_attempts) * 10} points so far")

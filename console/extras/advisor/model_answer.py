@@ -16,6 +16,7 @@ from console.diagnose.llm.prompt import MODEL_TOOLS, Looker, fence_text
 from console.model.diagnosis import Advice, DiagnosisStatus
 from console.settings import DiagnoseSettings
 from console.storage.advice import Turn
+from console.util.formatting import pluralize
 from console.util.safe_output import clean_block, clean_line
 from console.util.structs import replace
 
@@ -229,7 +230,7 @@ def _build_finished_answer(
     if unknown:
         doubts.append(f"uses names or numbers without a source: {', '.join(unknown[:6])}")
     if impossible:
-        doubts.append(f"{impossible} invalid command(s) omitted")
+        doubts.append(f"{pluralize(impossible, 'invalid command')} omitted")
     doubts += find_flaws(mode, text)
     return replace(
         answer,

@@ -29,10 +29,12 @@ async def test_the_document_is_saved_and_named(tmp_path):
 async def test_the_parts_are_listed_where_no_file_can_be_saved(tmp_path):
     (tmp_path / "system.md").symlink_to(tmp_path / "other")
     answer = await ask_for_document(tmp_path)
-    assert "could not be written" in answer
+    assert "Failed to write" in answer
     assert "PD members" in answer
     assert not (tmp_path / "other").exists()
-    assert "written" not in await ask_for_document(None)
+    answer = await ask_for_document(None)
+    assert "Wrote" not in answer
+    assert "Failed to write" not in answer
 
 
 @pytest.mark.thorough

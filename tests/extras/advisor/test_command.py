@@ -26,8 +26,8 @@ def test_a_question_about_the_manual_needs_no_cluster(
 def test_a_simulated_cluster_is_asked(capsys: pytest.CaptureFixture[str]) -> None:
     assert run(["ask", "--sim", "--seed", "3", "who", "leads", "pd?"]) == 0
     said = capsys.readouterr().out
-    assert "leads PD" in said
-    assert "in the console after `:`\n  details pd" in said
+    assert "is the PD leader" in said
+    assert "in the console after `:`)\n  details pd" in said
 
 
 def test_review_accepts_a_file_and_refuses_other_paths(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
@@ -48,7 +48,7 @@ def test_modes_and_drills_are_listed(capsys: pytest.CaptureFixture[str]) -> None
     assert run(["drill", "hint"]) == 2
     assert "no drill is running" in capsys.readouterr().err
     assert run(["drill", "certificate", "beginner"]) == 1
-    assert "each of its drills was passed" in capsys.readouterr().err
+    assert "pass every drill in a level" in capsys.readouterr().err
     assert run(["drill", "run", "postmortem", "--scripted", "--seed", "5"]) == 0
     assert "PASS" in capsys.readouterr().out
 

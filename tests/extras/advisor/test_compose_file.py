@@ -21,38 +21,38 @@ async def review(text: str) -> str:
 @pytest.mark.parametrize(
     ("field", "gravity", "expected"),
     [
-        ("ports: [2379]", "critical", "port 2379 (PD) is open to every"),
+        ("ports: [2379]", "critical", "port 2379 (PD) is open to all"),
         ("ports: [2222:22]", "warning", "port 22 is"),
-        ("ports: ['[::]:1:2379']", "critical", "every address"),
+        ("ports: ['[::]:1:2379']", "critical", "all interfaces"),
         ("ports: ['10.0.0.5::20160']", "critical", "the network of 10.0.0.5"),
-        ("ports: ['2378-2380:2378-2380/tcp']", "critical", "(PD, PD's peers)"),
+        ("ports: ['2378-2380:2378-2380/tcp']", "critical", "(PD, PD peer)"),
         ("ports: ['2379:2379/udp']", "warning", "2379/udp"),
         ("ports: [{target: '2379'}]", "critical", "2379"),
         ("ports: ['${A:-${B:-0.0.0.0}}:${P}:${Q-2379}']", "critical", "2379"),
         ("ports: !override ['2379:2379']", "critical", "2379"),
         ("network_mode: host\n    command: --client-urls=http://0.0.0.0:2379", "critical", "2379"),
-        ("privileged: 'true'", "critical", "all rights"),
-        ("<<: {privileged: '${ROOT:-true}'}", "critical", "all rights"),
+        ("privileged: 'true'", "critical", "root privileges"),
+        ("<<: {privileged: '${ROOT:-true}'}", "critical", "root privileges"),
         ("volumes: ['${SOCKET:-/var/run/docker.sock}:/s']", "critical", "socket"),
         ("volumes: [{type: bind, source: /var/run/, target: /r}]", "critical", "socket"),
-        ("volumes: ['/:/host:ro']", "critical", "/ of the host"),
-        ("volumes: ['${HOME}/.ssh:/k']", "warning", ".ssh of the host"),
+        ("volumes: ['/:/host:ro']", "critical", "host path / is mounted"),
+        ("volumes: ['${HOME}/.ssh:/k']", "warning", ".ssh is mounted"),
         ("cap_add: [cap_sys_admin]", "warning", "SYS_ADMIN"),
-        ("environment: ['DB_PASSWORD=${P:-hunter2}']", "critical", "DB_PASSWORD is in the file"),
+        ("environment: ['DB_PASSWORD=${P:-hunter2}']", "critical", "DB_PASSWORD is stored in plaintext"),
         ("environment: {DB_PASSWORD: 123456}", "critical", "DB_PASSWORD"),
         ("environment: {DB_URL: 'mysql://ann:hunter2@db/x'}", "critical", "DB_URL"),
-        ("environment: {MYSQL_ALLOW_EMPTY_PASSWORD: yes}", "warning", "lets everybody"),
+        ("environment: {MYSQL_ALLOW_EMPTY_PASSWORD: yes}", "warning", "allows anyone"),
         ("entrypoint: [redis-server, --requirepass, hunter2]", "critical", "entrypoint"),
         ("healthcheck: {test: [CMD, mysqladmin, ping, -phunter2]}", "critical", "healthcheck.test"),
         ("build: {args: [NPM_TOKEN=hunter2]}", "critical", "build.args"),
         ("user: ann\nconfigs: {a: {content: 'password = hunter2'}}", "critical", "configs.a.content"),
         ("ports: ['${BIND}:1:2379']", "not read", "variable without a default"),
-        ("ports: 2379", "not read", "no list"),
+        ("ports: 2379", "not read", "not a list"),
         ("privileged: ${ROOT}", "not read", "privileged"),
         ("env_file: .env", "not read", ".env"),
         ("extends: {file: base.yml, service: a}", "not read", "base.yml"),
         ("extends: secret-store", "not read", "extends"),
-        ("port: ['1:2']", "not read", "no field"),
+        ("port: ['1:2']", "not read", "unknown service field"),
         ("user: ann\ninclude: [more.yml]", "not read", "more.yml"),
         ("user: ann\n---\nservices: {b: {privileged: true}}", "critical", "services.b"),
     ],
@@ -60,7 +60,7 @@ async def review(text: str) -> str:
 async def test_a_weakness_is_found_in_every_form(field: str, gravity: str, expected: str) -> None:
     text = await review(SERVICE + field)
     assert any(f"**{gravity}**" in line and expected in line for line in text.splitlines()), text
-    assert "No weakness" not in text
+    assert "No issues" not in text
 
 
 @pytest.mark.parametrize(
@@ -79,12 +79,12 @@ async def test_a_weakness_is_found_in_every_form(field: str, gravity: str, expec
     ],
 )
 async def test_a_harmless_form_is_no_weakness(field: str) -> None:
-    assert "No weakness was found" in await review(SERVICE + field)
+    assert "No issues found" in await review(SERVICE + field)
 
 
 @pytest.mark.parametrize(
     ("field", "expected"),
-    [("ports: [1", "line 6"), ("ports: !merge []", "line 5"), ("ports: [1]\n    ports: []", "'ports' is there twice")],
+    [("ports: [1", "line 6"), ("ports: !merge []", "line 5"), ("ports: [1]\n    ports: []", "duplicate key 'ports'")],
 )
 async def test_a_broken_file_is_refused_with_its_line(field: str, expected: str) -> None:
     answer = await ask_advisor(None, "", "security", file=f"{SERVICE}{field}\n")
@@ -95,9 +95,9 @@ async def test_a_broken_file_is_refused_with_its_line(field: str, expected: str)
 @pytest.mark.parametrize(
     ("text", "expected"),
     [
-        ("apiVersion: v1\nkind: Pod\n", "Nothing was checked: an object of Kubernetes (Pod)"),
+        ("apiVersion: v1\nkind: Pod\n", "Nothing was checked: a Kubernetes object (Pod)"),
         ("FROM alpine\n", "Nothing was checked"),
-        ("db:\n  image: a:1\n  privileged: true\n", "all rights"),
+        ("db:\n  image: a:1\n  privileged: true\n", "root privileges"),
         ("diff --git a/x b/x\nBinary files a/x and b/x differ\n", "the file is binary"),
         ("--- a/compose.yml\n+++ b/compose.yml\n@@ -1 +1,2 @@\n     ports:\n+      - '2379:2379'\n", "port 2379"),
     ],

@@ -75,19 +75,18 @@ def test_a_crash_comes_before_all_other_complaints(crash: str) -> None:
     rows = list_rows(summarize_log("".join(noise * 2) + crash))
     assert "the reason" in rows[0]
     assert "ERROR" in rows[1]
-    assert rows[-1] == "- and 14 more kinds of WARN, in 28 lines"
+    assert rows[-1] == "- and 14 more types of WARN, in 28 lines"
 
 
 def test_starts_are_counted_for_each_component() -> None:
     start, end = build_line("INFO", "Welcome to TiKV"), build_line("INFO", "receive signal 15, stopping server...")
     events = [(0, start), (1, start), (2, start), (1, end), (1, start), (2, start), (2, start)]
     assert list_rows(summarize_log("".join(f"tikv{n}-1  | {line}" for n, line in events))) == [
-        "- 3 starts of TiKV (tikv2-1), 2 of them without an orderly end before, as after a kill or a crash; "
-        "first in line 6",
-        "- 2 starts of TiKV (tikv1-1), each after an orderly end",
+        "- 3 starts of TiKV (tikv2-1), 2 of them after an unclean shutdown, such as a kill or crash; first in line 6",
+        "- 2 starts of TiKV (tikv1-1), each after a graceful shutdown",
     ]
     earlier = build_line("INFO", "became leader").replace("04:05", "03:05")
-    assert "1 start of TiKV, 1 of them without" in summarize_log(earlier + start)
+    assert "1 start of TiKV, 1 of them after an unclean" in summarize_log(earlier + start)
     assert not list_rows(summarize_log(earlier + end + start))
     journal = f"Jan 02 03:04:05 a tikv[71]: {start}Feb  3 04:05:06 a tikv[98]: {start}"
     assert "2 starts of TiKV (a tikv), 1 of them" in summarize_log(journal)
@@ -113,9 +112,9 @@ async def test_unread_part_of_a_log_is_reported() -> None:
         build_line("ERROR", "early") + build_line("INFO", "x" * 900_000) + "something\n" + build_line("FATAL", "late")
     )
     summary = await summarize_bytes(gzip.compress(lines.encode())[:-6])
-    for expected in ("early", "late", "1 without a level", "very long lines", "end of the compressed file is missing"):
+    for expected in ("early", "late", "1 without a level", "Long lines were truncated", "compressed file is truncated"):
         assert expected in summary
-    for raw, reason in ((bz2.compress(b"a"), "bzcat"), (random.Random(1).randbytes(9000), "no text")):
+    for raw, reason in ((bz2.compress(b"a"), "bzcat"), (random.Random(1).randbytes(9000), "not a text file")):
         with pytest.raises(ValueError, match=reason):
             await summarize_bytes(raw)
 
@@ -124,5 +123,5 @@ def test_the_kinds_that_are_kept_are_limited(monkeypatch: pytest.MonkeyPatch) ->
     monkeypatch.setattr(log_text, "MAX_KINDS", 5)
     text = "".join(build_line("WARN", "x" * n) for n in range(1, 100)) + build_line("WARN", "often") * 3
     summary = summarize_log(text)
-    assert "too many kinds" in summary
+    assert "Too many distinct messages" in summary
     assert list_rows(summary)[0].startswith("- 3 times")

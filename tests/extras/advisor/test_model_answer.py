@@ -63,7 +63,7 @@ async def test_model_answers_from_numbered_facts(model: Model) -> None:
     assert answer.text == "tikv1 was killed [S1]."
     assert answer.sources[0].startswith("[S1] live state")
     assert [p.line for p in answer.proposals] == ["details tikv1"]
-    assert "2 of its commands are invalid and were left out" in answer.note
+    assert "2 invalid commands omitted" in answer.note
     assert answer.tokens_in
     assert answer.cost_usd
     # No tool writes, and the tools that read are off unless the settings allow them.
@@ -93,7 +93,7 @@ async def test_external_text_is_fenced(model: Model) -> None:
 
 @pytest.mark.thorough
 async def test_a_failure_leaves_the_rules_answer(model: Model) -> None:
-    for scenario, said in (("429", "rate limited"), ("401", "key was refused"), ("refusal", "declined")):
+    for scenario, said in (("429", "rate limited"), ("401", "key was rejected"), ("refusal", "declined")):
         model.endpoint.queue_scenarios([scenario])
         answer = await model.ask("what is wrong?")
         assert (answer.author, answer.status) == (RULES_AUTHOR, DiagnosisStatus.DONE)
@@ -106,7 +106,7 @@ async def test_partial_answer_survives_a_lost_connection(model: Model) -> None:
     answer = await model.ask("what is wrong?")
     assert answer.status is DiagnosisStatus.FAILED
     assert answer.text.startswith("tikv1 was killed")
-    assert "the answer ended early" in answer.error
+    assert "the response ended early" in answer.error
 
 
 async def test_exhausted_budget_falls_back_to_the_rules(model: Model) -> None:
@@ -119,7 +119,7 @@ async def test_exhausted_budget_falls_back_to_the_rules(model: Model) -> None:
     await growing.aclose()
     assert (
         await wait_for_answer(one.ask("what is wrong?"))
-    ).note == "answered by rules: today's budget of 1e-05 USD is spent"
+    ).note == "rule-based answer: the daily budget of 1e-05 USD is exhausted"
     assert len(model.endpoint.requests) == 1
 
 
@@ -130,7 +130,7 @@ async def test_recorded_answer_is_marked_as_recorded(model: Model, tmp_path: Pat
     offline = build_advisor(None, Settings(advisor=Budget(recorded=str(file))))
     answer = await wait_for_answer(offline.ask("what is wrong"))
     assert (answer.text, answer.author) == ("tikv1 was killed.", "claude-haiku-5-5, recorded")
-    assert "recorded on 2023-11-14; its figures are of that day" in answer.note
-    assert "there is no recording for this question" in (await wait_for_answer(offline.ask("who leads pd?"))).note
+    assert "recorded on 2023-11-14; values are from that day" in answer.note
+    assert "no recording for this question" in (await wait_for_answer(offline.ask("who leads pd?"))).note
     lost = build_advisor(None, Settings(advisor=Budget(recorded="/nowhere")))
     assert "/nowhere: No such file" in (await wait_for_answer(lost.ask("who leads pd?"))).note

@@ -79,14 +79,14 @@ async def test_rules_answer_in_every_mode(name: str) -> None:
         (
             "security",
             COMPOSE_FILE,
-            ["port 2379 (PD)", "engine's socket", "value of ADMIN_PASSWORD", "labelled production"],
+            ["port 2379 (PD)", "Docker socket", "ADMIN_PASSWORD is stored in plaintext", "labeled production"],
         ),
         (
             "review",
             CODE_DIFF,
-            ["run.py:11", "a shell reads", "run.py:12", "certificates", "run.py:14", "a secret", "no test"],
+            ["run.py:11", "shell injection", "run.py:12", "certificate", "run.py:14", "a secret", "without test"],
         ),
-        ("postmortem", POSTMORTEM_FILE, ["no figure", "entry 2 is earlier", "Human error", "cannot be verified"]),
+        ("postmortem", POSTMORTEM_FILE, ["not quantified", "entry 2 is earlier", "Human error", "cannot be verified"]),
         ("review", "title: x\nmethod: []\n", ["critical"]),
         (
             "review",
@@ -111,12 +111,12 @@ async def test_file_weaknesses_are_found_without_a_model(mode: str, file: str, f
 
 async def test_clean_file_is_reported_without_weaknesses() -> None:
     path = library.find_experiment("load-ramp")
-    assert "No weakness was found" in (await ask_advisor(None, str(path), "review")).text
+    assert "No issues found" in (await ask_advisor(None, str(path), "review")).text
 
 
 async def test_missing_file_is_a_one_line_error(tmp_path: Path) -> None:
     for question, said in (
-        ("", "reads a file"),
+        ("", "requires a file"),
         ("/nowhere.diff", "No such file"),
         (str(tmp_path), "not a regular file"),
     ):
@@ -162,7 +162,7 @@ async def test_remote_user_gets_no_file_read_and_no_paid_model(tmp_path: Path, m
     assert "ADMIN_PASSWORD" not in answer.text
     assert answer.author == RULES_AUTHOR
     refused = await wait_for_answer(remote.ask(str(secret), "review"))
-    assert refused.error == "review reads a local file, which works only on the console's own machine"
+    assert refused.error == "review reads a local file and only works on the console host"
 
 
 @pytest.mark.parametrize(
@@ -175,11 +175,11 @@ async def test_remote_user_gets_no_file_read_and_no_paid_model(tmp_path: Path, m
         ("how is the system structured", "Each package imports only"),
         ("forward every event to Splunk", "Without code: Add an `[[alerts]]` route"),
         ("can this run on Nomad", "**Add a platform**"),
-        ("should we go from three stores to five", "needs a majority"),
+        ("should we go from three stores to five", "require a quorum"),
         ("add a symptom", "**Add a symptom**"),
         ("add a scenario", "**Add a scenario**"),
         ("add a mode to the advisor", "**Add an advisor mode"),
-        ("bake bread", "No package is named"),
+        ("bake bread", "No package matches"),
     ],
 )
 async def test_the_place_of_a_change_is_found_without_a_model(question: str, expected: str) -> None:

@@ -34,15 +34,15 @@ DIAGNOSED_VIEW = build_diagnosed_view()
 @pytest.mark.parametrize(
     ("view", "question", "said", "source"),
     [
-        (DIAGNOSED_VIEW, "what is wrong?", "kill of tikv1", "judged by rules"),
-        (DIAGNOSED_VIEW, "is the cluster healthy?", "kill of tikv1", "judged by rules"),
-        (fakes.build_view(), "is the cluster healthy?", "3 of 3 stores well", "live state: health"),
-        (fakes.build_view(), "who leads pd?", "leads PD", "live state: PD"),
+        (DIAGNOSED_VIEW, "what is wrong?", "kill of tikv1", "rule-based"),
+        (DIAGNOSED_VIEW, "is the cluster healthy?", "kill of tikv1", "rule-based"),
+        (fakes.build_view(), "is the cluster healthy?", "3 of 3 stores healthy", "live state: health"),
+        (fakes.build_view(), "who leads pd?", "is the PD leader", "live state: PD"),
         (fakes.build_view(), "how is tikv2 doing", "tikv2", "live state: tikv2"),
-        (fakes.build_view(), "what is the throughput", "operations/s", "live state: clients"),
+        (fakes.build_view(), "what is the throughput", "ops/s", "live state: clients"),
         (DIAGNOSED_VIEW, "what did I inject?", "kill on tikv1", "live state: injections"),
         (None, "where is the guard implemented?", "console/faults/guard.py", "console/faults/guard.py"),
-        (None, "what is wrong?", "No cluster is being looked at", "live state"),
+        (None, "what is wrong?", "Not connected to a cluster", "live state"),
     ],
 )
 async def test_a_question_is_answered_with_its_source(view: View | None, question: str, said: str, source: str) -> None:
@@ -63,10 +63,10 @@ async def test_a_question_without_a_word_of_the_manual_is_not_answered(question:
 @pytest.mark.parametrize(
     ("state", "said", "proposal"),
     [
-        ({"disarmed": "kill switch (by ann)"}, "disarmed, so it injects nothing: kill switch (by ann)", "arm"),
+        ({"disarmed": "kill switch (by ann)"}, "disarmed, so injection is blocked: kill switch (by ann)", "arm"),
         ({"read_only": True, "read_only_reason": "It was started so."}, "read-only", ""),
-        ({"journal": "disk full"}, "the journal cannot be written: disk full", ""),
-        ({}, "Still active: kill on tikv1. Only 1 target may have a fault at a time", "revert"),
+        ({"journal": "disk full"}, "the journal is not writable: disk full", ""),
+        ({}, "Still active: kill on tikv1. The limit is 1 target", "revert"),
         ({"injections": ()}, "Nothing blocks injections now", ""),
         ({"injections": (), "level": Level.BLIND}, "cannot observe the cluster", ""),
         ({"injections": (), "blind": True}, "Nothing blocks", ""),
@@ -82,9 +82,9 @@ async def test_disabled_key_is_explained_from_the_state(state: dict[str, Any], s
 async def test_unreverted_injection_is_not_described_as_ending() -> None:
     (injection,) = DIAGNOSED_VIEW.active
     for state, left, said in (
-        (InjectionState.VERIFIED, 90, "ends by itself in 90 s"),
+        (InjectionState.VERIFIED, 90, "expires in 90s"),
         (InjectionState.VERIFIED, -1, "is being reverted"),
-        (InjectionState.FAILED, 90, "could not be reverted"),
+        (InjectionState.FAILED, 90, "failed to revert"),
     ):
         changed = replace(injection, state=state, expires_wall=DIAGNOSED_VIEW.wall + left)
         answer = await ask_advisor(replace(DIAGNOSED_VIEW, injections=(changed,)), "what did I inject?")
@@ -192,16 +192,16 @@ async def test_a_key_that_injects_nothing_is_not_blamed_on_the_kill_switch() -> 
 
 async def test_the_detection_of_an_earlier_session_comes_from_its_ticket(monkeypatch: pytest.MonkeyPatch) -> None:
     async def list_tickets(_: object) -> tuple[Ticket, ...]:
-        return (replace(fakes.build_ticket(4), evidence=("+11.2 s pd: no heartbeat",)),)
+        return (replace(fakes.build_ticket(4), evidence=("+11.2s pd: no heartbeat",)),)
 
     monkeypatch.setattr("console.session.tickets.Tickets.list_tickets", list_tickets)
     answer = await ask_advisor(fakes.build_view(), "how fast was it detected?")
     assert "T4" in answer.text
-    assert "+11.2 s pd: no heartbeat" in answer.text
+    assert "+11.2s pd: no heartbeat" in answer.text
 
 
 async def test_the_present_throughput_is_given_if_no_peak_is_known() -> None:
-    assert "operations/s now. No peak" in (await ask_advisor(fakes.build_view(), "", "capacity")).text
+    assert "ops/s. No peak" in (await ask_advisor(fakes.build_view(), "", "capacity")).text
 
 
 async def test_a_fault_for_the_pd_leader_is_not_proposed_for_a_random_target() -> None:
@@ -212,7 +212,7 @@ async def test_a_fault_for_the_pd_leader_is_not_proposed_for_a_random_target() -
 async def test_an_invisible_fault_does_not_get_the_repair_of_another() -> None:
     answer = await ask_advisor(None, "clock-skew", "blast-radius")
     assert "**clock-skew**" in answer.text
-    assert "Repair the path" not in answer.text
+    assert "Restore connectivity" not in answer.text
 
 
 @pytest.mark.thorough
@@ -244,11 +244,11 @@ async def test_a_demo_does_not_hide_a_failed_experiment(question: str, monkeypat
         (fakes.build_view(), "can I take tikv2 down for maintenance?", "tikv2 can be taken down now"),
         (DIAGNOSED_VIEW, "would it be safe to restart tikv2 now", "Do not take tikv2 down now"),
         (fakes.build_view(), "how much disk space is left on tikv7", "This cluster has no tikv7."),
-        (fakes.build_view(), "what is the p99 latency right now", "stores"),
+        (fakes.build_view(), "what is the p99 latency right now", "store-side p99"),
         (DIAGNOSED_VIEW, "is it the disk or the network?", "Neither."),
         (fakes.build_view(), "is it the disk or the network?", "The cluster is GREEN"),
-        (DIAGNOSED_VIEW, "how many regions are under-replicated", "lack their replica on tikv1"),
-        (DIAGNOSED_VIEW, "are we losing any data", "lack their replica on tikv1"),
+        (DIAGNOSED_VIEW, "how many regions are under-replicated", "are missing a replica on tikv1"),
+        (DIAGNOSED_VIEW, "are we losing any data", "are missing a replica on tikv1"),
         (DIAGNOSED_VIEW, "is this us or a real outage?", "This console injected"),
     ],
 )

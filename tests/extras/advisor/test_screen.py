@@ -23,7 +23,7 @@ async def test_enter_runs_a_proposed_command_through_its_preview() -> None:
     async with open_app(view=fakes.build_detected()) as d:
         await ask_question(d, "@review what is wrong?")
         assert d.session.list_calls("ask") == [("what is wrong?", "review", "")]
-        assert "tikv1 is frozen" in d.read_text("#advice")
+        assert "tikv1 has been paused" in d.read_text("#advice")
         assert ":inject pause tikv1 60" in d.read_text("#proposals")
         assert d.session.list_calls("inject") == []
         await d.press("j", "enter")
@@ -37,7 +37,7 @@ async def test_esc_cancels_and_keeps_the_partial_answer() -> None:
         assert "writing…" in d.read_text("#advice")
         await d.press("escape")
         assert "cancelled" in d.read_text("#advice")
-        assert "pause of tikv1" in d.read_text("#advice")
+        assert "pause on tikv1" in d.read_text("#advice")
         await d.press("escape")
         assert not d.app.screen.query("#advice")
 

@@ -59,8 +59,8 @@ async def test_times_come_from_the_journal(tmp_path: Path) -> None:
         request = _build_request("speed")
         request.sources.db = db  # type: ignore[misc]
         (fact,) = await describe_tension(request)
-    assert "2.5 s (median of 1; slowest 2.5 s)" in fact.text
-    assert "3.0 s (median of 1" in fact.text
+    assert "2.5s (median of 1; slowest 2.5s)" in fact.text
+    assert "3.0s (median of 1" in fact.text
     assert NOT_MEASURED not in fact.text
 
 

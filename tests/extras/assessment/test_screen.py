@@ -10,6 +10,6 @@ async def test_screen_lists_modes_with_evidence_and_trend() -> None:
         await d.press("M")
         await d.press("j")
         assert "1 defended, 1 failed, 1 untested" in d.read_text("#trial")
-        assert "said kill tikv0, it was pause tikv0" in d.read_text("#trial-text")
+        assert "diagnosed kill tikv0, expected pause tikv0" in d.read_text("#trial-text")
         await d.press("enter", "a")
         assert d.session.list_calls("trial") == [("store-paused",), ("all",)]

@@ -29,7 +29,7 @@ def test_mode_without_a_flight_has_its_own_check(name: str) -> None:
 
 @pytest.mark.parametrize(
     ("foreign", "outcome", "evidence"),
-    [(None, TrialOutcome.NOT_CHECKABLE, "no second user"), (["denied", "answered"], TrialOutcome.FAILED, "answered")],
+    [(None, TrialOutcome.NOT_CHECKABLE, "requires root"), (["denied", "answered"], TrialOutcome.FAILED, "answered")],
 )
 def test_the_socket_is_defended_only_if_another_user_was_turned_away(
     monkeypatch: pytest.MonkeyPatch, foreign: list[str] | None, outcome: TrialOutcome, evidence: str
@@ -72,9 +72,9 @@ async def test_one_trial_runs_at_a_time(tmp_path: Path, monkeypatch: pytest.Monk
     async with open_database(tmp_path) as db:
         trials = TrialService(db, lambda _, work: begun.append(asyncio.ensure_future(work)))
         monkeypatch.setattr("console.extras.assessment.service.TRIAL_COMMAND", ("sleep", "0"))
-        assert "trying store-crash" in trials.run_trial("store-crash")
-        assert "only one trial runs at a time" in trials.run_trial("all")
+        assert "testing store-crash" in trials.run_trial("store-crash")
+        assert "only one test runs at a time" in trials.run_trial("all")
         await asyncio.wait(begun)
-        assert "trying all" in trials.run_trial("all")
+        assert "testing all" in trials.run_trial("all")
         await asyncio.wait(begun)
-        assert "in a record" in TrialService().run_trial("all")
+        assert "in a recording" in TrialService().run_trial("all")

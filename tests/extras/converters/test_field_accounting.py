@@ -112,7 +112,7 @@ def test_no_field_is_lost_silently(seed: int) -> None:
     for data in build_files(random.Random(seed)):
         before = convert_documents([FileDocument("theirs", data)])
         assert before[0], data
-        ignored = before[0].partition("# Without influence")[2].partition("\n")[0]
+        ignored = before[0].partition("# No effect on the faults")[2].partition("\n")[0]
         for path, value in list_fields(data):
             if isinstance(value, dict) and path[-1:] != ("metadata",):
                 assert convert_changed(data, (*path, "novelty"), "7") != before, (path, data)
@@ -155,7 +155,7 @@ def test_an_outer_deadline_is_shared_by_the_children(tmp_path: Path) -> None:
     ]
     experiment, lines = convert(tmp_path, build_chaos("Workflow", entry="all", templates=templates))
     assert [step.duration_s for step in experiment.method if step.injects] == [30, 20]
-    assert any("the deadline has passed" in line for line in lines)
+    assert any("the deadline expires" in line for line in lines)
 
 
 def test_a_graceful_delete_is_repeated_in_order_between_its_ramps(tmp_path: Path) -> None:
@@ -170,7 +170,7 @@ def test_other_documents_and_objects_that_act_at_once_are_named(tmp_path: Path) 
     paused = {**dns, "metadata": {"annotations": {"experiment.chaos-mesh.org/pause": "true"}}}
     _, lines = convert(tmp_path, {"apiVersion": "v1", "kind": "Service"}, None, dns, paused)
     assert len(lines) == 3
-    for line, expected in zip(lines, ("Service is left out", "act at once", "whenever it is run"), strict=True):
+    for line, expected in zip(lines, ("Service is skipped", "run concurrently", "whenever it is run"), strict=True):
         assert expected in line
 
 

@@ -150,14 +150,14 @@ def test_each_field_that_is_not_carried_over_has_its_line(tmp_path: Path) -> Non
     assert lines == [
         "9: spec/selector/namespaces: ['db']: choose the namespace with `--kube --namespace NAME` when you run the "
         "experiment",
-        "12: spec/selector/labelSelectors/app: `app in (shop)` is no part of a TiKV cluster; any store or PD member is "
-        "the target instead",
-        "13: spec/selector/nodes: ['a']: to choose by host, write `target: host:NAME`",
-        "15: spec/delay: the fault has no end there; here it is reverted after 60 s",
-        "16: spec/delay/latency: delay = 5000 ms is outside 1 to 2000 ms; 2000 instead",
-        "17: spec/delay/correlation: '25': each packet is chosen by itself here",
+        "12: spec/selector/labelSelectors/app: `app in (shop)` is not part of a TiKV cluster; targeting any store "
+        "or PD member instead",
+        "13: spec/selector/nodes: ['a']: to select by host, set `target: host:NAME`",
+        "15: spec/delay: the original fault has no time limit; reverting after 60s",
+        "16: spec/delay/latency: delay = 5000 ms is outside 1 to 2000 ms; using 2000",
+        "17: spec/delay/correlation: '25': packets are selected independently",
         "18: spec/device: 'eth1': the fault affects all connections of its target",
-        "19: spec/novelty: 1: it has no counterpart here and is left out",
+        "19: spec/novelty: 1: unsupported and skipped",
     ]
 
 
@@ -180,8 +180,8 @@ def test_a_workflow_becomes_a_method_in_its_order(tmp_path: Path) -> None:
     assert (second.kind, second.params, second.before_s) == ("crash-loop", {"times": 4, "every": 5}, 7)
     assert second.after_s == 5, "injecting it takes as long as the deaths"
     assert any("StatusCheck" in line for line in lines)
-    assert any("'gone' is left out: there is no such" in line for line in lines)
-    assert any("is left out: there are more than" in line for line in lines), "a template that names itself ends"
+    assert any("'gone' is skipped: template not found" in line for line in lines)
+    assert any("is skipped: there are more than" in line for line in lines), "a template that names itself ends"
 
 
 def test_a_schedule_runs_once_and_says_how_to_repeat_it(tmp_path: Path) -> None:
@@ -242,8 +242,8 @@ def test_proxies_are_converted_in_every_form(form: str, tmp_path: Path) -> None:
     assert isinstance(experiment, Experiment)
     assert [(s.kind, s.target, s.params) for s in experiment.method] == [("bandwidth", "random:store", {"rate": 800})]
     assert len(lines) == 3
-    assert "write `target: tikv1`" in lines[0], "the file names a component, which may not be here"
-    assert "no fault here is like slicer" in lines[2]
+    assert "set `target: tikv1`" in lines[0], "the file names a component, which may not be here"
+    assert "no equivalent fault for slicer" in lines[2]
 
 
 def test_proxy_faults_become_their_effect_on_clients(tmp_path: Path) -> None:
@@ -259,7 +259,7 @@ def test_a_file_without_any_counterpart_gives_its_reasons(tmp_path: Path) -> Non
     path.write_text(yaml.safe_dump(build_chaos("KernelChaos", **STORES)))
     text, lines = import_file(path)
     assert text == ""
-    said = "no fault here is like KernelChaos; `chaos-console faults` lists those that there are"
+    said = "no equivalent fault for KernelChaos; see `chaos-console faults`"
     assert lines == [f"{path}:5: spec: {said}"]
 
 
@@ -278,6 +278,6 @@ def test_foreign_file_read_as_an_experiment_gets_a_conversion_hint(document: Any
     with pytest.raises(OtherToolError) as caught:
         read_document(path)
     assert str(caught.value) == (
-        f"{path}: this is a file of {name}, not an experiment of this console; "
-        f"`chaos-console experiment import '{path}' --out NEW.yaml` converts it"
+        f"{path}: this file is for {name}, not an experiment for Chaos Console; convert it with "
+        f"`chaos-console experiment import '{path}' --out NEW.yaml`"
     )

@@ -64,7 +64,11 @@ def test_each_drill_teaches_a_known_failure_mode_or_none() -> None:
 
 @pytest.mark.parametrize(
     ("text", "problem"),
-    [("unpause", "two words"), ("resume tikv1", "there is no repair 'resume'"), ("start tikv1 now", "two words")],
+    [
+        ("unpause", "ACTION COMPONENT"),
+        ("resume tikv1", "there is no repair 'resume'"),
+        ("start tikv1 now", "ACTION COMPONENT"),
+    ],
 )
 def test_a_repair_that_is_not_understood_is_explained(text: str, problem: str) -> None:
     with pytest.raises(RepairError, match=problem):
@@ -155,8 +159,8 @@ def test_an_answer_is_read_or_refused_in_one_line() -> None:
     assert parse_answer("kill pd0; since 30 s", 60.0).since == 30.0
     for text, problem in (
         ("pauze tikv1", "did you mean pause"),
-        ("kill x; since soon", "as on the timeline"),
-        ("kill x; because y", "since, evidence and action"),
+        ("kill x; since soon", "expected a timeline time"),
+        ("kill x; because y", "since, evidence or action"),
         ("", "KIND"),
     ):
         with pytest.raises(DrillAnswerError, match=problem):
@@ -233,7 +237,7 @@ async def test_tickets_are_hidden_during_a_drill() -> None:
     """The incident's ticket names the fault, and a search would find the ticket."""
     kept = cast(Session, mock.Mock(lookups=mock.Mock(tickets="tickets", search="search")))
     before, after = (build_learner_session(kept, cast(Lesson, SimpleNamespace(hidden=h))) for h in (True, False))
-    with pytest.raises(UnavailableError, match="in a drill the tickets are shown after your answer"):
+    with pytest.raises(UnavailableError, match="tickets are hidden until you answer the drill"):
         await before.lookups.tickets.list_tickets()
     found = await before.lookups.search.find("pause")
     assert {f.where for f in found} <= {FoundIn.FAULT, FoundIn.SCENARIO}

@@ -28,7 +28,7 @@ def run_synth(folder: Path, *words: str, text: str = REWORDED_PAIR) -> Result:
 def test_anthropic_is_not_asked(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, option: str) -> None:
     monkeypatch.setattr("console.extras.synthesis.command.LocalModels", lambda *_: FakeClassifier())
     monkeypatch.setattr(model_reader, "find_contradictions", Mock(side_effect=AssertionError))
-    assert "after the name of the step" in run_synth(tmp_path, option, "contradictions").stderr
+    assert "must follow the step name" in run_synth(tmp_path, option, "contradictions").stderr
     assert json.loads(run_synth(tmp_path, option, "--json").stdout)["found_by"] == ["local model: fake"]
     assert "the local model was not used" in run_synth(tmp_path, "map", option).stdout
 

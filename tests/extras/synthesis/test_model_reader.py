@@ -61,7 +61,7 @@ async def test_only_existing_statements_are_returned(reader: FakeReader) -> None
 @pytest.mark.parametrize("answer", [None, {"contradictions": "all"}, {"contradictions": [{"first": "x"}]}])
 async def test_malformed_answer_is_a_one_line_error(reader: FakeReader, answer: Any) -> None:
     reader.answer = answer
-    with pytest.raises(DiagnosisError, match="does not have the requested form"):
+    with pytest.raises(DiagnosisError, match="has an invalid format"):
         await find_contradictions(TWO_STATEMENTS, build_model_settings(DiagnoseSettings()))
 
 

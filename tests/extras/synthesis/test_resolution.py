@@ -13,7 +13,7 @@ from console.extras.synthesis.text_claims import find_contradictions, settle_con
         ("The failover takes 5 s.", "The failover probably takes 40 s.", "of Ann (notes:1), because the other"),
         ("The failover takes 5 s.", "The failover takes 40 s.", "the worse of 5 s and 40 s"),
         ("The failover must take 5 s.", "The failover takes 40 s.", "of Ann (notes:1) as the goal"),
-        ("We should enable the failover.", "We should disable the failover.", "both are wishes"),
+        ("We should enable the failover.", "We should disable the failover.", "both are preferences"),
         ("The failover is tested.", "The failover is not tested.", "neither is better supported"),
     ],
 )

@@ -86,7 +86,7 @@ def test_stages_run_alone_and_one_map_covers_all_sessions(out: Path) -> None:
         run_synth(out, "contradictions", *of, *notes)
         run_synth(out, "decision", *of)
         run_synth(out, "map", *of)
-        assert "holds no seal" in run_synth(out, "verify", "--session", session, code=1)
+        assert "has no seal" in run_synth(out, "verify", "--session", session, code=1)
         run_synth(out, "notarize", *of)
         run_synth(out, "verify", "--session", session)
     living = (out / "cognitive_map.dot").read_text()
@@ -106,8 +106,8 @@ def test_graphviz_reads_the_map_whatever_the_topic(out: Path) -> None:
     ("words", "code", "said"),
     [
         ((), 2, "--topic"),
-        (("--topic", "x", "--run", "nothing"), 2, "no run 'nothing'"),
-        (("--topic", "x", "--session", "../../x", "--input", "a"), 2, "cannot name a session"),
+        (("--topic", "x", "--run", "nothing"), 2, "run 'nothing' not found"),
+        (("--topic", "x", "--session", "../../x", "--input", "a"), 2, "invalid session name"),
         (("--topic", "x", "--input", "nowhere.txt"), 2, "nowhere.txt"),
         (("notarize", "--session", "never"), 6, "contradictions.json"),
     ],

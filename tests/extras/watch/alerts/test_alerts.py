@@ -74,7 +74,7 @@ def test_the_alert_of_an_incident_that_merged_into_another_ends_once() -> None:
     began, _ = alerts.list_due_alerts([first, other], 11.0, 0.0)
     (ended,) = alerts.list_due_alerts([other], 12.0, 0.0)
     assert (ended.key, ended.phase, ended.severity) == (began.key, Phase.OVER, "critical")
-    assert (ended.title, ended.text) == ("ended: partition of tikv1", "It is part of another incident.")
+    assert (ended.title, ended.text) == ("ended: partition of tikv1", "Merged into another incident.")
     assert alerts.list_due_alerts([other], 13.0, 0.0) == []
 
 
@@ -91,7 +91,7 @@ def test_an_alert_offers_the_action_only_while_the_cause_lasts(is_over: bool) ->
     diagnosed = build_diagnosed_incident()
     diagnosed = replace(diagnosed, diagnosis=replace(diagnosed.diagnosis, is_over=is_over))
     (alert,) = IncidentAlerts("lab").list_due_alerts([diagnosed], 11.0, 0.0)
-    assert ("Do: start it" in alert.text) is not is_over
+    assert ("Action: start it" in alert.text) is not is_over
 
 
 def test_alert_names_the_injected_faults() -> None:
@@ -311,7 +311,7 @@ async def test_undelivered_critical_alert_is_tracked(tmp_path: Path, monkeypatch
     assert router.tracker.list_unsent() == (), "nothing was tried yet"
     await router.deliver_due()
     assert [str(a) for a in router.tracker.list_unsent()] == [
-        "nobody was told of kill of tikv1: ann: a is closed; ben: b is closed"
+        "alert not sent for kill of tikv1: ann: a is closed; ben: b is closed"
     ] * 2
     router.queue_alert(build_alert(Phase.OVER, key="s/i2"))
     assert len(router.tracker.list_unsent(ongoing=True)) == 1
@@ -324,8 +324,8 @@ async def test_undelivered_critical_alert_is_tracked(tmp_path: Path, monkeypatch
     ("routes", "reason"),
     [
         ([], "no route is defined"),
-        ([AlertRoute("ops", "x", components=("pd*",))], "ops does not take it"),
-        ([AlertRoute("ops", "x", per_hour=0)], "ops has had the 0 messages of this hour"),
+        ([AlertRoute("ops", "x", components=("pd*",))], "ops filters it out"),
+        ([AlertRoute("ops", "x", per_hour=0)], "ops reached its limit of 0 messages per hour"),
         ([AlertRoute("lead", "x", unacknowledged=15), AlertRoute("ops", "x", kinds=("stop",))], ""),
     ],
     ids=["none", "another component", "too many", "later, if nobody acknowledges it"],

@@ -103,14 +103,14 @@ def test_the_reason_of_a_refusal_is_passed_on(answer: LocalResponse, said: str) 
 @pytest.mark.parametrize(
     ("address", "said"),
     [
-        ("https://host/hook", "a webhook begins with jsons://, not https://"),
-        ("http://host/hook", "a webhook begins with json://, not http://"),
-        ("slak://x", "does not know this kind of address"),
-        ("host/hook", "does not know this kind of address"),
-        ("mailto:", "a part of it is missing"),
-        ("pagerduty:", "needs the key"),
-        ("file:", "is no file"),
-        ("file:/nowhere/alerts.log", "is no file in a folder that exists"),
+        ("https://host/hook", "a webhook URL must start with jsons://, not https://"),
+        ("http://host/hook", "a webhook URL must start with json://, not http://"),
+        ("slak://x", "unsupported or incomplete apprise URL"),
+        ("host/hook", "unsupported or incomplete apprise URL"),
+        ("mailto:", "incomplete apprise URL"),
+        ("pagerduty:", "requires a service integration key"),
+        ("file:", "must be a file"),
+        ("file:/nowhere/alerts.log", "must be a file in an existing directory"),
         ("json://host/hook", ""),
         ("https://hooks.slack.com/services/T1JJ3T3L2/A1BRTD4JD/TIiajkdnlazkcOXrIdevi7FQ", ""),  # as Slack shows it
         ("https://discord.com/api/webhooks/1234567890/abcdefghijklmnopqrstuvwxyz", ""),
@@ -213,7 +213,7 @@ def test_a_report_goes_by_mail_with_its_plot_and_to_pagerduty_never(tmp_path: Pa
     assert b"plot.svg" in sent
     deliver_report(f"file:{tmp_path}/told", "The week", "text")
     assert json.loads((tmp_path / "told").read_text())["title"] == "The week"
-    with pytest.raises(DeliveryError, match="no reports"):
+    with pytest.raises(DeliveryError, match="not reports"):
         deliver_report("pagerduty:KEY", "The week", "text")
 
 

@@ -64,14 +64,14 @@ class Duty:
 async def test_unacknowledged_alert_escalates(db: Database, tmp_path: Path) -> None:
     name, duty = await open_ticket(db), Duty(db, tmp_path)
     assert await duty.escalate_at(9) == []
-    assert await duty.escalate_at(11) == [("to-lead", "began", f"{name} not acknowledged for 10 min: kill of tikv1")]
+    assert await duty.escalate_at(11) == [("to-lead", "began", f"{name} not acknowledged for 10min: kill of tikv1")]
     assert await duty.escalate_at(12) == []
     again = Duty(db, tmp_path)  # the process was killed, and another one continues
     assert await again.escalate_at(13) == []
     assert [to for to, _, _ in await again.escalate_at(31)] == ["to-manager"]
     assert [e.text for e in await tickets.list_entries(db, name) if e.what == "escalated"] == [
-        "to lead: nobody acknowledged it for 10 min",
-        "to manager: nobody acknowledged it for 30 min",
+        "to lead: unacknowledged for 10min",
+        "to manager: unacknowledged for 30min",
     ]
     await tickets.record_end(db, "watch", name, again.now, "well again")
     assert {(to, phase) for to, phase, _ in await again.escalate_at(32)} == {

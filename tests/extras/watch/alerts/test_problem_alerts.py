@@ -19,7 +19,7 @@ def test_a_problem_that_lasts_is_reported_once_with_its_end() -> None:
     for now, available in ((0, "3GiB"), (50, "2GiB"), (60, "1GiB"), (90, "1GiB"), (100, "50GiB"), (130, "50GiB")):
         titles += [a.title for a in alerts.list_due_alerts(build_cluster(available), (), now, 0.0)]
     assert titles == [
-        "lab: tikv0 has 1 GiB of its disk left; TiKV refuses writes below its reserve, by default 5 GiB",
+        "lab: tikv0 has 1 GiB of disk space left; TiKV rejects writes below its reserve (default 5 GiB)",
         "lab: ended: low-space of tikv0",
     ]
 

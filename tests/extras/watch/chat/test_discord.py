@@ -53,14 +53,14 @@ async def test_forged_old_and_replayed_requests_are_refused() -> None:
         with pytest.raises(ForbiddenError):
             await there.handle_request(*wrong)
     await there.handle_request(headers, body)
-    with pytest.raises(ForbiddenError, match="a repeated request"):
+    with pytest.raises(ForbiddenError, match="replayed request"):
         await there.handle_request(headers, body)
 
 
 async def test_members_of_other_servers_learn_nothing() -> None:
     for wrong in ({"guild_id": "333"}, {"guild_id": None}):
         body = (await build_discord().handle_request(*sign_discord_request(build_interaction(**wrong)))).body
-        assert "its own server" in body["data"]["content"]
+        assert "its configured server" in body["data"]["content"]
         assert body["data"]["flags"] == 64
 
 

@@ -41,7 +41,7 @@ async def test_forged_old_and_replayed_requests_are_refused() -> None:
         with pytest.raises(ForbiddenError):
             await there.handle_request(*wrong)
     await there.handle_request(headers, body)
-    with pytest.raises(ForbiddenError, match="a repeated request"):
+    with pytest.raises(ForbiddenError, match="replayed request"):
         await there.handle_request(headers, body)
 
 
@@ -79,7 +79,7 @@ async def test_a_late_answer_goes_to_slack_and_nowhere_else(monkeypatch: pytest.
             body = (
                 await there.handle_request(*sign_slack_request(command="/stats", response_url=f"{url}/{path}"))
             ).body
-            assert "The answer will follow" in body["text"]
+            assert "Working on it" in body["text"]
         go_on.set()
         await api.wait_for_requests(1)
         await late.close()

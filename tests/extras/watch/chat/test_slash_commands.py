@@ -30,7 +30,7 @@ def build_request(name: str, text: str = "", *, operator: bool = False, who: str
 async def test_every_command_answers(name: str) -> None:
     said = await Bench().commands.run_command(build_request(name, "tikv1"))
     assert said
-    assert "went wrong" not in said
+    assert "The command failed" not in said
     assert "\x1b" not in said
 
 
@@ -59,7 +59,7 @@ async def test_a_diagnosis_offers_its_action_only_while_the_cause_lasts() -> Non
         bench.session.set(view)
         said = await bench.commands.run_command(build_request("diagnose", "inc-3"))
         assert "tikv1 was killed" in said
-        assert ("Do: Start tikv1" in said) is has_action
+        assert ("Action: Start tikv1" in said) is has_action
 
 
 async def test_capacity_says_what_one_store_less_would_mean() -> None:
@@ -97,20 +97,18 @@ async def test_revert_is_confirmed_by_its_requester() -> None:
     bench = Bench()
     commands = bench.commands
     code = extract_code(await commands.run_command(build_request("revert", operator=True)))
-    assert "wrong or older than a minute" in await commands.run_command(
+    assert "Invalid or expired code" in await commands.run_command(
         build_request("revert", code, operator=True, who="discord:6")
     )
-    assert "wrong or older than a minute" in await commands.run_command(
-        build_request("revert", "000000", operator=True)
-    )
-    assert "wrong or older than a minute" in await commands.run_command(build_request("revert", code, operator=True)), (
+    assert "Invalid or expired code" in await commands.run_command(build_request("revert", "000000", operator=True))
+    assert "Invalid or expired code" in await commands.run_command(build_request("revert", code, operator=True)), (
         "a wrong one uses it up"
     )
     code = extract_code(await commands.run_command(build_request("revert", operator=True)))
     assert "reverted" not in bench.done
     assert "COMPLETE" in await commands.run_command(build_request("revert", code, operator=True))
     assert bench.done.count("reverted") == 1
-    assert "wrong or older than a minute" in await commands.run_command(build_request("revert", code, operator=True))
+    assert "Invalid or expired code" in await commands.run_command(build_request("revert", code, operator=True))
 
 
 async def test_expired_code_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -118,14 +116,14 @@ async def test_expired_code_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
     code = extract_code(await commands.run_command(build_request("revert", operator=True)))
     now = time.monotonic()
     monkeypatch.setattr(time, "monotonic", lambda: now + 61)
-    assert "wrong or older than a minute" in await commands.run_command(build_request("revert", code, operator=True))
+    assert "Invalid or expired code" in await commands.run_command(build_request("revert", code, operator=True))
 
 
 async def test_commands_are_rate_limited_by_person() -> None:
     commands = Bench().commands
     said = [await commands.run_command(build_request("invite")) for _ in range(command_module.MAX_PER_MINUTE + 1)]
-    assert "wait a little" in said[-1]
-    assert "wait a little" not in await commands.run_command(build_request("invite", who="discord:6"))
+    assert "Rate limit" in said[-1]
+    assert "Rate limit" not in await commands.run_command(build_request("invite", who="discord:6"))
 
 
 async def test_an_unknown_command_names_the_nearest() -> None:

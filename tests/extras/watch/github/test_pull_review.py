@@ -76,7 +76,7 @@ def test_every_page_is_read_and_a_file_that_fails_is_named() -> None:
         assert review_pull_request(GitHubSettings("ann/shop", api=url), "t", PULL) == COMMENT_URL
     text = api.asked[-1].body["body"]
     assert "`a/compose.yml` was not read: a/compose.yml: line 2" in text
-    assert "`gone.json` was not read: answered 404" in text
+    assert "`gone.json` was not read: returned HTTP 404" in text
     assert "`stack.yml`, a Compose file" in text
     assert "package-lock" not in text
 

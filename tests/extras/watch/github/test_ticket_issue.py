@@ -42,7 +42,7 @@ async def test_a_ticket_has_one_issue(db: Database, monkeypatch: pytest.MonkeyPa
         assert await open_ticket_issue(db, settings, "T1") == ("T1", ISSUE_URL)
     (asked,) = api.asked
     assert (asked.path, asked.headers["Authorization"]) == ("/repos/ann/shop/issues", "Bearer t0ken-of-github")
-    assert asked.body["title"] == "T1 tikv1: kill 90 %"
+    assert asked.body["title"] == "T1 tikv1: kill 90%"
     assert asked.body["body"].startswith("# Post-mortem of T1")
     assert "@ops" not in asked.body["body"]
     assert [e.text for e in await tickets.list_entries(db, "T1") if e.what == "issue"] == [ISSUE_URL]
