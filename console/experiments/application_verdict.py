@@ -32,7 +32,7 @@ class ApplicationFault(Struct, frozen=True):
     """One of the faults that break clients."""
 
     name: str
-    title: str
+    title: str  # identifies stored runs, so it keeps its released wording
     kind: FaultWord
     selector: str
     fails_over: bool = True  # the cluster serves again while the fault lasts

@@ -82,7 +82,7 @@ class ApplicationTest:
         """
         scratch = await self._harness.find_scratch()
         for number, fault in enumerate(faults, 1):
-            self._report(f"{number} of {len(faults)}", f"{fault.name}: {fault.title}")
+            self._report(f"{number} of {len(faults)}", fault.name)
             if self._stop_reason:
                 trial = FaultTrial(fault.name, Survival.NOT_PLAYED, self._stop_reason)
             elif fault.needs_scratch and scratch is None:
