@@ -95,8 +95,20 @@ class KpiResult(LabeledEnum):
     COUNT = "COUNT"  # of what has no target
 
 
+# A KPI name is a JSON value, so the names that were reworded are mapped to labels.
+_KPI_LABELS = {
+    "answer time p95": "response time p95",
+    "PD answer time p99": "PD response time p99",
+    "chat answer time p99": "chat response time p99",
+    "time to a first passed drill": "time to first drill pass",
+    "drills passed again": "repeat drill pass rate",
+    "people on this machine": "users on this host",
+    "contradictions settled": "contradictions resolved",
+}
+
+
 class Kpi(Struct, frozen=True):
-    """One key figure of a period, with its target."""
+    """One KPI for a period, with its target."""
 
     name: str
     value: float | None  # None if nothing was measured
@@ -105,6 +117,11 @@ class Kpi(Struct, frozen=True):
     result: KpiResult
     n: str  # the number of cases, or of hours
     course: tuple[float | None, ...] = ()  # the figure for equal parts of the period, oldest first, if requested
+
+    @property
+    def label(self) -> str:
+        """The name to display."""
+        return _KPI_LABELS.get(self.name, self.name)
 
     @property
     def value_text(self) -> str:

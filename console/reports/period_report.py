@@ -91,7 +91,7 @@ def build_period_report(
     confirmed_runs = [r for r in runs if r.status == "HYPOTHESIS_CONFIRMED"]
     findings = [f for r in runs for f in _list_findings(r)]
     simulated = 0 if is_simulated else sum(r.mode == "SIMULATED" for r in runs)
-    missed_texts = [f"{k.name} is {k.value_text} (target {k.target})" for k in missed_targets]
+    missed_texts = [f"{k.label} is {k.value_text} (target {k.target})" for k in missed_targets]
     lines = [
         f"# Resilience report{' of simulated clusters' if is_simulated else ''}",
         "",

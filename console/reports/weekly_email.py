@@ -129,7 +129,7 @@ def build_text(
         earlier_outages: The outages of the period before, to compare with.
     """
     targets = format_kpi_table([k for k in figures.kpis if k.value is not None]) if figures.kpis else ""
-    unmeasured_names = [k.name for k in figures.kpis if k.value is None]
+    unmeasured_names = [k.label for k in figures.kpis if k.value is None]
     without_data = f"\nNot measured in this period: {', '.join(unmeasured_names)}.\n" if unmeasured_names else ""
     report = build_period_report(
         figures.runs,

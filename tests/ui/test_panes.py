@@ -201,7 +201,7 @@ async def test_diagnosis_streams_then_ranks() -> None:
             assert word in text, "what to do comes before why"
         await d.press("E", "G")
         text = d.read_text("#diagnosis")
-        for word in ("− PD still reports Up", "To confirm docker inspect"):
+        for word in ("− PD still reports Up", "To confirm: docker inspect"):
             assert word in text
 
 

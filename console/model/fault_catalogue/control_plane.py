@@ -127,7 +127,7 @@ CONTROL_PLANE_FAULTS = (
         title="Scale out and in",
         signature="PD lists a new store and copies replicas to it; on revert it is Offline until drained",
         help=(
-            "Adds a store like the target and removes it on revert. PD assigns it replicas but few leaders. It "
+            "Adds a new store and removes it on revert. PD assigns it replicas but few leaders. It "
             "runs until drained; then its data and tombstone are removed."
         ),
         targets=(Role.STORE,),

@@ -443,5 +443,5 @@ def _build_hypothesis(rank: int, h: Hypothesis, columns: int) -> list[Line]:
     for text in h.against:
         rows += _wrap_paragraph(remove_delay(text), columns - 2, "t", line("  ", ("− ", "bad")), 4)
     if h.test:
-        rows += _wrap_paragraph(h.test, columns - 2, "info", line("  ", ("To confirm ", "head")), 13)
+        rows += _wrap_paragraph(h.test, columns - 2, "info", line("  ", ("To confirm: ", "head")), 14)
     return rows

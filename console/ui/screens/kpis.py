@@ -32,7 +32,7 @@ def _build_cells(kpi: Kpi) -> dict[str, Cell]:
     tone = _STYLE_BY_RESULT[kpi.result]
     return {
         "result": (kpi.result.label, tone),
-        "name": (kpi.name, "strong"),
+        "name": (kpi.label, "strong"),
         "value": (kpi.value_text or "—", tone),
         "target": (kpi.target, "dim"),
         "course": (draw_sparkline(kpi.course), "accent"),

@@ -59,7 +59,7 @@ class Discord:
             return Reply(body={"type": PONG_REPLY})
         self._request_memory.check_new(str(interaction.get("id") or ""))
         if interaction.get("type") != COMMAND_INTERACTION:
-            raise ValueError("an interaction that is not a command")
+            raise ValueError("unsupported interaction type: expected a command")
         if str(interaction.get("guild_id") or "") != self._settings.guild:
             return Reply(
                 body=_build_message("This console only responds to members of its configured server.", private=True)

@@ -333,7 +333,9 @@ class CpuStress(_HelperFault[StressUndo]):
             # The helper sees its own processes there, and all others as 0 or not at all.
             _, listed = await lab.engine.execute(helper.build_helper_name(undo["id"]), ["chx", "read", undo["members"]])
             if not any(word.isdecimal() and int(word) for word in listed.split()):
-                raise NoEffectError(f"no loop has joined the cgroup; if the helper is old, {helper.BUILD_IMAGE_HINT}")
+                raise NoEffectError(
+                    f"no stress process joined the cgroup; if the image is old, {helper.BUILD_IMAGE_HINT}"
+                )
         return f"{undo['words'][1]} busy loops in the cgroup of {undo['service']}"
 
     async def find_end(self, lab: DockerLab, undo: StressUndo) -> str:
@@ -479,7 +481,7 @@ class DiskThrottle(_HelperFault[ThrottleUndo]):
     async def revert(self, lab: DockerLab, undo: ThrottleUndo) -> None:
         if not await helper.is_process_alive(lab, undo):
             await lab.engine.remove(helper.build_helper_name(undo["id"]))
-            raise TargetGoneError(f"the cgroup of {undo['name']} ended with its process")
+            raise TargetGoneError(f"the cgroup of {undo['name']} was removed when its process exited")
         await held_fault.revert(lab, undo, self._hold(undo))
 
     async def verify(self, lab: DockerLab, undo: ThrottleUndo) -> list[Check]:
