@@ -79,7 +79,7 @@ def kpi(window: float, simulated: bool, route: str | None, as_json: bool) -> int
     else:
         click.echo(title)
         print_table(
-            [(r.result.label, r.name, r.value_text or "-", r.target, r.n) for r in rows],
+            [(r.result.label, r.label, r.value_text or "-", r.target, r.n) for r in rows],
             ("result", "kpi", "value", "target", "of"),
         )
     if route is not None:

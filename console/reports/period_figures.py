@@ -147,7 +147,7 @@ def measure_answers(since: float, until: float, answers: Sequence[ResponseTime])
     figures = []
     for service, target_ms in TARGET_MS_BY_SERVICE.items():
         times = sorted(a.answer_ms for a in answers if a.service == service and since <= a.at_wall < until)
-        sample = pluralize(len(times), "answer")
+        sample = pluralize(len(times), "response")
         figures.append(build_kpi(f"{service} answer time p99", find_percentile(times, 99), "ms", target_ms, sample))
     return figures
 
@@ -278,7 +278,7 @@ async def load_period_figures(db: Database, since: float, until: float, mode: st
 
 def format_kpi_table(rows: Sequence[Kpi]) -> str:
     """Return the figures as a Markdown table."""
-    cells = [(r.result.label, r.name, r.value_text or "-", r.target, r.n) for r in rows]
+    cells = [(r.result.label, r.label, r.value_text or "-", r.target, r.n) for r in rows]
     lines = format_table_head("result", "kpi", "value", "target", "of")
     return (
         "\n".join([*lines, *("| " + " | ".join(escape_markdown_cell(c, 100) for c in row) + " |" for row in cells)])

@@ -106,8 +106,8 @@ def build_chat_context(
         if db is None:
             return "KPIs are unavailable with --pd, which uses no database."
         rows = (await load_period_figures(db, until - WEEK_S, until, session.resources.mode.value)).kpis
-        width = max(len(k.name) for k in rows)
-        return "\n".join(f"{k.result.label:<7}  {k.name:<{width}}  {k.value_text or '-'}" for k in rows)
+        width = max(len(k.label) for k in rows)
+        return "\n".join(f"{k.result.label:<7}  {k.label:<{width}}  {k.value_text or '-'}" for k in rows)
 
     async def record_request(request: ChatRequest, allowed: bool) -> None:
         row = {"by": request.who, "name": request.name, "command": request.command, "allowed": allowed}

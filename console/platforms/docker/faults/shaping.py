@@ -79,7 +79,7 @@ class NamespaceFault(FaultKind[DockerLab, ShapingUndo]):
         facts = await require_instance(lab, undo)
         if facts.started_at != undo["started_at"] or not facts.running:
             raise TargetGoneError(
-                f"the namespace of {undo['name']} was removed when its process exited: {facts.state_text} (external cause)"
+                f"{undo['name']} exited, which removed its namespace: {facts.state_text} (external cause)"
             )
         clean = f"no fault rules or qdiscs in {undo['service']}'s namespace"
         return await held_fault.verify(lab, undo, _hold(undo), clean)
