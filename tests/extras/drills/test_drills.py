@@ -66,7 +66,7 @@ def test_each_drill_teaches_a_known_failure_mode_or_none() -> None:
     ("text", "problem"),
     [
         ("unpause", "ACTION COMPONENT"),
-        ("resume tikv1", "there is no repair 'resume'"),
+        ("resume tikv1", "unknown repair 'resume'"),
         ("start tikv1 now", "ACTION COMPONENT"),
     ],
 )
