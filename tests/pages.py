@@ -66,8 +66,9 @@ FAULTS_REQUIREMENTS = """## Engine and kernel requirements
 - `disk-hang` and `disk-error` require strace in the helper image or on the host. `disk-hang` blocks syncs but not
   plain writes, and slows all other system calls.
 - `long-absence` reconfigures the other stores through their status ports. It requires writes to trigger snapshots.
-- `scale-out` is refused with a Tombstone store, with encryption at rest, and in Docker with TLS or multiple engines.
-  In Docker, the new store is monitored only through PD and cannot be partitioned from other stores.
+- `scale-out` is refused if the cluster has a Tombstone store or uses encryption at rest. In Docker, it is also refused
+  with TLS or multiple engines, and the new store is monitored only through PD and cannot be partitioned from other
+  stores.
 - `cpu-stress` and `disk-slow` are unavailable on rootless engines and on Podman under systemd.
 """
 
@@ -120,10 +121,17 @@ intent ───► applying ───► applied ───► verified
 - A timed-out engine call can take effect up to {MAX_LANDING_S:g}s later. Until then, a **watched** fault is checked
   every {CHECK_INTERVAL_S:g}s and reverted again if necessary.
 - A **stuck** injection blocks new ones until a revert succeeds or its container is removed.
-- Every {END_PERIOD_S:g}s, the console or watchdog cleans up faults that were undone externally, as by `docker start`.
+- Every {END_PERIOD_S:g}s, the console or watchdog cleans up faults that were undone externally (for example, with
+  `docker start`).
 
 A revert can start in any state. The journal allows only these transitions:
 """
+
+
+EVENT_DESCRIPTIONS = {
+    InjectionEvent.ENDED_ITSELF: "a one-shot fault, such as `restart`, completed and needs no revert",
+    InjectionEvent.WITHDRAWN: "the fault was canceled before the platform call started",
+}
 
 
 def _replace_sections(name: str, sections: dict[str, list[str]]) -> str:
@@ -142,8 +150,8 @@ def build_safety_page() -> str:
     for by, events in groupby(InjectionEvent, key=lambda e: e.by):
         lines += [f"Triggered by {by}:", ""]
         for event in events:
-            before = f"`{event.before.value}` to " if event.before is not None else ""
-            lines.append(f"- {before}`{event.after.value}`: {event.meaning}")
+            before = f"`{event.before.value}` to " if event.before is not None else "any state to "
+            lines.append(f"- {before}`{event.after.value}`: {EVENT_DESCRIPTIONS.get(event, event.meaning)}")
         lines.append("")
     return _replace_sections("safety.md", {"Injection states": lines})
 
