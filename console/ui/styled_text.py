@@ -25,8 +25,8 @@ STYLE_NAMES = (
 )  # fmt: skip
 
 EMPTY_LINE: Line = ()
-# Every blank but those in `24 s` and in `98 % sure`.
-_BREAK_PATTERN = re.compile(r"(?!(?<=%) sure)(?:(?<!\d) | (?!(?:m?s|min|h|%|ops/s)(?!\w)))")
+# Every blank but those in `24 s` and in `98% confidence`.
+_BREAK_PATTERN = re.compile(r"(?!(?<=%) confidence)(?:(?<!\d) | (?!(?:m?s|min|h|%|ops/s)(?!\w)))")
 
 
 @lru_cache(maxsize=4096)

@@ -113,9 +113,9 @@ def test_invalid_script_is_a_one_line_error(tmp_path: Path, text: str, why: str)
 @pytest.mark.parametrize(
     ("text", "why"),
     [
-        ('does = "dance"', "no choice 'dance'"),
+        ('does = "dance"', "unknown choice 'dance'"),
         ('does = "injekt"', "did you mean 'inject'"),
-        ('caption = "x"', "it has no `does`"),
+        ('caption = "x"', "missing required field `does`"),
         ('does = "health"\nspoken = 1', "spoken"),
         ('does = "health"\nread_s = "long"', "read_s: Expected"),
         ('does = "health"\nread_s = -1', "seconds, got -1"),

@@ -26,7 +26,7 @@ def test_exclusive_hypotheses_carry_the_deciding_test() -> None:
         ]
     )
     assert ambiguity is not None
-    assert ambiguity.between == ("pause of tikv1", "partition of tikv1")
+    assert ambiguity.between == ("pause on tikv1", "partition on tikv1")
     assert ambiguity.probe == "port"
     assert "accepts connections" in ambiguity.test
 
@@ -54,7 +54,7 @@ def build_diagnosis(fault: str, component: str) -> Diagnosis:
 def test_disagreement_of_rules_and_model_is_an_ambiguity() -> None:
     ambiguity = compare_diagnoses(build_diagnosis("pause", "tikv1"), build_diagnosis("disk-slow", "tikv1"))
     assert ambiguity is not None
-    assert ambiguity.between == ("rules: pause of tikv1", "model: disk-slow of tikv1")
+    assert ambiguity.between == ("rules: pause on tikv1", "model: disk-slow on tikv1")
     assert compare_diagnoses(build_diagnosis("pause", "tikv1"), build_diagnosis("pause", "tikv1")) is None
     assert compare_diagnoses(build_diagnosis("pause", "tikv1"), build_diagnosis("unknown", "tikv1")) is None
 

@@ -28,7 +28,7 @@ def test_a_server_gets_its_own_settings_over_those_of_its_kind() -> None:
         ({"set": "a=1"}, "must be a list of"),
         ({"set": ["a"]}, "invalid setting"),
         ({"set": ["a=1\n[security]"]}, "invalid setting"),
-        ({"set": ["tikv3:a=1"]}, "no server 'tikv3'"),
+        ({"set": ["tikv3:a=1"]}, "unknown server 'tikv3'"),
         ({"set": ["storage=1"]}, "as a value and as a table"),
         ({"set": ['storage={data-dir = "/srv"}']}, "must be a number"),
         *(({"set": [f"{key}=x"]}, "its own paths") for key in ("raft-engine.dir", "pd.endpoints", "pd:join")),

@@ -14,7 +14,7 @@ from console.platforms.docker.engine.output_streams import FrameDecoder
 async def read_answer(status, body):
     async def answer(reader, writer):
         await reader.readuntil(b"\r\n\r\n")
-        writer.write(b"HTTP/1.1%d X\r\nContent-Length: %d\r\n\r\n%s" % (status, len(body), body) if status else b"")
+        writer.write(b"HTTP/1.1 %d X\r\nContent-Length: %d\r\n\r\n%s" % (status, len(body), body) if status else b"")
         writer.close()
 
     async with AsyncExitStack() as stack:

@@ -79,7 +79,7 @@ async def test_another_console_sees_the_load_and_no_key_is_left_after_a_sigkill(
     wait_until(lambda: not load.alive, "the end of the load", TIMEOUT_S)
     if is_load_killed:
         reverted = run_console("revert")
-        assert "found the keys of the load" in reverted.stdout + reverted.stderr
+        assert "found leftover keys from load" in reverted.stdout + reverted.stderr
     assert (count_keys(server), list_journal(tmp_path)) == (0, [])
 
 

@@ -49,7 +49,7 @@ async def test_figure_has_a_series_over_the_window(tmp_path: Path) -> None:
     assert uptime.course == (*(None,) * 11, 100.0, 100.0, 100.0)
     simulated = await KpiReader(db, "SIMULATED").list_kpis(14)
     assert [k.name for k in simulated if k.value is not None] == [
-        "users on this host",
+        "people on this machine",
         "recorded actions",
         "refused requests",
         "contradictions settled",

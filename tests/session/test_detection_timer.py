@@ -309,4 +309,4 @@ def test_the_timeline_says_a_failure_in_plain_words(failure: str, words: str) ->
     timeline = Timeline()
     cluster = Cluster(sources={"pd": SourceHealth("pd", ok=False, error=failure)})
     timeline.observe(Observation(1.0, CONSOLE, "source/pd", {}), cluster)
-    assert timeline.events[-1].text == f"source pd is lost: {words}"
+    assert timeline.events[-1].text == f"source pd unavailable: {words}"

@@ -71,7 +71,7 @@ def test_named_incident_is_diagnosed_else_the_newest_open(asked: str, answered: 
     )
     said = create_policy(watch, diagnoser).diagnose_now(asked)
     assert diagnoser.asked == answered
-    assert answered or "no incident i9 (there are: i1, i2, i3)" in said
+    assert answered or "unknown incident i9 (available: i1, i2, i3)" in said
 
 
 def test_a_model_that_writes_is_not_interrupted_by_another_incident() -> None:

@@ -100,7 +100,7 @@ async def test_served_simulation_is_marked_as_simulated(tmp_path: Path) -> None:
         session = await open_session(build_options(tmp_path, address=server.start().docker_host, read_only=True))
         assert (session.resources.mode, session.resources.embedded) == (Mode.SIMULATED, False)
         await session.close("over")
-        with pytest.raises(OpenError, match=r"no project 'other'.*there are: tikvlab"):
+        with pytest.raises(OpenError, match=r"no project 'other'.*available: tikvlab"):
             await open_session(build_options(tmp_path, address=server.addresses.docker_host, project="other"))
     finally:
         server.close()
@@ -112,7 +112,7 @@ async def test_served_simulation_is_marked_as_simulated(tmp_path: Path) -> None:
         ("http://127.0.0.1:99999", "Port out of range"),
         ("http://:2379", "is not a valid PD address"),
         ("ftp://pd0:2379", "is not a valid PD address"),
-        ("http://user:secret@pd0:x", "is not a valid PD address"),
+        ("http://user:secret@pd0:x", "is not a valid address"),
     ],
 )
 async def test_invalid_pd_address_is_a_usage_error(tmp_path: Path, url: str, why: str) -> None:

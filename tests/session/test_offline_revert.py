@@ -185,7 +185,7 @@ async def test_failed_audit_write_does_not_prevent_the_revert(world: TwoLabs, mo
     monkeypatch.setattr(audit, "append", fail_for_first(world, audit.append, lambda *a: str(a[3]["lab"]), "disk full"))
     done = await revert_labs(None)
     assert world.undone == ["first", "second"]
-    assert done.write_errors == ["first: the audit log: disk full"]
+    assert done.write_errors == ["first: audit log: disk full"]
 
 
 async def test_journal_failure_does_not_stop_other_reverts(world: TwoLabs) -> None:

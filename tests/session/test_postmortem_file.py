@@ -35,5 +35,5 @@ async def test_unwritable_postmortem_is_a_one_line_warning(db: Database, tmp_pat
     (tmp_path / "postmortems").symlink_to(tmp_path)
     said, tone = await Tickets(db, "lab/1", "ann").act("t1", TicketAct.POSTMORTEM, "")
     assert (tone, "symbolic link" in said) == ("warn", True)
-    with pytest.raises(tickets.TicketError, match="unknown ticket 'T9'"):
+    with pytest.raises(tickets.TicketError, match="ticket 'T9' not found"):
         await write_postmortem(db, "ann", "T9")

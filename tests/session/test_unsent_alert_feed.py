@@ -30,7 +30,7 @@ async def test_unsent_alert_is_shown_until_it_ends(tmp_path: Path) -> None:
     secrets[0] = False
     for _ in range(2):
         await feed.report_news()
-    text = "nobody was told of kill of tikv1: oncall: error 404"
+    text = "alert not sent for kill of tikv1: oncall: error 404"
     assert feed.message == text
     assert events == [Noted(7.0, "alerts", text, "bad")], "once"
     write_unsent_alerts(tmp_path, "lab", [])

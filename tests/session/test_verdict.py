@@ -81,7 +81,7 @@ def test_every_revert_reports_detection_and_diagnosis() -> None:
 )
 def test_missed_fault_is_reported(others: list[DiagnosedIncident]) -> None:
     line, tone = score_injection(build_injection(), build_revert("pause"), others)
-    assert line.startswith("missed: pause of tikv1")
+    assert line.startswith("missed: pause on tikv1")
     assert tone == "warn"
     assert score_injection(build_injection("duplicate"), build_revert("duplicate"), others)[1] == "info", (
         "nothing shows of that one"

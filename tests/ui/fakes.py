@@ -267,9 +267,9 @@ AUDIT_ROWS = (
     AuditEntry(1, WALL - 99, "ann@lab", "session", "mode SIMULATED · project tikvlab"),
 )
 KPIS = (
-    Kpi("uptime tikv0", 99.98, "%", "≥ 99.9%", KpiResult.PASS, "60.0h", (100.0, 99.9, None, 100.0, 99.95, 100.0)),
-    Kpi("uptime tikv1", 98.2, "%", "≥ 99.9%", KpiResult.FAIL, "60.0h", (100.0, 100.0, None, 92.0, 99.0, 100.0)),
-    Kpi("detection p95", 1.4, "s", "≤ 20s", KpiResult.PASS, "12 runs", (0.4, 0.4, None, None, 1.4, 0.6)),
+    Kpi("uptime tikv0", 99.98, "%", "≥ 99.9 %", KpiResult.PASS, "60.0h", (100.0, 99.9, None, 100.0, 99.95, 100.0)),
+    Kpi("uptime tikv1", 98.2, "%", "≥ 99.9 %", KpiResult.FAIL, "60.0h", (100.0, 100.0, None, 92.0, 99.0, 100.0)),
+    Kpi("detection p95", 1.4, "s", "≤ 20 s", KpiResult.PASS, "12 runs", (0.4, 0.4, None, None, 1.4, 0.6)),
     Kpi("open critical tickets", None, "", "≤ 0", KpiResult.NO_DATA, "0 tickets"),
 )
 USAGE_SERIES = (
@@ -279,7 +279,7 @@ USAGE_SERIES = (
 )
 REPORT_TEXT = """# N-1: one store is removed
 
-**Status: HYPOTHESIS_REJECTED**, rollback COMPLETE. Throughput >= 50% did not hold: 41.2%.
+**Status: HYPOTHESIS_REJECTED**, rollback COMPLETE. Throughput >= 50% failed: 41.2%.
 
 - Run: `20251120T120000-ab12c0`, 2025-11-20 12:00:00 UTC
 - Environment: test, SIMULATED cluster `tikvlab`

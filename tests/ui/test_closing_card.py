@@ -78,10 +78,12 @@ def test_a_stall_that_goes_on_is_not_called_its_length() -> None:
     assert "s or more" in ClosingCard(during).format_text()
 
 
-def test_the_card_of_ten_faults_fits_a_narrow_terminal() -> None:
-    text = ClosingCard(replace(fakes.build_view(), timers=tuple(map(build_fault, range(10, 210, 20))))).format_text(80)
-    assert max(map(len, text.splitlines())) <= 80
-    assert text.count("reverted first") == 10
+@pytest.mark.parametrize(("columns", "words"), [(80, "reverted before PD noticed"), (72, "reverted first")])
+def test_the_card_of_ten_faults_fits_a_narrow_terminal(columns: int, words: str) -> None:
+    view = replace(fakes.build_view(), timers=tuple(map(build_fault, range(10, 210, 20))))
+    text = ClosingCard(view).format_text(columns)
+    assert max(map(len, text.splitlines())) <= columns
+    assert text.count(words) == 10
 
 
 def test_a_fault_that_was_seen_and_not_named_says_both() -> None:
@@ -90,7 +92,7 @@ def test_a_fault_that_was_seen_and_not_named_says_both() -> None:
     injection = replace(fakes.build_injection(), kind="disk-hang", called=ENDED)
     timing.update([injection], pipeline.diagnosed, None, pipeline.cluster)
     row = ClosingCard(replace(fakes.build_view(), timers=timing.timers)).format_text().splitlines()[3]
-    assert " s, not named" in row
+    assert "s, undiagnosed" in row
 
 
 def test_a_session_in_which_nothing_happened_leaves_no_card() -> None:

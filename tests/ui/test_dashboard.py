@@ -359,8 +359,8 @@ async def test_drawing_stops_while_the_screens_close(monkeypatch: pytest.MonkeyP
 
 
 async def test_unsent_critical_alert_is_shown_under_the_header() -> None:
-    async with open_app(view=fakes.build_view(unsent_alert="nobody was told of kill of tikv1: oncall: error 404")) as d:
-        assert "ALERT NOT SENT  nobody was told of kill of tikv1: oncall: error 404" in d.read_text("Bars")
+    async with open_app(view=fakes.build_view(unsent_alert="alert not sent for kill of tikv1: oncall: error 404")) as d:
+        assert "ALERT NOT SENT  kill of tikv1: oncall: error 404" in d.read_text("Bars")
         await d.show(fakes.build_view())
         assert not d.app.current.query_one("Bars").display
 

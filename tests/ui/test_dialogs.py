@@ -235,8 +235,8 @@ async def test_commands_are_intents(line: str, call: tuple[str, tuple[object, ..
 @parametrize_first_quick(
     ("line", "says"),
     [
-        ("frobnicate", "no command frobnicate"),
-        ("inject kill nobody", "no target nobody"),
+        ("frobnicate", "unknown command frobnicate"),
+        ("inject kill nobody", "unknown target nobody"),
         ("seek 5", "seek works only in a replay"),
         ("next", "next works only in a demo"),
         ("abort-demo", "no demo is running"),

@@ -173,7 +173,7 @@ async def test_a_tidb_stands_between_the_stores_and_the_clients() -> None:
     view = fakes.build_view()
     instances = {**view.cluster.instances, "tidb0": replace(parts.build_container("tidb0", "paused"), role=Role.TIDB)}
     text = await read_map(replace(view, cluster=replace(view.cluster, instances=instances)))
-    assert "‖ tidb0 frozen ─ clients" in text
+    assert "‖ tidb0 paused ─ clients" in text
 
 
 async def test_the_keys_select_on_the_map_and_v_shows_the_table() -> None:

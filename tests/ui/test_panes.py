@@ -323,7 +323,7 @@ async def test_every_summary_says_the_essential() -> None:
     async with open_app(view=fakes.build_diagnosed(), size=(70, 24)) as d:
         await d.press("5")
         text = d.screen_text
-        assert "✖ tikv1 dead" in text
+        assert "✖ tikv1 down" in text
         assert "6,100 ops/s, baseline 9,800" in text
         assert "◆ kill tikv1 5min left" in text
         assert "detected in 0.3s" in text

@@ -49,7 +49,7 @@ def test_console_without_a_session_is_not_called_safe() -> None:
 
 @pytest.mark.parametrize(
     ("state", "words"),
-    [("healthy", "healthy"), ("injected", "a store lost"), ("explained", "clients slowed"), ("blind", "state unknown")],
+    [("healthy", "healthy"), ("injected", "1 store down"), ("explained", "clients slowed"), ("blind", "state unknown")],
 )
 def test_summary_follows_the_cluster_state(state: str, words: str) -> None:
     assert build_cluster_status(fakes.STATES[state]).state.summary == words
@@ -57,7 +57,7 @@ def test_summary_follows_the_cluster_state(state: str, words: str) -> None:
 
 def test_unhealthy_cluster_is_not_called_healthy_without_an_injection() -> None:
     view = replace(fakes.build_injected(), injections=(), timers=())
-    assert build_cluster_status(view).state.summary == "a store lost"
+    assert build_cluster_status(view).state.summary == "1 store down"
     assert build_cluster_status(replace(fakes.build_view(), level=Level.YELLOW)).state.summary == "degraded"
 
 

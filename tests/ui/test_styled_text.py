@@ -81,7 +81,7 @@ def test_bars_are_as_long_as_they_say() -> None:
 
 
 def test_no_line_breaks_between_a_figure_and_its_unit() -> None:
-    assert wrap("frozen for 24 s and 98 % sure", 13) == ["frozen for", "24 s and", "98 % sure"]
+    assert wrap("was paused for 24 s and 98% confidence", 17) == ["was paused for", "24 s and", "98% confidence"]
 
 
 def test_ascii_keeps_every_character_in_its_cells() -> None:

@@ -373,8 +373,9 @@ def build_narrative(diagnosis: Diagnosis, columns: int, *, is_of_rules: bool, is
     A model's first sentence may be anything, so its headline is made of its fault and component.
     """
     if not is_of_rules:
-        head = join_parts([line((diagnosis.summary, "strong")), line(_build_severity(diagnosis))], columns, ("  ", "t"))
-        return [head, *_wrap_paragraph(diagnosis.narrative, columns)]
+        head = _wrap_paragraph(diagnosis.summary, columns, "strong")
+        head[-1] = join_parts([head[-1], line(_build_severity(diagnosis))], columns, ("  ", "t"))
+        return [*head, *_wrap_paragraph(diagnosis.narrative, columns)]
     later_sentences = diagnosis.narrative.partition(". ")[2]
     confidence = "" if diagnosis.fault == FaultWord.UNKNOWN else f" ({format_confidence(diagnosis.confidence)})"
     headline = f"{diagnosis.headline}{confidence}."

@@ -169,7 +169,7 @@ class TopologyTable(Pane):
         ]
         plain = list(filter(self._is_shown, all_plain))
         if not all_stores and not all_members:
-            return build_empty_state(columns, "Waiting for PD members and stores…", _describe_wait(self.view))
+            return build_empty_state(columns, "Waiting for PD members and stores.", _describe_wait(self.view))
         first = _build_name_column((*all_stores, *all_members, *all_plain))
         hosts = sorted({c.host for c in cluster.instances.values() if c.host}, key=natural_sort_key)
         place = (fit_column(_HOST_COLUMN, [clean_text(h) for h in hosts], MAX_HOST_WIDTH),) if hosts else ()

@@ -102,7 +102,8 @@ def build_disarmed_bar(reason: str, columns: int) -> list[Line]:
 def build_unsent_bar(message: str, columns: int) -> list[Line]:
     """Return a bar over the whole width with the critical alert that reached nobody."""
     head = line((" ALERT NOT SENT  ", "alarm"))
-    return [pad((*head, *fit_words(message, columns - measure_width(head) - 1, "alarm")), columns, "alarm")]
+    details = message.removeprefix("alert not sent for ")
+    return [pad((*head, *fit_words(details, columns - measure_width(head) - 1, "alarm")), columns, "alarm")]
 
 
 def build_check_bar(check: CheckState, columns: int) -> list[Line]:

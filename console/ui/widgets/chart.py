@@ -238,7 +238,7 @@ def _label_loss(canvas: list[list[Span]], loss: Loss, columns: range, *, is_pres
     stalled_s = stall.present_s if is_present and stall.present_s else stall.longest_s
     seconds = format_duration(stalled_s if is_stall else loss.ended - loss.began)
     text = f" {'stalled' if is_stall else 'slowed'} {seconds} "
-    if len(seconds) <= len(columns) < len(text):
+    if len(seconds) < len(columns) < len(text):
         text = seconds.center(min(len(columns), len(seconds) + 2))
     depth = max(sum(row[column] == LOSS_CELL for row in canvas) for column in columns)
     middle = max(0, depth - 1) // 2

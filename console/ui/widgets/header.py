@@ -132,8 +132,9 @@ def _build_load(view: View) -> Line:
 def compose_header(all_parts: list[Part], kill: str, columns: int) -> Line:
     """Return as many parts as fit beside the kill switch, which always stays."""
     chip = next(words for least, words in _KILL_LABELS if columns >= least)
-    room = columns - count_cells(chip) - 1
     gap = 2 if columns >= MIN_WIDE_COLUMNS else 1
+    chip_start = columns - count_cells(chip)
+    room = chip_start - (gap - 1)  # the chip's own padding is one cell of the gap
     parts = all_parts
     if columns >= MIN_STEADY_COLUMNS:  # what is shown then depends on the width, and not on the state
         parts = _drop_lightest(parts, room, lambda form: _measure_kept_room(form, gap))
@@ -145,7 +146,7 @@ def compose_header(all_parts: list[Part], kill: str, columns: int) -> Line:
         right = _join_forms(at_right, gap)
     margin = (" ", "t")  # in place of the first gap
     row = (*pad((margin, *left_line[1:]), room - measure_width(right)), *right)
-    return (*pad(row, room + 1), (chip, kill))
+    return (*pad(row, chip_start), (chip, kill))
 
 
 def _measure_kept_room(form: PartForm, gap: int) -> int:

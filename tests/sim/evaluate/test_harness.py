@@ -150,7 +150,7 @@ def test_the_command_writes_both_forms(tmp_path: Path, capsys: pytest.CaptureFix
 @pytest.mark.parametrize(
     ("arguments", "said"),
     [
-        (["--scenario", "nonsense"], "unknown scenario 'nonsense'"),
+        (["--scenario", "nonsense"], "scenario 'nonsense' not found"),
         (["--scenario", "clock-skew"], "clock-skew is not checkable"),
         (["--record", "/nowhere.jsonl"], "/nowhere.jsonl"),
     ],
