@@ -17,12 +17,12 @@ from tests.faults.fixtures import KINDS
 
 # A line that each demo must print, beside ending without a deviation.
 EXPECTED_LINES = {
-    "store-kill": "rules: kill of tikv",
-    "store-pause": "rules: pause of tikv",
-    "store-partition": "rules: partition of tikv",
-    "pd-leader-kill": "rules: kill of pd",
-    "pd-leader-pause": "rules: pause of pd",
-    "slow-disk": "rules: disk-slow of tikv",
+    "store-kill": "rules: kill on tikv",
+    "store-pause": "rules: pause on tikv",
+    "store-partition": "rules: partition on tikv",
+    "pd-leader-kill": "rules: kill on pd",
+    "pd-leader-pause": "rules: pause on pd",
+    "slow-disk": "rules: disk-slow on tikv",
     "consistency": "caught: Client ",
     "refused": "refused, as expected (QUORUM)",
     "rolling-restart": "rolling-restart on tikv0",

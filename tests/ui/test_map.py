@@ -87,7 +87,7 @@ async def test_drill_hides_the_link_and_the_state() -> None:
     async with open_app(view=replace(remove_opinion(view), injections=())) as d:
         assert not {"✖", "┏", "?"} & set(d.read_text("#topology"))
         assert "HEALTHY" not in d.read_text(Header)
-        assert "LOST" not in d.read_text(Header)
+        assert not any(word in d.read_text(Header) for word in ("LOST", "DOWN"))
 
 
 @pytest.mark.thorough
@@ -127,7 +127,7 @@ async def test_a_large_pane_is_filled_with_a_tile_for_each_region(size, keys) ->
 async def test_many_stores_are_grouped_by_the_zones_that_pd_knows() -> None:
     view = await play_to_end("kill tikv4", 3, stores=10, zones=3)
     inside = read_inside(await read_map(view))
-    assert all(word in inside for word in ("─ zone-a", "━ zone-b◆", "─ zone-c", "1 dead", "tikv4"))
+    assert all(word in inside for word in ("─ zone-a", "━ zone-b◆", "─ zone-c", "1 down", "tikv4"))
     zone_by_id = {store.pd.id: store.pd.zone for store in view.cluster.stores.values()}
     assert {len({zone_by_id[n] for n in region.voters}) for region in view.cluster.region_list.regions} == {3}
 
