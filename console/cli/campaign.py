@@ -30,7 +30,7 @@ from console.reports.results import Results
 from console.session.options import Options
 from console.storage import Database, StorageError, campaigns
 from console.storage.campaigns import StoredItem
-from console.util.formatting import format_utc
+from console.util.formatting import format_quantity, format_utc
 from console.util.safe_output import clean_line
 
 from .application_options import (
@@ -154,8 +154,8 @@ def print_summary(record: CampaignRecord) -> None:
     if record.outage:
         click.echo(f"{clean_line(record.outage, 400)}.")
     for s in list_spending(record):
-        limit = "no limit" if s.allowed is None else f"{s.allowed:g} {s.unit} allowed, {s.share}"
-        click.echo(f"  {s.what.label:<13} {s.spent:g} {s.unit}, {limit}")
+        limit = "no limit" if s.allowed is None else f"{format_quantity(s.allowed, s.unit)} allowed, {s.share}"
+        click.echo(f"  {s.what.label:<13} {format_quantity(s.spent, s.unit)}, {limit}")
     click.echo(f"report: chaos-console experiment campaign report {record.campaign.id}")
 
 

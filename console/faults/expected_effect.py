@@ -12,6 +12,7 @@ from console.model.fault import Effect, Fault
 from console.model.fault_catalogue.resource import MIN_FREE_MB
 from console.model.health.health_problems import SMALL_VOLUME_BYTES, find_reserve
 from console.model.vocabulary import FaultWord
+from console.util.formatting import format_quantity
 from console.util.quantity import format_size, parse_size
 from console.util.structs import replace
 
@@ -91,7 +92,7 @@ def _compare_limit(fault: Fault, params: Mapping[str, float], component: str, us
     if usage is None:
         return Effect()
     param = fault.params[0]
-    present = f"{component} {usage:,.0f} {param.unit} now"
+    present = f"{component} {format_quantity(usage, param.unit, ',.0f')} now"
     if params[param.name] <= usage:
         return Effect(f"{present}, so it will hit the limit")
     two_digits = float(f"{usage * OFFERED_SHARE:.2g}")

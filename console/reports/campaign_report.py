@@ -16,7 +16,7 @@ from console.model.run_values import BudgetPart
 from console.storage import Database, campaigns, runs
 from console.storage.campaigns import StoredCampaign, StoredItem
 from console.storage.runs import StoredRun
-from console.util.formatting import format_table_head, format_utc
+from console.util.formatting import format_quantity, format_table_head, format_utc
 from console.util.safe_output import escape_markdown, escape_markdown_cell
 
 CONFIRMED_STATUS = "HYPOTHESIS_CONFIRMED"
@@ -220,8 +220,8 @@ def _build_head(record: CampaignRecord) -> list[str]:
 
 def _build_budget(record: CampaignRecord) -> list[str]:
     rows = [
-        f"| {s.what.label} | {s.spent:g} {s.unit} | "
-        f"{'-' if s.allowed is None else f'{s.allowed:g} {s.unit}'} | {s.share} "
+        f"| {s.what.label} | {format_quantity(s.spent, s.unit)} | "
+        f"{'-' if s.allowed is None else format_quantity(s.allowed, s.unit)} | {s.share} "
         f"| {s.how} |"
         for s in list_spending(record)
     ]

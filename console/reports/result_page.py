@@ -15,7 +15,7 @@ from console.model.run_behaviour import format_number
 from console.model.run_facts import PHASES
 from console.model.run_values import MeasureKey, RunEvent
 from console.storage.runs import StoredRun
-from console.util.formatting import format_utc
+from console.util.formatting import format_quantity, format_utc
 
 from .campaign_report import get_exit_code, list_spending
 from .markup import OwnText
@@ -61,7 +61,7 @@ def _build_overview(results: Results) -> Element:
     ]
     rows += [(name, tag("span", "NO RESULT", class_="badge"), reason) for name, reason in results.left_out]
     spendings = [] if record is None else list_spending(record)
-    budget = [(s.what.label, f"{s.spent:g} {s.unit}", s.share) for s in spendings]
+    budget = [(s.what.label, format_quantity(s.spent, s.unit), s.share) for s in spendings]
     place = (f"{record.campaign.mode} cluster {record.campaign.project}", record.campaign.id) if record else ()
     worst_outage = worst.outage if worst else ""
     return tag(

@@ -38,6 +38,12 @@ def describe_not_found(noun: str, word: str, choices: Collection[str]) -> str:
     return f"unknown {noun} {clean_line(word, 80)!r}{hint}{choices_text}"
 
 
+def format_quantity(value: float, unit: str, spec: str = "g") -> str:
+    """Format a value with its unit. Durations and percentages have no space: `14s`, `98%`, but `60 ops/s`."""
+    separator = "" if unit in {"ms", "s", "min", "h"} or unit.startswith("%") else " "
+    return f"{value:{spec}}{separator}{unit}"
+
+
 def format_duration(seconds: float) -> str:
     """Return a duration as one reads it aloud: whole seconds, from two minutes on whole minutes or hours."""
     if seconds < 120:

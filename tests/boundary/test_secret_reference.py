@@ -27,7 +27,7 @@ def test_vault_reference_resolves_to_its_field(held: object) -> None:
 @pytest.mark.parametrize(
     ("answer", "said"),
     [
-        (LocalResponse(403, {"errors": ["permission denied"]}), "Vault answered 403"),
+        (LocalResponse(403, {"errors": ["permission denied"]}), "Vault returned HTTP 403"),
         (LocalResponse(200, {"data": {"data": {"other": "x"}}}), "no text field of that name"),
         (LocalResponse(0), "no response"),
     ],

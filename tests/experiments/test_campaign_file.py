@@ -82,7 +82,7 @@ def test_every_campaign_of_the_library_can_be_run(path: Path) -> None:
         ({"budget": {"slo": {**SLO_FIELDS, "latency_ms": "fast"}}}, "budget/slo/latency_ms", 2, "'fast'"),
         ({"stop_on": ["rollback"]}, "stop_on", 2, "always stops the campaign"),
         ({"matrix": {"target": []}}, "matrix/target", 2, "unique names or numbers"),
-        ({"matrix": {"target": ["a", "a"]}}, "matrix/target", 2, "different"),
+        ({"matrix": {"target": ["a", "a"]}}, "matrix/target", 2, "unique"),
         ({"matrix": {"moon": [1]}}, "matrix", 2, "tier-client: moon: valid axes for tier-client are target, duration"),
         ({"matrix": {"duration": [601]}}, "matrix", 2, "from 1 to 600"),
     ],

@@ -92,7 +92,7 @@ class CheckedWorld(FakeWorld):
         ({"canary": (False, "2 of 8 missing")}, {"consistency": True}, 6, "no violation; canary: 2 of 8 missing"),
         ({"no_check": "a TiDB has registered"}, {"consistency": True}, 3, "a TiDB has registered"),
         ({}, {"success_criteria": ["unsettled = 0"]}, 0, "all criteria passed"),
-        ({"oracles": UNEQUAL, "halt_at": 35}, {"success_criteria": ["unequal_replicas = 0"]}, 1, "hold: tikv1 lacks"),
+        ({"oracles": UNEQUAL, "halt_at": 35}, {"success_criteria": ["unequal_replicas = 0"]}, 1, "failed: tikv1 lacks"),
         ({"oracles": UNTESTED}, {"success_criteria": ["unequal_replicas = 0"]}, 6, "measured: tikv1 is silent"),
     ],
 )

@@ -42,7 +42,7 @@ async def test_no_criterion_is_evaluated_before_the_fault_and_no_gate_is_passed_
     assert {v.criterion: v.passed for v in fault.verdicts}["throughput >= 50%"] is False
     gates = {g.name: g for g in fault.gates}
     assert gates["Rollback Complete"].passed is None
-    assert gates["Blast Radius Measured"].message == "intended tikv1; deviates tikv1"
+    assert gates["Blast Radius Measured"].message == "intended tikv1; affected tikv1"
     after = found[-1]
     assert {g.name: g.passed for g in after.gates}["Rollback Complete"] is True
 

@@ -278,7 +278,7 @@ async def test_run_without_canary_records_is_refused(has_client: bool, needs_can
     world = FakeWorld(canary_missing="no load generator is running", has_client=has_client)
     run = await run_experiment(world, build_experiment(**({"canary": True} if needs_canary else {})))
     assert (run.exit_code, run.refused, run.rollback) == (3, "NO_CANARY", Outcome.COMPLETE)
-    assert "no load generator is running; `--no-canary`" in run.why
+    assert "no load generator is running; skip this check with `--no-canary`" in run.why
     assert "inject kill n-1" not in world.calls
 
 

@@ -20,7 +20,7 @@ def list_defaults(kind: str) -> dict[str, float]:
 @pytest.mark.parametrize(
     ("kind", "said"),
     [
-        ("cpu", "tikv1 uses 8 % of a core now"),
+        ("cpu", "tikv1 uses 8% of a core now"),
         ("cpu-stress", "tikv1 may use 1.5 of 8 cores"),
         ("memory", "tikv1 uses 100 MB now"),
         ("disk-slow", "tikv1 writes 300 kB/s now"),

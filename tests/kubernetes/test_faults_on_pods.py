@@ -116,7 +116,7 @@ async def test_a_pod_that_is_cut_off_is_unreachable(session: Session) -> None:
     await inject(session, "partition")
 
     def is_found() -> bool:
-        return any(f.text == "tikv1 cannot be reached" for i in session.view().incidents for f in i.findings)
+        return any(f.text == "tikv1 is unreachable" for i in session.view().incidents for f in i.findings)
 
     assert await session.wait_until(is_found, TIMEOUT_S)
     view = session.view()

@@ -86,7 +86,7 @@ async def test_diagnosis_updates_the_ticket_and_keeps_its_acknowledgement(db: Da
     [
         ("T9", [TicketAct.ACK], "ticket 'T9' not found"),
         ("T1", [TicketAct.NOTE], "a note must not be empty"),
-        ("T1", [TicketAct.HOLD, TicketAct.HOLD], "T1 is held already"),
+        ("T1", [TicketAct.HOLD, TicketAct.HOLD], "T1 is already held"),
         ("T1", [TicketAct.RESOLVE, TicketAct.ACK], "T1 is resolved"),
     ],
 )
