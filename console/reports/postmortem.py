@@ -173,7 +173,7 @@ def _build_explanation(case: PostmortemCase) -> list[str]:
     lines = [
         "## Explanation and alternatives",
         "",
-        "Rule-based analysis of the recording, without knowledge of injected faults.",
+        "Rule-based analysis of the recording, without access to the injection journal.",
         "",
     ]
     if best is None:

@@ -59,7 +59,7 @@ async def test_a_diagnosis_offers_its_action_only_while_the_cause_lasts() -> Non
         bench.session.set(view)
         said = await bench.commands.run_command(build_request("diagnose", "inc-3"))
         assert "tikv1 was killed" in said
-        assert ("Action: Start tikv1" in said) is has_action
+        assert ("Action: Restart tikv1" in said) is has_action
 
 
 async def test_capacity_says_what_one_store_less_would_mean() -> None:
