@@ -65,7 +65,7 @@ COMMANDS_BY_SECTION = {
     "Run as a service": {
         "watch": (IN_EXTRA, "Monitor, diagnose and alert until interrupted."),
         "alerts": (IN_EXTRA, "List and test alert routes for `watch`."),
-        "schedule": (IN_EXTRA, "List the jobs that `watch` repeats."),
+        "schedule": (IN_EXTRA, "List scheduled `watch` jobs."),
         "services": ("cli.status:services", "Check the configured services."),
     },
     "Extras": {

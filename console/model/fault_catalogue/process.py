@@ -107,7 +107,7 @@ COMPOSITE_FAULTS = (
         title="PD quorum loss",
         signature="PD requests that need a leader fail; reads and writes block on the next TSO request",
         help=(
-            "Kills a majority of PD members. Target: majority. Requires --allow-quorum-loss and a large enough "
+            "Pauses a majority of PD members. Target: majority. Requires --allow-quorum-loss and a large enough "
             "blast radius."
         ),
         targets=(Role.PD,),
@@ -124,7 +124,9 @@ COMPOSITE_FAULTS = (
             "stops it after the current restart. A workload that fails to reconnect is restarted."
         ),
         targets=STORE_OR_PD,
-        params=(Param("grace", default=STOP_GRACE_S, low=0, high=60, unit="s", help="time until SIGKILL, each"),),
+        params=(
+            Param("grace", default=STOP_GRACE_S, low=0, high=60, unit="s", help="time until SIGKILL for each target"),
+        ),
         one_by_one=True,
         default_duration_s=600,
         momentary=True,
