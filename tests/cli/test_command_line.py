@@ -57,7 +57,7 @@ def run_console(*arguments: str, **more: str) -> subprocess.CompletedProcess[str
         (("report",), 2, "--from"),
         (("export", "--out", "/no/such/folder/x"), 6, "no such directory"),
         (("experiment",), 2, "missing command; choose one of: "),
-        (("kpi", "--route", "nobody"), 2, "no route"),
+        (("kpi", "--route", "nobody"), 2, "unknown route"),
         (("bot", "register"), 2, "not configured"),
         (("demo",), 2, "--auto"),
         (("demo", "--auto", "--scenario", "x"), 2, "store-kill"),

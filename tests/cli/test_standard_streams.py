@@ -92,7 +92,7 @@ def test_unencodable_characters_are_replaced(environ: dict[str, str]) -> None:
     env = {**os.environ, "PYTHONPATH": str(ROOT), **environ}
     done = subprocess.run(words, env=env, capture_output=True, timeout=120, check=False, stdin=subprocess.DEVNULL)
     assert (done.returncode, done.stderr) == (0, b"")
-    assert b"kind yes component yes" in done.stdout
+    assert b"type yes component yes" in done.stdout
     assert any("✓" in path.read_text(encoding="utf-8") for path in get_state_dir().rglob("*.md"))
 
 
