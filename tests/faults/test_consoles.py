@@ -136,7 +136,7 @@ async def test_refusal_names_the_owner_of_the_lab(bed: Bed, sessions: Sessions, 
     refused = await shell.run("experiment", "rehearse", "tier-client", *shell.cluster_options)
     assert (refused.code, refused.out) == (3, "")
     (line,) = refused.err.strip().splitlines()
-    assert line.startswith("chaos-console: READ_ONLY: console ")
+    assert line.startswith("chaos-console: READ_ONLY: this lab is locked by console ")
     for said in (f"(process {os.getpid()} of ", "`q` in that console", "`chaos-console revert`"):
         assert said in line
 
