@@ -48,7 +48,7 @@ def _describe_timestamp_stall(stall: Stall, *, is_open: bool) -> str:
     if not stall.has_happened:
         return ""
     if is_open and stall.present_s:
-        return f"TSO is unavailable; transactions have been blocked for {_format_present_stall(stall)}."
+        return f"TSO is unavailable, so transactions have been blocked for {_format_present_stall(stall)}."
     return f"TSO was unavailable, blocking transactions for {_format_stall(stall)}."
 
 

@@ -275,7 +275,7 @@ def _describe_response(
         others_text = join_words(before) if len(before) <= MAX_NAMED else f"{len(before)} others"
         yield f"It is part of a rolling restart, after {others_text}."
     if incident.cause_ended is not None and incident.ended is None:
-        yield "The cause has cleared; the cluster is recovering."
+        yield "The cause has cleared and the cluster is recovering."
     elif incident.cause_ended is not None and incident.ended is not None and incident.ended - incident.cause_ended >= 1:
         yield f"Recovery took another {format_duration(incident.ended - incident.cause_ended)}."
 
@@ -299,11 +299,11 @@ def _describe_pd_response(name: str, findings: Mapping[Symptom, Finding], incide
     leader_moved = findings.get(Symptom.LEADER_MOVED)
     successor = leader_moved.other if leader_moved else cluster.leader
     if leader_lost is not None and leader_lost.alone and leader_lost.active:
-        return f"It was the PD leader; PD has had no leader for {format_duration(cluster.t - leader_lost.onset)}."
+        return f"It was the PD leader, and PD has had no leader for {format_duration(cluster.t - leader_lost.onset)}."
     if leader_lost is not None and leader_lost.alone and leader_lost.cleared is not None:
         takeover = f", until {successor} took over" if successor not in (None, name) else ""
         return (
-            "It was the PD leader; PD had no leader for "
+            "It was the PD leader, and PD had no leader for "
             f"{format_duration(leader_lost.cleared - leader_lost.onset)}{takeover}."
         )
     if leader_moved is not None or _has_handed_over(name, incident, cluster):
@@ -312,7 +312,9 @@ def _describe_pd_response(name: str, findings: Mapping[Symptom, Finding], incide
         return ""
     if leader_lost is not None and (leader_lost.active or cluster.leader != name):
         return "It was the PD leader."
-    return "It is the PD leader." if cluster.leader == name else f"It is a follower; the PD leader is {cluster.leader}."
+    return (
+        "It is the PD leader." if cluster.leader == name else f"It is a follower, and {cluster.leader} is the leader."
+    )
 
 
 def _has_handed_over(name: str, incident: Incident, cluster: Cluster) -> bool:

@@ -13,7 +13,7 @@ def test_a_death_is_one_line_and_its_effects_follow_while_the_fault_lasts() -> N
     view = play(4, "kill tikv1", 26)[-1]
     reported = [event.text for event in view.timeline if event.t > view.timer.zero]
     assert view.active
-    assert reported[:2] == ["tikv1 exited with code 137", "clients stall"]
+    assert reported[:2] == ["tikv1 exited with code 137", "clients stalled"]
     assert sorted(text.split()[0] for text in reported[2:]) == ["PD", "clients", "tikv1's"], reported
     assert max(map(len, reported)) <= 46, "the room beside pane 3 at 120 columns"
 
@@ -30,4 +30,4 @@ def test_a_long_injection_has_its_line_from_its_beginning_and_has_it_once() -> N
 def test_a_stall_that_goes_on_after_a_short_return_is_one_stall() -> None:
     for view in play(4, "crash-loop tikv1", 45):
         series = build_cluster_status(view).series
-        assert sum(event.text == "clients stall" for event in view.timeline) <= len(series.losses)
+        assert sum(event.text == "clients stalled" for event in view.timeline) <= len(series.losses)

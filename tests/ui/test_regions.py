@@ -93,7 +93,7 @@ async def test_the_commands_lead_from_any_screen_to_the_next() -> None:
     async with open_app(view=fakes.build_electing()) as d:
         await enter_command(d, "logs tikv0")
         await enter_command(d, "logs tikv2")
-        assert "Log of tikv2" in d.screen_text
+        assert "Log: tikv2" in d.screen_text
         await enter_command(d, "regions")
         assert d.is_screen(RegionsScreen)
         await enter_command(d, "stores")

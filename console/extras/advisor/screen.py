@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from contextlib import aclosing
+from functools import partial
 
 from textual import on
 from textual.app import ComposeResult
@@ -139,7 +140,8 @@ class AdviceScreen(ConsoleScreen):
     def ask_question(self, question: str) -> None:
         """Ask another question; an answer that is still being written is cancelled."""
         self.question = question
-        self._answer_worker = self.run_worker(self._stream_answer(question), name="ask", group="ask", exclusive=True)
+        work = partial(self._stream_answer, question)  # a worker canceled before it starts never awaits a coroutine
+        self._answer_worker = self.run_worker(work, name="ask", group="ask", exclusive=True)
 
     async def _stream_answer(self, question: str) -> None:
         session = self.console.session
