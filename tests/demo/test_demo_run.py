@@ -48,6 +48,6 @@ async def test_a_program_plays_a_whole_demo() -> None:
     assert (run.status, run.rollback) == (Status.CONFIRMED, Outcome.COMPLETE)
     assert run.intended[0].startswith("tikv")
     assert run.deviated == run.intended
-    assert any("the longest full stall lasted" in text for text in run.unexpected)
+    assert any("clients stalled for" in text for text in run.unexpected)
     assert run.advice
     assert "the cluster has recovered" in lines
