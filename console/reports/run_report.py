@@ -11,6 +11,7 @@ import msgspec
 
 from console.model.consistency import format_counts
 from console.model.experiment import CONTEXT_LABELS, ERROR_CLASSES, Run, Status, StoreEffect
+from console.model.health.component_health import Condition
 from console.model.incident import Vantage
 from console.model.run_behaviour import format_number, summarize_behaviour
 from console.model.run_values import Gate, RunEvent
@@ -70,7 +71,8 @@ def _format_store(effect: StoreEffect) -> str:
         " → ".join("-" if value is None else f"{round(value, 1):g}" for value in pair)
         for pair in zip(effect.before, effect.under_fault, strict=True)
     )
-    return f"| {escape_markdown_cell(effect.store, 100)} | {effect.condition} | {' | '.join(changes)} |"
+    state = Condition.find_label(effect.condition)
+    return f"| {escape_markdown_cell(effect.store, 100)} | {state} | {' | '.join(changes)} |"
 
 
 def build_connections_section(run: Run) -> list[str]:
