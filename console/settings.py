@@ -13,7 +13,13 @@ from typing import Literal
 import msgspec
 import platformdirs
 
-from console.model.application import DEFAULT_WITHIN_S, SIMULATED_SCHEME, SimulatedKind
+from console.model.application import (
+    DEFAULT_STARTUP_TIMEOUT_S,
+    DEFAULT_VERIFY_TIMEOUT_S,
+    DEFAULT_WITHIN_S,
+    SIMULATED_SCHEME,
+    SimulatedKind,
+)
 from console.model.component import Role
 from console.model.own_load import MAX_RATE, MIN_RATE
 from console.util.structs import replace
@@ -22,11 +28,14 @@ APP_NAME = "chaos-console"
 MAX_LIMIT = 50
 MIN_WITHIN_S = 2.0  # a stall is measured to about a second, and so is that of the cluster
 MAX_WITHIN_S = 120.0
+MAX_APP_TIMEOUT_S = 3600.0
 MAX_RECORD_MB = 90  # so that a written part can be read again (`caps.RECORD_PART`), including the line that fills it
 # The units of the fields that hold a quantity; a text may name another one.
 UNIT_BY_FIELD = {
     ("observe", "poll"): "s",
     ("app", "within"): "s",
+    ("app", "startup_timeout"): "s",
+    ("app", "verify_timeout"): "s",
     ("diagnose", "timeout"): "s",
     ("diagnose", "silence"): "s",
     ("record", "days"): "days",
@@ -152,10 +161,16 @@ class LoadSettings(msgspec.Struct, forbid_unknown_fields=True):
 class ApplicationSettings(msgspec.Struct, forbid_unknown_fields=True):
     """The table `[app]`: your application, for `app test`, `run`, `demo` and experiments."""
 
-    url: str = ""  # a probe is a GET of it, and passes with a status of 200 to 299
+    url: str = ""  # a probe requests it, and passes with a complete 2xx response
     check: str = ""  # in place of `url`: a probe runs this command without a shell, and passes with exit code 0
     command: list[str] = []  # the program and its arguments; empty if it runs already
-    within: float = DEFAULT_WITHIN_S  # it is late if it serves again more than so many seconds after the cluster
+    within: float = DEFAULT_WITHIN_S  # seconds that the app may take to recover after the cluster does
+    request: str = ""  # the HTTP method; by default GET, or POST with `data`
+    data: str = ""  # the request body, or `@FILE`
+    headers: list[str] = []  # each as `Name: value`; the value may be a secret reference such as `env:NAME`
+    startup_timeout: float = DEFAULT_STARTUP_TIMEOUT_S  # seconds until the first probe must pass
+    verify: str = ""  # a command that exits with code 0 if the app's data is intact
+    verify_timeout: float = DEFAULT_VERIFY_TIMEOUT_S  # seconds for one run of that command
 
     @property
     def is_simulated(self) -> bool:
@@ -172,13 +187,22 @@ class ApplicationSettings(msgspec.Struct, forbid_unknown_fields=True):
             return "url is missing: a program requires a URL or check that makes it use the cluster"
         if self.command and self.is_simulated:
             return f"url {self.url} is a simulated app and cannot be combined with a program"
-        try:
-            if self.url:
-                _check_probe_url(self.url)
-            elif self.check and not shlex.split(self.check):
-                return "check must contain a command"
-        except ValueError as error:
-            return f"{'url' if self.url else 'check'}: {error}"
+        if not self.url and (self.request or self.data or self.headers):
+            return "url is missing: a method, body or header requires a URL"
+        for name, seconds in (("startup_timeout", self.startup_timeout), ("verify_timeout", self.verify_timeout)):
+            if not 1 <= seconds <= MAX_APP_TIMEOUT_S:
+                return f"{name} must be 1 to {MAX_APP_TIMEOUT_S:g} seconds"
+        return self._find_syntax_error()
+
+    def _find_syntax_error(self) -> str:
+        for name, text in (("url", self.url), ("check", self.check), ("verify", self.verify)):
+            try:
+                if text and name == "url":
+                    _check_probe_url(text)
+                elif text and not shlex.split(text):
+                    return f"{name} must contain a command"
+            except ValueError as error:
+                return f"{name}: {error}"
         return ""
 
 

@@ -1,4 +1,4 @@
-"""Runs `--check` commands, with a limit on how many exist at once.
+"""Runs `--check` and `--verify` commands, with a limit on how many exist at once.
 
 A process that is blocked on a dead FUSE or NFS mount survives SIGKILL. A check therefore keeps its slot until all its
 processes have exited, even after its probe has timed out or the app has been restarted.
@@ -11,7 +11,8 @@ from collections.abc import Mapping, Sequence
 
 from console.boundary.cpu_budget import CpuBudget
 
-from .program import Program, ProgramError, describe_exit, start_program
+from .logs import CappedLog
+from .program import Program, ProgramError, start_program
 
 MAX_CHECKS = 10
 SLOT_TIMEOUT_S = 1.0  # a check that has just timed out needs a moment to exit
@@ -26,32 +27,21 @@ class CheckRunner:
         self._running: set[Program] = set()
         self._output_budget = CpuBudget(OUTPUT_CPU_SHARE)
 
-    async def run(self, command: Sequence[str], variables: Mapping[str, str]) -> str:
-        """Run one check. Returns why it failed, or an empty string if it passed."""
-        try:
-            check = await self._start_check(command, variables)
-        except ProgramError as error:
-            return str(error)
-        try:
-            await check.wait()
-        finally:
-            check.terminate()
-        if not check.exit_code:
-            return ""
-        return ": ".join((describe_exit(check.exit_code), *check.output.list_last_lines()[-1:]))
-
     async def stop(self) -> None:
         """Terminate all checks, and wait a limited time for them to exit."""
         await asyncio.gather(*(check.stop() for check in self._running))
 
-    async def _start_check(self, command: Sequence[str], variables: Mapping[str, str]) -> Program:
+    async def start(
+        self, command: Sequence[str], variables: Mapping[str, str], log: CappedLog | None = None
+    ) -> Program:
+        """Start one check, which the caller must terminate. Raises ProgramError."""
         try:
             async with asyncio.timeout(SLOT_TIMEOUT_S):
                 await self._slots.acquire()
         except TimeoutError:
             raise ProgramError(f"{MAX_CHECKS} earlier checks are hung; probing resumes when one exits") from None
         try:
-            check = await start_program(command, variables, self._output_budget)
+            check = await start_program(command, variables, output_budget=self._output_budget, log=log)
         except BaseException:
             self._slots.release()
             raise

@@ -3,9 +3,10 @@
 The console holds the other end of that pipe, so the kernel closes it however the console ends. The guardian exits with
 the program's exit code, or with 128 + n after signal n.
 
-    python -I -S guardian.py USER PROGRAM [ARGUMENT ...]
+    python -I -S guardian.py USER MODE PROGRAM [ARGUMENT ...]
 
-USER is `UID:GID:GROUP,GROUP` or empty. Each probe by a command starts a guardian, so it imports only what is small.
+USER is `UID:GID:GROUP,GROUP` or empty. MODE is `service` or `command`. A service behaves as in a terminal: its standard
+input stays open, and it may daemonize. Each check starts a guardian, so this module imports only small modules.
 """
 
 from __future__ import annotations
@@ -23,12 +24,13 @@ GRACE_S = 2.0  # from SIGTERM to SIGKILL
 FIRST_RETRY_S = 0.02  # between two rounds of SIGKILL; it doubles each time
 MAX_RETRY_S = 30.0
 NOT_STARTED = 127
+SERVICE_MODE = "service"
 _PR_SET_PDEATHSIG = 1
 _PR_SET_CHILD_SUBREAPER = 36
 _ENDING_SIGNALS = (signal.SIGTERM, signal.SIGHUP, signal.SIGINT)
 
 
-def run_guarded(user: str, command: list[str]) -> int:
+def run_guarded(user: str, command: list[str], *, is_service: bool) -> int:
     """Run a command until it ends or has to, and return its exit code."""
     _control_process(_PR_SET_CHILD_SUBREAPER, 1)  # an orphan becomes a child of this process, also after `setsid`
     signals, wakeup = os.pipe()
@@ -36,12 +38,13 @@ def run_guarded(user: str, command: list[str]) -> int:
     signal.set_wakeup_fd(wakeup)
     for number in (signal.SIGCHLD, *_ENDING_SIGNALS):
         signal.signal(number, lambda *_: None)
+    stdin = os.pipe()[0] if is_service else os.open(os.devnull, os.O_RDONLY)  # the write end stays open in this process
     program = os.fork()
     if program == 0:
-        _become_program(user, command)
+        _become_program(user, command, stdin)
     with contextlib.suppress(OSError):  # the program has done it already
         os.setpgid(program, program)
-    code = _wait_for_end(program, signals)
+    code = _wait_for_end(program, signals, is_service=is_service)
     _end_descendants(program, signals)
     return code
 
@@ -52,10 +55,10 @@ def _control_process(option: int, value: int) -> None:
         ctypes.CDLL(None).prctl(option, value, 0, 0, 0)
 
 
-def _become_program(user: str, command: list[str]) -> None:
+def _become_program(user: str, command: list[str], stdin: int) -> None:
     try:
         os.setpgid(0, 0)
-        os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
+        os.dup2(stdin, 0)
         signal.signal(signal.SIGPIPE, signal.SIG_DFL)  # Python ignores it, and a program would inherit that
         if user:
             uid, gid, groups = user.split(":")
@@ -70,15 +73,24 @@ def _become_program(user: str, command: list[str]) -> None:
         os._exit(NOT_STARTED)
 
 
-def _wait_for_end(program: int, signals: int) -> int:
+def _wait_for_end(program: int, signals: int, *, is_service: bool) -> int:
+    """Return the program's exit code. A service that exits with 0 runs on until its last descendant exits."""
+    is_daemonized = False
+    code = 0
     while True:
         readable, _, _ = select.select([0, signals], [], [])
         if 0 in readable or set(os.read(signals, 4096)).intersection(_ENDING_SIGNALS):
             return 128 + signal.SIGTERM
-        while (ended := os.waitpid(-1, os.WNOHANG))[0]:
-            if ended[0] == program:
-                code = os.waitstatus_to_exitcode(ended[1])
-                return code if code >= 0 else 128 - code
+        try:
+            while (ended := os.waitpid(-1, os.WNOHANG))[0]:
+                if ended[0] == program or is_daemonized:
+                    code = os.waitstatus_to_exitcode(ended[1])
+                    code = code if code >= 0 else 128 - code
+                    is_daemonized = is_daemonized or (is_service and code == 0)
+                    if not is_daemonized:
+                        return code
+        except ChildProcessError:
+            return code
 
 
 def _end_descendants(program: int, signals: int) -> None:
@@ -132,4 +144,4 @@ def _list_descendants() -> list[int]:
 
 
 if __name__ == "__main__":
-    sys.exit(run_guarded(sys.argv[1], sys.argv[2:]))
+    sys.exit(run_guarded(sys.argv[1], sys.argv[3:], is_service=sys.argv[2] == SERVICE_MODE))

@@ -6,10 +6,14 @@ import re
 from collections import deque
 
 from console.tikv.crash_log import is_runtime_end
+from console.util.formatting import elide_middle
 from console.util.safe_output import clean_line, clean_lines
 
-MAX_LINE_BYTES = 2000
+from .logs import CappedLog
+
+MAX_LINE_BYTES = 8000
 KEPT_LINES = 200  # more than are shown, so that a secret of many lines is still whole when it is redacted
+MAX_REDACTED_LENGTH = 40_000  # characters of those lines, because redaction runs on the event loop
 SHOWN_LINES = 15
 SHOWN_LENGTH = 300
 MAX_NEW_PANICS = 3  # between two calls of `take_panics`
@@ -18,9 +22,10 @@ _PANIC = re.compile(r"panicked at |\bpanic(?:: | serving )|PanicException|Except
 
 
 class ProgramOutput:
-    """Takes the bytes of standard output and error as they come."""
+    """Takes the bytes of standard output and error as they come, and copies each line to `log`."""
 
-    def __init__(self) -> None:
+    def __init__(self, log: CappedLog | None = None) -> None:
+        self._log = log
         self._lines: deque[str] = deque(maxlen=KEPT_LINES)
         self._partial_line = b""
         self._panics: list[str] = []
@@ -37,6 +42,8 @@ class ProgramOutput:
         if not line:
             return
         self._lines.append(line)
+        if self._log is not None:
+            self._log.add_line(line)
         if self._awaits_message:
             self._panics[-1] += f" {line}"
             self._awaits_message = False
@@ -54,4 +61,10 @@ class ProgramOutput:
     def list_last_lines(self) -> tuple[str, ...]:
         """Return the end of the output, printable and without secrets."""
         lines = [*self._lines, self._partial_line.decode(errors="replace")]
-        return tuple(line for line in clean_lines(lines, SHOWN_LENGTH) if line.strip())[-SHOWN_LINES:]
+        size = 0
+        for count, line in enumerate(reversed(lines)):
+            if (size := size + len(line)) > MAX_REDACTED_LENGTH:
+                del lines[:-count]
+                break
+        last_lines = [line for line in clean_lines(lines, MAX_LINE_BYTES) if line.strip()][-SHOWN_LINES:]
+        return tuple(elide_middle(line, SHOWN_LENGTH) for line in last_lines)

@@ -7,20 +7,34 @@ application that hangs never has more than ten of them to answer.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Sequence
+import contextlib
+from collections.abc import AsyncIterator, Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Protocol
 
 import msgspec
 
-from console.model.application import APPLICATION, PROBES_PER_S, REPORT_KIND, ApplicationPhase, ApplicationReport
+from console.model.application import (
+    APPLICATION,
+    PROBES_PER_S,
+    REPORT_KIND,
+    ApplicationPhase,
+    ApplicationReport,
+    ProbeErrorKind,
+    ProbeOutcome,
+    ProbeResult,
+)
 from console.model.observation import Observation
 from console.observe.clock import Clock
+from console.util.formatting import elide_middle
+
+from .logs import ProbeLog
 
 PROBE_PERIOD_S = 1 / PROBES_PER_S
 REPORT_PERIOD_S = 1.0  # and that of the probes while one is open
 PROBE_DEADLINE_S = 10.0
 AGE_DIGITS = 3
+REPORTED_ERROR_LENGTH = 160  # the probe log has the full error
 
 
 class Application(Protocol):
@@ -40,8 +54,11 @@ class Application(Protocol):
     async def stop(self) -> None:
         """End its process."""
 
-    async def probe(self) -> str:
-        """Have it do one piece of work. Returns why that failed, or an empty text. It may never return."""
+    async def probe(self, probe_id: str) -> ProbeResult:
+        """Have it do one piece of work. The error is sanitized. The call may never return."""
+
+    def find_start_hint(self) -> str:
+        """Return the likely mistake in the command line of a program that did not become ready, if any."""
 
     def take_panics(self) -> tuple[str, ...]:
         """Return the lines of its output about panics since the last call."""
@@ -58,22 +75,42 @@ class _Tally:
     passed: list[float] = field(default_factory=list)  # when each was answered
     failed: list[float] = field(default_factory=list)  # when each was sent
     spent_s: float = 0.0
-    error: str = ""
+    last_failure: ProbeResult = field(default_factory=ProbeResult)
+    is_paused: bool = False
+
+
+async def send_probe(application: Application, log: ProbeLog, timeout_s: float) -> ProbeResult:
+    """Send one probe with a new ID, and log its outcome. A canceled probe remains unknown."""
+    number = log.add_probe()
+    try:
+        async with asyncio.timeout(timeout_s):
+            result = await application.probe(log.format_id(number))
+    except TimeoutError:
+        result = ProbeResult(ProbeOutcome.UNKNOWN, f"timed out after {PROBE_DEADLINE_S:g}s", ProbeErrorKind.TIMEOUT)
+    log.set_result(number, result)
+    return result
 
 
 class Prober:
     """Probes one process of an application."""
 
     def __init__(
-        self, application: Application, within_s: float, clock: Clock, emit: Callable[[Observation], None]
+        self,
+        application: Application,
+        log: ProbeLog,
+        within_s: float,
+        clock: Clock,
+        emit: Callable[[Observation], None],
     ) -> None:
         self._application = application
+        self._log = log
         self._within_s = within_s
         self._clock = clock
         self._emit = emit
         self._open: set[float] = set()  # when each open probe was sent
         self._tally = _Tally(clock.now())
         self._has_passed = False
+        self._is_pause_requested = False
 
     async def run(self) -> None:
         """Probe and report until cancelled."""
@@ -86,21 +123,32 @@ class Prober:
                 if is_new_second:
                     self._report()
                     report_due = self._clock.get_next_due(report_due, REPORT_PERIOD_S)
-                if is_new_second or not self._open:
+                if not self._tally.is_paused and (is_new_second or not self._open):
                     probes.create_task(self._send_probe())
+
+    @contextlib.asynccontextmanager
+    async def pause(self) -> AsyncIterator[None]:
+        """Send no probes during a block, which starts once all pending probes have finished.
+
+        A pause covers whole report periods, so that no report shows a reduced rate.
+        """
+        self._is_pause_requested = True
+        try:
+            deadline = self._clock.now() + PROBE_DEADLINE_S + 2 * REPORT_PERIOD_S
+            while (self._open or not self._tally.is_paused) and self._clock.now() < deadline:
+                await self._clock.sleep(PROBE_PERIOD_S / 2)
+            yield
+        finally:
+            self._is_pause_requested = False
 
     async def _send_probe(self) -> None:
         sent = self._clock.now()
         self._open.add(sent)
-        try:
-            async with asyncio.timeout(self._clock.to_real_seconds(PROBE_DEADLINE_S)):
-                error = await self._application.probe()
-        except TimeoutError:
-            error = f"timed out after {PROBE_DEADLINE_S:g}s"
+        result = await send_probe(self._application, self._log, self._clock.to_real_seconds(PROBE_DEADLINE_S))
         self._open.discard(sent)
-        if error:
+        if result.error:
             self._tally.failed.append(sent)
-            self._tally.error = error
+            self._tally.last_failure = result
         else:
             self._tally.passed.append(self._clock.now())
             self._tally.spent_s += self._clock.now() - sent
@@ -109,7 +157,7 @@ class Prober:
     def _report(self) -> None:
         now = self._clock.now()
         tally = self._tally
-        self._tally = _Tally(now)
+        self._tally = _Tally(now, is_paused=self._is_pause_requested)
         end = self._application.end
         phase = ApplicationPhase.RUNNING if self._has_passed else ApplicationPhase.STARTING
         report = ApplicationReport(
@@ -120,7 +168,9 @@ class Prober:
             failed=tuple(round(now - t, AGE_DIGITS) for t in tally.failed),
             waited_s=round(now - min(self._open, default=now), AGE_DIGITS),
             spent_us=round(1e6 * tally.spent_s),
-            error=tally.error,
+            error=elide_middle(tally.last_failure.error, REPORTED_ERROR_LENGTH),
+            error_kind=tally.last_failure.error_kind,
+            paused=tally.is_paused,
             panics=self._application.take_panics(),
             end=end,
         )

@@ -13,6 +13,7 @@ from pathlib import Path
 
 from console.boundary.cpu_budget import CpuBudget
 
+from .logs import CappedLog
 from .output import ProgramOutput
 
 GUARDIAN_FILE = Path(__file__).with_name("guardian.py")
@@ -29,11 +30,13 @@ class ProgramError(Exception):
 class Program:
     """One process of a command, below its guardian. `start_program` makes it."""
 
-    def __init__(self, guardian: asyncio.subprocess.Process, output_budget: CpuBudget) -> None:
+    def __init__(
+        self, guardian: asyncio.subprocess.Process, output_pipe: int, output_budget: CpuBudget, log: CappedLog | None
+    ) -> None:
         self._output_budget = output_budget
         self._guardian = guardian
-        self.output = ProgramOutput()
-        self._ending = asyncio.create_task(self._read_until_end(), name="output of a program")
+        self.output = ProgramOutput(log)
+        self._ending = asyncio.create_task(self._read_until_end(output_pipe), name="output of a program")
 
     @property
     def exit_code(self) -> int | None:
@@ -58,32 +61,61 @@ class Program:
         self.terminate()
         await asyncio.wait({self._ending}, timeout=STOP_DEADLINE_S)
 
-    async def _read_until_end(self) -> None:
-        assert self._guardian.stdout is not None
-        while piece := await self._guardian.stdout.read(PIECE_BYTES):
-            async with self._output_budget:
-                self.output.add_bytes(piece)
-            await asyncio.sleep(len(piece) / MAX_OUTPUT_BYTES_PER_S)
+    async def _read_until_end(self, output_pipe: int) -> None:
+        reader = asyncio.StreamReader()
+        transport, _ = await asyncio.get_running_loop().connect_read_pipe(
+            lambda: asyncio.StreamReaderProtocol(reader), os.fdopen(output_pipe, "rb", buffering=0)
+        )
+        with contextlib.closing(transport):
+            while piece := await reader.read(PIECE_BYTES):
+                async with self._output_budget:
+                    self.output.add_bytes(piece)
+                await asyncio.sleep(len(piece) / MAX_OUTPUT_BYTES_PER_S)
+        self.output.add_bytes(b"\n")  # The last line may be unterminated.
         await self._guardian.wait()
 
 
 async def start_program(
-    command: Sequence[str], variables: Mapping[str, str], output_budget: CpuBudget | None = None
+    command: Sequence[str],
+    variables: Mapping[str, str],
+    *,
+    output_budget: CpuBudget | None = None,
+    log: CappedLog | None = None,
+    is_service: bool = False,
 ) -> Program:
-    """Start a command in the working directory, with these variables beside the user's own. Raises ProgramError."""
+    """Start a command in the working directory, with these variables beside the user's own. Raises ProgramError.
+
+    Args:
+        is_service: Keep its standard input open, and let it daemonize.
+    """
     user, environment = choose_user(os.environ)
     try:
-        guardian = await asyncio.create_subprocess_exec(
-            *(sys.executable, "-I", "-S", str(GUARDIAN_FILE), user, *command),
-            stdin=asyncio.subprocess.PIPE,
-            stdout=asyncio.subprocess.PIPE,
-            stderr=asyncio.subprocess.STDOUT,
-            env={**environment, **variables},
-            start_new_session=True,
-        )
+        with contextlib.ExitStack() as on_exit, contextlib.ExitStack() as on_failure:
+            # uvloop would supply a socket. Linux can reopen only a pipe as /dev/stderr, and only for the pipe's owner.
+            read_end, write_end = os.pipe()
+            on_exit.callback(os.close, write_end)
+            on_failure.callback(os.close, read_end)
+            give_to_user(write_end)
+            guardian = await asyncio.create_subprocess_exec(
+                *(sys.executable, "-I", "-S", str(GUARDIAN_FILE), user, "service" if is_service else "command"),
+                *command,
+                stdin=asyncio.subprocess.PIPE,
+                stdout=write_end,
+                stderr=write_end,
+                env={"PYTHONUNBUFFERED": "1", **environment, **variables},
+                start_new_session=True,
+            )
+            on_failure.pop_all()
     except (OSError, ValueError) as error:
         raise ProgramError(f"failed to start {command[0]}: {error}") from error
-    return Program(guardian, output_budget or CpuBudget(OUTPUT_CPU_SHARE))
+    return Program(guardian, read_end, output_budget or CpuBudget(OUTPUT_CPU_SHARE), log)
+
+
+def give_to_user(descriptor: int) -> None:
+    """Under `sudo`, transfer an open file to the user who runs the programs. Raises OSError and ProgramError."""
+    if user := choose_user(os.environ)[0]:
+        uid, gid, _ = user.split(":")
+        os.fchown(descriptor, int(uid), int(gid))
 
 
 def choose_user(environment: Mapping[str, str]) -> tuple[str, dict[str, str]]:

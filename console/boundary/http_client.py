@@ -214,8 +214,10 @@ class UnixPool(HttpPool):
 
 
 def _complete_headers(url: Url, headers: Headers) -> Headers:
-    all_headers = [*_COMMON_HEADERS, *headers]
-    if url.authorization and all(name.lower() != "authorization" for name, _ in all_headers):
+    given = list(headers)
+    names = {name.lower() for name, _ in given}
+    all_headers = [*(header for header in _COMMON_HEADERS if header[0].lower() not in names), *given]
+    if url.authorization and "authorization" not in names:
         all_headers.append(("Authorization", url.authorization))
     return all_headers
 

@@ -76,7 +76,10 @@ def encode_request(method: str, target: str, authority: str, headers: Headers = 
     for name, value in headers:
         if not TOKEN.fullmatch(name) or CONTROL_CHARACTER.search(value):
             raise ValueError(f"the header {name[:60]!r} is invalid")
-        lines.append(f"{name}: {value}")
+        if name.lower() == "host":
+            lines[1] = f"Host: {value}"
+        else:
+            lines.append(f"{name}: {value}")
     if body or method in ("POST", "PUT", "PATCH"):
         lines.append(f"Content-Length: {len(body)}")
     return "\r\n".join(lines).encode(errors="surrogateescape") + b"\r\n\r\n" + body

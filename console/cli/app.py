@@ -1,44 +1,34 @@
-"""The command `app test`: play the faults that break clients, and say whether the user's application survives."""
+"""The command `app test`: inject the faults that break clients, and check the user's app and its data."""
 
 from __future__ import annotations
 
 import contextlib
-import shutil
-import textwrap
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Any
 
 import click
-from msgspec import Struct, to_builtins
+from msgspec import Struct
 
-from console.experiments.application_verdict import (
-    APPLICATION_FAULTS,
-    ApplicationFault,
-    FaultTrial,
-    Survival,
-    choose_exit_code,
-    list_advice,
-)
+from console.experiments.application_verdict import APPLICATION_FAULTS, ApplicationFault, FaultTrial
 from console.faults.guard import describe_disarmed
 from console.faults.scratch.lifecycle import ScratchRequest
 from console.faults.scratch.record import find_running_record
 from console.model.exit_codes import ExitCode
 from console.model.run_values import RunEvent
 from console.model.scratch import ScratchSpec
-from console.model.view import View
 from console.reports.results import Results
 from console.session.options import Options
 from console.storage import StorageError
 from console.storage.runs import find_run
 from console.util.safe_output import clean_line
 
+from .app_result import ApplicationResult, print_result, to_data
 from .application_options import (
     ApplicationArgs,
     ApplicationCommand,
     add_application,
     application_options,
-    build_unready_failure,
+    report_unready,
 )
 from .common import (
     CommandError,
@@ -46,7 +36,6 @@ from .common import (
     build_options,
     cluster_options,
     emit_json,
-    print_table,
     run_async,
     run_session,
 )
@@ -55,7 +44,6 @@ from .result_output import collect_results, result_options
 from .run_harness import require_harness
 from .scratch import build_request, open_own_lab, place_options
 
-MAX_TEXT_COLUMNS = 100
 _FAULT_NAMES = [fault.name for fault in APPLICATION_FAULTS]
 
 
@@ -67,11 +55,6 @@ class _TestArgs(Struct, frozen=True, kw_only=True):
     in_docker: bool
     version: str
     as_json: bool
-
-
-class _TestResult(Struct, frozen=True):
-    trials: list[FaultTrial]
-    view: View  # the last one
 
 
 @click.group()
@@ -93,18 +76,25 @@ def app() -> None:
 def test_application(
     junit: Path | None, html: Path | None, args: _TestArgs, cluster_args: ClusterArgs, application_args: ApplicationArgs
 ) -> int:
-    """Inject faults that commonly break clients and report whether your app survives each.
+    """Inject faults that commonly break clients, and check that your app and its data survive each.
 
-    Starts a scratch lab unless you specify a cluster, then runs PROGRAM with the PD addresses in PD_ENDPOINTS. Without
-    PROGRAM, probes a running app. A full test takes about ten minutes.
+    Starts a scratch lab unless you specify a cluster, then runs PROGRAM. Without PROGRAM, probes a running app. A full
+    test takes about ten minutes. To try it on the simulator, use --url sim:stuck or --url sim:healthy.
+
+    \b
+    Placeholders, also set as environment variables:
+      {pd}      PD_ENDPOINTS  PD addresses (host:port,host:port)
+      {id}      PROBE_ID      Unique probe ID, for the URL, body, headers or --check
+      {probes}  PROBE_LOG     File of "ID acknowledged|failed|unknown", for --verify
 
     Exit 0 passed, 1 failed, 3 refused by a safety rule, 4 revert not COMPLETE, 6 not ready or inconclusive.
 
     \b
     Examples:
       chaos-console app test --url http://127.0.0.1:8080/order -- python shop.py
-      chaos-console app test --tiup lab --check './order.sh' --only pd-leader-pause
-      chaos-console app test --url sim:stuck --speed 2     on the simulator
+      chaos-console app test --url http://127.0.0.1:8080/pay -d 'id={id}' \\
+        --verify './audit {probes}' -- ./bank --pd '{pd}'
+      chaos-console app test --tiup lab --check './order.sh' --only store-kill
     """
     return collect_results(
         "app test", junit, html, lambda results: _test_and_print(results, args, cluster_args, application_args)
@@ -122,12 +112,11 @@ def _test_and_print(
         raise CommandError("READ_ONLY: cannot inject faults in read-only mode", ExitCode.REFUSED)
     lab = _request_lab(options, args.programs, args.version, in_docker=args.in_docker)
     result = run_async(_run_test(options, lab, faults, results, is_chosen=bool(args.only)))
-    code = choose_exit_code(result.trials)
     if args.as_json:
-        emit_json(_to_data(options, result, code))
+        emit_json(to_data(result))
     else:
-        _print_result(result)
-    return code
+        print_result(result)
+    return result.exit_code
 
 
 def _choose_faults(only: Sequence[str]) -> list[ApplicationFault]:
@@ -163,7 +152,7 @@ async def _run_test(
     results: Results,
     *,
     is_chosen: bool,
-) -> _TestResult:
+) -> ApplicationResult:
     """Raises CommandError."""
     from console.experiments.runs.application_runner import ApplicationTest
     from console.session.application_controller import NotReadyError
@@ -193,10 +182,18 @@ async def _run_test(
                 else:
                     _add_unplayed(results, trial)
         except NotReadyError as error:
-            raise build_unready_failure(error) from error
-        except StorageError as error:
+            raise await report_unready(session, options.home, error) from error
+        except (StorageError, OSError) as error:
             raise CommandError(f"failed to save the test: {error}", ExitCode.NOT_RUN) from error
-        return _TestResult(trials, session.view())
+        assert options.application is not None
+        return ApplicationResult(
+            application=options.application,
+            trials=trials,
+            regions=test.coverage.regions,
+            regions_text=test.coverage.describe(),
+            probe_uses_cluster=test.probe_uses_cluster,
+            view=session.view(),
+        )
 
 
 def _add_unplayed(results: Results, trial: FaultTrial) -> None:
@@ -204,76 +201,3 @@ def _add_unplayed(results: Results, trial: FaultTrial) -> None:
     if trial.exit_code != ExitCode.OK:
         results.problem = f"{trial.fault}: {trial.reason}"
         results.problem_code = trial.exit_code
-
-
-def _to_data(options: Options, result: _TestResult, code: ExitCode) -> dict[str, Any]:
-    assert options.application is not None
-    return {
-        "project": result.view.project,
-        "mode": result.view.mode.value,
-        "application": to_builtins(options.application),
-        "faults": [{**to_builtins(each), "longest_stall_s": round(each.longest_stall_s, 1)} for each in result.trials],
-        "advice": list_advice(result.trials),
-        "record": result.view.record_path or None,
-        "exit_code": code,
-    }
-
-
-def _print_result(result: _TestResult) -> None:
-    from console.ui.closing_card import ClosingCard
-
-    columns = shutil.get_terminal_size().columns
-    if (card := ClosingCard(result.view)).has_content:
-        click.echo(f"\n{card.format_text(columns)}\n")
-    print_table(map(_build_row, result.trials), ("fault", "cluster up", "app up", "app stall", "verdict"))
-    for trial in result.trials:
-        _print_details(trial, columns)
-    if advice := list_advice(result.trials):
-        click.echo("\nSuggestions")
-        for sentence in advice:
-            _print_wrapped(sentence, columns, "- ")
-
-
-def _build_row(trial: FaultTrial) -> tuple[str, ...]:
-    verdict = trial.verdict.label + (", panicked" if trial.panics and trial.verdict is Survival.SURVIVED else "")
-    if trial.reverted_s is None:
-        return trial.fault, "-", "-", "-", verdict
-    stall = f"{trial.longest_stall_s:.0f}s" if trial.stalls else "none"
-    return trial.fault, _format_return(trial.cluster_back_s), _format_return(trial.application_back_s), stall, verdict
-
-
-def _format_return(seconds: float | None) -> str:
-    if seconds is None:
-        return "still down"
-    return f"after {max(1, round(seconds))}s" if seconds else "no outage"
-
-
-def _print_details(trial: FaultTrial, columns: int) -> None:
-    """Print what the row of a fault cannot tell."""
-    if trial.verdict is Survival.SURVIVED and not trial.panics:
-        return
-    click.echo()
-    reason = "it kept running after a panic" if trial.verdict is Survival.SURVIVED else trial.reason
-    _print_wrapped(f"{trial.fault}: {'; '.join(filter(None, (reason, trial.control)))}.", columns)
-    if trial.error and trial.verdict.is_blame and not trial.output:
-        _print_wrapped(f"last failed probe: {trial.error}", columns, "  ")
-    for panic in trial.panics:
-        _print_wrapped(f"output: {panic}", columns, "  ")
-    if trial.output:
-        click.echo("\n  | ".join(("  last output:", *trial.output)))
-    if trial.run:
-        click.echo(f"  report: chaos-console experiment report {trial.run}")
-
-
-def _print_wrapped(text: str, columns: int, indent: str = "") -> None:
-    width = min(columns, MAX_TEXT_COLUMNS)
-    later_indent = " " * len(indent) + ("" if indent.strip() else "  ")
-    lines = textwrap.wrap(
-        text,
-        width,
-        initial_indent=indent,
-        subsequent_indent=later_indent,
-        break_long_words=False,
-        break_on_hyphens=False,
-    )
-    click.echo("\n".join(lines))

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 import click
 from msgspec import Struct
 
 from console.model.exit_codes import ExitCode
-from console.settings import MAX_WITHIN_S, MIN_WITHIN_S, ApplicationSettings
+from console.settings import MAX_APP_TIMEOUT_S, MAX_WITHIN_S, MIN_WITHIN_S, ApplicationSettings
 from console.util.structs import replace
 
 from .common import ClusterCommand, CommandError, Seconds
@@ -29,6 +30,12 @@ class ApplicationArgs(Struct, frozen=True, kw_only=True):
     url: str | None = None
     check: str | None = None
     within: float | None = None
+    request: str | None = None
+    data: Sequence[str] = ()
+    headers: Sequence[str] = ()
+    startup_timeout: float | None = None
+    verify: str | None = None
+    verify_timeout: float | None = None
     program: Sequence[str] = ()
 
 
@@ -51,14 +58,25 @@ class ApplicationCommand(ClusterCommand):
 
 
 def application_options(command: Callback) -> Callback:
-    """Add `--url`, `--check` and `--within`. The command receives them as `application_args`."""
+    """Add the options that describe the user's app. The command receives them as `application_args`."""
     command = group_options("application_args", ApplicationArgs)(command)
+    timeout = Seconds(1, MAX_APP_TIMEOUT_S)
     for option in reversed(
         (
+            click.option("--url", metavar="URL", help="Probe the app with this URL, which must use the cluster."),
+            click.option("-X", "--request", metavar="METHOD", help="HTTP method (default GET, or POST with --data)."),
             click.option(
-                "--url", metavar="URL", help="Probe the app with a GET of this URL, which must use the cluster."
+                "-d", "--data", multiple=True, metavar="BODY", help="Request body, or @FILE. {id} is the probe ID."
             ),
+            click.option("-H", "--header", "headers", multiple=True, metavar="'NAME: VALUE'", help="Request header."),
             click.option("--check", metavar="COMMAND", help="Probe the app with this command's exit code."),
+            click.option(
+                "--verify",
+                metavar="COMMAND",
+                help="Check the app's data with this command before the first fault and after each recovery.",
+            ),
+            click.option("--verify-timeout", type=timeout, help="Time limit for the verify command (default 60s)."),
+            click.option("--startup-timeout", type=timeout, help="Time limit for app startup (default 60s)."),
             click.option(
                 "--within",
                 type=Seconds(MIN_WITHIN_S, MAX_WITHIN_S),
@@ -83,20 +101,20 @@ def add_application(
     """
     application = options.settings.app
     is_named = args.url is not None or args.check is not None
-    if is_named:
-        application = ApplicationSettings(args.url or "", args.check or "", [], application.within)
+    if is_named:  # Another app: only the time limits of the config file carry over.
+        application = _replace_probe(application, args.url or "", args.check or "")
     elif fallback_url and not args.program and (options.sim or not (application.url or application.check)):
-        application = ApplicationSettings(fallback_url, within=application.within)
-    application = replace(
-        application, command=list(args.program) or application.command, within=args.within or application.within
-    )
-    if mistake := application.find_mistake():
+        application = _replace_probe(application, fallback_url, "")
+    application = _apply_args(application, args)
+    is_default = not (is_required or is_named or args.program or args.verify)
+    # A session may ignore the app of the config file. If it does not, the app reports its own mistakes when it starts.
+    if mistake := application.find_mistake() or ("" if is_default else _find_launch_mistake(application)):
         raise CommandError(f"--{mistake}", ExitCode.USAGE)
     if not (application.url or application.check):
-        if is_required or is_named or args.within is not None:
-            raise CommandError("no app probe specified: pass --url URL or --check COMMAND", ExitCode.USAGE)
+        if is_required or args != ApplicationArgs():
+            remedy = "pass --url URL or --check COMMAND (--url sim:stuck simulates an app)"
+            raise CommandError(f"no app probe specified: {remedy}", ExitCode.USAGE)
         return options
-    is_default = not (is_required or is_named or args.program)
     if application.is_simulated:
         if options.sim is False or options.pd or options.project or (options.address and not options.sim):
             remedy = "for other clusters, specify your app with --url or --check"
@@ -107,18 +125,65 @@ def add_application(
     return replace(options, application=application, is_application_default=is_default)
 
 
-async def require_ready(session: Session) -> None:
+def _replace_probe(application: ApplicationSettings, url: str, check: str) -> ApplicationSettings:
+    return replace(application, url=url, check=check, command=[], request="", data="", headers=[], verify="")
+
+
+def _apply_args(application: ApplicationSettings, args: ApplicationArgs) -> ApplicationSettings:
+    """Raises CommandError."""
+    if args.verify == "":  # An unset shell variable must not turn the check off.
+        raise CommandError("--verify must contain a command", ExitCode.USAGE)
+    if len(args.data) > 1 and any(part.startswith("@") for part in args.data):
+        raise CommandError("--data @FILE cannot be combined with another --data", ExitCode.USAGE)
+    return replace(
+        application,
+        command=list(args.program) or application.command,
+        within=args.within or application.within,
+        request=args.request or application.request,
+        data="&".join(args.data) or application.data,
+        headers=list(args.headers) or application.headers,
+        startup_timeout=args.startup_timeout or application.startup_timeout,
+        verify=args.verify or application.verify,
+        verify_timeout=args.verify_timeout or application.verify_timeout,
+    )
+
+
+def _find_launch_mistake(application: ApplicationSettings) -> str:
+    """Return a mistake that matters only to commands that use the app, so that it cannot block `revert`."""
+    if not (application.url or application.check):
+        return ""
+    from console.application.command_line import find_command_mistake
+    from console.application.http_probe import HttpProbe
+
+    if mistake := find_command_mistake(check=application.check, verify=application.verify):
+        return mistake
+    try:
+        if application.url:
+            HttpProbe(application)  # This also registers its secrets before anything is printed.
+    except ValueError as error:
+        return str(error)
+    return ""
+
+
+async def require_ready(session: Session, home: Path) -> None:
     """Wait until the session's application is ready, if it has one. Raises CommandError."""
     from console.session.application_controller import NotReadyError
 
     try:
         await session.application.wait_until_ready()
     except NotReadyError as error:
-        raise build_unready_failure(error) from error
+        raise await report_unready(session, home, error) from error
 
 
-def build_unready_failure(error: NotReadyError) -> CommandError:
-    """Print the end of the application's output, and return the failure of the command."""
+async def report_unready(session: Session, home: Path, error: NotReadyError) -> CommandError:
+    """Print the last output, save the full logs, and return the failure of the command."""
+    from console.session.application_controller import UNREADY_LOGS_FOLDER
+
     if error.output:
-        click.echo("\n  | ".join(("last app output:", *error.output)), err=True)
+        click.echo("\n  | ".join(("last output:", *error.output)), err=True)
+    try:
+        for path in await session.application.save_logs(home / UNREADY_LOGS_FOLDER):
+            click.echo(f"log: {path}", err=True)
+    except OSError as failure:
+        click.echo(f"failed to save the app logs: {failure}", err=True)
     return CommandError(f"{error}; nothing was injected", ExitCode.NOT_RUN)

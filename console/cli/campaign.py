@@ -86,7 +86,7 @@ async def _run_campaign(
     try:
         harness = require_harness(session, options.home)
         db = harness.db
-        await require_ready(session)
+        await require_ready(session, options.home)
         if planned is not None:
             campaign_id = await store_campaign(harness, planned, options)
         stored_campaign = await campaigns.find_campaign(db, campaign_id)

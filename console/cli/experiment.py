@@ -307,7 +307,7 @@ async def _execute_runs(
         if (actor := session.operations.actor) is not None and actor.read_only:
             await audit_refusal(actor, chosen_experiment, Refusal(RefusalCode.READ_ONLY, actor.read_only))
         harness = require_harness(session, options.home)
-        await require_ready(session)
+        await require_ready(session, options.home)
         for _ in range(repeat):
             if (refusal := find_disarmed_refusal(harness.actor, chosen_experiment)) is not None:
                 await audit_refusal(harness.actor, chosen_experiment, refusal)

@@ -7,7 +7,7 @@ from itertools import pairwise
 
 import msgspec
 
-from console.model.application import ApplicationReport, ApplicationState, Panic, Period
+from console.model.application import ApplicationReport, ApplicationState, DataStatus, Panic, Period, Verification
 from console.model.application_stats import MIN_STALL_S
 from console.model.cluster import Cluster, Interval, SummaryCounters, Workload
 from console.model.observation import Observation
@@ -17,7 +17,8 @@ from .workload import MAX_INTERVALS
 
 MAX_PROBES_PER_REPORT = 1000
 MAX_STALLS = 200
-MAX_FAILURES = 2400  # ten minutes of probes
+MAX_PROBES = 2400  # ten minutes
+MAX_VERIFICATIONS = 100
 MAX_PANICS = 50
 MAX_SPENT_US = 2**63
 
@@ -33,7 +34,23 @@ def fold_report(cluster: Cluster, obs: Observation) -> Cluster:
     application = _add_report(cluster.application, report, obs.t)
     if application.last_pass is None:
         return replace(cluster, application=application)
+    if report.paused:
+        return replace(cluster, application=application, workload=replace(cluster.workload, last_summary=obs.t))
     return replace(cluster, application=application, workload=_add_interval(cluster.workload, report, obs.t))
+
+
+def fold_verification(cluster: Cluster, obs: Observation) -> Cluster:
+    """Fold `verify`."""
+    try:
+        verification = replace(msgspec.convert(obs.data, Verification), t=obs.t)
+    except msgspec.ValidationError:
+        return cluster
+    if cluster.application is None:
+        return cluster
+    verifications = (*cluster.application.verifications, verification)[-MAX_VERIFICATIONS:]
+    has_verified = cluster.application.has_verified or verification.status is DataStatus.PASSED
+    application = replace(cluster.application, verifications=verifications, has_verified=has_verified)
+    return replace(cluster, application=application)
 
 
 def keep_application_count(before: Cluster, after: Cluster) -> Cluster:
@@ -59,9 +76,10 @@ def _is_possible(report: ApplicationReport) -> bool:
 
 def _add_report(before: ApplicationState | None, report: ApplicationReport, t: float) -> ApplicationState:
     before = before or ApplicationState(report.phase, report.within_s, t, t)
-    passes = sorted(t - age for age in report.passed)
-    if before.last_pass is not None:
-        passes.insert(0, before.last_pass)
+    new_passes = sorted(t - age for age in report.passed)
+    passes = new_passes if before.last_pass is None else [before.last_pass, *new_passes]
+    if report.paused and passes and before.t - passes[-1] <= MIN_STALL_S:
+        passes = [t]  # A pause starts no stall, and ends none.
     gaps = (Period(began, ended) for began, ended in pairwise(passes))
     # Before it was ready for the first time, a failed probe is no outage.
     new_failures = [t - age for age in report.failed if before.last_pass is not None]
@@ -72,10 +90,14 @@ def _add_report(before: ApplicationState | None, report: ApplicationReport, t: f
         decided_until=t - report.waited_s,
         last_pass=max(passes, default=None),
         stalls=(*before.stalls, *(gap for gap in gaps if gap.seconds > MIN_STALL_S))[-MAX_STALLS:],
-        failures=tuple(sorted([*before.failures, *new_failures])[-MAX_FAILURES:]),
+        failures=tuple(sorted([*before.failures, *new_failures])[-MAX_PROBES:]),
         error=report.error or before.error,
         panics=(*before.panics, *(Panic(t, text) for text in report.panics))[-MAX_PANICS:],
         end=report.end,
+        error_kind=report.error_kind if report.error else before.error_kind,
+        passes=(*before.passes, *new_passes)[-MAX_PROBES:],
+        verifications=before.verifications,
+        has_verified=before.has_verified,
     )
 
 

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Mapping
 
 import msgspec
 
-from console.model.application import APPLICATION, REPORT_KIND
+from console.model.application import APPLICATION, REPORT_KIND, VERIFY_KIND
 from console.model.cluster import (
     BUSY_MEMORY_S,
     BUSY_PRESSURE,
@@ -166,7 +166,7 @@ _FOLDERS_BY_SOURCE: dict[str, dict[str, _Folder]] = {
     **dict.fromkeys(PLATFORM_SOURCES, _FOLDERS_OF_PLATFORMS),
     CHECK: {"state": _fold_check},
     READER: {ROUND_KIND: reads.fold_round, PAUSE_KIND: reads.fold_pause},
-    APPLICATION: {REPORT_KIND: application.fold_report},
+    APPLICATION: {REPORT_KIND: application.fold_report, VERIFY_KIND: application.fold_verification},
     OWN_LOAD: {"state": own_load.fold_state},
     YCSB: {"line": workload.fold_line, "suppressed": workload.fold_suppressed},
     CONSOLE: {"tick": _fold_tick, "host": _fold_host, "source/": _fold_source, "platform": _fold_platform},

@@ -189,7 +189,9 @@ def demo(
         return _follow_notes()
     script = _load_script(name or scenario or "store-kill")
     options = _build_demo_options(script, cluster_args, application_args)
-    is_real = options.application is not None and not options.application.is_simulated
+    is_real = options.application is not None and (
+        not options.application.is_simulated or bool(options.application.verify)
+    )
     is_real_named = is_real and not options.is_application_default
     application = None if is_real else options.application
     if tape is not None:

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 
 from msgspec import Struct
 
+from console.model.application import NOT_VERIFIED
 from console.model.consistency import Verdict
 from console.model.correct_diagnosis import format_answer_word
 from console.model.experiment import CriterionVerdict, Experiment, GateResult, Run, Status
@@ -132,6 +133,7 @@ def measure_run(state: RunState) -> tuple[float | None, float | None, tuple[Crit
         store_fault_s=_measure_store_fault(state),
         check=state.evaluate_check(),
         application_lag_s=state.application_lag_s,
+        verification=state.verification or NOT_VERIFIED,
     )
     return detection, recovery, tuple(criteria.parse_criterion(c).evaluate(measures) for c in state.experiment.criteria)
 
@@ -171,7 +173,7 @@ def _describe_diagnoses(state: RunState) -> str:
 
 
 def _find_refusal_code(state: RunState) -> str:
-    if state.crashes:  # the guard refuses further faults once a server is down
+    if state.crashes or state.failed_verification:  # the guard refuses further faults once a server is down
         return ""
     if state.began is not None and state.check is not None and any(result.violations for result in state.check.oracles):
         return ""
@@ -185,6 +187,9 @@ def _evaluate_status(
 ) -> tuple[Status, str]:
     if state.check is not None and state.check.analysis.verdict is Verdict.VIOLATED:  # however the run has ended
         return Status.REJECTED, f"consistency violation: {state.check.analysis.reason.removesuffix('.')}"
+    if (verification := state.failed_verification) is not None:
+        faults = ", ".join(dict.fromkeys(f"{i.kind} on {i.component}" for i in state.injections)) or "the method"
+        return Status.REJECTED, f"the verify command failed after {faults}: {verification.describe()}"
     if state.crashes:
         return Status.REJECTED, f"the server {state.crashes[0].summary}"
     oracle_verdicts = [v for v in verdicts if criteria.list_oracles([v.criterion])]
@@ -225,7 +230,8 @@ def _describe_confirmation(state: RunState) -> str:
     if state.has_destroyed_lab:
         return "all criteria passed; recovery was not measured because the revert recreated the lab"
     if state.began is not None:
-        return "all criteria passed and the system returned to steady state"
+        data_note = "; app data was not checked" if state.verification == NOT_VERIFIED else ""
+        return f"all criteria passed and the system returned to steady state{data_note}"
     dry = state.experiment.runtime.dry
     reason = f"a dry run ({dry})" if dry else "its method changes nothing"
     unevaluated_text = "; no criteria were evaluated" if state.experiment.criteria else ""
@@ -249,6 +255,8 @@ def _find_stop_reason(state: RunState) -> str:
 
 def _list_surprises(state: RunState, unintended_components: Sequence[str]) -> tuple[str, ...]:
     surprises = [*describe_outage(state.fault_samples), *state.minor_failures]
+    if state.failed_verification is not None:
+        surprises += [f"verify output: {line}" for line in state.failed_verification.output]
     if state.check is not None and state.check.error:
         surprises.append(f"consistency check: {state.check.error}")
     unmet_states = [s for s in state.during if not s.met]

@@ -6,10 +6,11 @@ from collections.abc import Sequence
 
 from msgspec import Struct
 
-from console.model.application import ApplicationState, Period
+from console.model.application import NOT_VERIFIED, ApplicationState, DataStatus, Period, ProbeErrorKind, Verification
 from console.model.application_stats import (
     MIN_STALL_S,
     clip_periods,
+    find_cluster_return,
     find_lag,
     is_serving,
     list_cluster_outages,
@@ -21,11 +22,23 @@ from console.model.cluster import Cluster
 from console.model.exit_codes import ExitCode
 from console.model.fault import Outcome
 from console.model.labeled_enum import LabeledEnum
+from console.model.probe_errors import ProbeCounts, count_probes, discount_baseline_errors, has_sustained_errors
 from console.model.vocabulary import FaultWord
-from console.util.formatting import format_duration, join_words
+from console.util.formatting import format_duration
+from console.util.structs import replace
 
 BUSIEST_STORE = ""  # stands for the store that counts most requests, which leads the application's keys
 MAX_QUOTED_PANICS = 3
+MIN_ERROR_WINDOW_S = 15.0  # a shorter period of errors is a burst
+MAX_SERIAL_LATENCY_S = 1.0  # slower probes overlap, so an outage leaves a backlog of them
+_PROBE_IGNORES_CLUSTER = (
+    "the probe kept passing while the whole cluster was down, so it either does not use the cluster or is "
+    "acknowledged before the commit"
+)
+_REJECTION_BY_ERROR_KIND = {
+    ProbeErrorKind.RATE_LIMITED: "the app rate-limits the probes; allow four requests per second",
+    ProbeErrorKind.UNAUTHORIZED: "the app rejects the probe's credentials; use a token that outlasts the test",
+}
 
 
 class ApplicationFault(Struct, frozen=True):
@@ -40,6 +53,15 @@ class ApplicationFault(Struct, frozen=True):
 
 
 APPLICATION_FAULTS = (
+    # It runs first because it shows whether the probe depends on the cluster, which every other verdict assumes.
+    ApplicationFault(
+        "cluster-restart",
+        title="the whole cluster is stopped and started",
+        kind=FaultWord.STOP,
+        selector="all",
+        fails_over=False,
+        needs_scratch=True,
+    ),
     ApplicationFault("store-kill", "a store is killed", FaultWord.KILL, BUSIEST_STORE),
     ApplicationFault("store-pause", "a store is frozen", FaultWord.PAUSE, BUSIEST_STORE),
     ApplicationFault("store-partition", "a store is cut off", FaultWord.PARTITION, BUSIEST_STORE),
@@ -49,14 +71,6 @@ APPLICATION_FAULTS = (
     ApplicationFault("pd-leader-transfer", "PD's leader is moved", FaultWord.LEADER_TRANSFER, "pd-leader"),
     ApplicationFault(
         "rolling-restart", "the servers restart in turn", FaultWord.ROLLING_RESTART, "all", fails_over=False
-    ),
-    ApplicationFault(
-        "cluster-restart",
-        title="the whole cluster is stopped and started",
-        kind=FaultWord.STOP,
-        selector="all",
-        fails_over=False,
-        needs_scratch=True,
     ),
 )
 
@@ -69,13 +83,25 @@ class Survival(LabeledEnum):
     AFTER_REVERT = "only after the revert", "only after revert"
     NEVER = "never"
     CRASHED = "crashed"
+    VERIFY_FAILED = "verify failed"
     NOT_JUDGED = "not judged", "inconclusive"  # the cluster did not recover, or the fault did not last
     NOT_PLAYED = "not played", "skipped"
 
     @property
     def is_blame(self) -> bool:
         """Whether the application has failed the test."""
-        return self in (Survival.LATE, Survival.AFTER_REVERT, Survival.NEVER, Survival.CRASHED)
+        return self not in (Survival.SURVIVED, Survival.NOT_JUDGED, Survival.NOT_PLAYED)
+
+
+class ProbeBaseline(Struct, frozen=True):
+    """The probes before the first fault."""
+
+    counts: ProbeCounts = ProbeCounts()
+    latency_s: float = 0.0
+    are_stores_idle: bool = False  # no store counted a client request
+
+
+NO_BASELINE = ProbeBaseline()
 
 
 class FaultTrial(Struct, frozen=True):
@@ -93,11 +119,16 @@ class FaultTrial(Struct, frozen=True):
     stalls: tuple[Period, ...] = ()  # in which no probe passed
     error: str = ""  # of the last probe that has failed
     panics: tuple[str, ...] = ()
-    output: tuple[str, ...] = ()  # its end, if the application has crashed
+    output: tuple[str, ...] = ()  # its end, if the app crashed or stayed down
     control: str = ""  # what a new process did, if one was started
     refused: str = ""  # the guard's code
     rollback: Outcome = Outcome.COMPLETE
     run: str = ""  # the id under which it is stored
+    error_kind: ProbeErrorKind = ProbeErrorKind.OTHER  # of `error`
+    control_output: tuple[str, ...] = ()  # the last lines of a restarted process that failed
+    data: Verification = NOT_VERIFIED
+    probe_uses_cluster: bool | None = None  # None if this fault does not show it
+    logs: tuple[str, ...] = ()  # paths
 
     @property
     def longest_stall_s(self) -> float:
@@ -124,15 +155,25 @@ def choose_exit_code(trials: Sequence[FaultTrial]) -> ExitCode:
     return next((code for code in ranking if code in codes), ExitCode.OK if has_survived else ExitCode.NOT_RUN)
 
 
-def evaluate_trial(fault: ApplicationFault, cluster: Cluster, injected: Period, doubt: str = "") -> FaultTrial:
+def evaluate_trial(
+    fault: ApplicationFault,
+    cluster: Cluster,
+    injected: Period,
+    doubt: str = "",
+    *,
+    baseline: ProbeBaseline = NO_BASELINE,
+    cluster_down: Period | None = None,
+) -> FaultTrial:
     """Return the row of a fault that was reverted, and watched until now.
 
     Args:
         injected: From the injection until the revert began.
         doubt: Why the application cannot be judged; empty if the cluster has recovered.
+        cluster_down: When every server was stopped, if the fault did that.
     """
-    application = cluster.application
-    assert application is not None, "no fault is injected before the application is ready"
+    measured = cluster.application
+    assert measured is not None, "no fault is injected before the application is ready"
+    application = discount_baseline_errors(measured, baseline.counts)
     zero = injected.began
     watched = Period(zero, cluster.t)
     cluster_outages = clip_periods(list_cluster_outages(cluster), watched)
@@ -142,7 +183,13 @@ def evaluate_trial(fault: ApplicationFault, cluster: Cluster, injected: Period, 
     # The row tells of the longest outage, of the late ones if there are any.
     outage = max(outages, key=lambda each: (lags[each].seconds > application.within_s, each.seconds), default=None)
     cluster_back = _find_matching_return(cluster_outages, outage)
-    verdict, reason = (Survival.NOT_JUDGED, doubt) if doubt else _judge(fault, cluster, application, injected, lag_s)
+    verdict, reason = _judge(fault, replace(cluster, application=application), injected, lag_s)
+    if verdict in (Survival.SURVIVED, Survival.LATE, Survival.NOT_JUDGED):
+        verdict, reason = _judge_error_rate(fault, cluster, injected, baseline.counts) or (verdict, reason)
+    if verdict is not Survival.CRASHED and verdict.is_blame:
+        doubt = doubt or _find_probe_problem(measured, baseline, zero)
+    if doubt:
+        verdict, reason = Survival.NOT_JUDGED, doubt
     stalls = clip_periods(list_stalls(application), watched)
     panics = dict.fromkeys(panic.text for panic in application.panics if panic.t > zero)
     application_back_s = outage.ended - zero if outage else 0.0
@@ -152,10 +199,14 @@ def evaluate_trial(fault: ApplicationFault, cluster: Cluster, injected: Period, 
         reason=reason,
         reverted_s=round(injected.seconds, 1),
         cluster_back_s=round(max(0.0, cluster_back - zero), 1) if cluster_back < cluster.t else None,
-        application_back_s=round(application_back_s, 1) if is_serving(application) else None,
+        application_back_s=round(application_back_s, 1)
+        if is_serving(application) and verdict is not Survival.NEVER
+        else None,
         lag_s=None if doubt else round(lag_s, 1),
         stalls=tuple(Period(round(stall.began - zero, 1), round(stall.ended - zero, 1)) for stall in stalls),
-        error=application.error if application.failures[-1:] > (zero,) else "",
+        error=measured.error if measured.failures[-1:] > (zero,) else "",
+        error_kind=measured.error_kind if measured.failures[-1:] > (zero,) else ProbeErrorKind.OTHER,
+        probe_uses_cluster=_find_dependence(measured, outages, cluster_outages, cluster_down),
         panics=tuple(panics)[:MAX_QUOTED_PANICS],
     )
 
@@ -172,12 +223,14 @@ def _find_matching_return(cluster_outages: Sequence[Period], outage: Period | No
     return max((each.ended for each in cluster_outages if each.began < limit), default=0.0)
 
 
-def _judge(
-    fault: ApplicationFault, cluster: Cluster, application: ApplicationState, injected: Period, lag_s: float
-) -> tuple[Survival, str]:
+def _judge(fault: ApplicationFault, cluster: Cluster, injected: Period, lag_s: float) -> tuple[Survival, str]:
+    application = cluster.application
+    assert application is not None
     if application.end:
         return Survival.CRASHED, f"the app exited with {application.end}"
     lag = format_duration(lag_s)
+    if lag_s <= application.within_s and not is_serving(application):
+        return Survival.NOT_JUDGED, "the app was still unstable when the observation ended"
     if lag_s <= application.within_s:
         return Survival.SURVIVED, f"the app recovered within {application.within_s:g}s of the cluster"
     if not is_serving(application):
@@ -190,27 +243,71 @@ def _judge(
     return Survival.LATE, f"the app recovered {lag} after the cluster (limit: {application.within_s:g}s)"
 
 
-def list_advice(trials: Sequence[FaultTrial]) -> list[str]:
-    """Return what to try, one sentence for each way in which the application has failed."""
-    advice = list[str]()
-    for verdict, sentence in _ADVICE_BY_VERDICT.items():
-        if names := [trial.fault for trial in trials if trial.verdict is verdict]:
-            advice.append(f"{join_words(names)}: {sentence}")
-    if names := [trial.fault for trial in trials if trial.panics]:
-        advice.append(f"{join_words(names)}: {_PANIC_ADVICE}")
-    return advice
+def _judge_error_rate(
+    fault: ApplicationFault, cluster: Cluster, injected: Period, baseline: ProbeCounts
+) -> tuple[Survival, str] | None:
+    """Return the verdict on errors that are too sparse to be an outage, or None if they did not persist."""
+    application = cluster.application
+    assert application is not None
+    phases = [(Survival.NEVER, Period(injected.ended, application.decided_until), "after the cluster recovered")]
+    if fault.fails_over:
+        phases.append((Survival.AFTER_REVERT, injected, "from the failover until the revert"))
+    for verdict, phase, when in phases:
+        overdue = Period(find_cluster_return(list_cluster_outages(cluster), phase) + application.within_s, phase.ended)
+        if overdue.seconds >= MIN_ERROR_WINDOW_S and has_sustained_errors(application, overdue, baseline):
+            rate = count_probes(application, overdue).error_rate
+            return verdict, f"{rate:.0%} of probes kept failing {when} (baseline: {baseline.error_rate:.0%})"
+    return None
 
 
-_ADVICE_BY_VERDICT = {
-    Survival.AFTER_REVERT: (
-        "the app blocks on an unresponsive server. Set a timeout on every call, including transaction begin, and "
-        "recreate the client after a timeout."
-    ),
-    Survival.NEVER: (
-        "the app keeps a dead connection or a stale route. Recreate the client after repeated failures, and make "
-        "the health check do real work so that a supervisor restarts the app."
-    ),
-    Survival.CRASHED: "catch client library errors, retry with backoff, and run the app under a supervisor.",
-    Survival.LATE: "reduce the app's timeouts and maximum backoff.",
-}
-_PANIC_ADVICE = "the app panicked. Upgrade the client library, or report the panic to its maintainers."
+def _find_probe_problem(application: ApplicationState, baseline: ProbeBaseline, since: float) -> str:
+    """Return why the probes themselves may have caused the outage, or an empty string."""
+    has_failed = application.failures[-1:] > (since,)
+    if has_failed and application.error_kind in _REJECTION_BY_ERROR_KIND:
+        return _REJECTION_BY_ERROR_KIND[application.error_kind]
+    if baseline.latency_s > MAX_SERIAL_LATENCY_S and (
+        not has_failed or application.error_kind is ProbeErrorKind.TIMEOUT
+    ):
+        latency = f"{baseline.latency_s:.1f}s"
+        return f"the probe is too slow ({latency}) to tell a stuck app from a backlog of probes; use a faster request"
+    return ""
+
+
+def _find_dependence(
+    application: ApplicationState,
+    outages: Sequence[Period],
+    cluster_outages: Sequence[Period],
+    cluster_down: Period | None,
+) -> bool | None:
+    """Return whether the probe depends on the cluster, or None if this fault does not show it."""
+    if cluster_down is not None and cluster_down.seconds > MIN_STALL_S:
+        # A response that was already on its way may arrive just after the servers stop.
+        return not count_probes(application, Period(cluster_down.began + MIN_STALL_S, cluster_down.ended)).passed
+    return any(clip_periods(cluster_outages, outage) for outage in outages) or None
+
+
+def withhold_untested_pass(trial: FaultTrial, *, uses_cluster: bool | None, are_stores_idle: bool) -> FaultTrial:
+    """Make a pass inconclusive if the evidence so far says that the probe does not depend on the cluster."""
+    if trial.verdict is not Survival.SURVIVED or uses_cluster or (uses_cluster is None and not are_stores_idle):
+        return trial
+    reason = "the probe passed, but the stores received no requests; use a probe that reads or writes data"
+    return replace(
+        trial, verdict=Survival.NOT_JUDGED, reason=reason if uses_cluster is None else _PROBE_IGNORES_CLUSTER
+    )
+
+
+def add_verification(trial: FaultTrial, verification: Verification) -> FaultTrial:
+    """Return the trial with the result of the verify command. Known damage is not attributed to this fault."""
+    trial = replace(trial, data=verification)
+    if verification.status is DataStatus.FAILED:
+        failure = f"the verify command failed after the recovery ({verification.reason})"
+        if trial.verdict is Survival.SURVIVED:
+            return replace(trial, verdict=Survival.VERIFY_FAILED, reason=failure)
+        verdict = trial.verdict if trial.verdict.is_blame else Survival.VERIFY_FAILED
+        return replace(trial, verdict=verdict, reason=f"{failure}; {trial.reason}")
+    if verification.status is DataStatus.INCONCLUSIVE and trial.verdict is Survival.SURVIVED:
+        reason = f"the data could not be verified ({verification.reason})"
+        return replace(trial, verdict=Survival.NOT_JUDGED, reason=reason)
+    if verification.status is DataStatus.STILL_FAILING and trial.verdict in (Survival.LATE, Survival.NEVER):
+        return replace(trial, verdict=Survival.NOT_JUDGED, reason=f"{trial.reason}, but its data was already damaged")
+    return trial

@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from msgspec import Struct
 
 from console.model import measures
+from console.model.application import NOT_VERIFIED, DataStatus, Verification
 from console.model.client_stats import measure_present_stall
 from console.model.cluster import BEST_COUNTERS, Cluster
 from console.model.consistency import CheckState, Verdict
@@ -26,6 +27,8 @@ _LEVEL_ORDER = ("GREEN", "YELLOW", "ORANGE", "RED")
 _NO_EFFECTS = RunEffects()
 _NO_CLIENT = "server-side metrics cannot show worst-case client impact; `y` starts a workload"
 LAG_METRIC = "app_lag"
+VERIFY_METRIC = "verify_failures"
+_FAILURES_BY_DATA_STATUS = {DataStatus.PASSED: 0.0, DataStatus.FAILED: 1.0}
 MAX_ELECTION_S = 20.0  # from the loss of a leader until its successor reports to PD (docs/facts/tikv.md, 2.2)
 
 
@@ -84,6 +87,7 @@ class RunMeasures(Struct, frozen=True):
     store_fault_s: float | None = None  # how long the fault has lasted, if it may have hit a store
     check: CheckState | None = None
     application_lag_s: float | None = None
+    verification: Verification = NOT_VERIFIED
 
 
 class CriterionMetric(Struct, frozen=True):
@@ -240,6 +244,11 @@ CRITERION_METRICS: Mapping[str, CriterionMetric] = {
     LAG_METRIC: CriterionMetric(
         "s", "longest app downtime while the cluster was available", lambda m: m.application_lag_s
     ),
+    VERIFY_METRIC: CriterionMetric(
+        "",
+        "1 if the app's verify command failed after the recovery",
+        lambda m: _FAILURES_BY_DATA_STATUS.get(m.verification.status),
+    ),
     "throughput": CriterionMetric(
         "%",
         "percent of baseline, median over the second half of the fault",
@@ -373,6 +382,9 @@ class Criterion(Struct, frozen=True):
         return ""
 
 
+_DATA_CRITERION = Criterion(VERIFY_METRIC, "=", 0.0)
+
+
 def is_counted_by_client(samples: Sequence[Sample]) -> bool:
     """Return whether every throughput in these samples is a client's own count."""
     return all(sample.is_by_client for sample in samples if sample.ops is not None)
@@ -413,11 +425,21 @@ def parse_criterion(text: str) -> Criterion:
         raise CriterionError(f"{text!r}: {match['value']!r} is not a number") from error
 
 
-def add_lag_criterion(texts: Sequence[str], within_s: float) -> tuple[str, ...]:
-    """Return these criteria with one on the application's lag, unless they have one. Raises CriterionError."""
-    if any(parse_criterion(text).metric == LAG_METRIC for text in texts):
-        return tuple(texts)
-    return (*texts, str(Criterion(LAG_METRIC, "<=", within_s)))
+def add_application_criteria(texts: Sequence[str], within_s: float, *, verifies: bool) -> tuple[str, ...]:
+    """Add criteria on the app's lag and data, unless the file has its own. Raises CriterionError."""
+    defaults = [Criterion(LAG_METRIC, "<=", within_s), *([_DATA_CRITERION] if verifies else [])]
+    metrics = {parse_criterion(text).metric for text in texts}
+    return (*texts, *(str(criterion) for criterion in defaults if criterion.metric not in metrics))
+
+
+def evaluate_verification(verification: Verification) -> CriterionVerdict:
+    """Return the result of the verify command as a criterion, for reports and JUnit."""
+    meaning = CRITERION_METRICS[VERIFY_METRIC].help
+    if (failures := _FAILURES_BY_DATA_STATUS.get(verification.status)) is None:
+        return CriterionVerdict(str(_DATA_CRITERION), verification.status.label, None, meaning)
+    return CriterionVerdict(
+        str(_DATA_CRITERION), f"1: {verification.describe()}" if failures else "0", not failures, meaning
+    )
 
 
 def list_oracles(texts: Iterable[str]) -> tuple[Oracle, ...]:

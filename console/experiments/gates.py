@@ -96,6 +96,8 @@ def _evaluate_rollback(state: RunState, run_ending: RunEnding | None) -> _GateVe
 
 
 def _evaluate_data(state: RunState, run_ending: RunEnding | None) -> _GateVerdict:
+    if state.failed_verification is not None:
+        return False if state.failed_verification.shows_damage else None, state.failed_verification.summarize()
     passed, message = _evaluate_canary(state, run_ending)
     if (check := state.evaluate_check()) is None:
         return passed, message

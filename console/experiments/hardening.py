@@ -6,6 +6,7 @@ from collections.abc import Sequence
 
 from console.model.experiment import ERROR_CLASSES, TIMED_OUT, CriterionVerdict, Sample
 
+from .application_advice import advise_on_data
 from .outage import MIN_OUTAGE_S, RunOutage, find_outage
 from .run_state import RunState
 
@@ -13,7 +14,7 @@ _ADVICE_BY_METRIC = {
     "throughput": "balance leaders before the fault: fewer leaders per store shorten the stall",
     "throughput_min": "a full outage lasts one election: lower raftstore.raft-base-tick-interval with care",
     "throughput_after": "look for leaders that did not move back: `pd-ctl scheduler show`, balance-leader-scheduler",
-    "errors": "enable client retries, with a backoff longer than the election timeout (10s by default)",
+    "errors": "retry idempotent operations, with a backoff longer than the election timeout (10s by default)",
     "latency": "set client timeouts: an unresponsive peer costs a full timeout, while a dead one fails fast",
     "latency_late": "evict leaders from slow stores: evict-slow-store-scheduler does this automatically",
     "steps_latency": "keep the load below the step where latency rose, or add a store before it is reached",
@@ -49,6 +50,8 @@ def list_advice(
 ) -> tuple[str, ...]:
     """Return recommendations; empty if everything held."""
     recommendations = _advise_on_crashes(state) or _advise_on_stop(state)
+    if state.failed_verification is not None:
+        recommendations.append(advise_on_data(state.failed_verification).removesuffix("."))
     by_metric = _get_advice_table(find_outage(state.fault_samples))
     failed_metrics = [verdict.criterion.split()[0] for verdict in verdicts if verdict.passed is False]
     recommendations += [by_metric[metric] for metric in failed_metrics if metric in by_metric]

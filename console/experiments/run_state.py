@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from typing import Any, Protocol
 
 from console.detect.crashes import OrderedEnd, list_ordered_ends
+from console.model.application import DataStatus, Verification
 from console.model.cluster import ClientErrorBurst, Cluster, Store
 from console.model.component import Role
 from console.model.consistency import CheckState
@@ -249,6 +250,7 @@ class RunState:
     effect_watch: EffectWatch = field(default_factory=EffectWatch)
     check: CheckState | None = None  # the consistency check of this run
     application_lag_s: float | None = None  # the longest so far; None unless both it and the cluster are measured
+    verification: Verification | None = None  # of the app's data after the recovery; None without an app
     crashes: tuple[Crash, ...] = ()  # known at the end of the run
 
     def list_ordered_ends(self) -> list[OrderedEnd]:
@@ -267,6 +269,12 @@ class RunState:
     def has_destroyed_lab(self) -> bool:
         """Whether the revert of this run is a fresh lab, which shows nothing of the run's cluster any more."""
         return any(FAULTS[injection.kind].destroys_data for injection in self.injections)
+
+    @property
+    def failed_verification(self) -> Verification | None:
+        """The result of the app's verify command, if it failed after this run's faults."""
+        has_failed = self.verification is not None and self.verification.status is DataStatus.FAILED
+        return self.verification if has_failed else None
 
     def evaluate_check(self) -> CheckState | None:
         """Return the check with its verdict on the time of the fault, which needs operations that met it."""

@@ -7,9 +7,14 @@ from typing import NamedTuple
 
 from msgspec import Struct
 
+from .labeled_enum import LabeledEnum
+
 APPLICATION = "application probes"  # the source of its observations; no component has a blank in its name
 REPORT_KIND = "report"
+VERIFY_KIND = "verify"
 DEFAULT_WITHIN_S = 10.0
+DEFAULT_STARTUP_TIMEOUT_S = 60.0
+DEFAULT_VERIFY_TIMEOUT_S = 60.0
 PROBES_PER_S = 4  # while none is open
 SIMULATED_SCHEME = "sim:"  # of a URL that stands for an application of the simulator
 
@@ -27,6 +32,73 @@ class ApplicationPhase(StrEnum):
     STARTING = "starting"  # no probe has passed yet
     RUNNING = "running"
     ENDED = "ended"  # its process has ended, and the console did not ask for that
+
+
+class ProbeOutcome(StrEnum):
+    """What a probe's result proves about its write. The verify command receives these values."""
+
+    ACKNOWLEDGED = "acknowledged"  # must have been applied exactly once
+    FAILED = "failed"  # never reached the app, or was rejected, so it must not have been applied
+    UNKNOWN = "unknown"  # may have been applied once
+
+
+class ProbeErrorKind(StrEnum):
+    """How a probe failed, as far as verdicts and advice depend on it."""
+
+    OTHER = "other"
+    TIMEOUT = "timeout"
+    UNREACHABLE = "unreachable"  # no connection to the app
+    RATE_LIMITED = "rate limited"
+    UNAUTHORIZED = "unauthorized"
+
+
+class ProbeResult(Struct, frozen=True):
+    """The result of one probe. The default is a success."""
+
+    outcome: ProbeOutcome = ProbeOutcome.ACKNOWLEDGED
+    error: str = ""
+    error_kind: ProbeErrorKind = ProbeErrorKind.OTHER
+
+
+class DataStatus(LabeledEnum):
+    """The result of the verify command."""
+
+    PASSED = "passed"
+    FAILED = "failed"
+    STILL_FAILING = "still failing"  # the previous verification also failed, so this is no new damage
+    INCONCLUSIVE = "inconclusive"  # it could not start, or failed for a reason other than the data
+    NOT_CHECKED = "not checked"
+
+
+class Verification(Struct, frozen=True):
+    """One verification of the app's data, including its retries."""
+
+    status: DataStatus
+    reason: str = ""  # why the last failed attempt failed, such as `exit code 1`
+    output: tuple[str, ...] = ()  # the last lines of that attempt, or of the only one
+    attempts: int = 0
+    was_app_down: bool = False  # a command that calls the app may have failed for that reason alone
+    has_timed_out: bool = False
+    t: float = 0.0  # when it finished; the fold takes it from the observation
+
+    @property
+    def shows_damage(self) -> bool:
+        """Whether it newly failed, and neither an unavailable app nor its time limit can explain that."""
+        return self.status is DataStatus.FAILED and not (self.was_app_down or self.has_timed_out)
+
+    def summarize(self) -> str:
+        """Return a short status line. A pass that needed retries says so, because it may be an intermittent bug."""
+        if self.status is DataStatus.PASSED and self.attempts > 1:
+            return f"verify passed on attempt {self.attempts}, after {self.describe()}"
+        return f"verify {self.status.label}" + (f": {self.describe()}" if self.reason else "")
+
+    def describe(self) -> str:
+        """Return the reason with the last line of output."""
+        caveat = " (the app was down, which may be the cause)" if self.was_app_down else ""
+        return ": ".join((self.reason + caveat, *self.output[-1:]))
+
+
+NOT_VERIFIED = Verification(DataStatus.NOT_CHECKED)
 
 
 class Period(NamedTuple):
@@ -54,6 +126,8 @@ class ApplicationReport(Struct, frozen=True, omit_defaults=True):
     error: str = ""  # why the last of them has failed
     panics: tuple[str, ...] = ()  # the new lines of its output that tell of a panic
     end: str = ""  # how its process has ended, as in `exit code 1`
+    error_kind: ProbeErrorKind = ProbeErrorKind.OTHER
+    paused: bool = False  # no probe was sent, because the verify command needs an idle app
 
 
 class Panic(Struct, frozen=True):
@@ -76,3 +150,7 @@ class ApplicationState(Struct, frozen=True):
     error: str = ""  # of the latest probe that has failed
     panics: tuple[Panic, ...] = ()
     end: str = ""  # as in the latest report
+    error_kind: ProbeErrorKind = ProbeErrorKind.OTHER
+    passes: tuple[float, ...] = ()  # when the latest successful probes were answered, in order
+    verifications: tuple[Verification, ...] = ()  # the latest ones
+    has_verified: bool = False  # the verify command has passed at least once

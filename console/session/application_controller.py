@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import re
 from collections.abc import Callable
+from functools import cached_property
+from pathlib import Path
 from typing import TYPE_CHECKING
 
-from console.model.application import SIMULATED_SCHEME, ApplicationPhase, ApplicationState, SimulatedKind
+from console.model.application import SIMULATED_SCHEME, ApplicationPhase, ApplicationState, DataStatus, SimulatedKind
 from console.model.fault import Refusal
 from console.model.refusal_code import RefusalCode
 from console.model.session_events import Noted, SessionEvent
@@ -19,29 +23,40 @@ from .change_counter import ChangeCounter
 from .resources import SessionResources
 
 if TYPE_CHECKING:
-    from console.application.probes import Application
+    from console.application.logs import ApplicationLogs
+    from console.application.probes import Application, Prober
 
-READY_TIMEOUT_S = 60.0
+    from .application_verifier import DataVerifier
+
+UNREADY_LOGS_FOLDER = "app-logs"  # in the data directory, for the latest logs that belong to no run
 PD_TIMEOUT_S = 20.0
 CONNECT_TIMEOUT_S = 3.0
 MAX_TRIED_STORES = 3
 _PROBES_TASK = "probes of the application"
+_VERIFY_TASK = "verification after faults"
+# Addresses are substituted into arguments, which may be shell scripts.
+_PLAIN_ADDRESS = re.compile(r"[\w.:\[\]-]+", re.ASCII)
 
 
 class NotReadyError(Exception):
-    """No probe of a new process has passed. The message is one line, and `output` the end of what it printed."""
+    """The app cannot be tested. The message is one line, and `output` has the last lines of the program at fault."""
 
     def __init__(self, reason: str, output: tuple[str, ...] = ()) -> None:
         super().__init__(f"the app is not ready: {reason}")
+        self.reason = reason
         self.output = output
 
 
 def find_unready_refusal(resources: SessionResources) -> Refusal | None:
     """Return the refusal of every fault while the session's application has never been ready."""
     state = resources.pipeline.cluster.application
-    if resources.application is None or (state is not None and state.last_pass is not None):
+    if resources.application is None:
         return None
-    return Refusal(RefusalCode.APP_NOT_READY, "no app probe has passed yet, so fault impact cannot be measured")
+    if state is None or state.last_pass is None:
+        return Refusal(RefusalCode.APP_NOT_READY, "no app probe has passed yet, so fault impact cannot be measured")
+    if resources.application.verify and not state.has_verified:
+        return Refusal(RefusalCode.APP_NOT_READY, "the verify command has not passed yet")
+    return None
 
 
 class ApplicationController:
@@ -62,6 +77,7 @@ class ApplicationController:
         self._emit = emit
         self._tasks = Tasks()
         self._application: Application | None = None
+        self._prober: Prober | None = None
         self._first_start: asyncio.Task[NotReadyError | None] | None = None
 
     @property
@@ -74,6 +90,32 @@ class ApplicationController:
         """Whether the console has started its process."""
         return self._application is not None and self._application.can_restart
 
+    @cached_property
+    def verifier(self) -> DataVerifier | None:
+        """Runs the verify command; None if there is none."""
+        if self.settings is None or not self.settings.verify:
+            return None
+        from .application_verifier import DataVerifier
+
+        return DataVerifier(
+            self._resources,
+            self._logs,
+            self._feed,
+            pause_probes=lambda: contextlib.nullcontext() if self._prober is None else self._prober.pause(),
+            list_pd_endpoints=self._list_pd_endpoints,
+        )
+
+    @cached_property
+    def _logs(self) -> ApplicationLogs:
+        from console.application.logs import ApplicationLogs
+
+        return ApplicationLogs()
+
+    @property
+    def last_probe_error(self) -> str:
+        """The full text of the latest probe error."""
+        return self._logs.probes.last_error
+
     @property
     def _state(self) -> ApplicationState | None:
         return self._resources.pipeline.cluster.application
@@ -84,11 +126,24 @@ class ApplicationController:
             self._first_start = asyncio.create_task(self._start_and_report(), name="start of the application")
 
     async def wait_until_ready(self) -> None:
-        """Wait until the first probe has passed, if there is an application. Raises NotReadyError."""
+        """Wait until the first probe and the verify command have passed, if there is an app. Raises NotReadyError."""
         self.begin()
         error = None if self._first_start is None else await asyncio.shield(self._first_start)
         if error is not None and find_unready_refusal(self._resources) is not None:
             raise error
+
+    async def require_valid_data(self) -> None:
+        """Run the verify command, if there is one, before any fault of a test. Raises NotReadyError."""
+        if self.verifier is not None and (result := await self.verifier.verify()).status is not DataStatus.PASSED:
+            raise NotReadyError(f"the verify command fails with no active fault: {result.describe()}", result.output)
+
+    def control_verification(self) -> contextlib.AbstractAsyncContextManager[None]:
+        """Return a context in which the verify command runs only on request."""
+        return contextlib.nullcontext() if self.verifier is None else self.verifier.take_control()
+
+    async def save_logs(self, folder: Path) -> list[Path]:
+        """Save the app output, probe errors and verify output since the last call. Raises OSError."""
+        return [] if self.settings is None else await self._logs.save(folder)
 
     def list_last_lines(self) -> tuple[str, ...]:
         """Return the end of its output."""
@@ -105,19 +160,22 @@ class ApplicationController:
         application = self._application = self._build_application(self.settings)
         await self._record_start(self.settings)
         try:
-            await application.start(await self._list_pd_endpoints())
-        except ProgramError as error:
-            raise NotReadyError(str(error)) from error
+            await application.start(await self._wait_for_pd_endpoints())
+        except ProgramError as failure:
+            raise NotReadyError(str(failure)) from failure
         began = clock.now()
-        self._tasks.start(_PROBES_TASK, Prober(application, self.settings.within, clock, self._feed).run())
+        self._prober = Prober(application, self._logs.probes, self.settings.within, clock, self._feed)
+        self._tasks.start(_PROBES_TASK, self._prober.run())
 
         def find_phase() -> ApplicationPhase:
             return ApplicationPhase.STARTING if self._state is None or self._state.t <= began else self._state.phase
 
-        timeout_s = clock.to_real_seconds(READY_TIMEOUT_S)
+        timeout_s = clock.to_real_seconds(self.settings.startup_timeout)
         await self._changes.wait_until(lambda: find_phase() is not ApplicationPhase.STARTING, timeout_s)
         if find_phase() is not ApplicationPhase.RUNNING:
-            raise await self.explain_failure(f"no probe passed within {READY_TIMEOUT_S:g}s")
+            timeout = f"the {self.settings.startup_timeout:g}s startup timeout"
+            error = await self.explain_failure(f"no probe passed within {timeout}")
+            raise NotReadyError("; ".join(filter(None, (error.reason, application.find_start_hint()))), error.output)
 
     async def explain_failure(self, what: str) -> NotReadyError:
         """Return the error of an application that has ended, or of which `what` holds."""
@@ -135,22 +193,28 @@ class ApplicationController:
         if self._first_start is not None:
             self._first_start.cancel()
             await asyncio.wait({self._first_start})
-        await self._stop()
+        await self._tasks.stop(_VERIFY_TASK)
+        await asyncio.gather(self._stop(), *(() if self.verifier is None else (self.verifier.close(),)))
 
     async def _stop(self) -> None:
         await self._tasks.stop(_PROBES_TASK)
+        self._prober = None
         if self._application is not None:
             await self._application.stop()
 
     async def _start_and_report(self) -> NotReadyError | None:
         try:
             await self.start_anew()
+            await self.require_valid_data()
         except NotReadyError as error:
             now = self._resources.clock.now()
             for line in error.output:
                 self._emit(Noted(now, "app", line))
             self._emit(Noted(now, "app", str(error), "bad"))
             return error
+        finally:
+            if self.verifier is not None:
+                self._tasks.start(_VERIFY_TASK, self.verifier.verify_after_faults())
         return None
 
     def _build_application(self, settings: ApplicationSettings) -> Application:
@@ -158,19 +222,26 @@ class ApplicationController:
 
         if not settings.is_simulated:
             # It is reused after a restart, so that its hung checks still count against the limit.
-            return self._application or RealApplication(settings)
+            return self._application or RealApplication(settings, self._logs)
         assert self._resources.simulate_application is not None, "the options allow it only with a simulated cluster"
         return self._resources.simulate_application(SimulatedKind(settings.url.removeprefix(SIMULATED_SCHEME)))
 
     async def _record_start(self, settings: ApplicationSettings) -> None:
         if (actor := self._resources.actor) is not None:
-            await actor.record_action("application", url=settings.url, check=settings.check, command=settings.command)
+            await actor.record_action(
+                "application", url=settings.url, check=settings.check, command=settings.command, verify=settings.verify
+            )
 
-    async def _list_pd_endpoints(self) -> list[str]:
-        """Return `host:port` of each PD member, as the console itself reaches it. Raises NotReadyError."""
+    async def _wait_for_pd_endpoints(self) -> list[str]:
+        """Raises NotReadyError."""
         if not await self._changes.wait_until(lambda: bool(self._resources.pipeline.cluster.stores), PD_TIMEOUT_S):
             raise NotReadyError("not started because PD is not responding")
-        return [join_address(*split_address(url)) for _, url in sorted(self._sources.directory.pd_urls.items())]
+        return self._list_pd_endpoints()
+
+    def _list_pd_endpoints(self) -> list[str]:
+        """Return `host:port` of each PD member, as the console itself reaches it."""
+        addresses = (join_address(*split_address(url)) for _, url in sorted(self._sources.directory.pd_urls.items()))
+        return list(filter(_PLAIN_ADDRESS.fullmatch, addresses))
 
     async def _find_unreachable_address(self) -> str:
         """Return a store address if no store is routable from here, as with Compose names or Docker Desktop."""

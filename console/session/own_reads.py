@@ -23,6 +23,8 @@ from .resources import SessionResources
 
 if TYPE_CHECKING:
     from console.tikv.grpc_channel import Endpoint
+    from console.tikv.raw_client import RawClient
+    from console.tikv.tls import TlsAccess
 
 PERMISSION_PERIOD_S = 2.0
 TURNED_OFF = "disabled; enable with `:reads on`"
@@ -85,21 +87,29 @@ class ReadingSupervisor:
         pd_stores = (store.pd for name, store in cluster.stores.items() if name not in ended_components)
         return [pd.id for pd in pd_stores if pd is not None and pd.state == "Up"]
 
+    def create_client(self) -> RawClient:
+        """Return a RawKV client for the session's stores, which the caller must close. Raises TlsError."""
+        from console.tikv.raw_client import RawClient
+
+        return RawClient(self._sources.pd, self._find_store_endpoint, self._load_tls())
+
+    def _load_tls(self) -> TlsAccess:
+        from console.faults.lab import build_tls
+
+        actor = self._resources.actor
+        return (build_tls if actor is None else actor.lab.load_tls)(self._resources.settings)
+
     async def _read(self) -> None:
         # gRPC takes a tenth of a second to load, for which the probes must not wait.
         await asyncio.to_thread(importlib.import_module, "console.observe.reading_client")
-        from console.faults.lab import build_tls
         from console.observe.reading_client import ReadingClient, TimestampAccess
-        from console.tikv.raw_client import RawClient
         from console.tikv.timestamp_client import TimestampClient
 
         resources = self._resources
-        load_tls = build_tls if resources.actor is None else resources.actor.lab.load_tls
-        tls = load_tls(resources.settings)
         pd = self._sources.pd
-        client = RawClient(pd, self._find_store_endpoint, tls)
+        client = self.create_client()
         timestamps = TimestampAccess(
-            TimestampClient(self._find_member_endpoint, tls),
+            TimestampClient(self._find_member_endpoint, self._load_tls()),
             list_members=lambda: list(self._sources.directory.pd_urls),
             find_leader=lambda: resources.pipeline.cluster.leader,
         )

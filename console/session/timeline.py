@@ -6,7 +6,7 @@ from collections import deque
 from collections.abc import Iterable, Sequence
 
 from console.boundary.shapes import read_mapping
-from console.model.application import APPLICATION, ApplicationPhase, ApplicationState
+from console.model.application import APPLICATION, ApplicationPhase, ApplicationState, DataStatus
 from console.model.application_stats import describe_lag, measure_silence
 from console.model.client_stats import measure_present_timestamp_stall
 from console.model.cluster import Cluster
@@ -208,6 +208,11 @@ class Timeline:
         for panic in application.panics:
             if panic.t == t and all(panic.text != earlier.text for earlier in before.panics[-MAX_REPEATED_PANICS:]):
                 self.add_event(t, "app", f"output: {panic.text}", "warn")
+        for result in application.verifications[-1:]:
+            if result not in before.verifications[-1:]:
+                self.add_event(
+                    result.t, "app", result.summarize(), "good" if result.status is DataStatus.PASSED else "bad"
+                )
         if application.phase is not before.phase and application.phase is ApplicationPhase.ENDED:
             self.add_event(t, "app", f"app exited with {application.end}", "bad")
         elif application.phase is not before.phase and application.phase is ApplicationPhase.RUNNING:

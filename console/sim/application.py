@@ -7,7 +7,7 @@ import contextlib
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 
-from console.model.application import SimulatedKind
+from console.model.application import ProbeOutcome, ProbeResult, SimulatedKind
 from console.sim.physics.store.raw_data import RawRequest
 from console.sim.physics.world import World
 from console.sim.virtual_client import Outcome, OutcomeHandler, VirtualClient
@@ -84,13 +84,17 @@ class SimulatedApplication:
     async def stop(self) -> None:
         self._shop = None
 
+    def find_start_hint(self) -> str:
+        return ""
+
     def take_panics(self) -> tuple[str, ...]:
         return ()
 
     def list_last_lines(self) -> tuple[str, ...]:
         return ()
 
-    async def probe(self) -> str:
+    async def probe(self, probe_id: str) -> ProbeResult:
+        del probe_id
         loop = asyncio.get_running_loop()
         errors = asyncio.Queue[str](1)
 
@@ -99,7 +103,8 @@ class SimulatedApplication:
                 loop.call_soon_threadsafe(errors.put_nowait, error)
 
         await self._call(partial(self._place_order, report_end))
-        return await errors.get()
+        error = await errors.get()
+        return ProbeResult(ProbeOutcome.UNKNOWN, error) if error else ProbeResult()
 
     def _place_order(self, on_end: Callable[[str], None], world: World) -> None:
         self._shop = self._shop or _Shop(world, self._kind)

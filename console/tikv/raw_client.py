@@ -52,7 +52,7 @@ _RAW_MESSAGES = build_messages(
         "5 previous_value bytes",
         "RawCompareAndSwapAnswer": f"{_ANSWER_FIELDS}, 3 succeed bool, 4 previous_not_exist bool, "
         "5 previous_value bytes",
-        "RawScan": "1 context Context, 2 start_key bytes, 3 limit uint64, 4 key_only bool, 7 end_key bytes",
+        "RawScan": "1 context Context, 2 start_key bytes, 3 limit uint64, 4 key_only bool, 5 cf string,7 end_key bytes",
         "RawScanAnswer": "1 region_error Error, 2 kvs Pair[]",
         "RawBatchDelete": "1 context Context, 2 keys bytes[], 4 for_cas bool",
         "RawBatchDeleteAnswer": _ANSWER_FIELDS,
@@ -175,21 +175,23 @@ class RawClient:
 
     async def scan(self, prefix: bytes, most: int) -> RawResult:
         """List the keys that have a prefix, region by region; it ends with the response that brings `most` together."""
-        start = prefix
-        end = prefix + b"\xff"
+        return await self.scan_range(prefix, prefix + b"\xff", most)
+
+    async def scan_range(self, start: bytes, end: bytes, most: int, column_family: str = "") -> RawResult:
+        """List the stored keys in a range, as `scan` does. An empty `end` is the end of the key space."""
         keys = list[bytes]()
         while True:
             region = await self.find_region(start)
-            stop = min(end, region.end) if region is not None and region.end else end
-            fields = {"start_key": start, "end_key": stop, "limit": SCAN_LIMIT, "key_only": True}
+            stop = min(filter(None, (end, region.end if region is not None else b"")), default=b"")
+            fields = {"start_key": start, "end_key": stop, "limit": SCAN_LIMIT, "key_only": True, "cf": column_family}
             result, response = await self._call("RawScan", start, fields, region=region)
             if response is None:
                 return result
             if any(pair.HasField("error") for pair in response.kvs):  # A failed scan has one pair, with its error.
                 return RawResult(OperationOutcome.NOT_DONE, result.store, error=f"{result.store}: the scan failed")
-            keys += (pair.key for pair in response.kvs if start <= pair.key < stop)
+            keys += (pair.key for pair in response.kvs if start <= pair.key and (not stop or pair.key < stop))
             start = keys[-1] + b"\0" if keys and len(response.kvs) >= SCAN_LIMIT and keys[-1] >= start else stop
-            if start >= end or len(keys) >= most:
+            if not start or (end and start >= end) or len(keys) >= most:
                 return RawResult(OperationOutcome.DONE, result.store, (keys,))
 
     async def delete(self, keys: list[bytes]) -> RawResult:

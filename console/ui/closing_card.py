@@ -19,6 +19,7 @@ from rich.console import Console
 from rich.terminal_theme import TerminalTheme
 from rich.text import Text
 
+from console.model.application import DataStatus
 from console.model.cluster import Cluster
 from console.model.component import SERVER_ROLES, Role
 from console.model.consistency import CheckState, format_analysis
@@ -153,7 +154,8 @@ class ClosingCard:
         )
 
     def _list_facts(self) -> list[tuple[str, str]]:
-        facts = [*self._list_check_facts(), *self._list_crash_facts()]
+        facts = [*self._list_check_facts(), *self._list_verify_facts()] or [("data", "not checked")]
+        facts += self._list_crash_facts()
         if left_out := self._fault_count - len(self._faults):
             facts.append(("omitted", f"the first {pluralize(left_out, 'fault')}"))
         return facts
@@ -180,7 +182,21 @@ class ClosingCard:
         ]
         if checks and unchecked_numbers:
             facts.append(("unchecked", self._name_faults(unchecked_numbers)))
-        return facts or [("data", "not checked")]
+        return facts
+
+    def _list_verify_facts(self) -> list[tuple[str, str]]:
+        """Return the result of the app's verify command. Its output is left out, because it may be private."""
+        application = self._view.cluster.application
+        if application is None or not application.verifications:
+            return []
+        failures = (each for each in application.verifications if each.status is DataStatus.FAILED)
+        result = next(failures, application.verifications[-1])
+        earlier = [number for number, timer in self._faults.items() if timer.zero < result.t]
+        when = f"after {self._name_faults(earlier[-1:])}" if earlier else "before any fault"
+        text = f"verify {result.status.label} {when}"
+        if result.status is not DataStatus.FAILED and (later := [n for n in self._faults if n not in earlier]):
+            text += f"; not checked after {self._name_faults(later)}"
+        return [("app data", text)]
 
     def _list_checks(self) -> list[CheckState]:
         cluster = self._view.cluster

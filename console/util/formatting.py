@@ -44,6 +44,14 @@ def format_quantity(value: float, unit: str, spec: str = "g") -> str:
     return f"{value:{spec}}{separator}{unit}"
 
 
+def elide_middle(text: str, limit: int) -> str:
+    """Shorten a text to `limit` characters, keeping both ends. Nested errors put their root cause last."""
+    if len(text) <= limit:
+        return text
+    head = (limit - 1) // 2
+    return f"{text[:head]}…{text[head + 1 - limit :]}"
+
+
 def format_duration(seconds: float) -> str:
     """Return a duration as one reads it aloud: whole seconds, from two minutes on whole minutes or hours."""
     if seconds < 120:

@@ -14,6 +14,7 @@ from console.cli.application_options import ApplicationArgs, add_application
 from console.cli.common import build_options
 from console.cli.main import run
 from console.cli.run import remove_web_options
+from console.experiments.runs.session_application import list_application_options
 from console.settings import ApplicationSettings
 from tests.ports import reserve_port
 
@@ -62,6 +63,16 @@ def run_console(*words: str) -> subprocess.CompletedProcess[str]:
         (f"app test --url {URL} --only store-kil -- shop", "did you mean 'store-kill'"),
         (f"app test --url {URL} --sim --docker -- shop", "cannot specify a cluster"),
         (f"app test --url {URL} --sim --speed 5", "cannot keep up"),
+        ("app test --sim --check order|grep", "use sh -c 'order|grep'"),
+        (f"app test --sim --url {URL} --verify audit>log", "--verify: `>` is shell syntax"),
+        (f"app test --sim --url {URL} --verify=", "--verify must contain a command"),
+        ("app test --sim --check true -d x", "requires a URL"),
+        (f"app test --sim --url {URL} -H token", "'Name: value'"),
+        (f"app test --sim --url {URL} -H Content-Length:3", "set automatically"),
+        (f"app test --sim --url {URL} -H Key:env:NO_SUCH_KEY", "NO_SUCH_KEY is not set"),
+        (f"app test --sim --url {URL} -X G(ET", "not an HTTP method"),
+        (f"app test --sim --url {URL} -d @missing.json", "failed to read missing.json"),
+        ("experiment run domain-n-1 --sim --verify true", "no app probe specified"),
         ("app test --url sim:stuck --live", "only on the simulated cluster"),
         ("demo app --project lab", "specify your app with --url"),
         (f"demo --record a.cast --url {URL}", "does not support a real app"),
@@ -85,6 +96,33 @@ def test_options_go_before_the_settings(tmp_path: Path, monkeypatch: pytest.Monk
     ).application == ApplicationSettings(URL, "", ["a"], 5)
 
 
+def test_another_probe_inherits_neither_credentials_nor_the_verify_command(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    table = 'headers = ["X-Tenant: a"]\ndata = "x"\nverify = "audit"\nstartup_timeout = "5m"\nverify_timeout = "2m"'
+    write_settings(tmp_path, monkeypatch, f'[app]\nurl = "{URL}"\n{table}\n')
+    configured = add_application(build_options(), ApplicationArgs()).application
+    assert (configured.headers, configured.data, configured.verify) == (["X-Tenant: a"], "x", "audit")
+    other = add_application(build_options(), ApplicationArgs(url=URL, data=["a=1", "b=2"])).application
+    assert other == ApplicationSettings(URL, data="a=1&b=2", startup_timeout=300, verify_timeout=120)
+
+
+def test_an_app_that_the_session_may_ignore_needs_no_secret(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    write_settings(tmp_path, monkeypatch, f'[app]\nurl = "{URL}"\nheaders = ["Authorization: env:NO_SUCH_KEY"]\n')
+    assert add_application(build_options(), ApplicationArgs()).is_application_default
+
+
+def test_the_rerun_command_has_every_option_and_no_secret() -> None:
+    args = ApplicationArgs(
+        url=URL, data=["password=pear-tree"], headers=["X-Api-Key: fig-tree"], verify="audit {probes}"
+    )
+    words = " ".join(list_application_options(add_application(build_options(), args).application))
+    assert words == (
+        f"--url {URL} --header 'X-Api-Key: [redacted]' --data 'password=[redacted]' --verify 'audit {{probes}}' "
+        "--within 10s"
+    )
+
+
 def test_wrong_settings_are_refused_by_name(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -100,7 +138,10 @@ def test_the_words_of_the_program_are_no_options_of_the_console() -> None:
 
 @pytest.mark.thorough
 def test_a_program_that_never_becomes_ready_is_quoted_and_nothing_is_injected() -> None:
-    result = run_console("app", "test", "--sim", "--url", URL, "--", "sh", "-c", "echo no database; exit 4")
+    result = run_console(
+        "app", "test", "--sim", "--url", URL, "--", "sh", "-c", "echo why; seq 30; echo no database; exit 4"
+    )
+    assert Path(result.stderr.partition("log: ")[2].splitlines()[0]).read_text().startswith("why\n")
     assert result.returncode == 6
     assert "  | no database" in result.stderr
     assert "not ready: it exited with exit code 4; nothing was injected" in result.stderr
@@ -116,5 +157,38 @@ def test_a_crash_is_found_with_its_output_and_a_control(tmp_path: Path) -> None:
     (row,) = json.loads(result.stdout)["faults"]
     assert (row["verdict"], row["reason"]) == ("crashed", "the app exited with exit code 7")
     assert row["panics"] == row["output"][-1:] == ["panic: the leader has changed, token=[redacted]"]
-    assert row["control"].startswith("a restarted process works within")
+    assert row["control"].startswith("a restarted process served steadily")
     assert ET.parse(tmp_path / "junit.xml").find("testsuite[@name='pd-leader-transfer']//failure") is not None
+
+
+# It acknowledges every probe, but stops saving them once PD has another leader.
+FORGETFUL_SHOP = SHOP.replace("do_GET", "do_POST").replace(
+    SHOP[SHOP.index("        if find_leader()") : SHOP.index("        self.send_response_only")],
+    """        probe = self.rfile.read(int(self.headers["Content-Length"])).decode()
+        if find_leader() == leader:
+            print(probe, "acknowledged", file=open(sys.argv[2], "a"), flush=True)
+""",
+)
+
+
+@pytest.mark.thorough
+def test_a_lost_write_fails_the_test_although_every_probe_passed(tmp_path: Path) -> None:
+    ledger = tmp_path / "ledger"
+    verify = f"sh -c '! grep acknowledged {{probes}} | grep -vxFf {ledger}'"
+    options = ["--sim", "--only", "pd-leader-transfer", "--json", "--junit", str(tmp_path / "junit.xml")]
+    with reserve_port() as port:
+        probe = ["--url", f"http://127.0.0.1:{port}/", "-d", "{id}", "--verify", verify]
+        result = run_console(
+            "app", "test", *options, *probe, "--", sys.executable, "-c", FORGETFUL_SHOP, str(port), str(ledger)
+        )
+    assert result.returncode == 1, result.stderr
+    report = json.loads(result.stdout)
+    (row,) = report["faults"]
+    assert (report["result"], row["result"], row["verdict"]) == ("FAIL", "FAIL", "verify failed")
+    assert report["data"]["first_failed_after"] == "pd-leader-transfer"
+    lost = report["data"]["output"][-1]
+    assert lost.endswith(" acknowledged")
+    assert lost not in ledger.read_text()
+    assert lost in next(Path(path) for path in row["logs"] if path.endswith("verify.log")).read_text()
+    failure = ET.parse(tmp_path / "junit.xml").find(".//testcase[@name='verify_failures = 0']/failure")
+    assert lost in failure.text

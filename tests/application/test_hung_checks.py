@@ -13,6 +13,7 @@ import pytest
 
 from console.application import guardian, program
 from console.application.checks import MAX_CHECKS
+from console.application.logs import ApplicationLogs
 from console.application.real import RealApplication
 from console.settings import ApplicationSettings
 from tests.processes.conftest import wait_until
@@ -45,9 +46,9 @@ async def test_hung_checks_keep_their_slots_until_they_exit(
     frozen_group: Path, script: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     application = RealApplication(
-        ApplicationSettings(check=f"sh -c '{script.format(procs=frozen_group / 'cgroup.procs')}'")
+        ApplicationSettings(check=f"sh -c '{script.format(procs=frozen_group / 'cgroup.procs')}'"), ApplicationLogs()
     )
-    probes = [asyncio.create_task(application.probe()) for _ in range(MAX_CHECKS)]
+    probes = [asyncio.create_task(application.probe("1")) for _ in range(MAX_CHECKS)]
     await asyncio.to_thread(wait_until, lambda: count_processes(frozen_group) == MAX_CHECKS)
     for probe in probes:
         probe.cancel()
@@ -57,12 +58,12 @@ async def test_hung_checks_keep_their_slots_until_they_exit(
         await application.stop()
     await application.start([])
 
-    assert "10 earlier checks are hung" in await asyncio.wait_for(application.probe(), 30)
+    assert "10 earlier checks are hung" in (await asyncio.wait_for(application.probe("1"), 30)).error
     assert count_processes(frozen_group) == MAX_CHECKS
 
     (frozen_group / "freezer.state").write_text("THAWED")
     await application.stop()
-    assert [await application.probe() for _ in range(MAX_CHECKS + 1)] == [""] * (MAX_CHECKS + 1)
+    assert [(await application.probe("1")).error for _ in range(MAX_CHECKS + 1)] == [""] * (MAX_CHECKS + 1)
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux scans /proc")

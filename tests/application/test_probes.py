@@ -3,24 +3,32 @@
 from __future__ import annotations
 
 import asyncio
+from pathlib import Path
 
 import pytest
 
+from console.application import real
+from console.application.http_probe import HttpProbe
+from console.application.logs import ApplicationLogs, ProbeLog
 from console.application.probes import Prober
+from console.application.program import ProgramError
 from console.application.real import RealApplication
 from console.cluster.fold import fold_all
 from console.demo.tape.virtual_session import LoopClock, run_in_virtual_time
+from console.model.application import ProbeResult
 from console.model.application_stats import list_stalls
 from console.model.cluster import Cluster
+from console.observe.supervised_source import run_meanwhile
 from console.settings import ApplicationSettings
+from console.util.secrets import redact_known_secrets
 from tests.local_http import CLOSE, LocalHttp, LocalResponse, serve_http
 
 
-async def probe_once(**settings: str) -> str:
-    application = RealApplication(ApplicationSettings(**settings))
+async def probe_once(**settings) -> ProbeResult:
+    application = RealApplication(ApplicationSettings(**settings), ApplicationLogs())
     await application.start(["pd:1", "pd:2"])
     try:
-        return await application.probe()
+        return await application.probe("42")
     finally:
         await application.stop()
 
@@ -29,24 +37,115 @@ async def test_a_url_passes_with_a_status_of_success_alone() -> None:
     server = LocalHttp(204, LocalResponse(500, "no leader; password=hunter2secret"), CLOSE)
     with serve_http(server) as url:
         passed, failed, closed = [await probe_once(url=f"{url}/order?n=1") for _ in range(3)]
-    assert not passed
-    assert failed.startswith('HTTP 500 "no leader')
-    assert "hunter2secret" not in failed
-    assert closed
-    assert [request.path for request in server.asked] == ["/order?n=1"] * 3
+    assert not passed.error
+    assert failed.error.startswith('HTTP 500 "no leader')
+    assert "hunter2secret" not in failed.error
+    assert closed.error
+    assert [(r.method, r.path, r.headers["Accept"]) for r in server.asked] == [("GET", "/order?n=1", "*/*")] * 3
+
+
+async def test_only_a_write_that_cannot_have_been_applied_counts_as_failed() -> None:
+    outcomes = {200: "acknowledged", 400: "failed", 429: "failed", 303: "unknown", 408: "unknown", 500: "unknown"}
+    outcomes |= {503: "unknown", CLOSE: "unknown"}
+    with serve_http(LocalHttp(*outcomes)) as url:
+        results = {status: await probe_once(url=url) for status in outcomes}
+    assert {status: result.outcome for status, result in results.items()} == outcomes
+    assert results[429].error_kind == "rate limited"
+    refused = await probe_once(url=url)
+    assert (refused.outcome, refused.error_kind) == ("failed", "unreachable")
+
+
+async def test_a_request_follows_the_conventions_of_curl(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("BANK_KEY", "k-from-the-environment")
+    (tmp_path / "body.json").write_text('{"id": {id}, "note": "é"}\r\n', encoding="utf-16")
+    headers = ["Content-Type: application/json", "Idempotency-Key: {id}", "X-Key: env:BANK_KEY", "Host: bank"]
+    server = LocalHttp()
+    with serve_http(server) as url:
+        await probe_once(url=url + "/pay/{id}", data="id={id}")
+        await probe_once(url=url, request="PUT", data=f"@{tmp_path}/body.json", headers=[*headers, "User-Agent: me"])
+    form, document = server.asked
+    assert (form.method, form.path, form.body) == ("POST", "/pay/42", b"id=42")
+    assert form.headers["Content-Type"] == "application/x-www-form-urlencoded"
+    assert (document.method, document.body) == ("PUT", {"id": 42, "note": "é"})
+    names = ("Content-Type", "Idempotency-Key", "X-Key", "Host", "User-Agent")
+    assert [document.headers[name] for name in names] == [
+        "application/json",
+        "42",
+        "k-from-the-environment",
+        "bank",
+        "me",
+    ]
+
+
+async def test_secrets_of_the_request_are_redacted_when_the_app_echoes_them() -> None:
+    secrets = ["plum-tree-one", "plum-tree-two", "plum-tree-three", "plum-tree-four"]
+    with serve_http(LocalHttp(LocalResponse(500, " and ".join(secrets)))) as url:
+        result = await probe_once(
+            url=f"{url}/?api_key={secrets[0]}",
+            data=f'{{"password": "{secrets[1]}"}}',
+            headers=[f"Authorization: Bearer {secrets[2]}", f"Cookie: sid={secrets[3]}; theme=dark"],
+        )
+    assert result.error.count("[redacted]") == 4
+    assert "plum" not in result.error
+
+
+def test_literals_and_placeholders_are_no_secrets_but_decoded_values_are() -> None:
+    data = '{"page_token": null, "auth": true, "client_token": "{id}"}'
+    HttpProbe(ApplicationSettings("http://bank/?password=p%40ss-word", data=data, headers=["X-Session-Sticky: false"]))
+    assert redact_known_secrets("null true false {id} p@ss-word") == "null true false {id} [redacted]"
+
+
+@pytest.mark.parametrize("ending", [b"", b"4\r\nsa"], ids=["between chunks", "inside a chunk"])
+async def test_a_response_passes_only_when_it_is_complete(ending: bytes) -> None:
+    async def respond(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        await reader.readuntil(b"\r\n\r\n")
+        writer.write(
+            b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n10000\r\n" + b"x" * 65536 + b"\r\n" + ending
+        )
+        writer.close()
+
+    async with await asyncio.start_server(respond, "127.0.0.1", 0) as server:
+        result = await probe_once(url=f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}/")
+    assert result.outcome == "unknown"
 
 
 async def test_a_probe_follows_no_redirect_and_uses_no_proxy(monkeypatch: pytest.MonkeyPatch) -> None:
     elsewhere = LocalHttp()
     with serve_http(elsewhere) as other, serve_http(LocalHttp(LocalResponse(302, None, {"Location": other}))) as url:
         monkeypatch.setenv("http_proxy", other)
-        assert await probe_once(url=url) == "HTTP 302"
+        assert (await probe_once(url=url)).error == f"HTTP 302 redirect to {other}; probes do not follow redirects"
     assert not elsewhere.asked
 
 
 async def test_a_check_passes_by_its_exit_code() -> None:
-    assert not await probe_once(check="sh -c 'test $PD_ENDPOINTS = pd:1,pd:2'")
-    assert await probe_once(check="sh -c 'echo no leader; exit 2'") == "exit code 2: no leader"
+    assert not (
+        await probe_once(check="""sh -c 'test "$(printenv PD_ENDPOINTS PROBE_ID | xargs)" = "pd:1,pd:2 42"'""")
+    ).error
+    assert not (await probe_once(check="test {pd}/{id} = pd:1,pd:2/42")).error
+    failed = await probe_once(check="sh -c 'echo no leader; exit 2'")
+    assert (failed.outcome, failed.error) == ("unknown", "exit code 2: no leader")
+
+
+@pytest.mark.parametrize("status", [200, 404, 500])
+async def test_a_program_is_not_started_while_another_process_answers(status: int, tmp_path: Path) -> None:
+    with serve_http(LocalHttp(status)) as url, pytest.raises(ProgramError, match="another process already answers"):
+        await probe_once(url=url, command=["touch", str(tmp_path / "started")])
+    assert not (tmp_path / "started").exists()
+
+
+async def test_a_check_must_fail_before_the_program_starts() -> None:
+    with pytest.raises(ProgramError, match="already passes"):
+        await probe_once(check="true", command=["sleep", "60"])
+
+
+async def test_a_gateway_is_no_older_instance_but_a_surviving_process_is(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(real, "RELEASE_TIMEOUT_S", 0.0)
+    with serve_http(LocalHttp(502, 500)) as url:
+        application = RealApplication(ApplicationSettings(url, command=["sleep", "60"]), ApplicationLogs())
+        await application.start([])
+        await application.stop()
+        with pytest.raises(ProgramError, match="--init"):
+            await application.start([])
 
 
 class Hanging:
@@ -62,7 +161,7 @@ class Hanging:
     def take_panics(self) -> tuple[str, ...]:
         return ()
 
-    async def probe(self) -> str:
+    async def probe(self, probe_id: str) -> ProbeResult:
         self.sent.append(self._clock.now())
         self.open += 1
         self.most_open = max(self.most_open, self.open)
@@ -70,7 +169,7 @@ class Hanging:
             await asyncio.sleep(1e6 if self._began <= self._clock.now() < self._ended else 0.01)
         finally:
             self.open -= 1
-        return ""
+        return ProbeResult()
 
 
 async def probe_hanging(began: float, ended: float) -> tuple[Hanging, Cluster]:
@@ -78,7 +177,7 @@ async def probe_hanging(began: float, ended: float) -> tuple[Hanging, Cluster]:
     application = Hanging(clock, began, ended)
     observations = []
     with pytest.raises(TimeoutError):
-        await asyncio.wait_for(Prober(application, 10.0, clock, observations.append).run(), ended + 15)
+        await asyncio.wait_for(Prober(application, ProbeLog(), 10.0, clock, observations.append).run(), ended + 15)
     return application, fold_all(observations)
 
 
@@ -91,3 +190,26 @@ def test_a_hang_is_measured_to_a_second_and_a_half_with_few_probes_open(began: f
     assert cluster.application.error == "timed out after 10s"
     assert application.most_open <= 11
     assert all(later - earlier > 0.99 for earlier, later in zip(application.sent, application.sent[4:], strict=False))
+
+
+async def pause_while_hanging() -> tuple[list[str], list[str], int]:
+    clock = LoopClock(0.0)
+    application = Hanging(clock, 5.0, 6.0)
+    log = ProbeLog()
+    prober = Prober(application, log, 10.0, clock, lambda _: None)
+    async with run_meanwhile("probes", prober.run()):
+        await asyncio.sleep(7)
+        async with prober.pause():
+            assert not application.open
+            first = list(log.iter_lines())
+            await asyncio.sleep(30)
+            last = list(log.iter_lines())
+        await asyncio.sleep(5)
+    return first, last, len(application.sent)
+
+
+def test_a_pause_waits_for_pending_probes_and_sends_none() -> None:
+    first, last, sent = run_in_virtual_time(pause_while_hanging())
+    assert first == last
+    assert [line.split()[1] for line in first].count("unknown") == 1
+    assert sent > len(first)

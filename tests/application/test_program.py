@@ -10,6 +10,7 @@ import sys
 
 import psutil
 import pytest
+import uvloop
 
 from console.application.output import MAX_LINE_BYTES, SHOWN_LINES, ProgramOutput
 from console.application.program import Program, ProgramError, choose_user, describe_exit, start_program
@@ -83,7 +84,7 @@ def test_nothing_outlives_a_killed_console() -> None:
 async def test_a_program_runs_as_the_user_who_called_sudo(monkeypatch: pytest.MonkeyPatch) -> None:
     nobody = pwd.getpwnam("nobody")
     monkeypatch.setenv("SUDO_UID", str(nobody.pw_uid))
-    program = await run_to_end("sh", "-c", "id -u; id -ru; id -G; echo $HOME $SUDO_UID")
+    program = await run_to_end("sh", "-c", "id -u; id -ru; id -G >/dev/stdout; echo $HOME $SUDO_UID >/dev/stderr")
     uid = str(nobody.pw_uid)
     assert program.output.list_last_lines() == (uid, uid, str(nobody.pw_gid), nobody.pw_dir)
 
@@ -93,6 +94,39 @@ def test_rights_that_cannot_be_given_up_are_refused(monkeypatch: pytest.MonkeyPa
     monkeypatch.setattr(os, "geteuid", lambda: own_uid)
     with pytest.raises(ProgramError, match="start the app manually"):
         choose_user({"SUDO_UID": caller})
+
+
+def test_a_program_can_reopen_its_output_under_uvloop() -> None:
+    program = uvloop.run(run_to_end("sh", "-c", "echo out >/dev/stdout; echo err >/dev/stderr"))
+    assert (program.exit_code, program.output.list_last_lines()) == (0, ("out", "err"))
+
+
+async def test_python_output_is_not_buffered(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delenv("PYTHONUNBUFFERED", raising=False)
+    program = await run_to_end(sys.executable, "-S", "-c", "import os; print('port 8123'); os._exit(1)")
+    assert program.output.list_last_lines() == ("port 8123",)
+
+
+@on_linux
+@pytest.mark.parametrize(
+    ("script", "code"),
+    [
+        ("(while kill -0 $$ 2>/dev/null; do sleep 0.01; done; exit 7) &", 7),
+        ("sleep 600 & exit 3", 3),
+        ("timeout 0.05 cat", 124),
+        ("true", 0),
+    ],
+    ids=["daemon", "failed start script", "open input", "no daemon"],
+)
+async def test_a_service_behaves_as_in_a_terminal(script: str, code: int) -> None:
+    program = await start_program(["sh", "-c", script], {}, is_service=True)
+    await program.wait()
+    await program.stop()
+    assert program.exit_code == code
+
+
+async def test_a_check_has_no_input() -> None:
+    assert (await run_to_end("cat")).exit_code == 0
 
 
 async def test_stop_ends_a_program_that_runs() -> None:

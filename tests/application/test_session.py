@@ -12,6 +12,7 @@ from console.demo.tape.virtual_session import open_virtual_session, play_demo, r
 from console.experiments.application_verdict import APPLICATION_FAULTS, FaultTrial, Survival
 from console.experiments.runs.application_runner import ApplicationTest
 from console.experiments.runs.harness import RunHarness
+from console.model.application import ProbeResult
 from console.model.fault import InjectionRequest
 from console.model.health.cluster_status import build_cluster_status
 from console.session.application_controller import NotReadyError
@@ -24,8 +25,9 @@ from tests.ui.test_map import read_map
 pytestmark = pytest.mark.thorough
 
 
-async def play_faults(home: Path, url: str, *names: str) -> list[FaultTrial]:
-    async with open_virtual_session(1, application=ApplicationSettings(url)) as session:
+async def play_faults(home: Path, url: str, *names: str, verify: str = "", on_start=lambda _: None) -> list[FaultTrial]:
+    async with open_virtual_session(1, application=ApplicationSettings(url, verify=verify)) as session:
+        on_start(session)
         db = session.resources.db = session.resources.actor.db
         test = ApplicationTest(RunHarness(session, home), lambda *_: None)
         await test.prepare()
@@ -39,7 +41,7 @@ async def play_faults(home: Path, url: str, *names: str) -> list[FaultTrial]:
 
 def test_a_sound_application_survives_and_its_store_is_hit(tmp_path: Path) -> None:
     names = ("store-partition", "pd-leader-pause", "cluster-restart")
-    store, leader, restart = run_in_virtual_time(play_faults(tmp_path, "sim:healthy", *names))
+    restart, store, leader = run_in_virtual_time(play_faults(tmp_path, "sim:healthy", *names))
     assert [trial.verdict for trial in (store, leader, restart)] == ["survived", "survived", "not played"]
     assert store.longest_stall_s > 5 < leader.longest_stall_s
     assert (restart.reason, restart.exit_code) == ("requires a scratch lab", 0)
@@ -56,25 +58,25 @@ def test_a_new_process_is_the_control_and_the_next_fault_begins_clean(
 ) -> None:
     probe = SimulatedApplication.probe
 
-    async def fail_for_good(self: SimulatedApplication) -> str:
-        error = await probe(self)
+    async def fail_for_good(self: SimulatedApplication, probe_id: str) -> ProbeResult:
+        error = (await probe(self, probe_id)).error
         self.lasting_error = getattr(self, "lasting_error", "") or error
-        return self.lasting_error
+        return ProbeResult(error=self.lasting_error)
 
     monkeypatch.setattr(SimulatedApplication, "probe", fail_for_good)
     first, second = run_in_virtual_time(play_faults(tmp_path, "sim:healthy", "store-kill", "pd-leader-kill"))
     assert (first.verdict, first.error) == (Survival.NEVER, "the region has no leader")
-    assert first.control.startswith("a restarted process works within")
+    assert first.control.startswith("a restarted process served steadily")
     assert second.stalls[0].began < 2 < second.cluster_back_s
 
 
 def test_nothing_is_injected_while_the_application_was_never_ready(monkeypatch: pytest.MonkeyPatch) -> None:
-    async def refuse(_: SimulatedApplication) -> str:
-        return "HTTP 503"
+    async def refuse(*_: object) -> ProbeResult:
+        return ProbeResult(error="HTTP 503")
 
     async def inject() -> str:
         async with open_virtual_session(1, application=ApplicationSettings("sim:healthy")) as session:
-            with pytest.raises(NotReadyError, match=r"no probe passed within 60s \(HTTP 503\)"):
+            with pytest.raises(NotReadyError, match=r"no probe passed within the 60s startup timeout \(HTTP 503\)"):
                 await session.application.wait_until_ready()
             return (await session.operations.inject(InjectionRequest("kill", "tikv0"))).code
 

@@ -8,15 +8,26 @@ from collections.abc import Container
 import pytest
 
 from console.cluster.fold import fold, fold_all
+from console.experiments.application_advice import list_advice
 from console.experiments.application_verdict import (
     APPLICATION_FAULTS,
     FaultTrial,
+    ProbeBaseline,
     Survival,
+    add_verification,
     choose_exit_code,
     evaluate_trial,
-    list_advice,
+    withhold_untested_pass,
 )
-from console.model.application import APPLICATION, REPORT_KIND, Period
+from console.model.application import (
+    APPLICATION,
+    REPORT_KIND,
+    VERIFY_KIND,
+    DataStatus,
+    Period,
+    ProbeErrorKind,
+    Verification,
+)
 from console.model.application_stats import describe_lag, is_failing
 from console.model.client_stats import build_client_stats
 from console.model.cluster import Cluster
@@ -24,8 +35,7 @@ from console.model.fault import Outcome
 from console.model.observation import YCSB, Observation
 from console.model.reads import READER, ROUND_KIND
 
-PAUSE = APPLICATION_FAULTS[4]
-RESTART = APPLICATION_FAULTS[-1]
+PAUSE, RESTART = (next(f for f in APPLICATION_FAULTS if f.name == n) for n in ("pd-leader-pause", "cluster-restart"))
 INJECTED = Period(20.0, 70.0)
 
 
@@ -40,6 +50,7 @@ def fold_seconds(
     silent: Container[int] = (),
     failing: Container[int] = (),
     unread: Container[int] = (),
+    paused: Container[int] = (),
     **last_fields: object,
 ) -> Cluster:
     """Each container has the seconds in which PD, the application, half of its probes or the console's reads fail."""
@@ -51,6 +62,7 @@ def fold_seconds(
             reads = {"seconds": 1, "regions": 1, "timestamp_waited_s": waited_s}
             observations.append(Observation(t, READER, ROUND_KIND, reads))
         probes = {"passed": [] if t in silent else [0.0], "failed": [0.5] if t in failing else []}
+        probes = {"paused": True} if t in paused else probes
         observations.append(build_report(t, **probes, **(last_fields if t == until else {})))
     return fold_all(observations)
 
@@ -143,3 +155,92 @@ def test_the_application_is_the_source_on_clients_beside_a_load_generator() -> N
 )
 def test_an_impossible_report_is_left_out(fields: dict) -> None:
     assert fold(Cluster(), build_report(1, **fields)).application is None
+
+
+def test_a_pause_for_verification_starts_no_stall_and_ends_none() -> None:
+    paused = fold_seconds(60, paused=range(30, 45))
+    assert not evaluate_trial(PAUSE, paused, INJECTED).stalls
+    assert not build_client_stats(paused, 20, None).stalled_s
+    stuck = fold_seconds(60, silent=range(21, 61), paused=range(30, 45))
+    assert evaluate_trial(PAUSE, stuck, INJECTED).stalls == (Period(0, 40),)
+
+
+@pytest.mark.parametrize(
+    ("silent", "uses_cluster", "verdict"),
+    [
+        (range(21, 84), True, Survival.SURVIVED),
+        ((), False, Survival.NOT_JUDGED),
+        (range(21, 69), False, Survival.NOT_JUDGED),
+    ],
+)
+def test_a_probe_that_passes_while_the_whole_cluster_is_down_proves_nothing(silent, uses_cluster, verdict) -> None:
+    cluster = fold_seconds(no_timestamps=range(21, 81), silent=silent)
+    trial = evaluate_trial(RESTART, cluster, INJECTED, cluster_down=Period(65, 70))
+    assert trial.probe_uses_cluster is uses_cluster
+    assert withhold_untested_pass(trial, uses_cluster=uses_cluster, are_stores_idle=False).verdict is verdict
+
+
+@pytest.mark.parametrize(
+    ("uses_cluster", "are_stores_idle", "code"), [(None, True, 6), (True, True, 0), (None, False, 0)]
+)
+def test_idle_stores_withhold_a_pass_until_an_outage_reaches_the_probe(uses_cluster, are_stores_idle, code) -> None:
+    trial = FaultTrial("a", Survival.SURVIVED)
+    assert withhold_untested_pass(trial, uses_cluster=uses_cluster, are_stores_idle=are_stores_idle).exit_code == code
+
+
+@pytest.mark.parametrize(
+    ("kind", "latency_s", "verdict", "reason"),
+    [
+        ("rate limited", 0.01, Survival.NOT_JUDGED, "rate-limits"),
+        ("unauthorized", 0.01, Survival.NOT_JUDGED, "credentials"),
+        ("timeout", 1.4, Survival.NOT_JUDGED, "too slow"),
+        ("timeout", 0.01, Survival.NEVER, "still down"),
+        ("other", 1.4, Survival.NEVER, "still down"),
+    ],
+)
+def test_an_outage_that_the_probes_may_have_caused_is_not_blamed(kind, latency_s, verdict, reason) -> None:
+    cluster = fold_seconds(silent=range(21, 111), failing=range(21, 111), error="x", error_kind=kind)
+    trial = evaluate_trial(PAUSE, cluster, INJECTED, baseline=ProbeBaseline(latency_s=latency_s))
+    assert trial.verdict is verdict
+    assert reason in trial.reason
+
+
+@pytest.mark.parametrize(
+    ("before", "status", "after"),
+    [
+        (Survival.SURVIVED, DataStatus.PASSED, Survival.SURVIVED),
+        (Survival.SURVIVED, DataStatus.FAILED, Survival.VERIFY_FAILED),
+        (Survival.NOT_JUDGED, DataStatus.FAILED, Survival.VERIFY_FAILED),
+        (Survival.CRASHED, DataStatus.FAILED, Survival.CRASHED),
+        (Survival.SURVIVED, DataStatus.INCONCLUSIVE, Survival.NOT_JUDGED),
+        (Survival.SURVIVED, DataStatus.STILL_FAILING, Survival.SURVIVED),
+        (Survival.LATE, DataStatus.STILL_FAILING, Survival.NOT_JUDGED),
+        (Survival.LATE, DataStatus.PASSED, Survival.LATE),
+    ],
+)
+def test_only_new_damage_fails_a_fault(before: Survival, status: DataStatus, after: Survival) -> None:
+    assert add_verification(FaultTrial("a", before), Verification(status, "exit code 1")).verdict is after
+
+
+@pytest.mark.parametrize("kind", ProbeErrorKind)
+@pytest.mark.parametrize("verdict", [verdict for verdict in Survival if verdict.is_blame])
+def test_advice_to_retry_always_warns_about_idempotency(verdict: Survival, kind: ProbeErrorKind) -> None:
+    text = " ".join(list_advice([FaultTrial("a", verdict, error_kind=kind)])).lower()
+    assert ("idempotent" in text) is ("retry" in text or "retries" in text)
+
+
+def test_advice_names_only_causes_with_evidence() -> None:
+    def advise(verdict: Survival, **fields) -> str:
+        return " ".join(list_advice([FaultTrial("a", verdict, **fields)]))
+
+    assert "hung" in advise(Survival.AFTER_REVERT, error_kind=ProbeErrorKind.TIMEOUT)
+    assert "hung" not in advise(Survival.AFTER_REVERT)
+    assert "a restart fixed it" in advise(Survival.NEVER, control="a restarted process served steadily")
+    assert "a restart fixed it" not in advise(Survival.NEVER)
+    assert "client" not in advise(Survival.NEVER, control="served", error_kind=ProbeErrorKind.UNREACHABLE)
+    assert "timeouts" not in advise(Survival.LATE, data=Verification(DataStatus.FAILED))
+
+
+@pytest.mark.parametrize("data", [{"status": "other"}, {"status": "passed", "output": 3}, "passed"])
+def test_an_invalid_verification_is_ignored(data: object) -> None:
+    assert not fold(fold_seconds(3), Observation(3, APPLICATION, VERIFY_KIND, data)).application.verifications

@@ -6,10 +6,12 @@ import asyncio
 import time
 from collections.abc import Callable, Sequence
 
-from console.experiments.application_verdict import ApplicationFault, FaultTrial, Survival, list_advice
+from console.experiments.application_advice import list_advice
+from console.experiments.application_verdict import ApplicationFault, FaultTrial, Survival
 from console.experiments.chaoslib_journal import build_journal
-from console.experiments.criteria import CRITERION_METRICS, LAG_METRIC, Criterion, take_sample
+from console.experiments.criteria import CRITERION_METRICS, LAG_METRIC, Criterion, evaluate_verification, take_sample
 from console.faults.scratch.record import ScratchRecord
+from console.model.application import DataStatus
 from console.model.experiment import CriterionVerdict, Experiment, Run, RunMark, Sample, Status
 from console.model.fault import Injection, Revert
 from console.model.fault_catalogue import FAULTS
@@ -20,12 +22,12 @@ from .evidence import read_versions
 from .experiment import (
     create_run_id,
     describe_conditions,
-    list_application_options,
     list_cluster_options,
     store_run,
     write_run_files,
 )
 from .harness import RunHarness
+from .session_application import list_application_options
 
 SAMPLE_PERIOD_S = 1.0
 
@@ -91,8 +93,9 @@ async def store_trial(record: TrialRecord, trial: FaultTrial) -> FaultTrial:
     folder = harness.home / "experiments" / run.id
     journal = build_journal(run)
     await asyncio.to_thread(write_run_files, folder, run, journal, harness.record_path, (run.start, session.now()))
+    logs = await session.application.save_logs(folder)
     await store_run(harness.db, run, folder, journal)
-    return replace(trial, run=run.id)
+    return replace(trial, run=run.id, logs=tuple(map(str, logs)))
 
 
 def _build_run(record: TrialRecord, trial: FaultTrial, scratch: ScratchRecord | None) -> Run:
@@ -110,19 +113,22 @@ def _build_run(record: TrialRecord, trial: FaultTrial, scratch: ScratchRecord | 
         experiment=_build_experiment(record, trial, application.within),
         status=_find_status(trial.verdict),
         rollback=trial.rollback,
-        why="; ".join(filter(None, (f"{trial.verdict.label}: {trial.reason}", trial.control))),
+        why=_explain_verdict(trial),
         project=harness.project,
         mode=harness.mode.value,
         began_wall=record.began_wall,
         ended_wall=time.time(),
         samples=tuple(record.samples),
-        verdicts=(_build_lag_verdict(trial, application.within),),
+        verdicts=(_build_lag_verdict(trial, application.within), evaluate_verification(trial.data)),
         marks=tuple(record.marks),
         intended=targets,
         deviated=tuple(sorted({name for sample in record.samples for name in sample.deviating})),
         detection_s=min((seconds for _, seconds in seen), default=None),
         seen=seen,
-        unexpected=tuple(f"app output: {line}" for line in (*trial.panics, *trial.output)),
+        unexpected=(
+            *(f"app output: {line}" for line in (*trial.panics, *trial.output, *trial.control_output)),
+            *(f"verify output: {line}" for line in trial.data.output if trial.data.status is DataStatus.FAILED),
+        ),
         advice=tuple(list_advice([trial])),
         reverts=tuple(f"{r.kind} on {r.component}: {r.outcome.value}, {r.detail}" for r in record.reverts),
         steady_before=True,
@@ -155,6 +161,15 @@ def _build_experiment(record: TrialRecord, trial: FaultTrial, within_s: float) -
     )
 
 
+def _explain_verdict(trial: FaultTrial) -> str:
+    data_note = ""
+    if trial.data.status is DataStatus.FAILED and trial.data.output:
+        data_note = f"verify output: {trial.data.output[-1]}"
+    elif trial.data.status in (DataStatus.NOT_CHECKED, DataStatus.STILL_FAILING):
+        data_note = "app data was not checked"
+    return "; ".join(filter(None, (f"{trial.verdict.label}: {trial.reason}", trial.control, data_note)))
+
+
 def _find_status(verdict: Survival) -> Status:
     if verdict.is_blame:
         return Status.REJECTED
@@ -167,4 +182,7 @@ def _build_lag_verdict(trial: FaultTrial, within_s: float) -> CriterionVerdict:
     if trial.verdict is Survival.NOT_JUDGED or trial.lag_s is None:
         return CriterionVerdict(criterion, "not measured", None, meaning)
     actual = f"{trial.lag_s:g}s{' or more' if trial.application_back_s is None else ''}"
-    return CriterionVerdict(criterion, actual, trial.verdict is Survival.SURVIVED, meaning)
+    is_in_time = trial.verdict is Survival.SURVIVED or (
+        trial.verdict is Survival.VERIFY_FAILED and trial.lag_s <= within_s
+    )
+    return CriterionVerdict(criterion, actual, is_in_time, meaning)

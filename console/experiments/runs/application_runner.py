@@ -1,4 +1,4 @@
-"""Plays the faults of `app test` in a session, one after the other, and watches the application under each."""
+"""Runs the faults of `app test` in a session, one after the other, and evaluates the app and its data after each."""
 
 from __future__ import annotations
 
@@ -9,43 +9,37 @@ from console.experiments.application_verdict import (
     ApplicationFault,
     FaultTrial,
     Survival,
+    add_verification,
     evaluate_trial,
+    withhold_untested_pass,
 )
 from console.faults.revert_procedure import find_worst_outcome
-from console.model.application import ApplicationState, Period
-from console.model.application_stats import find_cluster_return, is_serving, list_cluster_outages
-from console.model.component import SERVER_ROLES
+from console.model.application import DataStatus, Period
+from console.model.application_stats import is_serving
 from console.model.fault import Injection, InjectionRequest, Outcome, Refusal
-from console.model.health.cluster_level import list_open
-from console.model.health.component_health import evaluate_components
 from console.model.refusal_code import RefusalCode
 from console.model.run_values import RunEvent
+from console.model.vocabulary import FaultWord
 from console.observe.supervised_source import run_meanwhile
-from console.session.application_controller import NotReadyError
+from console.session.application_controller import UNREADY_LOGS_FOLDER, NotReadyError
 from console.util.correlation import use_correlation_id
-from console.util.formatting import format_duration
 from console.util.structs import replace
 
+from .application_progress import ProgressReporter
+from .application_regions import RegionCoverage, RegionSpreader
 from .application_run import TrialRecord, store_trial
+from .application_watch import STEADY_S, ApplicationWatch, UnsteadyError
 from .harness import RunHarness
 
-CALM_S = 10.0  # in which both serve before a fault, and at least after it; longer than a cut-off leader's lease
-PATIENCE_S = 20.0  # beyond `within`, after which a late application counts as stuck
-MAX_RECOVERY_S = 120.0  # for the cluster to serve again, or to become steady
-MAX_SETTLING_S = 20.0  # for the incident of the last fault to end, so that the next one has its own
 DOWN_S = 5.0  # for which the whole cluster stays stopped
 FAULT_DURATION_S = 600.0  # the test reverts each fault long before
 
 
-class _InconclusiveError(Exception):
-    """The application cannot be evaluated under this fault. The message says why."""
-
-
 class ApplicationTest:
-    """One test of the session's application.
+    """One test of the session's app. Call `prepare`, then iterate over `play_faults`.
 
     Args:
-        report: Is told each step, with its detail.
+        report: Called with each step and its detail.
     """
 
     def __init__(self, harness: RunHarness, report: Callable[[str, str], None]) -> None:
@@ -53,36 +47,40 @@ class ApplicationTest:
         assert session.application.settings is not None
         self._session = session
         self._harness = harness
-        self._report = report
-        self._within_s = session.application.settings.within
-        self._stop_reason = ""  # why no further fault is played
-
-    @property
-    def _application(self) -> ApplicationState:
-        assert self._session.cluster.application is not None, "it has been ready"
-        return self._session.cluster.application
+        self._progress = ProgressReporter(harness, report)
+        self._watch = ApplicationWatch(harness, session.application.settings.within)
+        self._spreader = RegionSpreader(harness)
+        self._stop_reason = ""  # why no further fault is run
+        self.coverage = RegionCoverage()
+        self.probe_uses_cluster: bool | None = None  # None until a fault shows it either way
 
     async def prepare(self) -> None:
-        """Wait until the application is ready, and has served steadily. Raises NotReadyError."""
-        session = self._session
-        session.reading.set_wanted(is_wanted=True)  # they alone tell when the cluster serves
-        await session.application.wait_until_ready()
-        ready_at = session.now()
-        await self._harness.wait_until(
-            lambda: self._is_calm(ready_at, CALM_S) or bool(self._application.end), MAX_RECOVERY_S
-        )
-        if not is_serving(self._application):
-            raise await session.application.explain_failure("its probes keep failing with no active fault")
+        """Wait for the app, split its data, and measure the baseline. Raises NotReadyError."""
+        application = self._session.application
+        self._session.reading.set_wanted(is_wanted=True)  # Only read probes tell when the cluster is available.
+        await application.wait_until_ready()
+        if await self._harness.find_scratch() is not None:
+            self._progress.report("warm-up", "app ready; sampling its keys")
+            await self._watch.warm_up()
+        self.coverage = await self._spreader.split_regions()
+        self._progress.report("regions", self.coverage.describe())
+        self._progress.report("baseline", f"measuring for {STEADY_S:g}s")
+        try:
+            await self._watch.measure_baseline()
+        except UnsteadyError as error:
+            raise await application.explain_failure(str(error)) from error
+        if self._spreader.has_split:  # Otherwise the first fault would be blamed for a bug that needs no fault.
+            await application.require_valid_data()
 
     async def play_faults(self, faults: Sequence[ApplicationFault], *, is_chosen: bool) -> AsyncIterator[FaultTrial]:
-        """Yield the row of each fault. Raises StorageError and OSError.
+        """Yield the result of each fault. Raises StorageError and OSError.
 
         Args:
-            is_chosen: The user has named the faults, so one that cannot work here is refused, and not left out.
+            is_chosen: The user named the faults, so an unavailable one is refused instead of skipped.
         """
         scratch = await self._harness.find_scratch()
         for number, fault in enumerate(faults, 1):
-            self._report(f"{number} of {len(faults)}", fault.name)
+            self._progress.report(f"{number} of {len(faults)}", fault.name)
             if self._stop_reason:
                 trial = FaultTrial(fault.name, Survival.NOT_PLAYED, self._stop_reason)
             elif fault.needs_scratch and scratch is None:
@@ -90,57 +88,48 @@ class ApplicationTest:
                     fault.name, Survival.NOT_PLAYED, "requires a scratch lab", refused=RefusalCode.UNAVAILABLE
                 )
             else:
-                trial = await self._play_fault(fault)
+                progress = self._progress.report_periodically(
+                    self._watch.describe_state, reports_restarts=fault.kind is FaultWord.ROLLING_RESTART
+                )
+                async with run_meanwhile("progress", progress), self._session.application.control_verification():
+                    trial = await self._play_fault(fault)
             yield replace(trial, refused="") if trial.refused == RefusalCode.UNAVAILABLE and not is_chosen else trial
 
     async def _play_fault(self, fault: ApplicationFault) -> FaultTrial:
+        if fault.selector == BUSIEST_STORE and (problem := await self._spreader.spread_leaders()):
+            self._progress.report("regions", f"leaders remain unbalanced: {problem}")
         try:
-            await self._wait_for_steady_state()
-        except _InconclusiveError as error:
+            await self._watch.wait_for_steady_state()
+        except UnsteadyError as error:
             self._stop_reason = str(error)
-            return FaultTrial(fault.name, Survival.NOT_JUDGED, self._stop_reason)
-        record = TrialRecord(self._harness, fault, self._report)
+            output = self._session.application.list_last_lines() if self._watch.application.end else ()
+            logs = await self._session.application.save_logs(self._harness.home / UNREADY_LOGS_FOLDER)
+            return FaultTrial(fault.name, Survival.NOT_JUDGED, str(error), output=output, logs=tuple(map(str, logs)))
+        record = TrialRecord(self._harness, fault, self._progress.report)
         with use_correlation_id(record.run_id):
             async with run_meanwhile("samples", record.keep_sampling()):
                 trial = await self._run_trial(fault, record)
             if trial.verdict is Survival.NOT_PLAYED:
                 return trial
-            return await store_trial(record, await self._run_control(trial))
-
-    async def _wait_for_steady_state(self) -> None:
-        """Wait until all servers are healthy and the application serves requests. Raises _InconclusiveError."""
-        session = self._session
-        await self._harness.wait_until(lambda: not list_open(session.view().incidents), MAX_SETTLING_S)
-        since = session.now() - CALM_S
-        await self._harness.wait_until(lambda: not self._find_unsteadiness(since), MAX_RECOVERY_S)
-        if reason := self._find_unsteadiness(since):
-            raise _InconclusiveError(f"nothing was injected because {reason}")
-
-    def _find_unsteadiness(self, since: float) -> str:
-        cluster = self._session.cluster
-        unwell = [health for role in SERVER_ROLES for health in evaluate_components(cluster, role) if not health.well]
-        if unwell:
-            return f"{unwell[0].name} is {unwell[0].condition.label}: {unwell[0].why}"
-        if cluster.reads.pause_reason:
-            return f"cluster availability is unknown: {cluster.reads.pause_reason}"
-        if self._measure_service(since) < CALM_S:
-            return "the cluster is unstable"
-        return "" if is_serving(self._application) else "the app is unstable"
+            trial = await self._run_control(self._check_probe(trial))
+            return await store_trial(record, await self._verify_data(trial, record))
 
     async def _run_trial(self, fault: ApplicationFault, record: TrialRecord) -> FaultTrial:
         session = self._session
         doubt = ""
-        injected = Period(session.now(), session.now())
+        injected = held = Period(session.now(), session.now())
 
         async def hold(injections: Sequence[Injection]) -> None:
-            nonlocal doubt, injected
-            began = min(session.now() if each.called is None else each.called for each in injections)
+            nonlocal doubt, injected, held
+            applied_at = session.now()
+            began = min(applied_at if each.called is None else each.called for each in injections)
             record.begin_fault(began, injections)
             try:
                 await self._hold_fault(fault, injections, record)
-            except _InconclusiveError as error:
+            except UnsteadyError as error:
                 doubt = str(error)
             injected = Period(began, session.now())
+            held = Period(applied_at, session.now())
             record.begin_revert()
 
         cycle = await self._harness.run_fault(self._build_request(fault), hold, "test finished")
@@ -151,14 +140,19 @@ class ApplicationTest:
         if rollback is not Outcome.COMPLETE:
             self._stop_reason = f"the revert of {fault.name} is {rollback.value}"
             doubt = doubt or self._stop_reason
-        elif not await self._watch_recovery(lambda: False):
+        elif not await self._watch.watch_recovery(lambda: False):
             doubt = doubt or "cluster recovery was not observed after the revert"
-        trial = evaluate_trial(fault, session.cluster, injected, doubt)
+        cluster_down = held if fault.needs_scratch else None
+        trial = evaluate_trial(
+            fault, session.cluster, injected, doubt, baseline=self._watch.baseline, cluster_down=cluster_down
+        )
+        is_down = trial.verdict in (Survival.NEVER, Survival.CRASHED) or trial.application_back_s is None
         return replace(
             trial,
             target=",".join(each.component for each in cycle.injections),
             began_wall=round(self._harness.clock.wall() - (session.now() - injected.began), 1),
-            output=session.application.list_last_lines() if self._application.end else (),
+            error=trial.error and session.application.last_probe_error,
+            output=session.application.list_last_lines() if is_down else (),
             rollback=rollback,
         )
 
@@ -178,14 +172,14 @@ class ApplicationTest:
         return max(sorted(rates), key=rates.__getitem__, default="store-with-most-leaders")
 
     async def _refuse(self, fault: ApplicationFault, refusal: Refusal) -> FaultTrial:
-        """Return the row of a fault that was not injected. One that has failed halfway is reverted."""
+        """Return the result of a fault that was not injected. A partly applied fault is reverted."""
         if refusal.code != RefusalCode.NOT_APPLIED:
             return FaultTrial(fault.name, Survival.NOT_PLAYED, refusal.reason, refused=refusal.code)
         reverts = await self._session.operations.revert_all("injection failed", disarm=False)
         return FaultTrial(fault.name, Survival.NOT_JUDGED, refusal.reason, rollback=find_worst_outcome(reverts))
 
     async def _hold_fault(self, fault: ApplicationFault, injections: Sequence[Injection], record: TrialRecord) -> None:
-        """Wait as long as the fault has to last. Raises _InconclusiveError."""
+        """Wait as long as the fault has to last. Raises UnsteadyError."""
         actor = self._harness.actor
 
         def has_ended() -> bool:
@@ -194,54 +188,52 @@ class ApplicationTest:
         if not fault.fails_over:
             await self._harness.wait_until(has_ended, DOWN_S)
             return
-        has_failed_over = await self._watch_recovery(has_ended)
+        has_failed_over = await self._watch.watch_recovery(has_ended)
         if has_ended():
-            raise _InconclusiveError("the fault was reverted before the test finished")
+            raise UnsteadyError("the fault was reverted before the test finished")
         if not has_failed_over:
-            raise _InconclusiveError("cluster recovery was not observed during the fault")
-        record.add_mark(RunEvent.FAILED_OVER, self._describe_application())
+            raise UnsteadyError("cluster recovery was not observed during the fault")
+        record.add_mark(RunEvent.FAILED_OVER, self._watch.describe_state())
 
-    def _describe_application(self) -> str:
-        if self._application.end:
-            return f"cluster available; app exited with {self._application.end}"
-        return f"cluster available; app {'available' if is_serving(self._application) else 'still down'}"
-
-    async def _watch_recovery(self, is_stopped: Callable[[], bool]) -> bool:
-        """Wait until the cluster has served for long enough to judge the application. Returns whether it has."""
-        since = self._session.now()
-        patience_s = self._within_s + PATIENCE_S
-
-        def can_judge() -> bool:
-            needed_s = CALM_S if self._application.end else patience_s
-            return self._is_calm(since, CALM_S) or self._measure_service(since) >= needed_s
-
-        await self._harness.wait_until(lambda: can_judge() or is_stopped(), MAX_RECOVERY_S + patience_s)
-        return can_judge()
-
-    def _measure_service(self, since: float) -> float:
-        """Return for how long the cluster has served without a break, counted from `since` at most."""
-        cluster = self._session.cluster
-        return cluster.t - find_cluster_return(list_cluster_outages(cluster), Period(since, cluster.t))
-
-    def _is_calm(self, since: float, seconds: float) -> bool:
-        """Return whether the application serves, and its probes have met a cluster that served for so long."""
-        undecided_s = self._session.cluster.t - self._application.decided_until
-        return is_serving(self._application) and self._measure_service(since) - undecided_s >= seconds
+    def _check_probe(self, trial: FaultTrial) -> FaultTrial:
+        """Track whether the probe depends on the cluster, and withhold a pass if the evidence says otherwise."""
+        if self.probe_uses_cluster is not False and trial.probe_uses_cluster is not None:
+            self.probe_uses_cluster = trial.probe_uses_cluster
+        if self.probe_uses_cluster is False and self._session.application.verifier is None:
+            self._stop_reason = self._stop_reason or "the probe does not depend on the cluster"
+        # A real app cannot reach the stores of the simulator.
+        are_stores_idle = self._watch.baseline.are_stores_idle and not self._harness.is_embedded
+        return withhold_untested_pass(trial, uses_cluster=self.probe_uses_cluster, are_stores_idle=are_stores_idle)
 
     async def _run_control(self, trial: FaultTrial) -> FaultTrial:
-        """Start a new process in place of one that is stuck or dead. If that fails too, the old one is not to blame."""
-        session = self._session
-        if is_serving(self._application) or self._stop_reason:
+        """Replace a stuck or dead process. If the new one also fails, the test cannot attribute the outage."""
+        application = self._session.application
+        if self._stop_reason or (is_serving(self._watch.application) and trial.verdict is not Survival.NEVER):
             return trial
-        if not session.application.can_restart:
+        if not application.can_restart:
             self._stop_reason = "the app is stuck, and the console can only restart a command given after `--`"
             return trial
-        self._report("control", "restarting the app")
-        began = session.now()
+        self._progress.report("control", "restarting the app")
         try:
-            await session.application.start_anew()
+            await application.start_anew()
+            if not await self._watch.wait_for_steady_process():
+                raise await application.explain_failure("its probes keep failing")
         except NotReadyError as error:
-            self._stop_reason = f"after {trial.fault}, {error}"
-            verdict = Survival.NOT_JUDGED if trial.verdict is Survival.NEVER else trial.verdict
-            return replace(trial, verdict=verdict, control="a restarted process also fails")
-        return replace(trial, control=f"a restarted process works within {format_duration(session.now() - began)}")
+            self._stop_reason = f"after {trial.fault}, a restarted process also fails"
+            return replace(
+                trial,
+                verdict=Survival.NOT_JUDGED if trial.verdict is Survival.NEVER else trial.verdict,
+                control=f"a restarted process also fails: {error.reason}",
+                control_output=error.output,
+            )
+        return replace(trial, control=f"a restarted process served steadily for {STEADY_S:g}s")
+
+    async def _verify_data(self, trial: FaultTrial, record: TrialRecord) -> FaultTrial:
+        verifier = self._session.application.verifier
+        if verifier is None or trial.rollback is not Outcome.COMPLETE:
+            return trial
+        verification = await verifier.verify()
+        if verification.status is DataStatus.INCONCLUSIVE:  # Later damage could not be attributed to one fault.
+            self._stop_reason = self._stop_reason or f"the data could not be verified after {trial.fault}"
+        record.add_mark(RunEvent.CHECKED, verification.summarize())
+        return add_verification(trial, verification)

@@ -19,7 +19,7 @@ from console.experiments import chaoslib_runner, library
 from console.experiments.analysis import RunSetting, evaluate_run
 from console.experiments.chaoslib_journal import build_journal
 from console.experiments.chaoslib_secrets import remove_inline_secrets
-from console.experiments.criteria import add_lag_criterion, list_oracles
+from console.experiments.criteria import add_application_criteria, list_oracles
 from console.experiments.file_format import add_lab
 from console.experiments.protocol import Execution, SampleListener
 from console.experiments.runtime_block import is_dry, read_runtime
@@ -47,15 +47,12 @@ from console.observe.record import RecordError, list_parts, read_lines
 from console.reports.finding_archive import EXPERIMENT_FILE, write_archive
 from console.reports.run_plot import draw_plot
 from console.reports.run_report import build_report
-from console.session.application_controller import NotReadyError
-from console.session.live import Session
-from console.settings import ApplicationSettings
 from console.storage import Database, audit, runs, started_runs
 from console.tikv.canary import NOT_WRITTEN, Canary, CanaryError
 from console.tikv.cluster_identity import request_cluster_id
 from console.util.correlation import use_correlation_id
 from console.util.data_folder import make_private_folder
-from console.util.safe_output import clean_line, clean_structure
+from console.util.safe_output import clean_line
 from console.util.secrets import redact_known_secrets, redact_known_secrets_in
 from console.util.structs import replace
 
@@ -63,6 +60,7 @@ from .evidence import collect_evidence, read_versions
 from .follow_up import CI_SCRIPT, REPORTS_OUTBOX, build_ci_script, copy_to_outbox, escalate_run
 from .harness import RunHarness
 from .run_load import needs_own_load, start_own_load
+from .session_application import list_application_options, prepare_application, verify_application
 
 StepListener = Callable[[str, str], None]
 
@@ -240,7 +238,8 @@ async def run_experiment(
     run_id = run_id or create_run_id(began)
     folder = harness.home / "experiments" / run_id
     if (application := harness.session.application.settings) is not None and experiment.breaks:
-        experiment = replace(experiment, criteria=add_lag_criterion(experiment.criteria, application.within))
+        criteria = add_application_criteria(experiment.criteria, application.within, verifies=bool(application.verify))
+        experiment = replace(experiment, criteria=criteria)
     await started_runs.add_begun_run(
         harness.db, run_id, e=experiment, place=_build_location(harness), began_wall=began, folder=str(folder)
     )
@@ -252,9 +251,10 @@ async def run_experiment(
                 if experiment.approved_by:
                     approval = {"id": run_id, "title": experiment.title, "approved_by": experiment.approved_by}
                     await audit.append(harness.db, "experiment", "approval", approval)
-                return await _run_and_store(
-                    context, harness, experiment, folder, emit=emit, began=began, on_sample=seen, repeats=repeats
-                )
+                async with harness.session.application.control_verification():
+                    return await _run_and_store(
+                        context, harness, experiment, folder, emit=emit, began=began, on_sample=seen, repeats=repeats
+                    )
         finally:
             await context.close_toolkit()
     except BaseException as error:
@@ -307,7 +307,7 @@ async def _run_and_store(
     elif (refusal := find_disarmed_refusal(harness.actor, experiment)) is not None:
         state.refusal = refusal  # a campaign needs a run, by which it is interrupted and later resumed
         await audit_refusal(harness.actor, experiment, refusal)
-    elif (refusal := await _wait_for_application(session)) is not None or (
+    elif (refusal := await prepare_application(session)) is not None or (
         not has_own_lab and (refusal := await harness.check_blast_radius(experiment)) is not None
     ):
         state.refusal = refusal
@@ -320,6 +320,7 @@ async def _run_and_store(
                 await session.own_load.stop()
     else:
         await execution.run()
+    await verify_application(session, state, report_step)
     setting = RunSetting(
         id=folder.name,
         project=harness.project,
@@ -334,6 +335,7 @@ async def _run_and_store(
     run = replace(evaluate_run(state, setting), versions=versions, repeats=repeats)
     journal = build_journal(run)
     await asyncio.to_thread(write_run_files, folder, run, journal, harness.record_path, (first, context.now()))
+    await session.application.save_logs(folder)
     if run.status is Status.REJECTED:
         await _archive_finding(harness, context.lab, run, folder)
     await store_run(harness.db, run, folder, journal)
@@ -348,14 +350,6 @@ async def store_run(db: Database, run: Run, folder: Path, journal: dict[str, Any
     await runs.add_run(db, run, str(folder), journal, build_report(run))
     row = {"id": run.id, "title": run.experiment.title, "status": run.status, "rollback": run.rollback}
     await audit.append(db, "experiment", "run", row)
-
-
-async def _wait_for_application(session: Session) -> Refusal | None:
-    try:
-        await session.application.wait_until_ready()
-    except NotReadyError as error:
-        return Refusal(RefusalCode.APP_NOT_READY, "; last output: ".join((str(error), *error.output[-1:])))
-    return None
 
 
 async def _archive_finding(harness: RunHarness, lab: Lab, run: Run, folder: Path) -> None:
@@ -404,17 +398,6 @@ def list_cluster_options(harness: RunHarness, scratch: ScratchRecord | None) -> 
     if scratch is not None:
         return [format_place(scratch) if scratch.is_temporary else "--live"]
     return ["--live", f"--project {shlex.quote(harness.project)}"]
-
-
-def list_application_options(application: ApplicationSettings | None) -> list[str]:
-    """Return the options that name this application, without secrets. They end a command line."""
-    if application is None:
-        return []
-    words = ["--url", application.url] if application.url else ["--check", application.check]
-    words += ["--within", f"{application.within:g}s"]
-    if application.command:
-        words += ["--", *application.command]
-    return [shlex.quote(word) for word in clean_structure(words)]
 
 
 def list_runtime_options(experiment: Experiment) -> list[str]:

@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from console.boundary.shapes import read_list, read_mapping
 from console.model.scratch import ScratchSpec
 from console.model.ycsb_keys import find_split_keys
+from console.tikv.key_encoding import encode_key
 from console.tikv.pd_client import PdClient
 from console.tikv.region_responses import is_learner
 from console.tikv.region_route import RegionRoute, parse_region
@@ -17,7 +18,6 @@ from console.util.safe_output import clean_line
 REGIONS_PER_STORE = 2
 TYPICAL_RECORDS = 10_000  # a scratch lab has no workload yet when it is split
 SPLIT_DEADLINE_S = 10.0
-_KEY_GROUP_BYTES = 8
 
 
 async def advance_lab(pd: PdClient, spec: ScratchSpec) -> str | None:
@@ -32,13 +32,13 @@ async def advance_lab(pd: PdClient, spec: ScratchSpec) -> str | None:
     if not rows or not all(_is_whole(row, replicas) for row in rows):
         return "Waiting for regions to replicate"
     keys = find_split_keys(TYPICAL_RECORDS, REGIONS_PER_STORE * spec.stores)
-    return await advance_layout(pd, [_encode_key(key) for key in keys])
+    return await advance_layout(pd, [encode_key(key) for key in keys])
 
 
 async def advance_layout(pd: PdClient, split_keys: Sequence[bytes]) -> str | None:
     """Request the next split or leader transfer. Returns a progress line, or None once the leaders are spread."""
     stores = await _list_stores(pd)
-    regions = [region for row in await _list_region_rows(pd) if (region := parse_region(row)) is not None]
+    regions = await list_regions(pd)
     if not stores or not regions:
         return "Waiting for region heartbeats"
     starts = {region.start for region in regions}
@@ -58,18 +58,13 @@ async def advance_layout(pd: PdClient, split_keys: Sequence[bytes]) -> str | Non
     return None
 
 
+async def list_regions(pd: PdClient) -> list[RegionRoute]:
+    """Return all regions of a small cluster. Raises PlatformError."""
+    return [region for row in await _list_region_rows(pd) if (region := parse_region(row)) is not None]
+
+
 async def _list_region_rows(pd: PdClient) -> Sequence[object]:
     return read_list(read_mapping((await pd.request_any("GET", "/regions")).body).get("regions"))
-
-
-def _encode_key(key: bytes) -> bytes:
-    """Return a key in the form of transactions, whose clients cannot read any other border. Raw clients take any."""
-    encoded_key = b""
-    for start in range(0, len(key) + 1, _KEY_GROUP_BYTES):
-        group = key[start : start + _KEY_GROUP_BYTES]
-        padding = _KEY_GROUP_BYTES - len(group)
-        encoded_key += group + bytes(padding) + bytes([0xFF - padding])
-    return encoded_key
 
 
 async def _list_stores(pd: PdClient) -> list[int] | None:

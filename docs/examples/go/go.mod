@@ -1,4 +1,4 @@
-module shop
+module bank
 
 go 1.25.12
 

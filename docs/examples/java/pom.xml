@@ -1,7 +1,7 @@
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>example</groupId>
-  <artifactId>shop</artifactId>
+  <artifactId>bank</artifactId>
   <version>0.1.0</version>
   <properties>
     <maven.compiler.source>11</maven.compiler.source>

@@ -1,0 +1,70 @@
+"""Placeholders in the user's commands, and detection of syntax that only a shell would understand."""
+
+from __future__ import annotations
+
+import re
+import shlex
+from collections.abc import Mapping, Sequence
+from pathlib import PurePath
+
+PD_VARIABLE = "PD_ENDPOINTS"
+ID_VARIABLE = "PROBE_ID"
+PROBES_VARIABLE = "PROBE_LOG"
+_VARIABLE_BY_PLACEHOLDER = {"pd": PD_VARIABLE, "id": ID_VARIABLE, "probes": PROBES_VARIABLE}
+_VARIABLES = "|".join(_VARIABLE_BY_PLACEHOLDER.values())
+_PLACEHOLDER = re.compile(
+    rf"\$\{{({_VARIABLES})\}}|\$({_VARIABLES})\b|(?<![${{])\{{({'|'.join(_VARIABLE_BY_PLACEHOLDER)})\}}"
+)
+_QUOTED = re.compile(r"""'[^']*'|"(?:\\.|[^"\\])*"|\\.""", re.DOTALL)
+# An operator inside a word is left alone where it is ordinary text, such as `&` and `;` in a URL.
+_SHELL_SYNTAX = re.compile(
+    r"\n|\|+|&&|[<>]+|`|[;&](?=\s|$)|\$[\w{(]+\}?|^\s*\w+=|(?<!\S)~(?=/)|^\s*(?:cd|source)(?=\s)"
+)
+_SHELLS = frozenset({"sh", "bash", "dash", "zsh", "ksh", "fish"})
+
+
+def fill_placeholders(text: str, variables: Mapping[str, str]) -> str:
+    """Replace `{pd}`, `{id}` and `{probes}`, or the equivalent `$PD_ENDPOINTS`, `$PROBE_ID` and `$PROBE_LOG`.
+
+    A placeholder whose variable is not given remains unchanged.
+    """
+
+    def find_value(match: re.Match[str]) -> str:
+        return variables.get(match[1] or match[2] or _VARIABLE_BY_PLACEHOLDER[match[3]], match[0])
+
+    return _PLACEHOLDER.sub(find_value, text)
+
+
+def build_command(words: Sequence[str], variables: Mapping[str, str]) -> list[str]:
+    """Return the arguments with their placeholders filled in."""
+    return [fill_placeholders(word, variables) for word in words]
+
+
+def find_shell_mistake(command: str) -> str:
+    """Return why a command line needs a shell, with the fix, or an empty string.
+
+    Without a shell, `order | grep saved` would pass its pipe to `order` as an argument, and could succeed by accident.
+    """
+    match = _SHELL_SYNTAX.search(_QUOTED.sub("_", _PLACEHOLDER.sub("_", command.strip())))
+    if match is None:
+        return ""
+    if match[0] == "\n":
+        return "multiple lines require a shell; use sh -ec '...' or a script"
+    return f"`{match[0].strip()}` is shell syntax, but commands run without a shell; use sh -c {shlex.quote(command)}"
+
+
+def find_command_mistake(*, check: str, verify: str) -> str:
+    """Return the first shell mistake in these settings, after the name of the setting, or an empty string."""
+    mistakes = {"check": find_shell_mistake(check), "verify": find_shell_mistake(verify)}
+    return next((f"{name}: {mistake}" for name, mistake in mistakes.items() if mistake), "")
+
+
+def find_program_mistake(words: Sequence[str]) -> str:
+    """Return a hint if a program that failed to start looks like a shell command line, or an empty string."""
+    if not words or PurePath(words[0]).name in _SHELLS:
+        return ""
+    if mistake := find_shell_mistake(
+        " ".join([words[0], *(shlex.quote(w) if len(w.split()) > 1 else w for w in words[1:])])
+    ):
+        return mistake
+    return "pass the program and its arguments as separate words, without quotes" if " " in words[0] else ""

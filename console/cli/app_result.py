@@ -1,0 +1,189 @@
+"""The result of `app test`, as text and as JSON."""
+
+from __future__ import annotations
+
+import shutil
+import textwrap
+from collections.abc import Sequence
+from typing import Any
+
+import click
+from msgspec import Struct, to_builtins
+
+from console.experiments.application_advice import list_advice
+from console.experiments.application_verdict import FaultTrial, Survival, choose_exit_code
+from console.model.application import DataStatus
+from console.model.exit_codes import ExitCode
+from console.model.view import Mode, View
+from console.settings import ApplicationSettings
+from console.tikv.server_ends import list_seen_crashes
+from console.util.formatting import elide_middle, join_words, pluralize
+
+from .common import print_table
+
+MAX_TEXT_COLUMNS = 100
+MAX_ERROR_LENGTH = 700  # the probe error log has the full text
+LABEL_WIDTH = 9
+_RESULT_BY_CODE = {ExitCode.OK: "PASS", ExitCode.CHECK_FAILED: "FAIL"}
+_DATA_CELLS = {DataStatus.PASSED: "ok", DataStatus.FAILED: "FAIL"}
+
+
+class ApplicationResult(Struct, frozen=True, kw_only=True):
+    """Everything that one test found."""
+
+    application: ApplicationSettings
+    trials: Sequence[FaultTrial]
+    regions: int | None
+    regions_text: str
+    probe_uses_cluster: bool | None
+    view: View  # the last one
+
+    @property
+    def exit_code(self) -> ExitCode:
+        """The exit code of the command."""
+        return choose_exit_code(self.trials)
+
+    @property
+    def overall(self) -> str:
+        """PASS, FAIL or INCONCLUSIVE."""
+        has_failed = any(trial.verdict.is_blame for trial in self.trials)
+        return "FAIL" if has_failed else _RESULT_BY_CODE.get(self.exit_code, "INCONCLUSIVE")
+
+    @property
+    def decisive_trial(self) -> FaultTrial | None:
+        """The trial whose verification stands for the test: the first failure, or else the last one that ran."""
+        verified = [trial for trial in self.trials if trial.data.status is not DataStatus.NOT_CHECKED]
+        failed = (trial for trial in verified if trial.data.status is DataStatus.FAILED)
+        return next(failed, verified[-1] if verified else None)
+
+
+def to_data(result: ApplicationResult) -> dict[str, Any]:
+    """Return the object that `--json` prints."""
+    decisive = result.decisive_trial
+    status = DataStatus.NOT_CHECKED if decisive is None else decisive.data.status
+    failed = decisive if status is DataStatus.FAILED else None
+    return {
+        "project": result.view.project,
+        "mode": result.view.mode.value,
+        "application": to_builtins(result.application),
+        "result": result.overall,
+        "data": {
+            "status": status.value,
+            "first_failed_after": failed and failed.fault,
+            "output": [] if failed is None else list(failed.data.output),
+        },
+        "regions": result.regions,
+        "probe_uses_cluster": result.probe_uses_cluster,
+        "faults": [
+            {**to_builtins(trial), "longest_stall_s": round(trial.longest_stall_s, 1), "result": _name_result(trial)}
+            for trial in result.trials
+        ],
+        "advice": list_advice(result.trials),
+        "record": result.view.record_path or None,
+        "exit_code": result.exit_code,
+    }
+
+
+def print_result(result: ApplicationResult) -> None:
+    """Print the details of each problem, then the table and the summary, which stay visible on a short terminal."""
+    stop_reasons = set[str]()
+    for trial in result.trials:
+        if trial.verdict is not Survival.NOT_PLAYED or trial.reason not in stop_reasons:
+            _print_details(trial)
+        stop_reasons.add(trial.reason)
+    if advice := list_advice(result.trials):
+        click.echo("\nSuggestions")
+        for sentence in advice:
+            _print_wrapped(sentence, "- ")
+    click.echo()
+    print_table(map(_build_row, result.trials), ("fault", "cluster up", "app up", "stall", "verdict", "data", "result"))
+    click.echo()
+    for label, text in _list_facts(result):
+        _print_wrapped(text, label.ljust(LABEL_WIDTH))
+
+
+def _name_result(trial: FaultTrial) -> str:
+    if trial.verdict.is_blame:
+        return "FAIL"
+    if trial.verdict is Survival.NOT_PLAYED:
+        return "SKIP"
+    return _RESULT_BY_CODE.get(trial.exit_code, "ERROR")
+
+
+def _build_row(trial: FaultTrial) -> tuple[str, ...]:
+    times = ("-", "-", "-")
+    if trial.reverted_s is not None:
+        stall = f"{trial.longest_stall_s:.0f}s" if trial.stalls else "none"
+        times = (_format_return(trial.cluster_back_s), _format_return(trial.application_back_s), stall)
+    return trial.fault, *times, trial.verdict.label, _DATA_CELLS.get(trial.data.status, "-"), _name_result(trial)
+
+
+def _format_return(seconds: float | None) -> str:
+    if seconds is None:
+        return "never"
+    return f"{max(1, round(seconds))}s" if seconds else "always"
+
+
+def _list_facts(result: ApplicationResult) -> list[tuple[str, str]]:
+    facts = [("Data", _describe_data(result)), ("Regions", result.regions_text)]
+    if result.probe_uses_cluster is None:
+        facts.append(("Probe", "no fault interrupted it, so check that it really uses the cluster"))
+    facts += [("Crash", crash.summary) for crash in list_seen_crashes(result.view.cluster, result.view.incidents)]
+    passed = sum(_name_result(trial) == "PASS" for trial in result.trials)
+    cluster = "the simulator" if result.view.mode is Mode.SIMULATED else "a live cluster"
+    return [
+        *facts,
+        ("Result", f"{result.overall}: {passed} of {pluralize(len(result.trials), 'fault')} passed on {cluster}"),
+    ]
+
+
+def _describe_data(result: ApplicationResult) -> str:
+    trial = result.decisive_trial
+    if not result.application.verify:
+        return "not checked; pass --verify COMMAND to check the app's invariants"
+    if trial is None:
+        return "not checked after any fault"
+    if trial.data.status is DataStatus.PASSED:
+        retried = [each.fault for each in result.trials if each.data.attempts > 1]
+        caveat = f", but only on a retry after {join_words(retried)}" if retried else ""
+        return f"verify passed before the first fault and after each recovery{caveat}"
+    outcome = "first failed" if trial.data.status is DataStatus.FAILED else "was inconclusive"
+    return f"verify {outcome} after {trial.fault}: {trial.data.describe()}"
+
+
+def _print_details(trial: FaultTrial) -> None:
+    """Print what the table row cannot show."""
+    if trial.verdict is Survival.SURVIVED and not trial.panics:
+        return
+    click.echo()
+    reason = "the app kept running after a panic" if trial.verdict is Survival.SURVIVED else trial.reason
+    _print_wrapped(f"{trial.fault}: {'; '.join(filter(None, (reason, trial.control)))}")
+    if trial.error and trial.verdict not in (Survival.SURVIVED, Survival.VERIFY_FAILED):
+        _print_wrapped(f"last failed probe: {elide_middle(trial.error, MAX_ERROR_LENGTH)}", "  ")
+    for panic in trial.panics:
+        _print_wrapped(f"output: {panic}", "  ")
+    is_verify_relevant = trial.data.status in (DataStatus.FAILED, DataStatus.INCONCLUSIVE)
+    for title, lines in (
+        ("last app output", trial.output),
+        ("output of the restarted process", trial.control_output),
+        ("verify output", trial.data.output if is_verify_relevant else ()),
+    ):
+        if lines:
+            click.echo("\n  | ".join((f"  {title}:", *lines)))
+    for path in trial.logs:
+        click.echo(f"  log: {path}")
+    if trial.run:
+        click.echo(f"  report: chaos-console experiment report {trial.run}")
+
+
+def _print_wrapped(text: str, indent: str = "") -> None:
+    later_indent = " " * len(indent) + ("" if indent.strip() else "  ")
+    lines = textwrap.wrap(
+        text,
+        min(shutil.get_terminal_size().columns, MAX_TEXT_COLUMNS),
+        initial_indent=indent,
+        subsequent_indent=later_indent,
+        break_long_words=False,
+        break_on_hyphens=False,
+    )
+    click.echo("\n".join(lines))

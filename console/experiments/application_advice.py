@@ -1,0 +1,75 @@
+"""Advice after `app test`. It names a cause only where the probe errors or the control support one."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+
+from console.model.application import DataStatus, ProbeErrorKind, Verification
+from console.util.formatting import join_words
+
+from .application_verdict import FaultTrial, Survival
+
+_DATA_ADVICE = (
+    "start with the verify output. If writes are duplicated, make retries idempotent; if they are lost, acknowledge "
+    "only after the commit; if reads fail, look for an unresolved lock or a client library bug."
+)
+_IDEMPOTENCY_WARNING = (
+    "A commit that failed or timed out may have been applied. Retry only idempotent transactions, for example by "
+    "storing a request ID in the same transaction."
+)
+_TIMEOUT_ADVICE = (
+    "requests hung while the server was unresponsive. Set a timeout on every call, including transaction begin, and "
+    "retry with a new client."
+)
+_CRASH_ADVICE = "see the app output. If a client error caused the exit, catch it and retry with backoff."
+_FAILOVER_ADVICE = "requests failed until the server returned. Check that the app retries against the other servers."
+_RETRY_ADVICE = (_TIMEOUT_ADVICE, _CRASH_ADVICE, _FAILOVER_ADVICE)
+_PANIC_ADVICE = "the app panicked. If the panic is in the client library, upgrade it or report the bug."
+
+
+def list_advice(trials: Sequence[FaultTrial]) -> list[str]:
+    """Return what to try, with the faults that each suggestion applies to."""
+    faults_by_advice = defaultdict[str, list[str]](list)
+    for trial in trials:
+        for sentence in _advise(trial):
+            faults_by_advice[sentence].append(trial.fault)
+    advice = [f"{join_words(faults)}: {sentence}" for sentence, faults in faults_by_advice.items()]
+    return [*advice, _IDEMPOTENCY_WARNING] if faults_by_advice.keys() & _RETRY_ADVICE else advice
+
+
+def advise_on_data(failure: Verification) -> str:
+    """Return the next step after a failed verification."""
+    if failure.was_app_down:
+        return "the app was down during verification. Check the data directly, to tell damage from the outage."
+    if failure.has_timed_out:
+        return "the verify command timed out. Find out whether it is blocked or slow; if slow, raise --verify-timeout."
+    return _DATA_ADVICE
+
+
+def _advise(trial: FaultTrial) -> Iterator[str]:
+    if trial.data.status is DataStatus.FAILED:
+        yield advise_on_data(trial.data)
+    if trial.panics:
+        yield _PANIC_ADVICE
+    if trial.data.shows_damage:
+        return  # Damaged data can explain any outage, so advice on timeouts would be a guess.
+    if trial.verdict is Survival.AFTER_REVERT:
+        yield _TIMEOUT_ADVICE if trial.error_kind is ProbeErrorKind.TIMEOUT else _FAILOVER_ADVICE
+    elif trial.verdict is Survival.NEVER:
+        yield _advise_on_stuck_app(trial)
+    elif trial.verdict is Survival.CRASHED:
+        yield _CRASH_ADVICE
+    elif trial.verdict is Survival.LATE:
+        yield "compare the delay with the app's timeouts and maximum backoff, or raise --within if it is acceptable."
+
+
+def _advise_on_stuck_app(trial: FaultTrial) -> str:
+    if trial.error_kind is ProbeErrorKind.UNREACHABLE:
+        return "the app stopped accepting connections. Check its output for a crashed server process."
+    if not trial.control:
+        return "restart the app. If that fixes it, the cause is state in the process, such as a stale client."
+    return (
+        "a restart fixed it, so the cause is state in the process. If the errors come from the client library, "
+        "recreate the client after repeated failures."
+    )

@@ -1,0 +1,92 @@
+"""Spreads the app's data across regions and stores for `app test`. It changes nothing outside a scratch lab."""
+
+from __future__ import annotations
+
+import asyncio
+
+from msgspec import Struct
+
+from console.faults.scratch.data_split import KeySample, choose_split_keys, list_covered_regions, sample_keys
+from console.faults.scratch.readiness import advance_layout, list_regions
+from console.model.platform import PlatformError
+from console.util.formatting import pluralize
+
+from .harness import POLL_S, RunHarness
+
+SAMPLE_TIMEOUT_S = 30.0
+SPREAD_TIMEOUT_S = 20.0  # PD may refuse to move leaders, for example to a store that it considers slow
+
+
+class RegionCoverage(Struct, frozen=True):
+    """Where the app's data was before the first fault. The counts are None if they were not measured."""
+
+    regions: int | None = None
+    leader_stores: int | None = None
+    note: str = ""  # why the data was not split, or a caveat on the counts
+
+    def describe(self) -> str:
+        """Return one line for the progress log and the summary."""
+        if not self.regions:
+            return self.note
+        counts = f"{pluralize(self.regions, 'region')}, with leaders on {pluralize(self.leader_stores or 0, 'store')}"
+        caveat = "; cross-region transactions were not tested" if self.regions == 1 else ""
+        return f"app data covers {counts}{caveat}{f' ({self.note})' if self.note else ''}"
+
+
+class RegionSpreader:
+    """Splits the regions once, and restores the leader distribution on request."""
+
+    def __init__(self, harness: RunHarness) -> None:
+        self._harness = harness
+        self._split_keys: list[bytes] = []
+
+    @property
+    def has_split(self) -> bool:
+        """Whether it has requested any split."""
+        return bool(self._split_keys)
+
+    async def split_regions(self) -> RegionCoverage:
+        """Sample the app's keys, split at their quantiles, and spread the leaders."""
+        scratch = await self._harness.find_scratch()
+        if scratch is None:
+            return RegionCoverage(note="not measured; regions are split only in a scratch lab")
+        try:
+            sample = await self._sample_keys()
+            if not sample.keys:
+                return RegionCoverage(regions=0, leader_stores=0, note="the app wrote no data during warm-up")
+            self._split_keys = choose_split_keys(sample, is_exclusive=scratch.is_temporary)
+            await self._harness.actor.record_action("split regions", boundaries=len(self._split_keys))
+            problem = await self.spread_leaders()
+            covered = list_covered_regions(sample, await list_regions(self._harness.actor.lab.pd))
+        except (PlatformError, TimeoutError) as error:
+            return RegionCoverage(note=f"not split: {str(error) or 'the key scan timed out'}")
+        notes = (
+            problem,
+            "" if scratch.is_temporary else "may include data of other clients of this lab",
+            "only the first keys were sampled" if sample.is_truncated else "",
+        )
+        return RegionCoverage(len(covered), len({region.leader for region in covered}), "; ".join(filter(None, notes)))
+
+    async def _sample_keys(self) -> KeySample:
+        client = self._harness.session.reading.create_client()
+        try:
+            async with asyncio.timeout(SAMPLE_TIMEOUT_S):
+                return await sample_keys(client)
+        finally:
+            await client.close()
+
+    async def spread_leaders(self) -> str:
+        """Complete any pending split, and give each store its share of leaders. Returns what is left undone."""
+        if not self._split_keys:
+            return ""
+        pd = self._harness.actor.lab.pd
+        clock = self._harness.clock
+        deadline = clock.now() + SPREAD_TIMEOUT_S
+        try:
+            while (step := await advance_layout(pd, self._split_keys)) is not None:
+                if clock.now() > deadline:
+                    return f"timed out {step[0].lower()}{step[1:]}"
+                await clock.sleep(POLL_S)
+        except PlatformError as error:
+            return str(error)
+        return ""

@@ -1,0 +1,191 @@
+"""Watches the cluster and the app during `app test`, and waits until there is enough evidence for the next step."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable
+
+from console.experiments.application_verdict import ProbeBaseline
+from console.model.application import ApplicationState, Period, ProbeErrorKind
+from console.model.application_stats import (
+    MIN_STALL_S,
+    clip_periods,
+    find_cluster_return,
+    is_serving,
+    list_cluster_outages,
+    list_outages,
+    list_stalls,
+)
+from console.model.component import SERVER_ROLES
+from console.model.health.cluster_level import list_open
+from console.model.health.component_health import evaluate_components
+from console.model.probe_errors import count_probes, discount_baseline_errors
+
+from .harness import POLL_S, RunHarness
+
+CALM_S = 10.0  # in which both are available before and after a fault; longer than a partitioned leader's lease
+STEADY_S = 20.0  # for the baseline and for a restarted app; 80 probes can tell a 5% error rate from none
+PATIENCE_S = 20.0  # beyond `within`, after which a late app counts as stuck
+ERROR_WATCH_S = 50.0  # beyond `within`, for an app that fails only some probes
+MAX_STEADYING_S = 50.0  # for a new process to complete `STEADY_S` of steady service
+MAX_RECOVERY_S = 120.0  # for the cluster to become available or steady
+MAX_SETTLING_S = 20.0  # for the incident of the last fault to end, so that the next one has its own
+MAX_BASELINE_ERROR_RATE = 0.2
+MAX_LATENCY_GROWTH_S = 1.0  # from the first half of the baseline to the second; more means that probes queue up
+
+
+class UnsteadyError(Exception):
+    """The app or the cluster is not steady enough to evaluate a fault. The message says why."""
+
+
+class ApplicationWatch:
+    """The waits of one test. `measure_baseline` comes first."""
+
+    def __init__(self, harness: RunHarness, within_s: float) -> None:
+        self._harness = harness
+        self._session = harness.session
+        self._within_s = within_s
+        self.baseline = ProbeBaseline()
+
+    @property
+    def _measured(self) -> ApplicationState:
+        assert self._session.cluster.application is not None, "it has been ready"
+        return self._session.cluster.application
+
+    @property
+    def application(self) -> ApplicationState:
+        """The app's state, without the errors that it also has when no fault is active."""
+        return discount_baseline_errors(self._measured, self.baseline.counts)
+
+    async def warm_up(self) -> None:
+        """Let the probes write some data."""
+        await self._harness.wait_until(lambda: bool(self._measured.end), CALM_S)
+
+    async def measure_baseline(self) -> None:
+        """Measure the probes with no active fault. Raises UnsteadyError if they are too slow or too unreliable."""
+        began = self._session.now()
+        store_rates = deque[float](maxlen=int(CALM_S / POLL_S))  # earlier ones include the key scan
+
+        def is_steady() -> bool:
+            if rates := self._list_store_request_rates():
+                store_rates.append(sum(rates))
+            window = self._find_last_window(began)
+            return bool(self._measured.end) or (window is not None and not self._find_baseline_problem(window))
+
+        await self._harness.wait_until(is_steady, MAX_STEADYING_S)
+        window = self._find_last_window(began) or Period(began, self._measured.t)
+        if problem := self._find_baseline_problem(window):
+            raise UnsteadyError(problem)
+        self.baseline = ProbeBaseline(
+            counts=count_probes(self._measured, window),
+            latency_s=self._measure_latency(window),
+            are_stores_idle=bool(store_rates) and not any(store_rates),
+        )
+
+    def _find_baseline_problem(self, window: Period) -> str:
+        application = self._measured
+        counts = count_probes(application, window)
+        middle = window.began + window.seconds / 2
+        early_s, late_s = (
+            self._measure_latency(Period(*half)) for half in ((window.began, middle), (middle, window.ended))
+        )
+        has_stalled = bool(clip_periods(list_stalls(application), window))
+        if application.end:
+            return "it exited"
+        if counts.failed and application.error_kind is ProbeErrorKind.RATE_LIMITED:
+            return "it rate-limits the probes; allow four requests per second"
+        mean_s = self._measure_latency(Period(0.0, window.ended))  # An overloaded app may no longer pass any probe.
+        if late_s - early_s > MAX_LATENCY_GROWTH_S or (has_stalled and mean_s > MIN_STALL_S):
+            latency = f"{max(mean_s, late_s):.1f}s"
+            return f"its probe is too slow ({latency}) to keep up with one request per second; use a faster request"
+        if counts.error_rate > MAX_BASELINE_ERROR_RATE:
+            return f"{counts.error_rate:.0%} of its probes fail with no active fault"
+        return f"it stalls for over {MIN_STALL_S:g}s with no active fault" if has_stalled else ""
+
+    def _find_last_window(self, since: float) -> Period | None:
+        """Return the latest `STEADY_S` in which every probe has finished, or None if that started before `since`."""
+        ended = self._measured.decided_until
+        return Period(ended - STEADY_S, ended) if ended - STEADY_S >= since else None
+
+    def _measure_latency(self, period: Period) -> float:
+        intervals = [each for each in self._session.cluster.workload.intervals if period.began < each.t <= period.ended]
+        return sum(each.spent_us or 0 for each in intervals) / 1e6 / max(1, sum(each.count for each in intervals))
+
+    def _list_store_request_rates(self) -> list[float]:
+        metrics = (store.metrics for store in self._session.cluster.stores.values())
+        return [each.rates["grpc_n"] for each in metrics if each is not None and "grpc_n" in each.rates]
+
+    async def wait_for_steady_process(self) -> bool:
+        """Return whether a restarted app serves for `STEADY_S` without an outage or extra errors."""
+        began = self._session.now()
+
+        def is_steady() -> bool:
+            window = self._find_last_window(began)
+            if window is None or self._measured.end or clip_periods(list_outages(self.application), window):
+                return False
+            return count_probes(self._measured, window).count_excess(self.baseline.counts) <= 1
+
+        await self._harness.wait_until(lambda: is_steady() or bool(self._measured.end), MAX_STEADYING_S)
+        return is_steady()
+
+    async def wait_for_steady_state(self) -> None:
+        """Wait until all servers are healthy and the app is available. Raises UnsteadyError."""
+        session = self._session
+        await self._harness.wait_until(lambda: not list_open(session.view().incidents), MAX_SETTLING_S)
+        since = session.now() - CALM_S
+        await self._harness.wait_until(
+            lambda: not self._find_unsteadiness(since) or bool(self._measured.end), MAX_RECOVERY_S
+        )
+        if reason := self._find_unsteadiness(since):
+            raise UnsteadyError(f"nothing was injected because {reason}")
+
+    def _find_unsteadiness(self, since: float) -> str:
+        cluster = self._session.cluster
+        unwell = [health for role in SERVER_ROLES for health in evaluate_components(cluster, role) if not health.well]
+        if self._measured.end:
+            return f"the app exited with {self._measured.end} while no fault was active"
+        if unwell:
+            return f"{unwell[0].name} is {unwell[0].condition.label}: {unwell[0].why}"
+        if cluster.reads.pause_reason:
+            return f"cluster availability is unknown: {cluster.reads.pause_reason}"
+        if self.measure_service(since) < CALM_S:
+            return "the cluster is unstable"
+        if self._measured.passes[-1] < cluster.t - MIN_STALL_S or not is_serving(self.application):
+            return f"the app is unstable ({self._measured.error or 'no probe passes'})"
+        return ""
+
+    async def watch_recovery(self, is_stopped: Callable[[], bool]) -> bool:
+        """Wait until the cluster has been available for long enough to evaluate the app. Returns whether it has."""
+        since = self._session.now()
+        timeout_s = MAX_RECOVERY_S + self._within_s + ERROR_WATCH_S
+        await self._harness.wait_until(lambda: self._can_evaluate(since) or is_stopped(), timeout_s)
+        return self._can_evaluate(since)
+
+    def _can_evaluate(self, since: float) -> bool:
+        application = self.application
+        served_s = self.measure_service(since)
+        if application.end:
+            return served_s >= CALM_S
+        if served_s >= self._within_s + ERROR_WATCH_S:
+            return True
+        if not is_serving(application):
+            down_s = max((application.t - each.began for each in list_outages(application)[-1:]), default=0.0)
+            return min(served_s, down_s) >= self._within_s + PATIENCE_S
+        returned_at = self._session.cluster.t - served_s
+        decided_until = application.decided_until
+        # Requests that were in flight during the outage may fail just after it.
+        recent = Period(max(returned_at + MIN_STALL_S, decided_until - STEADY_S), decided_until)
+        has_extra_errors = count_probes(self._measured, recent).count_excess(self.baseline.counts) > 0
+        return decided_until - returned_at >= CALM_S and not has_extra_errors
+
+    def measure_service(self, since: float) -> float:
+        """Return for how long the cluster has been continuously available, counted from `since` at most."""
+        cluster = self._session.cluster
+        return cluster.t - find_cluster_return(list_cluster_outages(cluster), Period(since, cluster.t))
+
+    def describe_state(self) -> str:
+        """Return whether the cluster and the app are available now."""
+        cluster = "available" if self.measure_service(0.0) > 0 else "unavailable"
+        if end := self._measured.end:
+            return f"cluster {cluster}; app exited with {end}"
+        return f"cluster {cluster}; app {'available' if is_serving(self.application) else 'down'}"

@@ -1,0 +1,84 @@
+"""Splits an app's data across the regions of a scratch lab, so that its transactions span regions and stores."""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections.abc import Sequence
+
+from msgspec import Struct
+
+from console.model.consistency import KEY_PREFIX, OperationOutcome
+from console.model.platform import PlatformError
+from console.tikv.key_encoding import encode_key, find_encoded_prefix
+from console.tikv.raw_client import RawClient
+from console.tikv.region_route import RegionRoute
+
+TARGET_REGIONS = 9
+MAX_SAMPLED_KEYS = 20_000  # per column family
+_TIMESTAMP_BYTES = 8
+
+
+class KeySample(Struct, frozen=True):
+    """The app's keys, in the form that determines their region."""
+
+    transactional: Sequence[bytes]  # encoded, and repeated for each MVCC version, so that hot keys weigh more
+    raw: Sequence[bytes]
+    is_truncated: bool = False
+
+    @property
+    def keys(self) -> list[bytes]:
+        """All keys, sorted."""
+        return sorted([*self.transactional, *self.raw])
+
+
+async def sample_keys(client: RawClient) -> KeySample:
+    """Read keys from the write and default column families. A raw scan takes no locks. Raises PlatformError."""
+    versions = await _scan_column_family(client, "write")
+    values = await _scan_column_family(client, "default")
+    return KeySample(
+        transactional=[key for version in versions if (key := find_encoded_prefix(version))],
+        raw=[key for key in values if not _is_transactional_value(key) and not key.startswith(KEY_PREFIX.encode())],
+        is_truncated=max(len(versions), len(values)) >= MAX_SAMPLED_KEYS,
+    )
+
+
+async def _scan_column_family(client: RawClient, name: str) -> Sequence[bytes]:
+    result = await client.scan_range(b"", b"", MAX_SAMPLED_KEYS, column_family=name)
+    if result.outcome is not OperationOutcome.DONE:
+        raise PlatformError(f"key scan failed: {result.error}")
+    keys: Sequence[bytes] = result.found[0]
+    return keys
+
+
+def _is_transactional_value(key: bytes) -> bool:
+    prefix = find_encoded_prefix(key)
+    return prefix is not None and len(key) == len(prefix) + _TIMESTAMP_BYTES
+
+
+def choose_split_keys(sample: KeySample, *, is_exclusive: bool) -> list[bytes]:
+    """Return region boundaries at the quantiles of the sample. Every resulting region holds a sampled key.
+
+    Raw clients accept any boundary, but transactional clients accept only encoded ones, which cannot separate raw keys
+    that share their first eight bytes. Unencoded boundaries are therefore used only if no such client can exist.
+
+    Args:
+        is_exclusive: The lab is removed after the test, so the sampled app is its only client.
+    """
+    keys = sample.keys
+    allows_raw_boundaries = is_exclusive and not sample.transactional
+    boundary_by_position: dict[int, bytes] = {}
+    for number in range(1, TARGET_REGIONS if keys else 0):
+        key = keys[number * len(keys) // TARGET_REGIONS]
+        # TiKV drops anything after an encoded prefix from a split key.
+        boundary = find_encoded_prefix(key) or (key if allows_raw_boundaries else encode_key(key))
+        if 0 < (position := bisect_left(keys, boundary)) < len(keys):
+            boundary_by_position.setdefault(position, boundary)
+    return sorted(boundary_by_position.values())
+
+
+def list_covered_regions(sample: KeySample, regions: Sequence[RegionRoute]) -> list[RegionRoute]:
+    """Return the regions that hold a sampled key."""
+    keys = sample.keys
+    return [
+        region for region in regions if (at := bisect_left(keys, region.start)) < len(keys) and region.holds(keys[at])
+    ]

@@ -1,0 +1,160 @@
+"""Decides when the app's verify command runs, and what its result means."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import AsyncIterator, Callable, Sequence
+
+import msgspec
+
+from console.application.logs import ApplicationLogs
+from console.application.verify_command import VerifyAttempt, VerifyCommand
+from console.model.application import APPLICATION, VERIFY_KIND, DataStatus, ProbeErrorKind, Verification
+from console.model.application_stats import is_serving, measure_silence
+from console.model.observation import Observation
+from console.observe.supervised_source import Emit, Tasks
+from console.util.structs import replace
+
+from .resources import SessionResources
+
+GRACE_S = 20.0  # the lock TTL of client-go; until it expires, an abandoned transaction can block readers
+RETRY_PERIOD_S = 3.0
+QUIET_S = 10.0  # without an active fault, before an automatic verification
+POLL_S = 0.25
+_AUTOMATIC_TASK = "automatic verification"
+_REJECTIONS = (ProbeErrorKind.RATE_LIMITED, ProbeErrorKind.UNAUTHORIZED)
+
+
+class DataVerifier:
+    """Runs the verify command of a session, and publishes each result as an observation.
+
+    In the dashboard, `verify_after_faults` verifies automatically. A runner verifies at the moments it chooses::
+
+        async with verifier.take_control():
+            ...
+            verification = await verifier.verify()
+
+    Args:
+        pause_probes: Returns a context in which no probe is pending.
+        list_pd_endpoints: Returns the `host:port` of each PD member.
+    """
+
+    def __init__(
+        self,
+        resources: SessionResources,
+        logs: ApplicationLogs,
+        feed: Emit,
+        *,
+        pause_probes: Callable[[], contextlib.AbstractAsyncContextManager[None]],
+        list_pd_endpoints: Callable[[], Sequence[str]],
+    ) -> None:
+        assert resources.application is not None
+        self._resources = resources
+        self._command = VerifyCommand(resources.application, logs)
+        self._feed = feed
+        self._pause_probes = pause_probes
+        self._list_pd_endpoints = list_pd_endpoints
+        self._tasks = Tasks()
+        self._runners = 0
+        self._timeout_s = resources.application.verify_timeout
+        self._passing_s = 0.0  # the duration of the last run that passed
+        self._covered_injections = frozenset[str]()
+        self.is_failing = False  # the last conclusive result was a failure
+        self.has_passed = False  # at least once
+
+    @property
+    def is_due(self) -> bool:
+        """Whether it has never passed, or a fault was injected since its last conclusive result."""
+        return not self.has_passed or not self._list_injections() <= self._covered_injections
+
+    async def verify(self) -> Verification:
+        """Pause the probes and run the command, retrying during the grace period."""
+        clock = self._resources.clock
+        injections = self._list_injections()
+        async with self._pause_probes():
+            # Damage that is already known gets no grace period, or every later fault would pay for it.
+            deadline = clock.now() + (0.0 if self.is_failing else GRACE_S)
+            attempts: list[VerifyAttempt] = []
+            while True:
+                began = clock.now()
+                attempts.append(await self._command.run(self._list_pd_endpoints()))
+                if not attempts[-1].error or not attempts[-1].could_run or began >= deadline:
+                    break
+                await clock.sleep(min(RETRY_PERIOD_S, deadline - clock.now()))
+        verification = self._evaluate_attempts(attempts, began)
+        status = verification.status
+        if status is not DataStatus.INCONCLUSIVE:
+            self._covered_injections = injections
+            self.is_failing = status is not DataStatus.PASSED
+        if status is DataStatus.PASSED:
+            self._passing_s = clock.now() - began
+        self.has_passed |= status is DataStatus.PASSED
+        self._feed(Observation(clock.now(), APPLICATION, VERIFY_KIND, msgspec.to_builtins(verification)))
+        if (actor := self._resources.actor) is not None:
+            await actor.record_action("verify", status=status.value, why=verification.reason, attempts=len(attempts))
+        return verification
+
+    def _evaluate_attempts(self, attempts: Sequence[VerifyAttempt], last_began: float) -> Verification:
+        last = attempts[-1]
+        quoted = next((attempt for attempt in reversed(attempts) if attempt.error), last)
+        result = Verification(DataStatus.PASSED, quoted.error, quoted.output, len(attempts))
+        if not last.error:
+            return result
+        application = self._resources.pipeline.cluster.application
+        is_app_down = application is not None and bool(application.end or measure_silence(application))
+        result = replace(result, was_app_down=is_app_down, has_timed_out=last.has_timed_out)
+        if self.is_failing:
+            return replace(result, status=DataStatus.STILL_FAILING)
+        if excuse := self._find_excuse(result, last_began) if last.could_run else "it did not start":
+            return replace(result, status=DataStatus.INCONCLUSIVE, reason=f"{last.error}; {excuse}")
+        return replace(result, status=DataStatus.FAILED)
+
+    def _find_excuse(self, result: Verification, began: float) -> str:
+        """Return what explains a failure better than damaged data does, or an empty string."""
+        cluster = self._resources.pipeline.cluster
+        rounds = (each for each in cluster.reads.rounds if each.t >= began - each.seconds)
+        if any(each.is_stall or each.is_timestamp_stall for each in rounds):
+            return "the cluster was unavailable"
+        if result.was_app_down and cluster.application and cluster.application.error_kind in _REJECTIONS:
+            return "the app was rejecting requests"
+        if result.has_timed_out and self._passing_s > self._timeout_s / 2:  # It has more to check after each fault.
+            return f"the previous run already took {self._passing_s:.0f}s, so raise --verify-timeout"
+        return ""
+
+    @contextlib.asynccontextmanager
+    async def take_control(self) -> AsyncIterator[None]:
+        """Suspend automatic verification during a block."""
+        self._runners += 1
+        try:
+            await self._tasks.stop(_AUTOMATIC_TASK)
+            yield
+        finally:
+            self._runners -= 1
+
+    async def verify_after_faults(self) -> None:
+        """Verify after each recovery, until canceled. A new fault cancels a verification, which it would invalidate."""
+        clock = self._resources.clock
+        actor = self._resources.actor
+        quiet_since = clock.now()
+        while True:
+            await clock.sleep(POLL_S)
+            if self._runners or (actor is not None and actor.live):
+                await self._tasks.stop(_AUTOMATIC_TASK)
+            elif _AUTOMATIC_TASK not in self._tasks and self.is_due:
+                if clock.now() - quiet_since < QUIET_S or not self._is_app_serving():
+                    continue
+                self._tasks.start(_AUTOMATIC_TASK, self.verify())
+            quiet_since = clock.now()
+
+    async def close(self) -> None:
+        """End any running verification."""
+        await asyncio.gather(self._tasks.close(), self._command.stop())
+
+    def _is_app_serving(self) -> bool:
+        application = self._resources.pipeline.cluster.application
+        return application is not None and is_serving(application)
+
+    def _list_injections(self) -> frozenset[str]:
+        actor = self._resources.actor
+        return frozenset(() if actor is None else (injection.id for injection in actor.injections))

@@ -1,0 +1,25 @@
+"""The memcomparable key encoding that TiKV applies to transactional keys. Raw keys are stored unencoded."""
+
+from __future__ import annotations
+
+_GROUP_BYTES = 8
+_FULL_GROUP_MARKER = 0xFF  # each byte of padding lowers the marker by one
+
+
+def encode_key(key: bytes) -> bytes:
+    """Return the encoded key. Transactional clients fail on a region boundary in any other form."""
+    encoded_key = b""
+    for start in range(0, len(key) + 1, _GROUP_BYTES):
+        group = key[start : start + _GROUP_BYTES]
+        padding = _GROUP_BYTES - len(group)
+        encoded_key += group + bytes(padding) + bytes([_FULL_GROUP_MARKER - padding])
+    return encoded_key
+
+
+def find_encoded_prefix(stored_key: bytes) -> bytes | None:
+    """Return the encoded key at the start of a stored key, without the MVCC timestamp. Returns None if it has none."""
+    for marker_at in range(_GROUP_BYTES, len(stored_key), _GROUP_BYTES + 1):
+        if padding := _FULL_GROUP_MARKER - stored_key[marker_at]:
+            is_valid = padding <= _GROUP_BYTES and not any(stored_key[marker_at - padding : marker_at])
+            return stored_key[: marker_at + 1] if is_valid else None
+    return None

@@ -1,0 +1,76 @@
+"""Test the choice of region boundaries for an app's keys, and that only a scratch lab is split."""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from pathlib import Path
+
+from hypothesis import given
+from hypothesis import strategies as st
+
+from console.demo.tape.virtual_session import open_virtual_session, run_in_virtual_time
+from console.experiments.runs.application_regions import RegionSpreader
+from console.experiments.runs.harness import RunHarness
+from console.faults.scratch.data_split import TARGET_REGIONS, KeySample, choose_split_keys, sample_keys
+from console.model.consistency import KEY_PREFIX, OperationOutcome
+from console.tikv.key_encoding import encode_key, find_encoded_prefix
+from console.tikv.raw_client import RawResult
+
+TIMESTAMP = bytes.fromhex("f99c5a3b2c7fffff")
+KEYS = st.lists(st.binary(min_size=1, max_size=20) | st.binary(max_size=3).map(b"bank/account/".__add__), max_size=40)
+
+
+def test_the_encoding_matches_the_examples_in_the_tikv_source() -> None:
+    assert encode_key(b"") == bytes([0, 0, 0, 0, 0, 0, 0, 0, 247])
+    assert encode_key(b"\1\2\3") == bytes([1, 2, 3, 0, 0, 0, 0, 0, 250])
+    assert encode_key(bytes(range(1, 9))) == bytes([1, 2, 3, 4, 5, 6, 7, 8, 255, 0, 0, 0, 0, 0, 0, 0, 0, 247])
+    assert find_encoded_prefix(b"bank/account/12") is None
+    assert find_encoded_prefix(bytes([1, 2, 3, 0, 0, 0, 0, 9, 250])) is None
+
+
+@given(st.binary(max_size=30))
+def test_a_stored_key_loses_exactly_its_timestamp(key: bytes) -> None:
+    assert find_encoded_prefix(encode_key(key) + TIMESTAMP) == encode_key(key)
+
+
+@given(KEYS, KEYS, st.booleans())
+def test_boundaries_are_safe_for_every_possible_client_and_leave_no_region_empty(
+    transactional, raw, is_exclusive
+) -> None:
+    sample = KeySample([encode_key(key) for key in transactional], raw)
+    boundaries = choose_split_keys(sample, is_exclusive=is_exclusive)
+    if transactional or not is_exclusive:
+        assert [find_encoded_prefix(boundary) for boundary in boundaries] == boundaries
+    used_regions = {bisect_right(boundaries, key) for key in sample.keys}
+    assert not boundaries or used_regions == set(range(len(boundaries) + 1))
+
+
+def test_hot_keys_are_separated_and_raw_keys_only_in_an_exclusive_lab() -> None:
+    accounts = [encode_key(b"bank/account/%d" % number) for number in range(16)]
+    ledger = [encode_key(b"bank/ledger/%d" % number) for number in range(80)]
+    boundaries = choose_split_keys(KeySample(accounts * 10 + ledger, []), is_exclusive=False)
+    assert (len(boundaries), len(set(boundaries) & set(accounts))) == (TARGET_REGIONS - 1, 5)
+    raw = KeySample([], [b"usertable:user%d" % number for number in range(100)])
+    assert len(choose_split_keys(raw, is_exclusive=True)) == TARGET_REGIONS - 1
+    assert not choose_split_keys(raw, is_exclusive=False)
+
+
+async def test_the_sample_tells_raw_keys_from_large_transactional_values() -> None:
+    stored = encode_key(b"a") + TIMESTAMP
+
+    class Client:
+        async def scan_range(self, *_: object, column_family: str) -> RawResult:
+            keys = [stored, stored] if column_family == "write" else [stored, b"raw", f"{KEY_PREFIX}00".encode()]
+            return RawResult(OperationOutcome.DONE, found=(keys,))
+
+    assert await sample_keys(Client()) == KeySample([encode_key(b"a")] * 2, [b"raw"])
+
+
+def test_no_other_cluster_is_scanned_or_split(tmp_path: Path) -> None:
+    async def split() -> tuple[int | None, bool]:
+        async with open_virtual_session(1) as session:
+            session.reading.create_client = None
+            spreader = RegionSpreader(RunHarness(session, tmp_path))
+            return (await spreader.split_regions()).regions, spreader.has_split
+
+    assert run_in_virtual_time(split()) == (None, False)

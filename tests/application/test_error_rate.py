@@ -1,0 +1,98 @@
+"""Test `app test` on the simulator with apps that fail some probes, before or only after a fault."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+
+from console.demo.tape.virtual_session import run_in_virtual_time
+from console.experiments.application_verdict import FaultTrial, Survival
+from console.model.application import ProbeErrorKind, ProbeOutcome, ProbeResult
+from console.model.probe_errors import ProbeCounts
+from console.session.application_controller import NotReadyError
+from console.sim.application import SimulatedApplication
+from tests.application.test_session import play_faults
+from tests.marks import parametrize_first_quick
+
+
+def run_flaky_app(
+    home: Path, monkeypatch: pytest.MonkeyPatch, seed: int, find_rate: Callable[[bool, bool], float]
+) -> FaultTrial:
+    """`find_rate` gets whether this process has seen an outage, and whether any process has."""
+    probe = SimulatedApplication.probe
+    chance = random.Random(seed)
+    damaged = set()
+
+    async def probe_flakily(self: SimulatedApplication, probe_id: str) -> ProbeResult:
+        if (result := await probe(self, probe_id)).error:
+            damaged.add(self)
+        elif chance.random() < find_rate(self in damaged, bool(damaged)):
+            return ProbeResult(ProbeOutcome.UNKNOWN, "HTTP 500")
+        return result
+
+    monkeypatch.setattr(SimulatedApplication, "probe", probe_flakily)
+    (trial,) = run_in_virtual_time(play_faults(home, "sim:healthy", "pd-leader-kill"))
+    return trial
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(("before", "after"), [(0, 0.1), (0, 0.15), (0, 0.3), (0.05, 0.4)])
+@pytest.mark.parametrize("seed", range(2))
+def test_errors_that_stay_above_the_baseline_are_no_recovery(tmp_path, monkeypatch, seed, before, after) -> None:
+    trial = run_flaky_app(tmp_path, monkeypatch, seed, lambda is_damaged, _: after if is_damaged else before)
+    assert trial.verdict is Survival.NEVER, trial
+    assert "served steadily" in trial.control
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("rate", [0.01, 0.05, 0.1])
+@pytest.mark.parametrize("seed", range(3))
+def test_errors_at_the_baseline_rate_are_not_blamed(tmp_path, monkeypatch, seed, rate) -> None:
+    trial = run_flaky_app(tmp_path, monkeypatch, seed, lambda *_: rate)
+    assert trial.verdict is Survival.SURVIVED, trial
+
+
+@pytest.mark.thorough
+def test_a_restarted_process_that_passes_only_some_probes_does_not_count_as_working(tmp_path, monkeypatch) -> None:
+    trial = run_flaky_app(tmp_path, monkeypatch, 0, lambda _, is_data_damaged: 0.4 if is_data_damaged else 0)
+    assert trial.verdict is Survival.NOT_JUDGED
+    assert trial.control == "a restarted process also fails: its probes keep failing (HTTP 500)"
+
+
+@parametrize_first_quick(
+    ("workers", "work_s", "quota", "message"),
+    [(1, 0.01, 60, "rate-limits"), (2, 2.9, 10**6, "too slow"), (1, 1.3, 10**6, "too slow")],
+)
+def test_probes_that_overload_the_app_inject_nothing(tmp_path, monkeypatch, workers, work_s, quota, message) -> None:
+    slots = asyncio.Semaphore(workers)
+    requests = []
+
+    async def work(_: SimulatedApplication, probe_id: str) -> ProbeResult:
+        requests.append(probe_id)
+        if len(requests) > quota:
+            return ProbeResult(ProbeOutcome.FAILED, "HTTP 429", ProbeErrorKind.RATE_LIMITED)
+        async with slots:
+            await asyncio.sleep(work_s)
+        return ProbeResult()
+
+    monkeypatch.setattr(SimulatedApplication, "probe", work)
+    with pytest.raises(NotReadyError, match=message):
+        run_in_virtual_time(play_faults(tmp_path, "sim:healthy", "pd-leader-kill"))
+
+
+@pytest.mark.parametrize(
+    ("counts", "baseline", "is_above"),
+    [
+        ((190, 10), (80, 0), True),  # Fisher's exact test gives p = 0.032
+        ((192, 8), (80, 0), False),  # p = 0.065
+        ((1600, 400), (900, 100), False),  # significant, but only twice the baseline
+        ((200, 0), (80, 0), False),
+        ((0, 200), (0, 0), False),
+    ],
+)
+def test_a_rate_is_above_the_baseline_only_if_large_and_significant(counts, baseline, is_above) -> None:
+    assert ProbeCounts(*counts).is_clearly_above(ProbeCounts(*baseline)) is is_above

@@ -1,0 +1,30 @@
+"""Test probe IDs, and the logs that are saved with a run."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from console.application.logs import MAX_LOG_LENGTH, ApplicationLogs, ProbeLog
+from console.model.application import ProbeOutcome, ProbeResult
+
+
+def test_ids_are_unique_across_sessions_exact_in_json_and_scattered() -> None:
+    sessions = [[int(log.format_id(number)) for number in range(10_000)] for log in (ProbeLog(), ProbeLog())]
+    assert len({*sessions[0], *sessions[1]}) == 20_000
+    assert all(10**15 <= probe_id < 2**53 for probe_id in sessions[0])
+    assert {str(probe_id)[0] for probe_id in sessions[0][:40]} == set("12345678")
+
+
+async def test_logs_keep_both_ends_without_secrets_and_only_once(tmp_path: Path) -> None:
+    logs = ApplicationLogs()
+    for line in ("the reason", *["noise " * 500] * 400, "password=hunter2secret \x1b[2J", "the end"):
+        logs.output.add_line(line)
+    error = "key " * 1000 + "TxnNotFound"
+    logs.probes.set_result(logs.probes.add_probe(), ProbeResult(ProbeOutcome.UNKNOWN, error))
+    output, errors = (path.read_text() for path in await logs.save(tmp_path))
+    assert output.startswith("the reason\n")
+    assert output.endswith("password=[redacted] \nthe end\n")
+    assert " lines omitted]" in output
+    assert len(output) < 1.1 * MAX_LOG_LENGTH
+    assert errors.endswith(f" {logs.probes.format_id(0)} unknown {error}\n")
+    assert await logs.save(tmp_path) == []

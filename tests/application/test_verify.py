@@ -1,0 +1,223 @@
+"""Test the verify command: as a real process, and its timing in sessions on the simulator."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from pathlib import Path
+from unittest.mock import AsyncMock
+
+import pytest
+
+from console.application.logs import ApplicationLogs
+from console.application.verify_command import VerifyAttempt, VerifyCommand
+from console.cli.app_result import ApplicationResult, print_result
+from console.demo.tape.virtual_session import open_virtual_session, run_in_virtual_time
+from console.experiments.runs.experiment import SessionContext, run_experiment
+from console.experiments.runs.harness import RunHarness
+from console.model.application import ProbeOutcome, ProbeResult
+from console.model.fault import InjectionRequest
+from console.model.view import View
+from console.session.application_controller import NotReadyError
+from console.session.live import Session
+from console.settings import ApplicationSettings
+from console.ui.closing_card import ClosingCard
+from console.util.structs import replace
+from tests.application.test_session import play_faults
+from tests.experiments.test_running import load_experiment
+
+VERIFIED_APP = ApplicationSettings("sim:healthy", verify="audit")
+DAMAGE = VerifyAttempt("exit code 1", ("transfer 7 was booked twice",))
+
+
+async def run_command(command: str, logs: ApplicationLogs, timeout_s: float = 60) -> VerifyAttempt:
+    verify = VerifyCommand(ApplicationSettings(verify=command, verify_timeout=timeout_s), logs)
+    try:
+        return await verify.run(["pd:1"])
+    finally:
+        await verify.stop()
+
+
+async def test_the_command_gets_the_outcome_of_every_probe_in_a_temporary_file() -> None:
+    logs = ApplicationLogs()
+    numbers = [logs.probes.add_probe() for _ in range(3)]
+    logs.probes.set_result(numbers[0], ProbeResult())
+    logs.probes.set_result(numbers[1], ProbeResult(ProbeOutcome.FAILED, "HTTP 400"))
+    attempt = await run_command("""sh -c 'cat {probes}; printenv PROBE_LOG PD_ENDPOINTS'""", logs)
+    *lines, path, endpoints = attempt.output
+    outcomes = ("acknowledged", "failed", "unknown")
+    assert lines == [f"{logs.probes.format_id(number)} {outcomes[number]}" for number in numbers]
+    assert (attempt.error, endpoints) == ("", "pd:1")
+    assert not await asyncio.to_thread(Path(path).exists)
+
+
+async def test_a_failure_a_timeout_and_a_missing_command_are_told_apart() -> None:
+    logs = ApplicationLogs()
+    assert await run_command("sh -c 'echo lost; exit 3'", logs) == VerifyAttempt("exit code 3", ("lost",))
+    assert await run_command("sleep 600", logs, 0.05) == VerifyAttempt("timed out after 0.05s", has_timed_out=True)
+    assert not (await run_command("no-such-audit", logs)).could_run
+
+
+class FakeVerify:
+    """Replaces the process, which cannot run in virtual time. `is_damaged` gets the session."""
+
+    def __init__(self, monkeypatch: pytest.MonkeyPatch, is_damaged: Callable[[Session], bool], seconds=1.0) -> None:
+        self.session: Session | None = None
+
+        async def run(*_: object) -> VerifyAttempt:
+            await asyncio.sleep(seconds)
+            return DAMAGE if is_damaged(self.session) else VerifyAttempt()
+
+        monkeypatch.setattr(VerifyCommand, "run", run)
+
+    def attach(self, session: Session) -> None:
+        self.session = session
+
+    def play(self, home: Path, *names: str):
+        return run_in_virtual_time(play_faults(home, "sim:healthy", *names, verify="audit", on_start=self.attach))
+
+
+def count_faults(session: Session) -> int:
+    return len(session.resources.actor.injections)
+
+
+def test_nothing_is_injected_if_the_data_is_invalid_at_the_start(tmp_path: Path, monkeypatch) -> None:
+    verify = FakeVerify(monkeypatch, lambda _: True)
+    with pytest.raises(NotReadyError, match="fails with no active fault: exit code 1: transfer 7 was booked twice"):
+        verify.play(tmp_path, "store-kill")
+    assert not count_faults(verify.session)
+
+
+@pytest.mark.thorough
+def test_only_the_fault_after_which_it_first_failed_is_blamed(tmp_path: Path, monkeypatch, capsys) -> None:
+    verify = FakeVerify(monkeypatch, lambda session: count_faults(session) >= 2)
+    trials = verify.play(tmp_path, "store-kill", "pd-leader-kill", "pd-leader-transfer")
+    assert [(trial.verdict, trial.data.status, trial.exit_code) for trial in trials] == [
+        ("survived", "passed", 0),
+        ("verify failed", "failed", 1),
+        ("survived", "still failing", 0),
+    ]
+    assert not trials[-1].stalls, "the pause for the verify command is no outage"
+    monkeypatch.setenv("COLUMNS", "80")
+    fields = {"regions": None, "regions_text": "not measured", "probe_uses_cluster": True}
+    print_result(ApplicationResult(application=VERIFIED_APP, trials=trials, view=verify.session.view(), **fields))
+    text = capsys.readouterr().out
+    assert [line.split()[-2:] for line in text.splitlines() if line.endswith(("PASS", "FAIL"))] == [
+        ["ok", "PASS"],
+        ["FAIL", "FAIL"],
+        ["-", "PASS"],
+    ]
+    assert "verify first failed after pd-leader-kill" in text
+    assert "  | transfer 7 was booked twice" in text
+    assert max(len(line) for line in text.splitlines() if "log:" not in line) <= 80
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(("locked_s", "status"), [(15, "passed"), (30, "failed")])
+def test_locks_may_expire_during_the_grace_period(tmp_path: Path, monkeypatch, locked_s: float, status: str) -> None:
+    attempts = []
+
+    def is_locked(session: Session) -> bool:
+        attempts.extend([session.now()] * count_faults(session))
+        return bool(attempts) and attempts[-1] - attempts[0] < locked_s
+
+    (trial,) = FakeVerify(monkeypatch, is_locked).play(tmp_path, "pd-leader-transfer")
+    assert (trial.data.status, trial.data.attempts) == (status, len(attempts))
+    assert trial.data.summarize().endswith("exit code 1: transfer 7 was booked twice")
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(("usual_s", "status", "code"), [(1, "failed", 1), (40, "inconclusive", 6)])
+def test_a_timeout_is_not_blamed_if_the_command_was_already_slow(tmp_path, monkeypatch, usual_s, status, code) -> None:
+    monkeypatch.setitem(globals(), "DAMAGE", VerifyAttempt("timed out after 60s", has_timed_out=True))
+    (trial,) = FakeVerify(monkeypatch, count_faults, seconds=usual_s).play(tmp_path, "pd-leader-transfer")
+    assert (trial.data.status, trial.exit_code, trial.data.shows_damage) == (status, code, False)
+
+
+@pytest.mark.thorough
+def test_a_failure_while_the_cluster_is_unavailable_is_inconclusive(monkeypatch) -> None:
+    verify = FakeVerify(monkeypatch, lambda session: count_faults(session) > 0)
+
+    async def verify_during_outage() -> str:
+        async with open_virtual_session(1, limit=3, application=VERIFIED_APP) as session:
+            verify.attach(session)
+            session.reading.set_wanted(is_wanted=True)
+            await session.application.wait_until_ready()
+            await session.operations.inject(
+                InjectionRequest("kill", "tikv0,tikv1", duration_s=300, allow_quorum_loss=True)
+            )
+            status = (await session.application.verifier.verify()).status
+            assert session.application.verifier.is_due
+            return status
+
+    assert run_in_virtual_time(verify_during_outage()) == "inconclusive"
+
+
+async def inject_by_hand(verify: FakeVerify, *pauses_s: float) -> View:
+    async with open_virtual_session(1, application=VERIFIED_APP) as session:
+        verify.attach(session)
+        assert (await session.operations.inject(InjectionRequest("kill", "tikv0"))).code == "APP_NOT_READY"
+        await session.application.wait_until_ready()
+        for pause_s in pauses_s:
+            await session.operations.inject(InjectionRequest("leader-transfer", "pd-leader"))
+            await asyncio.sleep(15)
+            await session.operations.revert_all("test", disarm=False)
+            await asyncio.sleep(pause_s)
+        return session.view()
+
+
+@pytest.mark.thorough
+def test_the_dashboard_verifies_after_each_recovery_and_the_summary_names_the_fault(monkeypatch) -> None:
+    view = run_in_virtual_time(inject_by_hand(FakeVerify(monkeypatch, lambda s: count_faults(s) >= 2), 40, 60, 40))
+    assert [event.text.partition(":")[0] for event in view.timeline if event.text.startswith("verify")] == [
+        "verify passed",
+        "verify passed",
+        "verify failed",
+        "verify still failing",
+    ]
+    card = ClosingCard(view).format_text()
+    assert "app data   verify failed after fault 2" in card
+    assert "booked twice" not in card
+
+
+@pytest.mark.thorough
+def test_a_new_fault_cancels_a_running_verification(monkeypatch) -> None:
+    view = run_in_virtual_time(inject_by_hand(FakeVerify(monkeypatch, lambda _: False, seconds=20), 20, 0))
+    assert "verify passed before any fault; not checked after faults 1 and 2" in ClosingCard(view).format_text()
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    ("command", "damaged_after", "results"),
+    [
+        ("audit", 9, ["CONFIRMED: all criteria passed and the system returned to steady state"]),
+        ("", 1, ["CONFIRMED: all criteria passed and the system returned to steady state; app data was not checked"]),
+        (
+            "audit",
+            1,
+            [
+                "REJECTED: the verify command failed after leader-transfer on pd2: exit code 1: "
+                "transfer 7 was booked twice",
+                "FAILED: APP_NOT_READY: the app is not ready: the verify command fails with no active fault: "
+                "exit code 1: transfer 7 was booked twice",
+            ],
+        ),
+    ],
+)
+def test_an_experiment_verifies_after_its_recovery(
+    tmp_path: Path, monkeypatch, command, damaged_after, results
+) -> None:
+    verify = FakeVerify(monkeypatch, lambda session: count_faults(session) >= damaged_after)
+    monkeypatch.setattr(SessionContext, "prepare_toolkit", AsyncMock(return_value=("", ())))  # it starts a process
+    monkeypatch.setattr(SessionContext, "evaluate_hypothesis", AsyncMock(return_value=None))
+    experiment = replace(load_experiment("infra-pd-leader-transfer"), criteria=(), canary=False, rollbacks=())
+
+    async def run_all() -> list[str]:
+        async with open_virtual_session(1, application=ApplicationSettings("sim:healthy", verify=command)) as session:
+            verify.attach(session)
+            session.resources.db = session.resources.actor.db
+            harness = RunHarness(session, tmp_path)
+            runs = [await run_experiment(harness, experiment, lambda *_: None) for _ in results]
+            return [f"{run.status.name}: {run.why}" for run in runs]
+
+    assert run_in_virtual_time(run_all()) == results
