@@ -126,8 +126,8 @@ def _format_return(seconds: float | None) -> str:
 
 def _list_facts(result: ApplicationResult) -> list[tuple[str, str]]:
     facts = [("Data", _describe_data(result)), ("Regions", result.regions_text)]
-    if result.probe_uses_cluster is None:
-        facts.append(("Probe", "no fault interrupted it, so check that it really uses the cluster"))
+    if result.probe_uses_cluster is None and result.exit_code is ExitCode.OK:
+        facts.append(("Warning", "no cluster outage interrupted the probe; make sure that it uses the cluster"))
     facts += [("Crash", crash.summary) for crash in list_seen_crashes(result.view.cluster, result.view.incidents)]
     passed = sum(_name_result(trial) == "PASS" for trial in result.trials)
     cluster = "the simulator" if result.view.mode is Mode.SIMULATED else "a live cluster"

@@ -59,11 +59,13 @@ class ApplicationTest:
         application = self._session.application
         self._session.reading.set_wanted(is_wanted=True)  # Only read probes tell when the cluster is available.
         await application.wait_until_ready()
-        if await self._harness.find_scratch() is not None:
+        is_scratch = await self._harness.find_scratch() is not None
+        if is_scratch:
             self._progress.report("warm-up", "app ready; sampling its keys")
             await self._watch.warm_up()
         self.coverage = await self._spreader.split_regions()
-        self._progress.report("regions", self.coverage.describe())
+        if is_scratch:
+            self._progress.report("regions", self.coverage.describe())
         self._progress.report("baseline", f"measuring for {STEADY_S:g}s")
         try:
             await self._watch.measure_baseline()
