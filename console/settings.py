@@ -69,7 +69,7 @@ class SafetySettings(msgspec.Struct, forbid_unknown_fields=True):
     # The clusters hold no transactional data, so the consistency check and the load may write raw keys.
     raw: bool = False
     # Abort conditions for every injection.
-    abort_if: list[str] = msgspec.field(default_factory=lambda: ["stale > 20 s"])
+    abort_if: list[str] = msgspec.field(default_factory=lambda: ["stale > 20s"])
 
 
 class DiagnoseSettings(msgspec.Struct, forbid_unknown_fields=True):

@@ -61,6 +61,7 @@ FAULTS_REQUIREMENTS = """## Engine and kernel requirements
 
 - In Docker, most network, disk and stress faults run in a helper container in the target's network namespace. `up` or
   `chaos-console dev nettools` builds its image from a digest-pinned base. Images are never pulled during a fault.
+- `memory` requires an existing container memory limit, because Docker cannot remove a limit once it is set.
 - `latency` and `reorder` use netem, or an NFQUEUE fallback limited to about 2,000 packets/s.
 - `duplicate` and `corrupt` require netem.
 - `disk-hang` and `disk-error` require strace in the helper image or on the host. `disk-hang` blocks syncs but not
@@ -128,12 +129,6 @@ A revert can start in any state. The journal allows only these transitions:
 """
 
 
-EVENT_DESCRIPTIONS = {
-    InjectionEvent.ENDED_ITSELF: "a one-shot fault, such as `restart`, completed and needs no revert",
-    InjectionEvent.WITHDRAWN: "the fault was canceled before the platform call started",
-}
-
-
 def _replace_sections(name: str, sections: dict[str, list[str]]) -> str:
     """Return a handwritten page with the given sections regenerated."""
     page = (DOCS_FOLDER / name).read_text()
@@ -151,7 +146,7 @@ def build_safety_page() -> str:
         lines += [f"Triggered by {by}:", ""]
         for event in events:
             before = f"`{event.before.value}` to " if event.before is not None else "any state to "
-            lines.append(f"- {before}`{event.after.value}`: {EVENT_DESCRIPTIONS.get(event, event.meaning)}")
+            lines.append(f"- {before}`{event.after.value}`: {event.meaning}")
         lines.append("")
     return _replace_sections("safety.md", {"Injection states": lines})
 

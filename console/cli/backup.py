@@ -24,7 +24,7 @@ from .common import CommandError, emit_json, query_database, run_async
 @click.argument("file", required=False, type=click.Path(path_type=Path))
 def backup(file: Path | None) -> int:
     """Back up the database to FILE. Safe while consoles are running. Defaults to a new file under `backups` in the
-    state directory.
+    data directory.
 
     The backup is verified and readable only by its owner. Exit 2 if FILE already exists.
     """

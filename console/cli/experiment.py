@@ -34,6 +34,7 @@ from console.settings import get_state_dir
 from console.storage import StorageError, started_runs
 from console.storage.database import DATABASE_FILE
 from console.storage.runs import find_run
+from console.util.formatting import compact_units
 from console.util.safe_output import clean_line
 from console.util.structs import replace
 
@@ -332,7 +333,7 @@ async def _execute_runs(
 def _print_result(run: Run, home: Path) -> None:
     for v in run.verdicts:
         word = {True: "PASS", False: "FAIL", None: "?"}[v.passed]
-        click.echo(f"          {word:<14} {v.criterion} (measured {v.actual})")
+        click.echo(f"          {word:<14} {compact_units(v.criterion)} (measured {compact_units(v.actual)})")
     for g in run.gates:
         if g.mandatory and not g.passed:
             click.echo(f"          gate failed    {g.name}: {clean_line(g.message, 300)}")

@@ -157,7 +157,7 @@ def _print_result(seed: int, result: ExplorationResult, saved: str | None, archi
     if result.tries:
         click.echo(f"smallest failing schedule: {clean_line(describe_schedule(result.finding_schedule), 500)}")
     if result.shrinking_ended:
-        click.echo(f"fewer faults may be enough; {clean_line(result.shrinking_ended, 500)}")
+        click.echo(f"the schedule may not be minimal; {clean_line(result.shrinking_ended, 500)}")
     if saved:
         click.echo(f"reproduce: chaos-console experiment run {saved}")
     if archive and result.exit_code == ExitCode.CHECK_FAILED:  # else a fault that remained may be the cause

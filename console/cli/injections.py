@@ -152,5 +152,5 @@ def arm(reason: str, project: str | None) -> int:
     messages = _run_with_journal(arm_labs(reason, project))
     if isinstance(messages, Refusal):
         raise CommandError(messages.reason, ExitCode.USAGE)
-    click.echo("\n".join(messages) if messages else "nothing was disarmed")
+    click.echo("\n".join(messages) if messages else "no lab is disarmed")
     return ExitCode.OK

@@ -70,7 +70,7 @@ def search(words: tuple[str, ...], logs: bool, as_json: bool, cluster_args: Clus
         ]
         print_table(rows, ("in", "name", "at (utc)", "title", "text"))
     else:
-        click.echo("nothing found")
+        click.echo("no results")
     click.echo(clean_line(note, 1000), err=True)
     return ExitCode.OK if results else ExitCode.CHECK_FAILED
 

@@ -107,5 +107,5 @@ async def _remove_some(client: RawClient, prefix: bytes) -> str:
     ]:
         if (delete_result := await client.delete(scan_result.found[0])).outcome is not OperationOutcome.DONE:
             return delete_result.error
-        outcome = "keys keep appearing"
+        outcome = "new keys are still being written"
     return scan_result.error or outcome

@@ -26,9 +26,10 @@ from console.model.run_values import RunEvent
 from console.model.view import Timer, View
 from console.session.live import Session
 from console.storage import Database, runs
+from console.util.formatting import compact_units
 
-DEMO_HYPOTHESIS = "The fault is detected, and the cluster returns to its former state."
-RECOVERY_CRITERION = "recovery < 90 s"
+DEMO_HYPOTHESIS = "The fault is detected, and the cluster returns to steady state."
+RECOVERY_CRITERION = "recovery < 90s"
 
 
 class DemoEnd(Struct, frozen=True):
@@ -107,7 +108,7 @@ def _evaluate_criteria(
     demo_end: DemoEnd, samples: Sequence[Sample], detection_s: float | None, recovery_s: float | None
 ) -> tuple[CriterionVerdict, ...]:
     run_measures = RunMeasures(samples, detection_s, recovery_s, incidents=0, affected=0)
-    wanted_criteria = (f"detection < {demo_end.detect_s:g} s", RECOVERY_CRITERION)
+    wanted_criteria = (f"detection < {demo_end.detect_s:g}s", RECOVERY_CRITERION)
     return tuple(parse_criterion(text).evaluate(run_measures) for text in wanted_criteria)
 
 
@@ -132,7 +133,7 @@ async def store_demo_run(db: Database, session: Session, home: Path, demo: DemoR
     )
     samples = _build_samples(view, timer)
     verdicts = _evaluate_criteria(demo_end, samples, detection_s, recovery_s) if timer is not None else ()
-    unmet = [f"{v.criterion} did not hold" for v in verdicts if not v.passed]
+    unmet = [f"{compact_units(v.criterion)} failed" for v in verdicts if not v.passed]
     failures = [*demo_end.deviations, *unmet] or ([f"exited with code {demo_end.code}"] if demo_end.code else [])
     record = resources.recording.path if resources.recording else None
     length_s = max(0.0, session.now() - demo.marks[0].t) if demo.marks else 0.0

@@ -244,7 +244,7 @@ class GuidedDemo:
         if intervals:
             self._stage.print_line(f"throughput is {sum(i.ops for i in intervals) / len(intervals):,.0f} ops/s")
         if not enough:
-            self._note_deviation("no load was observed; the workload lane will stay empty")
+            self._note_deviation("no load detected; the workload lane will stay empty")
         await self._check.start_in_background()
         await self._stage.wait_for_presenter(part)
         return None
@@ -361,7 +361,7 @@ class GuidedDemo:
         message = f"nothing was detected within {deadline:.0f}s"
         if not self._list_detected_lanes() and message not in self.deviations:
             self._note_deviation(message)
-        async with run_meanwhile("what PD says", self._wait_for_pd(part)):
+        async with run_meanwhile("PD status", self._wait_for_pd(part)):
             await self._stage.wait_for_presenter(part)
 
     def _note_skipped_lanes(self, part: ScriptChapter) -> None:

@@ -299,11 +299,11 @@ def _describe_pd_response(name: str, findings: Mapping[Symptom, Finding], incide
     leader_moved = findings.get(Symptom.LEADER_MOVED)
     successor = leader_moved.other if leader_moved else cluster.leader
     if leader_lost is not None and leader_lost.alone and leader_lost.active:
-        return f"It was the PD leader, and PD has had no leader for {format_duration(cluster.t - leader_lost.onset)}."
+        return f"{name} was the PD leader. PD has been leaderless for {format_duration(cluster.t - leader_lost.onset)}."
     if leader_lost is not None and leader_lost.alone and leader_lost.cleared is not None:
         takeover = f", until {successor} took over" if successor not in (None, name) else ""
         return (
-            "It was the PD leader, and PD had no leader for "
+            f"{name} was the PD leader. PD was leaderless for "
             f"{format_duration(leader_lost.cleared - leader_lost.onset)}{takeover}."
         )
     if leader_moved is not None or _has_handed_over(name, incident, cluster):
@@ -311,10 +311,10 @@ def _describe_pd_response(name: str, findings: Mapping[Symptom, Finding], incide
     if incident.cause_ended is not None or cluster.leader is None:
         return ""
     if leader_lost is not None and (leader_lost.active or cluster.leader != name):
-        return "It was the PD leader."
-    return (
-        "It is the PD leader." if cluster.leader == name else f"It is a follower, and {cluster.leader} is the leader."
-    )
+        return f"{name} was the PD leader."
+    if cluster.leader == name:
+        return f"{name} is the current PD leader."
+    return f"{name} is a follower. The PD leader is {cluster.leader}."
 
 
 def _has_handed_over(name: str, incident: Incident, cluster: Cluster) -> bool:

@@ -212,7 +212,7 @@ def score_signature(signature: Signature, evidence: Evidence) -> ScoredSignature
     # Noise contradicts nothing.
     present |= {clue: max(0.0, present[clue] / 2) for clue in evidence.weak & present.keys()}
     missing_clues = {
-        f"expected but not seen: {clue.replace('-', ' ')}": weight
+        f"expected but not observed: {clue.replace('-', ' ')}": weight
         for clue, (weight, after_s) in signature.missing.items()
         if evidence.elapsed >= after_s and evidence.is_missing(clue)
     }

@@ -12,6 +12,7 @@ from console.model.consistency import Verdict
 from console.model.correct_diagnosis import format_answer_word
 from console.model.experiment import CriterionVerdict, Experiment, GateResult, Run, Status
 from console.model.refusal_code import RefusalCode
+from console.util.formatting import compact_units
 
 from . import criteria
 from .gates import RunEnding, evaluate_all_gates, find_blast_radius
@@ -203,7 +204,7 @@ def _evaluate_status(
     unknown = [v for v in verdicts if v.passed is None]
     if unknown:
         reason = f": {unknown[0].meaning}" if unknown[0] in oracle_verdicts else ""
-        return Status.FAILED, f"{unknown[0].criterion} could not be measured{reason}"
+        return Status.FAILED, f"{compact_units(unknown[0].criterion)} could not be measured{reason}"
     failed_gates = [g for g in gates if g.mandatory and not g.passed]
     if failed_gates:
         return Status.FAILED, f"gate {failed_gates[0].name}: {failed_gates[0].message}"
@@ -218,7 +219,7 @@ def _find_rejection(state: RunState, verdicts: Sequence[CriterionVerdict]) -> st
         return f"hypothesis failed during the method: {state.failed_fast}"
     failed = [v for v in verdicts if v.passed is False]
     if failed:
-        return f"{failed[0].criterion} failed: {failed[0].actual}"
+        return compact_units(f"{failed[0].criterion} failed: {failed[0].actual}")
     if state.deviated:
         return f"hypothesis failed after the method: {state.deviated}"
     if state.began is not None and not state.steady_after and not state.has_destroyed_lab:

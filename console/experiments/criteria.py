@@ -21,7 +21,7 @@ from console.model.oracles import Oracle, OracleResult
 from .run_conditions import describe_bad_sight
 
 _CRITERION_PATTERN = re.compile(
-    r"(?P<metric>[a-z_]+)\s*(?P<op><=|>=|<|>|=)\s*(?P<value>[A-Za-z0-9.]+)\s*(?P<unit>%|ms|s)?"
+    r"(?P<metric>[a-z_]+)\s*(?P<op><=|>=|<|>|=)\s*(?P<value>[0-9.]+|[A-Za-z0-9.]+)\s*(?P<unit>%|ms|s)?"
 )
 _LEVEL_ORDER = ("GREEN", "YELLOW", "ORANGE", "RED")
 _NO_EFFECTS = RunEffects()
@@ -463,5 +463,6 @@ def _compare(actual: float | str, op: str, limit: float | str) -> bool:
 def _format_value(value: float | str, unit: str) -> str:
     if isinstance(value, str):
         return value
+    # Runs store this text and are compared by it, so the space stays. `compact_units` removes it for display.
     text = f"{value:.1f}".removesuffix(".0")
     return f"{text}{unit}" if unit == "%" else f"{text} {unit}".strip()

@@ -243,8 +243,8 @@ def draft_experiment(text: str) -> ExperimentDraft:
         "title": clean_line(title, 200) or FILL_IN,
         "description": "\n".join(clean_line(part, 2000) for part in (*stated_texts, *unused_fields) if part) or FILL_IN,
         "configuration": {},
-        "method": [build_action(f"{kind or 'inject'}-it", "inject", arguments)],
-        "rollbacks": [build_action("put-everything-back", "revert_all")],
+        "method": [build_action(f"inject-{kind or 'fault'}", "inject", arguments)],
+        "rollbacks": [build_action("revert-all", "revert_all")],
         "runtime": {"rollbacks": {"strategy": "always"}},
         "extensions": [own_block],
     }
@@ -350,11 +350,11 @@ def _find_params(kind: str, text: str) -> dict[str, int]:
 
 
 def _translate_condition(text: str) -> str:
-    """Return a condition in the console's words: `Recovery time < 2 minutes` is `recovery < 120 s`."""
+    """Return a condition in the console's words: `Recovery time < 2 minutes` is `recovery < 120s`."""
     text = _write_times_in_digits(text)
     for plain_word, console_word in _PLAIN_WORDS:
         text = re.sub(rf"(?i)\b(?:{plain_word})\b", console_word, text)
-    return _SECONDS_PATTERN.sub(lambda time: f"{_to_seconds(time)} s", text[:1].lower() + text[1:])
+    return _SECONDS_PATTERN.sub(lambda time: f"{_to_seconds(time)}s", text[:1].lower() + text[1:])
 
 
 def _write_times_in_digits(text: str) -> str:
@@ -374,7 +374,7 @@ def _find_choice(text: str, choices: tuple[str, ...]) -> str:
 
 def _find_duration(prompt: PromptFields, full_text: str) -> float | None:
     """Return the seconds of the fault. A field for them decides alone: other times are limits of other things."""
-    duration_match = re.search(r"(?i)\b(?:for|lasts) \d.{0,20}|\d+ s of fault", _write_times_in_digits(full_text))
+    duration_match = re.search(r"(?i)\b(?:for|lasts) \d.{0,20}|\d+ ?s of fault", _write_times_in_digits(full_text))
     stated_duration = prompt.find_text(r"(\w+ )?duration")
     first_lasting = duration_match[0] if duration_match else ""
     texts = [stated_duration] if stated_duration else [prompt.find_text(_INJECTION_FIELD), first_lasting]

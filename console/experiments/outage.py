@@ -133,7 +133,7 @@ def describe_outage(samples: Sequence[Sample]) -> list[str]:
     if outage.is_by_reads:
         return [f"read probes stalled for {outage.none_s:.0f}s; client operations were not counted"]
     cost = (
-        f"about {format_number(float(round(outage.lost)))} operations lost against a baseline of "
+        f"about {format_number(float(round(outage.lost)))} missed operations against a baseline of "
         f"{format_number(outage.baseline)} ops/s"
     )
     if outage.none_s >= MIN_OUTAGE_S:

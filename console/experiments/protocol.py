@@ -34,7 +34,7 @@ MAX_SETTLING_S = 120.0  # that a baseline waits for a steady rate, beyond its ow
 ABORT_GRACE_S = 1.0  # real time for an aborted method to end before its faults are reverted anyway
 CALM_SAMPLES = 3  # consecutive steady samples that count as recovered
 MONITORING_METRIC = "stale"  # the only metric that measures the console and not the cluster
-DEFAULT_ABORT_CONDITIONS = (f"{MONITORING_METRIC} > 20 s",)
+DEFAULT_ABORT_CONDITIONS = (f"{MONITORING_METRIC} > 20s",)
 
 
 StepListener = Callable[[str, str], None]

@@ -20,6 +20,7 @@ from console.model.experiment import (
     SteadyStateLimits,
     Step,
 )
+from console.model.experiment_titles import resolve_title
 from console.model.fault_catalogue import FAULTS
 from console.model.scratch import ScratchSpec, ScratchSpecError, parse_lab_block
 from console.util.formatting import find_nearest
@@ -239,7 +240,7 @@ class _Validator:
         data = self.data
         metrics = {criteria.parse_criterion(text).metric for text in own_block.get("success_criteria") or ()}
         return Experiment(
-            title=self.substitution.fill_title(str(data["title"])),
+            title=resolve_title(self.substitution.fill_title(str(data["title"]))),
             description=str(data["description"]),
             type=str(own_block["experiment_type"]),
             target=str(own_block["target_component"]),
@@ -269,7 +270,7 @@ class _Validator:
             needs_canary=own_block.get("canary") is True,
             consistency=bool(own_block.get("consistency") or metrics & criteria.CHECK_METRICS.keys()),
             stale_reads=own_block.get("consistency") == STALE_READS,
-            widens=str(own_block.get("widens") or ""),
+            widens=resolve_title(str(own_block.get("widens") or "")),
             lab=self._read_lab(),
             runtime=self.runtime,
             context={name: tuple(own_block[name]) for name in CONTEXT_LABELS if own_block.get(name)},

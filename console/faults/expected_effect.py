@@ -116,7 +116,9 @@ def _predict_stress(fault: Fault, params: Mapping[str, float], use: TargetUse) -
         return Effect(f"{present}, so {workers:g} workers will slow it if the host has idle cores for them")
     offer = {"workers": float(min(2 * needed_loops, fault.params[0].high))}
     return Effect(
-        f"{present}, and {workers:g} workers leave it enough; expect little or no effect", is_felt=False, offer=offer
+        f"{present}, and {workers:g} workers leave it enough CPU; expect little or no effect",
+        is_felt=False,
+        offer=offer,
     )
 
 

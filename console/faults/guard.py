@@ -211,7 +211,7 @@ def _check_conflict(situation: GuardInput) -> str | None:
         if _is_in_conflict(situation, injection):
             if injection.state.undone:
                 return (
-                    f"{injection.component} is still being watched: {injection.kind} "
+                    f"{injection.component} is still being monitored: {injection.kind} "
                     f"({injection.id}) may take effect late"
                 )
             return f"{injection.component} already has the fault {injection.kind} ({injection.id})"

@@ -104,7 +104,9 @@ class OwnLoadKind(FaultKind[Lab, OwnLoadUndo]):
     async def verify(self, lab: Lab, undo: OwnLoadUndo) -> list[Check]:
         if _is_in_force(lab, undo):
             return [Check(ok=False, message=f"{self.spec.kind} is still active in the workload", final=False)]
-        return [Check(ok=True, message="the second client is gone" if undo["threads"] else "the workload has resumed")]
+        return [
+            Check(ok=True, message="the second client has stopped" if undo["threads"] else "the workload has resumed")
+        ]
 
     def describe_revert(self, undo: OwnLoadUndo) -> str:
         return "stopping the second client" if undo["threads"] else "resuming the workload"

@@ -247,7 +247,7 @@ class Pause(ProcessKind):
         """
         facts = await require_instance(lab, undo)
         if facts.started_at != undo["started_at"] and not facts.paused:
-            raise TargetGoneError(f"the paused process in {undo['name']} is gone: the container was restarted")
+            raise TargetGoneError(f"the paused process in {undo['name']} no longer exists: the container was restarted")
         if not facts.running:
             raise TargetGoneError(f"the paused process in {undo['name']} is gone: {facts.state_text} (external cause)")
         return facts

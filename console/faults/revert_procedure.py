@@ -212,7 +212,7 @@ class _ResultRecorder:
             event = InjectionEvent.RECOVERED_EARLY if complete else InjectionEvent.REVERT_POSTPONED
             detail += (
                 f"; {self.lab.controller} never responded to the inject request, which may still take effect: "
-                f"watching for another {remaining_s:.0f}s"
+                f"monitoring for another {remaining_s:.0f}s"
             )
         stored = f"{detail}; reason: {self._reason}" if self._reason else detail
         try:

@@ -181,7 +181,7 @@ async def run_watchdog(lab: Lab, db: Database, *, stop: asyncio.Event | None = N
 
 
 def _explain_revert(injection: Injection) -> str:
-    reason = describe_expiry(injection) if is_expired(injection) else "its console is gone"
+    reason = describe_expiry(injection) if is_expired(injection) else "its console exited"
     return f"{reason}, so the watchdog reverts it"
 
 

@@ -53,9 +53,8 @@ class AbortCondition(Struct, frozen=True):
     hold_s: float = 0.0
 
     def __str__(self) -> str:
-        unit = f" {self.unit}" if self.unit in ("ms", "s") else self.unit
-        hold_text = f" for {self.hold_s:g} s" if self.hold_s else ""
-        return f"{self.metric} {'<' if self.below else '>'} {self.value:g}{unit}{hold_text}"
+        hold_text = f" for {self.hold_s:g}s" if self.hold_s else ""
+        return f"{self.metric} {'<' if self.below else '>'} {self.value:g}{self.unit}{hold_text}"
 
 
 def parse_condition(text: str) -> AbortCondition:

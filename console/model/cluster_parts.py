@@ -17,7 +17,7 @@ def describe_parts(view: View) -> str:
         lines.append(f"{name}, store {pd.id} at {pd.address}, {pd.version or 'version unknown'}" if pd else name)
     lines.append(f"Regions: {'unknown' if cluster.regions.total is None else cluster.regions.total}")
     kinds = ", ".join(sorted(e.fault.kind for e in view.faults if e.availability.ok))
-    lines.append(f"{build_faults_title(view)}: {kinds or 'none is known'}")
+    lines.append(f"{build_faults_title(view)}: {kinds or 'none found'}")
     return "\n".join([f"{view.project} ({view.mode.value})", "", *(f"- {line}" for line in lines)])
 
 

@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from msgspec import Struct, field
 
+from console.util.formatting import format_quantity
 from console.util.structs import replace
 
 from .cluster import EMPTY_MAPPING
@@ -38,7 +39,8 @@ class Param(Struct, frozen=True):
         """Return None if the value is allowed, else one sentence that says why not."""
         if self.low <= value <= self.high:
             return None
-        return f"{self.name} = {value:.10g} {self.unit} is outside {self.low:.10g} to {self.high:.10g} {self.unit}"
+        given, high = (format_quantity(number, self.unit, ".10g").rstrip() for number in (value, self.high))
+        return f"{self.name} = {given} is outside {self.low:.10g} to {high}"
 
 
 class SameAs(Struct, frozen=True):
@@ -188,8 +190,18 @@ class InjectionEvent(Enum):
     CALL_BEGAN = _OWNER, InjectionState.INTENT, InjectionState.APPLYING, "the platform call is about to start"
     CALL_ANSWERED = _OWNER, InjectionState.APPLYING, InjectionState.APPLIED, "the platform call completed"
     EFFECT_FOUND = _OWNER, InjectionState.APPLIED, InjectionState.VERIFIED, "the effect was verified"
-    ENDED_ITSELF = _OWNER, InjectionState.APPLIED, InjectionState.REVERTED, "the fault ended with the call"
-    WITHDRAWN = _ANYONE, InjectionState.INTENT, InjectionState.REVERTED, "the revert came before the call"
+    ENDED_ITSELF = (
+        _OWNER,
+        InjectionState.APPLIED,
+        InjectionState.REVERTED,
+        "a one-shot fault, such as `restart`, completed and needs no revert",
+    )
+    WITHDRAWN = (
+        _ANYONE,
+        InjectionState.INTENT,
+        InjectionState.REVERTED,
+        "the fault was canceled before the platform call started",
+    )
     REVERT_BEGAN = _ANYONE, None, InjectionState.REVERTING, "a revert begins"
     REVERT_POSTPONED = _ANYONE, None, InjectionState.REVERTING, "the revert must be retried"
     RECOVERED_EARLY = _ANYONE, None, InjectionState.WATCHED, "healthy, but the call may still take effect"

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from msgspec import Struct
 
+from console.util.formatting import format_quantity
+
 from .labeled_enum import LabeledEnum
 
 DEMO_TITLE_PREFIX = "Demo: "
@@ -130,7 +132,7 @@ class Kpi(Struct, frozen=True):
             return ""
         if self.unit == "h" and self.value < 1:
             return f"{self.value * 60:.1f}min"
-        return f"{self.value:{',.0f' if self.value >= 1000 else '.4g'}} {self.unit}".rstrip()
+        return format_quantity(self.value, self.unit, ",.0f" if self.value >= 1000 else ".4g").rstrip()
 
 
 class ServiceState(LabeledEnum):

@@ -12,6 +12,8 @@ from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
+from console.util.formatting import format_quantity
+
 from .cluster import Cluster, Interval, Store, is_instance_source
 from .component import Role
 from .health.cluster_level import count_well
@@ -146,7 +148,8 @@ class Measure(Struct, frozen=True):
         if bound.is_kept_by(value):
             return ""
         side = "over" if bound.at_most else "below"
-        return f"{self.name} {value:.4g} {self.unit} is {side} {bound.value:g} {self.unit}"
+        measured = format_quantity(value, self.unit, ".4g")
+        return f"{self.name} {measured} is {side} {format_quantity(bound.value, self.unit)}"
 
 
 def find_last_interval(cluster: Cluster) -> Interval | None:

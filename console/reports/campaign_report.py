@@ -317,7 +317,7 @@ def _list_not_run(record: CampaignRecord) -> list[str]:
         for i in record.items
         if i.state in (ItemState.SKIPPED, ItemState.PLANNED, ItemState.STOPPED, ItemState.RUNNING)
     ]
-    return ["## Skipped or Unfinished", "", *(rows or ["none: everything was run"]), ""]
+    return ["## Skipped or Unfinished", "", *(rows or ["none: all runs completed"]), ""]
 
 
 def _build_rerun_section(record: CampaignRecord) -> list[str]:

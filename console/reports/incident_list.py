@@ -29,11 +29,11 @@ def list_incidents(outages: Sequence[UnplannedOutage], until: float) -> list[str
 
 
 def summarize_outages(outages: Sequence[UnplannedOutage]) -> str:
-    """Return number, length and cost in a few words, as in `2 incidents, 14 min, about 41,300 operations lost`."""
+    """Return number, length and cost in a few words, as in `2 incidents, 14min, about 41,300 missed operations`."""
     if not outages:
         return "no incidents"
     lost_ops = sum(o.lost or 0.0 for o in outages)
-    cost = f", about {format_count(lost_ops)} operations lost" if lost_ops else ""
+    cost = f", about {format_count(lost_ops)} missed operations" if lost_ops else ""
     return f"{pluralize(len(outages), 'incident')}, {format_length(_sum_seconds(outages))} total{cost}"
 
 
@@ -84,7 +84,7 @@ def _describe_incident(group: Sequence[UnplannedOutage], until: float) -> list[s
         "still open" if newest.ended >= until else format_length(_sum_seconds(group)),
     ]
     if lost_ops:
-        parts.append(f"about {format_count(lost_ops)} operations lost")
+        parts.append(f"about {format_count(lost_ops)} missed operations")
     if newest.ticket:
         parts.append(f"ticket {newest.ticket}")
     name = f"{newest.fault} of {newest.component}" if newest.fault else f"{newest.component} {newest.symptom}".strip()

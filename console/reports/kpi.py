@@ -18,7 +18,7 @@ from console.storage.fault_times import FaultTime, find_fault
 from console.storage.runs import StoredRun
 from console.storage.tickets import INJECTED_ENTRY
 from console.storage.watch_log import WatchedTime
-from console.util.formatting import pluralize
+from console.util.formatting import format_quantity, pluralize
 
 DOWN_SYMPTOMS = frozenset(
     (
@@ -214,7 +214,7 @@ def build_kpi(name: str, value: float | None, unit: str, target: float, n: str, 
         name=name,
         value=value,
         unit=unit,
-        target=f"{'≥' if at_least else '≤'} {target:g} {unit}".rstrip(),
+        target=f"{'≥' if at_least else '≤'} {format_quantity(target, unit)}".rstrip(),
         result=result,
         n=n,
     )

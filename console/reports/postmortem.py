@@ -119,7 +119,7 @@ def _build_impact(case: PostmortemCase) -> list[str]:
     share = 100 * impact.outage_s / BUDGET_S
     return [
         *lines,
-        f"- Operations lost: {impact.lost:,.0f}, at a baseline of {impact.baseline_ops:,.0f} ops/s",
+        f"- Missed operations: {impact.lost:,.0f}, at a baseline of {impact.baseline_ops:,.0f} ops/s",
         f"- Lowest throughput: {impact.lowest_ops:,.0f} ops/s; below 90% of baseline for "
         f"{_format_duration(impact.reduced_s)}",
         f"- Failed operations: {impact.errors:,}",
@@ -160,7 +160,7 @@ def _build_detection(case: PostmortemCase) -> list[str]:
         return ["## Detection", "", f"Unknown: {_escape_text(case.why_no_report)}.", ""]
     seen = dict(case.report.detected)
     names = {v: case.report.platform if v is Vantage.DOCKER else v.label for v in Vantage}
-    rows = [f"| {names[v]} | {f'{seen[v.value]:.1f} s' if v.value in seen else 'never'} |" for v in Vantage]
+    rows = [f"| {names[v]} | {f'{seen[v.value]:.1f}s' if v.value in seen else 'never'} |" for v in Vantage]
     return ["## Detection", "", *format_table_head("source", "time to detect"), *rows, ""]
 
 
@@ -171,13 +171,13 @@ def _build_explanation(case: PostmortemCase) -> list[str]:
         return ["## Explanation", "", f"{narrative} (by {_escape_text(str(d.get('author') or 'nobody'))})", ""]
     best, *rivals = case.report.diagnosis.hypotheses[: 1 + MAX_RIVALS] or (None,)
     lines = [
-        "## Explanation and alternatives",
+        "## Diagnosis and alternatives",
         "",
         "Rule-based analysis of the recording, without access to the injection journal.",
         "",
     ]
     if best is None:
-        return [*lines, "No explanation fits.", ""]
+        return [*lines, "No known cause matches.", ""]
     return [*lines, *(line for h in (best, *rivals) if h is not None for line in _format_hypothesis(h)), ""]
 
 
@@ -215,7 +215,7 @@ def _build_proposals(case: PostmortemCase) -> list[str]:
     if case.ticket.count > 1:
         proposals.append(f"It has occurred {case.ticket.count} times: fix the root cause.")
     lines = [f"{n}. {_escape_text(text)}" for n, text in enumerate(proposals, 1)]
-    return ["## What to change (proposals)", "", *(lines or ["The recording alone suggests no changes."]), ""]
+    return ["## Proposed action items", "", *(lines or ["The recording alone suggests no changes."]), ""]
 
 
 def _build_questions(case: PostmortemCase) -> list[str]:

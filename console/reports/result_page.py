@@ -15,7 +15,7 @@ from console.model.run_behaviour import format_number
 from console.model.run_facts import PHASES
 from console.model.run_values import MeasureKey, RunEvent
 from console.storage.runs import StoredRun
-from console.util.formatting import format_quantity, format_utc
+from console.util.formatting import compact_units, format_quantity, format_utc
 
 from .campaign_report import get_exit_code, list_spending
 from .markup import OwnText
@@ -186,7 +186,8 @@ def _build_checks(checks: Sequence[RunCheck]) -> Element | None:
     rows = []
     for check in checks:
         word, tone = _CHECK_BADGES[check.passed]
-        rows.append((tag("div", tag("b", check.name), tag("small", check.measured)), _build_badge(word, tone)))
+        name, measured = compact_units(check.name), compact_units(check.measured)
+        rows.append((tag("div", tag("b", name), tag("small", measured)), _build_badge(word, tone)))
     return _build_table((), rows, "checks")
 
 

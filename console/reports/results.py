@@ -84,7 +84,7 @@ def build_junit(results: Results) -> str:
         suites.append(_build_suite(name, [_build_case(name, "verdict", tag("skipped", message=reason))]))
     if results.problem:
         problem = _build_problem(results.problem_code, results.problem)
-        suites.append(_build_suite(results.title, [_build_case(results.title, "runs to its end", problem)]))
+        suites.append(_build_suite(results.title, [_build_case(results.title, "runs to completion", problem)]))
     totals = {key: sum(int(suite.attrib[key]) for suite in suites) for key in ("tests", "failures", "errors")}
     root = tag("testsuites", *suites, name=results.title, **totals)
     indent(root)

@@ -16,7 +16,7 @@ from console.model.run_behaviour import format_number
 from console.model.run_facts import PHASES, RunFacts
 from console.model.run_values import MeasureKey
 from console.storage.runs import StoredRun
-from console.util.formatting import format_table_head, format_utc, join_words
+from console.util.formatting import compact_units, format_table_head, format_utc, join_words
 from console.util.safe_output import clean_line, escape_markdown_cell
 from console.util.structs import replace
 
@@ -178,7 +178,7 @@ def _list_figures(run: StoredRun) -> list[_Figure]:
         _Figure("longest outage", lambda each: each.outage_s, "s", more_is_better=False, is_headline=True),
         _Figure("time to recover", lambda each: each.recovery_s, "s", more_is_better=False, is_headline=True),
         _Figure("time to detect", lambda each: each.detection_s, "s"),  # It is the console's merit, not the cluster's.
-        _Figure("throughput under the fault, of its baseline", _read_kept_share, "%", more_is_better=True),
+        _Figure("throughput during the fault vs. baseline", _read_kept_share, "%", more_is_better=True),
     ]
     for behaviour in run.facts.get("behaviour") or ():
         measure = str(behaviour.get("measure"))
@@ -214,14 +214,14 @@ def _compare_figure(figure: _Figure, sides: Sequence[Series], *, is_noise_known:
     if not one or not two:
         return ComparisonRow(figure.name, cells[0], cells[1], is_detail=not figure.is_headline)
     delta = statistics.median(two) - statistics.median(one)
-    difference = f"{format_number(delta, signed=True)} {figure.unit}".strip() if delta else ""
+    difference = compact_units(f"{format_number(delta, signed=True)} {figure.unit}".strip()) if delta else ""
     resolution = SAMPLE_PERIOD_S if figure.unit == "s" else NOISE_SHARE * max(map(abs, (*one, *two)))
     is_measured = is_noise_known and min(len(one), len(two)) >= MIN_RUNS
     if is_measured and is_beyond_noise(one, two, resolution):
         better = None if figure.more_is_better is None else (delta > 0) is figure.more_is_better
         return ComparisonRow(figure.name, cells[0], cells[1], difference, better)
     if is_measured and difference:
-        difference = "within the noise"
+        difference = "within noise"
     return ComparisonRow(figure.name, cells[0], cells[1], difference, is_detail=not figure.is_headline)
 
 
@@ -229,7 +229,7 @@ def _format_values(values: Sequence[float], unit: str) -> str:
     """Return the median, and the range if there is one."""
     if not values:
         return "not measured"
-    median = f"{format_number(statistics.median(values))} {unit}".strip()
+    median = compact_units(f"{format_number(statistics.median(values))} {unit}".strip())
     lowest = format_number(min(values))
     highest = format_number(max(values))
     return median if lowest == highest else f"{median} ({lowest} to {highest})"
@@ -239,7 +239,8 @@ def _compare_criteria(sides: Sequence[Series]) -> list[ComparisonRow]:
     names = (str(c.get("criterion")) for side in sides for run in side for c in run.facts.get("criteria") or ())
     rows = []
     for name in dict.fromkeys(names):
-        row = _compare_outcomes(clean_line(name, 100), sides, partial(_read_criterion, name=name), _PASS_WORDS[True])
+        label = compact_units(clean_line(name, 100))
+        row = _compare_outcomes(label, sides, partial(_read_criterion, name=name), _PASS_WORDS[True])
         is_in_both = "—" not in (row.first, row.second)
         rows.append(replace(row, better=row.better if is_in_both else None, is_detail=not row.difference))
     return rows

@@ -15,7 +15,7 @@ from console.model.health.component_health import Condition
 from console.model.incident import Vantage
 from console.model.run_behaviour import format_number, summarize_behaviour
 from console.model.run_values import Gate, RunEvent
-from console.util.formatting import format_table_head, format_utc, pluralize
+from console.util.formatting import compact_units, format_table_head, format_utc, pluralize
 from console.util.safe_output import clean_line, escape_markdown, escape_markdown_cell
 
 from .finding_archive import ARCHIVE_NAME
@@ -232,9 +232,9 @@ def _format_sentence(text: str) -> str:
 def _build_results(run: Run) -> list[str]:
     lines = ["## Results", "", *format_table_head("Metric", "Expected", "Actual", "Pass/Fail")]
     for v in run.verdicts:
-        metric, _, expected = v.criterion.partition(" ")
+        metric, _, expected = compact_units(v.criterion).partition(" ")
         name = f"{metric}: {_escape_cell(v.meaning)}" if v.meaning else metric
-        lines.append(f"| {name} | {expected} | {v.actual} | {_PASS_WORDS[v.passed]} |")
+        lines.append(f"| {name} | {expected} | {compact_units(v.actual)} | {_PASS_WORDS[v.passed]} |")
     if not run.verdicts:
         lines.append(
             f"| steady state | holds again | {_describe_steady_state(run.steady_after)} | "

@@ -268,7 +268,7 @@ class Timeline:
                 self._faulty.pop(event.injection.id, None)
                 if event.revealed:
                     self.add_event(
-                        event.t, "reveal", f"it was {event.injection.kind} on {event.injection.place}", "act"
+                        event.t, "reveal", f"hidden fault: {event.injection.kind} on {event.injection.place}", "act"
                     )
             case Reverted(t, result):
                 text = f"{result.kind} on {result.component}: {result.outcome.value}, {result.detail}"
@@ -331,7 +331,8 @@ class Timeline:
         if (incident.id, "notice") not in self._seen and (noticed_at := incident.find_pd_notice()) is not None:
             self._seen.add((incident.id, "notice"))
             pd_statement = next(f for f in incident.keep_pd_statements().findings if noticed_at in (f.seen, f.again))
-            self.add_event(max(noticed_at, incident.opened), "detected", f"PD noticed: {pd_statement.text}", "bad")
+            prefix = "" if pd_statement.text.startswith("PD") else "PD noticed: "
+            self.add_event(max(noticed_at, incident.opened), "detected", prefix + pd_statement.text, "bad")
         for finding in incident.findings:
             if finding.symptom is Symptom.LEADERS_LEFT and self._is_new(incident, f"leaders of {finding.component}"):
                 self.add_event(finding.seen, "detected", finding.text, "warn")

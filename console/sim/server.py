@@ -161,7 +161,7 @@ class SimServer:
             return self._ready_future.result(START_DEADLINE_S)
         except concurrent.futures.TimeoutError:
             self.close()
-            raise RuntimeError("the simulator did not start in time") from None
+            raise RuntimeError("the simulator timed out during startup") from None
 
     def call(self, fn: Callable[[World], T]) -> T:
         """Run `fn(world)` in the simulator's thread, at the world's present time, and return its result.

@@ -11,6 +11,7 @@ from msgspec import Struct
 from msgspec.structs import fields
 
 from console.model.experiment import Run
+from console.model.experiment_titles import resolve_title
 from console.model.run_facts import RunFacts
 from console.util.secrets import redact_known_secrets, redact_known_secrets_in
 
@@ -141,13 +142,14 @@ async def is_confirmed(db: Database, experiment: str, max_targets: int) -> bool:
     Raises StorageError.
     """
     rows = await db.fetch_rows(
-        "SELECT 1 FROM runs WHERE experiment = ? AND max_targets <= ? AND status = 'HYPOTHESIS_CONFIRMED'"
-        " AND rollback = 'COMPLETE' AND COALESCE(json_extract(journal, '$.\"chaos-console\".dry'), '') = '' LIMIT 1",
-        (experiment, max_targets),
+        "SELECT DISTINCT experiment FROM runs WHERE max_targets <= ? AND status = 'HYPOTHESIS_CONFIRMED'"
+        " AND rollback = 'COMPLETE' AND COALESCE(json_extract(journal, '$.\"chaos-console\".dry'), '') = ''",
+        (max_targets,),
     )
-    return bool(rows)
+    return resolve_title(experiment) in {resolve_title(row["experiment"]) for row in rows}
 
 
 def _parse_run(row: Row) -> StoredRun:
     values = {k: row[k] for k in row.keys()}  # noqa: SIM118 - a Row iterates over values
+    values["experiment"] = resolve_title(values["experiment"])
     return StoredRun(**{**values, "journal": json.loads(values["journal"])})

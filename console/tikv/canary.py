@@ -19,7 +19,7 @@ from msgspec import Struct
 from .command_line import read_ycsb_properties
 
 RECORD_COUNT = 8
-NOT_WRITTEN = "the canary could not be written"
+NOT_WRITTEN = "failed to write the canary records"
 _SAFE_ADDRESS = re.compile(r"[\w.,:\[\]/-]+")
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import time
 from collections.abc import Collection, Iterable, Sequence
 
@@ -50,6 +51,11 @@ def elide_middle(text: str, limit: int) -> str:
         return text
     head = (limit - 1) // 2
     return f"{text[:head]}…{text[head + 1 - limit :]}"
+
+
+def compact_units(text: str) -> str:
+    """Remove the space before duration and percent units, to display text that is stored as `recovery < 120 s`."""
+    return re.sub(r"(?<=\d) (?=(?:ms|s|min|h)\b|%)", "", text)
 
 
 def format_duration(seconds: float) -> str:

@@ -83,7 +83,7 @@ def test_the_help_fits_one_screen_and_says_where_the_rest_is(
         ("inject latency tikv1 soon", "expected a duration or NAME=VALUE after the target"),
         ("inject latency tikv1 30s --for 1m", "specified twice"),
         ("inject latency tikv1 deley=200", "no parameter 'deley'"),
-        ("inject --local latency tikv1 30s delay=1h", "delay = 3600000 ms is outside"),
+        ("inject --local latency tikv1 30s delay=1h", "delay = 3600000ms is outside"),
         ("demo consistensy", "consistency"),
     ],
 )

@@ -36,7 +36,7 @@ def test_a_failing_route_does_not_keep_the_report_from_the_next(tmp_path):
     failure, success = send_to_files(tmp_path, gate_passed=True)
     assert failure.startswith("failed to send the report to broken: ")
     assert success == "the report was sent to lead"
-    assert json.loads((tmp_path / "lead").read_text())["title"] == "HYPOTHESIS_CONFIRMED: Each tier: client"
+    assert json.loads((tmp_path / "lead").read_text())["title"] == "HYPOTHESIS_CONFIRMED: Tier failure: client"
     assert not (tmp_path / "pager").exists()
 
 

@@ -32,7 +32,7 @@ async def test_a_demo_is_kept_with_its_report(tmp_path: Path) -> None:
     await db.close()
     assert (row.id, row.status, row.rollback, row.mode) == (run.id, "HYPOTHESIS_CONFIRMED", "COMPLETE", "SIMULATED")
     text = (Path(row.folder) / "report.md").read_text()
-    assert "Demo: A store freezes" in text
+    assert "Demo: Paused store" in text
     assert "type ✓ component ✓" in text
     assert "within the intended radius" in text
     assert "nothing was injected" not in text

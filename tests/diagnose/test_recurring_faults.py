@@ -68,7 +68,7 @@ def test_a_member_that_handed_over_long_before_its_stop_is_a_follower() -> None:
     stage = Stage()
     first = stage.pipeline.cluster.leader
     stage.play("leader-transfer", first, 20)
-    assert "It is a follower" in stage.play("stop", first, 8)[-1].narrative
+    assert f"{first} is a follower" in stage.play("stop", first, 8)[-1].narrative
 
 
 def test_crash_loop_is_diagnosed_by_its_exits_and_not_by_its_port() -> None:

@@ -79,8 +79,8 @@ async def test_a_frozen_pd_leader_stalls_transactions_and_no_raw_client() -> Non
     status = build_cluster_status(stalled_view)
     assert (status.state.summary, status.client_state) == ("transactions blocked 6s", None)
     assert "clients: transactions blocked 6s" in await read_map(stalled_view, (44, 24))
-    assert "clients: served · transactions blocked 6s" in await read_map(stalled_view, (80, 24))
-    assert "clients: served · transactions blocked 6s" in await read_map(stalled_view, (120, 40))
+    assert "clients: active · transactions blocked 6s" in await read_map(stalled_view, (80, 24))
+    assert "clients: active · transactions blocked 6s" in await read_map(stalled_view, (120, 40))
     begin, end = (event.text for event in views[-1].timeline if event.source == "clients")
     assert begin == "transactions blocked"
     length = end.removeprefix("transactions resumed after ")

@@ -70,7 +70,7 @@ def test_tool_calls_are_saved_privately(tmp_path: Path) -> None:
     path = save_looks(tmp_path, "inc-1", [ToolCall("pd_query", {"path": "stores"}, "3 stores")])
     assert json.loads(path.read_text()) == [{"tool": "pd_query", "asked": {"path": "stores"}, "said": "3 stores"}]
     assert path.stat().st_mode & 0o077 == 0
-    assert ToolCall("pd_query", {"path": "stores"}, "").line == "[looks: pd_query stores]"
+    assert ToolCall("pd_query", {"path": "stores"}, "").line == "[tool call: pd_query stores]"
 
 
 async def _inspect_component(component: str) -> ComponentDetails:

@@ -7,6 +7,7 @@ import pytest
 from console.experiments.criteria import RunMeasures, parse_criterion
 from console.experiments.outage import summarize_outage
 from console.model.experiment import Sample
+from console.util.formatting import compact_units
 
 NO_READS = [None] * 10
 NO_STALL = [0.0] * 10
@@ -53,3 +54,12 @@ def test_counters_never_give_the_outage(stalls: list[float | None], seconds: flo
     outage_s, message = summarize_outage(build_samples("stores", stalls))
     assert outage_s == seconds
     assert words in message
+
+
+@pytest.mark.parametrize(
+    ("stored", "shown"),
+    [("app_lag <= 10 s", "app_lag <= 10s"), ("latency < 0.5 ms", "latency < 0.5ms"), ("level = RED", "level = RED")],
+)
+def test_displayed_criterion_parses_to_its_stored_form(stored: str, shown: str) -> None:
+    assert compact_units(stored) == shown
+    assert str(parse_criterion(shown)) == str(parse_criterion(stored)) == stored

@@ -83,7 +83,7 @@ class CheckedWorld(FakeWorld):
     ("world", "fields", "code", "why"),
     [
         ({}, {"success_criteria": ["violations = 0", "write_gap < 20 s"]}, 0, "all criteria passed"),
-        ({}, {"success_criteria": ["write_gap < 10 s"]}, 1, "write_gap < 10 s failed: 12.5 s"),
+        ({}, {"success_criteria": ["write_gap < 10 s"]}, 1, "write_gap < 10s failed: 12.5s"),
         ({"analysis": VIOLATED}, {"consistency": True}, 1, "consistency violation: Client 3 read 41"),
         ({"analysis": VIOLATED, "halt_at": 35}, {"consistency": True, "canary": False}, 1, "consistency violation"),
         ({"rate": 0}, {"consistency": True}, 6, "not tested: 0 operations overlapped the fault"),

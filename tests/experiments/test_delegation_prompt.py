@@ -141,8 +141,8 @@ def test_every_part_is_imported_or_named(text: str) -> None:
     assert (e.title, e.type, e.environment) == ("Lose a store", "Schedule", "test")
     assert (e.target, e.max_targets, e.duration_s, e.method[0].kind) == ("tikv1", 1, 300, "kill")
     assert e.hypothesis.endswith("Go on serving.")
-    assert e.criteria == ("detection <= 60 s", "recovery < 120 s")
-    assert (e.abort_if, e.abort_after) == (("moving > 120 s",), ("errors > 50%",))
+    assert e.criteria == ("detection <= 60s", "recovery < 120s")
+    assert (e.abort_if, e.abort_after) == (("moving > 120s",), ("errors > 50%",))
     assert e.context == {"monitoring": ("the board",)}
     assert list_manual_steps(e) == ["Tell the night shift"]
     assert ["Nobody complains" in gap for gap in draft.gaps] == [True]
@@ -163,7 +163,7 @@ def test_a_target_and_a_condition_may_be_plain_words() -> None:
     )
     (own,) = draft.data["extensions"]
     assert own["target_component"] == "store-with-most-leaders"
-    assert own["abort_if"] == ["moving > 120 s", "throughput < 50%"]
+    assert own["abort_if"] == ["moving > 120s", "throughput < 50%"]
 
 
 def test_prose_is_parsed_where_a_field_is_missing() -> None:
@@ -174,7 +174,7 @@ def test_prose_is_parsed_where_a_field_is_missing() -> None:
     (own,), arguments = draft.data["extensions"], draft.data["method"][0]["provider"]["arguments"]
     assert arguments == {"kind": "latency", "target": "tikv0", "duration": 120, "params": {"delay": 200}}
     assert (draft.data["title"], own["environment"]) == ("latency on tikv0", "staging")
-    assert (own["abort_if"], own["success_criteria"]) == (["errors > 5%", "moving > 120 s"], ["throughput > 50%"])
+    assert (own["abort_if"], own["success_criteria"]) == (["errors > 5%", "moving > 120s"], ["throughput > 50%"])
 
 
 @pytest.mark.parametrize("text", ["Do not run it on staging.", "Kill tikv1 on staging, then in production."])
@@ -216,6 +216,6 @@ def test_a_task_with_deliverables_becomes_a_file_that_runs() -> None:
         "hottest-store",
         1,
     )
-    assert (e.criteria, e.abort_after) == (("recovery < 60 s",), ("errors >5%",))
+    assert (e.criteria, e.abort_after) == (("recovery < 60s",), ("errors >5%",))
     assert "A full report; N-1 pass or fail" in e.description
     assert sum("not specified" in note for note in draft.notes) == 2

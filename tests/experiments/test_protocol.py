@@ -174,7 +174,7 @@ async def test_confirmed_run_has_all_phases_and_consistent_figures() -> None:
     for v in run.verdicts:
         assert v.meaning
         assert f"{v.meaning} | " in text
-        assert f"| {v.actual} | PASS |" in text
+        assert f"| {v.actual.replace(' ', '')} | PASS |" in text
     assert "| probe (direct requests to every port) | 0.30s |" in text
     assert "| PD (control plane) | not detected |" in text
     assert "diagnosed kill of tikv1 (0.97); injected kill of tikv1" in text
@@ -232,7 +232,7 @@ async def test_each_unconfirmed_run_has_its_status_and_exit_code(
 REASONS: list[tuple[FakeWorld, dict[str, Any], str]] = [
     (FakeWorld(), {}, "duration expired"),
     (FakeWorld(halt_at=20), {}, "the kill switch"),
-    (FakeWorld(loss=0.9), {"abort_if": ["throughput < 20% for 3 s"]}, "abort condition: throughput < 20% for 3 s"),
+    (FakeWorld(loss=0.9), {"abort_if": ["throughput < 20% for 3 s"]}, "abort condition: throughput < 20% for 3s"),
 ]
 
 
@@ -249,7 +249,7 @@ async def test_unsteady_cluster_gets_no_injection() -> None:
     world = FakeWorld()
     run = await run_experiment(world, build_experiment(steady_state={"latency_ms": 1}))
     assert (run.exit_code, run.refused, run.rollback) == (3, "NOT_STEADY", Outcome.COMPLETE)
-    assert "latency 1.5 ms is over 1 ms" in run.why
+    assert "latency 1.5ms is over 1ms" in run.why
     assert world.calls == []
 
 
@@ -286,7 +286,7 @@ async def test_abort_condition_ends_the_run_and_is_named() -> None:
     world = FakeWorld(loss=0.9)
     run = await run_experiment(world, build_experiment(abort_if=["throughput < 20% for 3 s"]))
     assert (run.status, run.exit_code) == (Status.REJECTED, 1), "what was measured has said no"
-    assert "abort condition: throughput < 20% for 3 s" in run.why
+    assert "abort condition: throughput < 20% for 3s" in run.why
     assert world.reverted_at is not None
     assert world.injected is not None
     assert world.reverted_at - world.injected < 10, "not only at its end"
@@ -298,7 +298,7 @@ async def test_an_abort_condition_may_hold_after_the_restore_alone() -> None:
     world = FakeWorld(loss=0.9, sick_after=True)
     run = await run_experiment(world, build_experiment(abort_if=[after]))
     assert (run.status, run.exit_code, run.rollback) == (Status.REJECTED, 1, Outcome.COMPLETE)
-    assert "abort condition after the restore: throughput < 50% for 5 s" in run.why
+    assert "abort condition after the restore: throughput < 50% for 5s" in run.why
     assert world.injected is not None
     assert world.reverted_at is not None
     assert world.reverted_at - world.injected == pytest.approx(40, abs=2), "the fault lasted as long as it was meant to"
@@ -419,7 +419,7 @@ async def test_controls_wrap_every_level() -> None:
     world = FakeWorld()
     await run_experiment(world)
     assert world.controls == [
-        "before experiment", "before method", "before activity remove-one-store", "after activity remove-one-store",
+        "before experiment", "before method", "before activity kill-one-store", "after activity kill-one-store",
         "after method", "before rollback", "after rollback", "after experiment",
     ]  # fmt: skip
 

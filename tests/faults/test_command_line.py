@@ -122,7 +122,7 @@ async def test_revert_disarms_and_arm_allows_injection_again(bed: Bed, shell: Sh
     assert (refused.code, "DISARMED" in refused.err) == (3, True)
     assert (await shell.run("arm", " ")).code == 2
     assert (await shell.run("arm", "seen to")).code == 0
-    assert (await shell.run("arm", "seen to")).out.strip() == "nothing was disarmed"
+    assert (await shell.run("arm", "seen to")).out.strip() == "no lab is disarmed"
     dry = await shell.run("inject", "pause", "tikv1", *shell.cluster_options, "--dry-run", "--json")
     assert (dry.code, dry.data["refused"], dry.data["targets"]) == (0, None, [bed.name("tikv1")])
     nothing = await shell.run("revert")

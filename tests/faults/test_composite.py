@@ -136,5 +136,5 @@ async def test_game_master_hides_the_fault_until_its_revert(bed: Bed, sessions: 
     assert ours
     assert not any(real.kind in t or real.component in t for t in ours)
     await session.operations.revert(real.id)
-    assert f"it was {real.kind} on {real.component}" in [e.text for e in session.timeline.events]
+    assert f"hidden fault: {real.kind} on {real.component}" in [e.text for e in session.timeline.events]
     assert session.view().injections[-1].kind == real.kind

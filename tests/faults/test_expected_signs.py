@@ -15,5 +15,5 @@ def test_a_cap_above_the_present_traffic_shows_nothing(sent: float | None, sees_
     container = Instance("lab-tikv1-1", "tikv1", Role.STORE, stats=InstanceStats(1.0, tx_rate=sent))
     kind = KINDS["bandwidth"]
     signs = kind.predict_signs(Cluster(instances={"tikv1": container}), ["tikv1"], {"rate": 1000.0})
-    expected = "none at present: tikv1 sent 720 kbit/s, less than the cap"
+    expected = "none currently: tikv1 sent 720 kbit/s, less than the cap"
     assert signs == (kind.spec.signature if sees_it else expected)

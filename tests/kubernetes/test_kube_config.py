@@ -127,7 +127,7 @@ def with_user(user: str) -> str:
         ("users: {me: {}}", "", "users must be a list"),
         ("a text", "", "not a kubeconfig"),
         (with_user("{}").replace("user: me", "user: you"), "", "references undefined user 'you'"),
-        (with_user('{token: "a\\nb"}'), "", "line break .* inside the kubeconfig token"),
+        (with_user('{token: "a\\nb"}'), "", "line break .* in the kubeconfig token"),
         (with_user('{as: "a\\nb"}'), "", "has a line break"),
         (with_user("{as: a, as-groups: b}"), "", "at `as-groups`"),
         (with_user("{as-groups: [b]}"), "", "need a user in `as`"),

@@ -169,7 +169,7 @@ async def test_a_websocket_follows_no_redirect(front: LoginServer) -> None:
 @pytest.mark.parametrize(
     ("scheme", "refusal", "said"),
     [
-        ("http", b"HTTP/1.1 407 Who are you\r\n\r\n", "refuses to connect to .*: HTTP 407 Who are you"),
+        ("http", b"HTTP/1.1 407 Who are you\r\n\r\n", "refused to connect to .*: HTTP 407 Who are you"),
         ("socks5", b"\5\xff", "cannot be used: it requires authentication"),
         ("http", b"", "cannot be used: connection refused"),
         ("socks5", b"", "cannot be used: connection refused"),
@@ -187,5 +187,5 @@ async def test_a_proxy_is_named(front: LoginServer, scheme: str, refusal: bytes,
 
 @pytest.mark.parametrize(("field", "value"), [("tls-server-name", "other.test"), ("certificate-authority", "cert.pem")])
 async def test_a_wrong_certificate_names_the_field(front: LoginServer, field: str, value: str) -> None:
-    with pytest.raises(PlatformError, match=f"certificate is not accepted .* the kubeconfig {field}"):
+    with pytest.raises(PlatformError, match=f"certificate was rejected .* the kubeconfig {field}"):
         await front.open_api({}, {field: value}).request("GET", "/version")

@@ -36,11 +36,11 @@ def measure_expression(text: str, cluster: Cluster, ops: float | None = None) ->
     ("text", "shown"),
     [
         ("errors>5%", "errors > 5%"),
-        (" Throughput  <  30 %  for 10 s", "throughput < 30% for 10 s"),
+        (" Throughput  <  30 %  for 10 s", "throughput < 30% for 10s"),
         ("throughput < 100/s", "throughput < 100/s"),
-        ("latency > 0.2 s for 5s", "latency > 0.2 s for 5 s"),
+        ("latency > 0.2 s for 5s", "latency > 0.2s for 5s"),
         ("stores < 2", "stores < 2"),
-        ("stale > 15s", "stale > 15 s"),
+        ("stale > 15s", "stale > 15s"),
     ],
 )
 def test_condition_survives_the_round_trip(text: str, shown: str) -> None:
@@ -117,7 +117,7 @@ def test_condition_must_hold_continuously() -> None:
     assert tripped is None
     seen, tripped = seen.check_cluster(build_working_cluster(17, 30))
     assert tripped is not None
-    assert (str(tripped), tripped.since) == ("throughput < 50% for 3 s (measured 30%)", 14)
+    assert (str(tripped), tripped.since) == ("throughput < 50% for 3s (measured 30%)", 14)
 
 
 @pytest.mark.thorough

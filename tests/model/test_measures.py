@@ -91,12 +91,12 @@ def build_sample(**values: float) -> Sample:
     ("name", "samples", "why"),
     [
         ("latency", [build_sample(), build_sample(latency_ms=900), build_sample()], ""),  # the median counts
-        ("latency", [build_sample(latency_ms=900)], "latency 900 ms is over 200 ms"),
-        ("errors", [build_sample(errors_percent=1.5)], "errors 1.5 % is over 0.1 %"),
+        ("latency", [build_sample(latency_ms=900)], "latency 900ms is over 200ms"),
+        ("errors", [build_sample(errors_percent=1.5)], "errors 1.5% is over 0.1%"),
         (
             "coverage",
             [build_sample(), build_sample(coverage_percent=99.5)],
-            "coverage 99.5 % is below 100 %",
+            "coverage 99.5% is below 100%",
         ),  # the lowest counts
         ("coverage", [], "coverage could not be measured"),
         ("throughput", [build_sample(ops=0)], ""),  # steady state sets it no limit

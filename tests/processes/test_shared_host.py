@@ -163,7 +163,7 @@ async def test_a_start_does_not_enter_a_folder_of_root(host: SharedHost) -> None
         undo = await kill_store(lab)
     shutil.rmtree(host.folder["tikv0"])
     host.folder["tikv0"].symlink_to(host.private / "open")
-    with pytest.raises(PlatformError, match=r"its folder .* is gone"):
+    with pytest.raises(PlatformError, match=r"its working directory .* no longer exists"):
         await revert_kill(host, undo)
     assert host.find("tikv0") is None
 
@@ -179,7 +179,7 @@ async def test_a_server_comes_back_with_all_its_settings(host: SharedHost) -> No
     with files[0].open("a") as output, files[1].open("a") as errors:
         before = host.start_as(owner, "tikv0", *wrapper, umask=0o077, stdout=output, stderr=errors)
     async with host.open_lab() as lab:
-        with pytest.raises(PlatformError, match=f"its user cannot open its output {files[0]}"):
+        with pytest.raises(PlatformError, match=f"its user cannot open the output file {files[0]}"):
             await kill_store(lab)
         for file in files:
             os.chown(file, owner.uid, owner.gid)

@@ -129,7 +129,7 @@ async def find_refusal(servers: StandIns) -> str:
     ("script", "reason"),
     [
         ('while :; do "$@"; sleep 1; done', "restarts it in a loop"),
-        ('echo >made.toml; "$@" --config made.toml & rm made.toml; wait', "cannot read made.toml any more"),
+        ('echo >made.toml; "$@" --config made.toml & rm made.toml; wait', "can no longer read made.toml"),
     ],
 )
 async def test_kill_without_a_revert_is_refused(servers: StandIns, script: str, reason: str) -> None:

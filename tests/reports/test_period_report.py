@@ -48,8 +48,8 @@ def test_incidents_are_named_with_cost_cause_and_lesson() -> None:
         for n in (0.0, 900.0)
     ]
     text = build_period_report([], 86400.0, 4 * 86400.0, [*slow, crash], earlier=[], demos=2)
-    assert "3 incidents, 11min total, about 41,300 operations lost. Previous period: no incidents." in text
-    assert "- **kill of tikv1**: Fri 02 Jan 01:00 UTC, 43s, about 41,200 operations lost, ticket T1" in text
+    assert "3 incidents, 11min total, about 41,300 missed operations. Previous period: no incidents." in text
+    assert "- **kill of tikv1**: Fri 02 Jan 01:00 UTC, 43s, about 41,200 missed operations, ticket T1" in text
     assert "  - cause: it was &lt;b>killed" in text
     assert "  - lessons learned: raise it" in text
     assert text.index("kill of tikv1") < text.index("disk-slow of tikv2**: 2 times")

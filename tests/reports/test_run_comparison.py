@@ -80,12 +80,12 @@ def test_upgrade_is_evaluated_by_differences_beyond_the_noise(
     code, text = compare("old1", "same2")
     assert code == 0
     assert "| versions | TiKV 8.5.5, PD 8.5.5 | TiKV 8.5.6, PD 8.5.5 | differs |" in text
-    assert "| time to recover | 12 s (10 to 14) | 15 s (13 to 16) | within the noise |" in text
+    assert "| time to recover | 12s (10 to 14) | 15s (13 to 16) | within noise |" in text
     assert "| longest outage |" in text
     assert "baseline" not in text
     code, text = compare("old0", "slow0")
     assert code == 1
-    assert "The second is worse in time to recover and throughput under the fault, of its baseline." in text
+    assert "The second is worse in time to recover and throughput during the fault vs. baseline." in text
     assert compare("slow0", "old0")[0] == 0
     assert compare("old0,old1", "slow0")[0] == 6
     assert compare("old0", "old1")[0] == 6

@@ -310,3 +310,13 @@ def test_the_timeline_says_a_failure_in_plain_words(failure: str, words: str) ->
     cluster = Cluster(sources={"pd": SourceHealth("pd", ok=False, error=failure)})
     timeline.observe(Observation(1.0, CONSOLE, "source/pd", {}), cluster)
     assert timeline.events[-1].text == f"source pd unavailable: {words}"
+
+
+def test_the_timeline_names_pd_once() -> None:
+    text = "PD reports tikv1 as Disconnected"
+    called = Finding(Vantage.PD, Symptom.DISCONNECTED, "tikv1", 10.0, 29.0, text)
+    late = replace(called, symptom=Symptom.HEARTBEAT_LATE, seen=15.0, text="no heartbeat")
+    timeline = Timeline()
+    incident = replace_findings(build_incident(10.1), late, called).incident
+    timeline.take(IncidentChanged(29.0, IncidentChange.UPDATED, incident))
+    assert [e.text for e in timeline.events] == ["no heartbeat", text]

@@ -118,12 +118,12 @@ async def test_foreign_injection_and_its_revert_are_in_the_flight_record(here: L
     await here.actor.refresh()
     await here.theirs.move(theirs, InjectionEvent.EFFECT_FOUND)
     await here.actor.refresh()
-    await here.theirs.move(theirs, InjectionEvent.REVERT_BEGAN, "its console is gone, so the watchdog reverts it")
+    await here.theirs.move(theirs, InjectionEvent.REVERT_BEGAN, "its console exited, so the watchdog reverts it")
     await here.theirs.move(theirs, InjectionEvent.RECOVERED, "put back")
     await here.actor.refresh()
     await here.actor.refresh()
     (begun,) = [e for e in here.reported.events if isinstance(e, RevertBegun)]
-    assert begun.reason == "its console is gone, so the watchdog reverts it"
+    assert begun.reason == "its console exited, so the watchdog reverts it"
     seen = here.list_recorded()
     assert [(o.src, o.kind) for o in seen] == [(LAB, k) for k in ("inject", "injected", "revert", "reverted")]
     assert {o.data["id"] for o in seen} == {"x1"}

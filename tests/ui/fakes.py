@@ -85,12 +85,12 @@ def build_view(**changes: object) -> View:
 
 EXPERIMENTS = (
     ExperimentEntry(
-        "domain-n-1", "N-1: one store is removed", "Infrastructure", "db-failure", "crash", 1,
+        "domain-n-1", "N-1: single store failure", "Infrastructure", "db-failure", "crash", 1,
         "When any one store is killed, the system should elect new leaders and serve half of its throughput.",
         ("kill on random",), ("throughput >= 50%", "recovery < 120s"), ("errors > 50% for 20s",), 40.0,
     ),
     ExperimentEntry(
-        "domain-n-2", "N-2: two stores are removed", "Infrastructure", "blast-radius", "crash", 2,
+        "domain-n-2", "N-2: double store failure", "Infrastructure", "blast-radius", "crash", 2,
         "When two of three stores are paused, the system should stall and then recover.",
         ("pause on n-2",), ("level = RED",), (), 25.0,
     ),
@@ -188,7 +188,7 @@ TICKET_ENTRIES = (
 REPORT_ENTRIES = tuple(
     ReportEntry(
         f"20251120T12{n:02d}00-ab12c{n}",
-        ("N-1: one store is removed", "N-2: two stores are removed")[n % 2],
+        ("N-1: single store failure", "N-2: double store failure")[n % 2],
         ("HYPOTHESIS_CONFIRMED", "HYPOTHESIS_REJECTED", "EXPERIMENT_FAILED")[n % 3],
         ("COMPLETE", "COMPLETE", "PARTIAL")[n % 3],
         "throughput >= 50% failed: 41.2%",
@@ -202,7 +202,7 @@ REPORT_ENTRIES = tuple(
 )
 DRILL_SHEET = DrillSheet(
     name="put-back",
-    title="Somebody else's pause",
+    title="Forgotten pause",
     level="operator",
     goal="A colleague paused a store and went home. Identify it and revert the pause safely.",
     ends=NOW + 214,
@@ -277,7 +277,7 @@ USAGE_SERIES = (
     UsageSeries("memory", "bytes", tuple(2.0**28 + n * 2.0**20 for n in range(8))),
     UsageSeries("received", "bytes/s", (None, 2e5, 2e5, 1e5, 0.0, 0.0, 1e5, 2.2e5)),
 )
-REPORT_TEXT = """# N-1: one store is removed
+REPORT_TEXT = """# N-1: single store failure
 
 **Status: HYPOTHESIS_REJECTED**, rollback COMPLETE. Throughput >= 50% failed: 41.2%.
 

@@ -92,7 +92,7 @@ async def test_esc_goes_back_from_preview_to_choice_to_dashboard() -> None:
 async def test_the_last_line_has_the_keys_of_the_dialog() -> None:
     async with open_app() as d:
         await d.press("f")
-        assert d.read_text("Footer").strip() == "type to find · enter preview · esc back  ctrl+q quit"
+        assert d.read_text("Footer").strip() == "type to filter · enter preview · esc back  ctrl+q quit"
         await d.press("enter")
         assert "enter inject" in d.read_text("Footer")
         await d.press("escape", "escape")
@@ -144,7 +144,7 @@ async def test_duration_and_parameters_can_be_stepped_and_typed() -> None:
         await d.press("1", "2", "0")
         assert d.overlay.values["duration"] == 120.0
         await d.press("j", "2", "5", "0", "0")
-        assert "2500 ms is outside 1 to 2000 ms" in d.read_text("PreviewForm Sheet")
+        assert "2500ms is outside 1 to 2000ms" in d.read_text("PreviewForm Sheet")
         await d.press("enter")
         assert not d.session.list_calls("inject")
         await d.press("backspace", "enter")

@@ -50,7 +50,7 @@ class ToolCall(Struct, frozen=True):
     @property
     def line(self) -> str:
         """The tool call as a line for the operator."""
-        return f"[looks: {self.tool} {' '.join(str(v) for v in self.asked.values())}]".replace(" ]", "]")
+        return f"[tool call: {self.tool} {' '.join(str(v) for v in self.asked.values())}]".replace(" ]", "]")
 
 
 class DiagnosisAnswer(Struct, frozen=True):

@@ -235,7 +235,7 @@ class ModelClient:
                 line = (
                     await look(call.name, call.arguments)
                     if tool_call_count <= self.settings.looks
-                    else "no more looks are left"
+                    else "the tool call limit was reached"
                 )
                 yield ToolCall(call.name, call.arguments, line)
                 fenced_line = fence_text(fence, line)

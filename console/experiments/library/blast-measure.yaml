@@ -1,11 +1,11 @@
-title: "How far does one loss reach"
+title: "Blast radius of a store failure"
 description: >-
   Measures the blast radius of an N-1 failure: which components actually deviate.
 tags: [tikv, blast-radius]
 contributions: {availability: high, reliability: medium}
 configuration: {}
 steady-state-hypothesis:
-  title: The cluster serves within its limits
+  title: Coverage, latency and errors are within limits
   probes:
     - type: probe
       name: every-region-has-a-leader
@@ -21,7 +21,7 @@ steady-state-hypothesis:
       provider: {type: python, module: console.experiments.chaostoolkit.probes, func: errors_percent}
 method:
   - type: action
-    name: isolate-peers-it
+    name: inject-isolate-peers
     provider:
       type: python
       module: console.experiments.chaostoolkit.actions
@@ -29,7 +29,7 @@ method:
       arguments: {kind: isolate-peers, target: tikv0, duration: 35}
 rollbacks:
   - type: action
-    name: put-everything-back
+    name: revert-all
     provider: {type: python, module: console.experiments.chaostoolkit.actions, func: revert_all}
 runtime: {rollbacks: {strategy: always}, hypothesis: {strategy: default}}
 extensions:
@@ -49,4 +49,4 @@ extensions:
     success_criteria:
       - "affected <= 2"
       - "stores >= 2"
-      - "recovery < 120 s"
+      - "recovery < 120s"

@@ -1,4 +1,4 @@
-title: "Stale reads are caught (meant to be rejected)"
+title: "Stale read detection (rejection expected)"
 description: >-
   The consistency check uses stale follower reads while a store is partitioned. A healthy TiKV harmlessly returns
   stale values, so the rejection proves that the check can fail.
@@ -6,7 +6,7 @@ tags: [tikv, consistency]
 contributions: {availability: high, reliability: medium}
 configuration: {}
 steady-state-hypothesis:
-  title: The cluster serves within its limits
+  title: Coverage, latency and errors are within limits
   probes:
     - type: probe
       name: every-region-has-a-leader
@@ -22,7 +22,7 @@ steady-state-hypothesis:
       provider: {type: python, module: console.experiments.chaostoolkit.probes, func: errors_percent}
 method:
   - type: action
-    name: cut-it-off
+    name: partition-store
     provider:
       type: python
       module: console.experiments.chaostoolkit.actions
@@ -30,7 +30,7 @@ method:
       arguments: {kind: isolate-peers, target: store-with-most-leaders, duration: 30}
 rollbacks:
   - type: action
-    name: put-everything-back
+    name: revert-all
     provider: {type: python, module: console.experiments.chaostoolkit.actions, func: revert_all}
 runtime: {rollbacks: {strategy: always}, hypothesis: {strategy: default}}
 extensions:
@@ -50,4 +50,4 @@ extensions:
       - wait for steady state
     success_criteria:
       - "violations = 0"
-      - "recovery < 120 s"
+      - "recovery < 120s"

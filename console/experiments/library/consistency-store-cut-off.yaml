@@ -1,4 +1,4 @@
-title: "Nothing is lost while a store is cut off"
+title: "Consistency during a store partition"
 description: >-
   The consistency check reads and writes dedicated keys while a store is partitioned. Its leaders must stop serving
   before new leaders accept writes.
@@ -6,7 +6,7 @@ tags: [tikv, consistency]
 contributions: {availability: high, reliability: medium}
 configuration: {}
 steady-state-hypothesis:
-  title: The cluster serves within its limits
+  title: Coverage, latency and errors are within limits
   probes:
     - type: probe
       name: every-region-has-a-leader
@@ -22,7 +22,7 @@ steady-state-hypothesis:
       provider: {type: python, module: console.experiments.chaostoolkit.probes, func: errors_percent}
 method:
   - type: action
-    name: cut-it-off
+    name: partition-store
     provider:
       type: python
       module: console.experiments.chaostoolkit.actions
@@ -30,7 +30,7 @@ method:
       arguments: {kind: isolate-peers, target: store-with-most-leaders, duration: 40}
 rollbacks:
   - type: action
-    name: put-everything-back
+    name: revert-all
     provider: {type: python, module: console.experiments.chaostoolkit.actions, func: revert_all}
 runtime: {rollbacks: {strategy: always}, hypothesis: {strategy: default}}
 extensions:
@@ -51,5 +51,5 @@ extensions:
       - wait for steady state
     success_criteria:
       - "violations = 0"
-      - "write_gap < 60 s"
-      - "recovery < 120 s"
+      - "write_gap < 60s"
+      - "recovery < 120s"

@@ -1,11 +1,11 @@
-title: "A record that was damaged"
+title: "Corrupt record"
 description: >-
   Overwrites one of eight canary records without updating its checksum. Only canary records are modified.
 tags: [tikv, data]
 contributions: {availability: high, reliability: medium}
 configuration: {}
 steady-state-hypothesis:
-  title: The cluster serves within its limits
+  title: Coverage, latency and errors are within limits
   probes:
     - type: probe
       name: every-region-has-a-leader
@@ -21,7 +21,7 @@ steady-state-hypothesis:
       provider: {type: python, module: console.experiments.chaostoolkit.probes, func: errors_percent}
 method:
   - type: action
-    name: corrupt-record-it
+    name: inject-corrupt-record
     provider:
       type: python
       module: console.experiments.chaostoolkit.actions
@@ -29,7 +29,7 @@ method:
       arguments: {kind: corrupt-record, target: load, duration: 20}
 rollbacks:
   - type: action
-    name: put-everything-back
+    name: revert-all
     provider: {type: python, module: console.experiments.chaostoolkit.actions, func: revert_all}
 runtime: {rollbacks: {strategy: always}, hypothesis: {strategy: default}}
 extensions:
@@ -49,5 +49,5 @@ extensions:
     success_criteria:
       - "throughput >= 90%"
       - "errors <= 0.1%"
-      - "recovery < 60 s"
-    approved_by: "nobody in advance (only records named chaos-console-* are written)"
+      - "recovery < 60s"
+    approved_by: "preapproved (only records named chaos-console-* are written)"

@@ -1,11 +1,11 @@
-title: "Two stores at one address"
+title: "Duplicate store address"
 description: >-
   A second store starts with an empty data directory and an existing store's address, as with a copied config file.
 tags: [tikv, data]
 contributions: {availability: high, reliability: medium}
 configuration: {}
 steady-state-hypothesis:
-  title: The cluster serves within its limits
+  title: Coverage, latency and errors are within limits
   probes:
     - type: probe
       name: every-region-has-a-leader
@@ -21,7 +21,7 @@ steady-state-hypothesis:
       provider: {type: python, module: console.experiments.chaostoolkit.probes, func: errors_percent}
 method:
   - type: action
-    name: duplicate-store-it
+    name: inject-duplicate-store
     provider:
       type: python
       module: console.experiments.chaostoolkit.actions
@@ -29,7 +29,7 @@ method:
       arguments: {kind: duplicate-store, target: random, duration: 20}
 rollbacks:
   - type: action
-    name: put-everything-back
+    name: revert-all
     provider: {type: python, module: console.experiments.chaostoolkit.actions, func: revert_all}
 runtime: {rollbacks: {strategy: always}, hypothesis: {strategy: default}}
 extensions:
@@ -50,5 +50,5 @@ extensions:
       - "throughput >= 90%"
       - "errors <= 0.1%"
       - "stores >= 3"
-      - "recovery < 60 s"
-    approved_by: "nobody in advance (the second store has a folder of its own)"
+      - "recovery < 60s"
+    approved_by: "preapproved (the second store has its own data directory)"

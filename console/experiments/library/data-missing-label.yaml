@@ -1,11 +1,11 @@
-title: "A store without its label"
+title: "Missing store label"
 description: >-
   Removes a store's identifying label from PD. No data is moved.
 tags: [tikv, data, scheduling]
 contributions: {availability: high, reliability: medium}
 configuration: {}
 steady-state-hypothesis:
-  title: The cluster serves within its limits
+  title: Coverage, latency and errors are within limits
   probes:
     - type: probe
       name: every-region-has-a-leader
@@ -21,7 +21,7 @@ steady-state-hypothesis:
       provider: {type: python, module: console.experiments.chaostoolkit.probes, func: errors_percent}
 method:
   - type: action
-    name: missing-label-it
+    name: inject-missing-label
     provider:
       type: python
       module: console.experiments.chaostoolkit.actions
@@ -29,7 +29,7 @@ method:
       arguments: {kind: missing-label, target: random, duration: 20}
 rollbacks:
   - type: action
-    name: put-everything-back
+    name: revert-all
     provider: {type: python, module: console.experiments.chaostoolkit.actions, func: revert_all}
 runtime: {rollbacks: {strategy: always}, hypothesis: {strategy: default}}
 extensions:
@@ -50,5 +50,5 @@ extensions:
       - "throughput >= 90%"
       - "errors <= 0.1%"
       - "stores >= 3"
-      - "recovery < 60 s"
-    approved_by: "nobody in advance (only one store's label in PD is changed)"
+      - "recovery < 60s"
+    approved_by: "preapproved (only one store's label in PD is changed)"

@@ -1,4 +1,4 @@
-title: "Nothing written is lost when a leader crashes"
+title: "Write durability after a leader crash"
 description: >-
   Writes checksummed canary records, crashes the store with the most leaders, and reads them back. Only canary
   records are modified.
@@ -6,7 +6,7 @@ tags: [tikv, data]
 contributions: {availability: high, reliability: medium}
 configuration: {}
 steady-state-hypothesis:
-  title: The cluster serves within its limits
+  title: Coverage, latency and errors are within limits
   probes:
     - type: probe
       name: every-region-has-a-leader
@@ -22,7 +22,7 @@ steady-state-hypothesis:
       provider: {type: python, module: console.experiments.chaostoolkit.probes, func: errors_percent}
 method:
   - type: action
-    name: kill-it
+    name: inject-kill
     provider:
       type: python
       module: console.experiments.chaostoolkit.actions
@@ -30,7 +30,7 @@ method:
       arguments: {kind: kill, target: store-with-most-leaders, duration: 30}
 rollbacks:
   - type: action
-    name: put-everything-back
+    name: revert-all
     provider: {type: python, module: console.experiments.chaostoolkit.actions, func: revert_all}
 runtime: {rollbacks: {strategy: always}, hypothesis: {strategy: default}}
 extensions:
@@ -49,5 +49,5 @@ extensions:
       - wait for steady state
     success_criteria:
       - "coverage_late >= 90%"
-      - "recovery < 120 s"
-    approved_by: "nobody in advance (only records named chaos-console-* are written)"
+      - "recovery < 120s"
+    approved_by: "preapproved (only records named chaos-console-* are written)"

@@ -1,11 +1,11 @@
-title: "A placement rule that cannot be kept"
+title: "Unsatisfiable placement rule"
 description: >-
   A dedicated PD rule group requests one more replica than there are stores. No data is moved.
 tags: [tikv, domain, scheduling]
 contributions: {availability: high, reliability: medium}
 configuration: {}
 steady-state-hypothesis:
-  title: The cluster serves within its limits
+  title: Coverage, latency and errors are within limits
   probes:
     - type: probe
       name: every-region-has-a-leader
@@ -21,7 +21,7 @@ steady-state-hypothesis:
       provider: {type: python, module: console.experiments.chaostoolkit.probes, func: errors_percent}
 method:
   - type: action
-    name: placement-conflict-it
+    name: inject-placement-conflict
     provider:
       type: python
       module: console.experiments.chaostoolkit.actions
@@ -29,7 +29,7 @@ method:
       arguments: {kind: placement-conflict, target: pd-leader, duration: 30}
 rollbacks:
   - type: action
-    name: put-everything-back
+    name: revert-all
     provider: {type: python, module: console.experiments.chaostoolkit.actions, func: revert_all}
 runtime: {rollbacks: {strategy: always}, hypothesis: {strategy: default}}
 extensions:
@@ -50,4 +50,4 @@ extensions:
     success_criteria:
       - "throughput >= 90%"
       - "errors <= 0.1%"
-      - "recovery < 60 s"
+      - "recovery < 60s"

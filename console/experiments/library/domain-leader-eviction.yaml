@@ -1,11 +1,11 @@
-title: "All leaders leave a store"
+title: "Store leader eviction"
 description: >-
   Evicts leaders from one store, as before maintenance.
 tags: [tikv, domain, scheduling]
 contributions: {availability: high, reliability: medium}
 configuration: {}
 steady-state-hypothesis:
-  title: The cluster serves within its limits
+  title: Coverage, latency and errors are within limits
   probes:
     - type: probe
       name: every-region-has-a-leader
@@ -21,7 +21,7 @@ steady-state-hypothesis:
       provider: {type: python, module: console.experiments.chaostoolkit.probes, func: errors_percent}
 method:
   - type: action
-    name: eviction-it
+    name: inject-eviction
     provider:
       type: python
       module: console.experiments.chaostoolkit.actions
@@ -29,7 +29,7 @@ method:
       arguments: {kind: eviction, target: store-with-most-leaders, duration: 40}
 rollbacks:
   - type: action
-    name: put-everything-back
+    name: revert-all
     provider: {type: python, module: console.experiments.chaostoolkit.actions, func: revert_all}
 runtime: {rollbacks: {strategy: always}, hypothesis: {strategy: default}}
 extensions:
@@ -50,5 +50,5 @@ extensions:
       - "coverage_late >= 90%"
       - "stores >= 3"
       - "errors <= 5%"
-      - "moving <= 60 s"
-      - "recovery < 120 s"
+      - "moving <= 60s"
+      - "recovery < 120s"

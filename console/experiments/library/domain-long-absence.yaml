@@ -1,4 +1,4 @@
-title: "A store that misses more than the logs keep"
+title: "Store outage beyond Raft log retention"
 description: >-
   A store is down while the others truncate their Raft logs, so it must catch up from snapshots. The revert counts
   them.
@@ -6,7 +6,7 @@ tags: [tikv, domain, snapshots]
 contributions: {availability: high, reliability: medium}
 configuration: {}
 steady-state-hypothesis:
-  title: The cluster serves within its limits
+  title: Coverage, latency and errors are within limits
   probes:
     - type: probe
       name: every-region-has-a-leader
@@ -22,7 +22,7 @@ steady-state-hypothesis:
       provider: {type: python, module: console.experiments.chaostoolkit.probes, func: errors_percent}
 method:
   - type: action
-    name: keep-a-store-away
+    name: keep-store-down
     provider:
       type: python
       module: console.experiments.chaostoolkit.actions
@@ -30,7 +30,7 @@ method:
       arguments: {kind: long-absence, target: tikv2, duration: 60}
 rollbacks:
   - type: action
-    name: put-everything-back
+    name: revert-all
     provider: {type: python, module: console.experiments.chaostoolkit.actions, func: revert_all}
 runtime: {rollbacks: {strategy: always}, hypothesis: {strategy: default}}
 extensions:
@@ -51,4 +51,4 @@ extensions:
     success_criteria:
       - "coverage_late >= 90%"
       - "throughput >= 50%"
-      - "recovery < 120 s"
+      - "recovery < 120s"

@@ -1,11 +1,11 @@
-title: "N-1: the most critical store is removed"
+title: "N-1: critical store failure"
 description: >-
   Kills the store with the most leaders. The others must absorb its traffic without overloading.
 tags: [tikv, domain, n-1, most-critical]
 contributions: {availability: high, reliability: medium}
 configuration: {}
 steady-state-hypothesis:
-  title: The cluster serves within its limits
+  title: Coverage, latency and errors are within limits
   probes:
     - type: probe
       name: every-region-has-a-leader
@@ -21,7 +21,7 @@ steady-state-hypothesis:
       provider: {type: python, module: console.experiments.chaostoolkit.probes, func: errors_percent}
 method:
   - type: action
-    name: kill-it
+    name: inject-kill
     provider:
       type: python
       module: console.experiments.chaostoolkit.actions
@@ -29,7 +29,7 @@ method:
       arguments: {kind: kill, target: store-with-most-leaders, duration: 45}
 rollbacks:
   - type: action
-    name: put-everything-back
+    name: revert-all
     provider: {type: python, module: console.experiments.chaostoolkit.actions, func: revert_all}
 runtime: {rollbacks: {strategy: always}, hypothesis: {strategy: default}}
 extensions:
@@ -48,12 +48,12 @@ extensions:
       - revert the injection and verify it
       - wait for steady state
     success_criteria:
-      - "detection < 60 s"
+      - "detection < 60s"
       - "throughput >= 50%"
       - "coverage_late >= 100%"
       - "cpu < 80%"
-      - "moving < 60 s"
+      - "moving < 60s"
       - "affected <= 1"
-      - "recovery < 120 s"
+      - "recovery < 120s"
     abort_if:
-      - "errors > 90% for 40 s"
+      - "errors > 90% for 40s"

@@ -1,11 +1,11 @@
-title: "N-1: one store is removed"
+title: "N-1: single store failure"
 description: >-
   Single failure: a random store is killed and the others take over.
 tags: [tikv, domain, n-1]
 contributions: {availability: high, reliability: medium}
 configuration: {}
 steady-state-hypothesis:
-  title: The cluster serves within its limits
+  title: Coverage, latency and errors are within limits
   probes:
     - type: probe
       name: every-region-has-a-leader
@@ -21,7 +21,7 @@ steady-state-hypothesis:
       provider: {type: python, module: console.experiments.chaostoolkit.probes, func: errors_percent}
 method:
   - type: action
-    name: remove-one-store
+    name: kill-one-store
     provider:
       type: python
       module: console.experiments.chaostoolkit.actions
@@ -29,7 +29,7 @@ method:
       arguments: {kind: kill, target: n-1, duration: 40}
 rollbacks:
   - type: action
-    name: put-everything-back
+    name: revert-all
     provider: {type: python, module: console.experiments.chaostoolkit.actions, func: revert_all}
 runtime: {rollbacks: {strategy: always}, hypothesis: {strategy: default}}
 extensions:
@@ -50,6 +50,6 @@ extensions:
     success_criteria:
       - "throughput >= 50%"
       - "coverage_late >= 90%"
-      - "detection < 5 s"
+      - "detection < 5s"
       - "level >= YELLOW"
-      - "recovery < 120 s"
+      - "recovery < 120s"

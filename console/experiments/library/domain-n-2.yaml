@@ -1,11 +1,11 @@
-title: "N-2: two stores are removed"
+title: "N-2: double store failure"
 description: >-
   Pauses two of three stores simultaneously. Quorum loss is expected; the experiment tests for full recovery.
 tags: [tikv, domain, n-2]
 contributions: {availability: high, reliability: medium}
 configuration: {}
 steady-state-hypothesis:
-  title: The cluster serves within its limits
+  title: Coverage, latency and errors are within limits
   probes:
     - type: probe
       name: every-region-has-a-leader
@@ -21,7 +21,7 @@ steady-state-hypothesis:
       provider: {type: python, module: console.experiments.chaostoolkit.probes, func: errors_percent}
 method:
   - type: action
-    name: remove-two-stores
+    name: pause-two-stores
     provider:
       type: python
       module: console.experiments.chaostoolkit.actions
@@ -29,7 +29,7 @@ method:
       arguments: {kind: pause, target: n-2, duration: 25}
 rollbacks:
   - type: action
-    name: put-everything-back
+    name: revert-all
     provider: {type: python, module: console.experiments.chaostoolkit.actions, func: revert_all}
 runtime: {rollbacks: {strategy: always}, hypothesis: {strategy: default}}
 extensions:
@@ -50,7 +50,7 @@ extensions:
     success_criteria:
       - "throughput <= 60%"
       - "level = RED"
-      - "detection < 5 s"
-      - "recovery < 120 s"
+      - "detection < 5s"
+      - "recovery < 120s"
     allow_quorum_loss: true
-    widens: "N-1: one store is removed"
+    widens: "N-1: single store failure"

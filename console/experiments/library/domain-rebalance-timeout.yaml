@@ -1,11 +1,11 @@
-title: "Rebalancing ends within a minute"
+title: "Rebalancing within 60s"
 description: >-
   PD has to move every leader off a store. The run is aborted if PD is still moving them after two minutes.
 tags: [tikv, domain, scheduling]
 contributions: {availability: high, reliability: medium}
 configuration: {}
 steady-state-hypothesis:
-  title: The cluster serves within its limits
+  title: Coverage, latency and errors are within limits
   probes:
     - type: probe
       name: every-region-has-a-leader
@@ -29,7 +29,7 @@ method:
       arguments: {kind: eviction, target: store-with-most-leaders, duration: 130}
 rollbacks:
   - type: action
-    name: put-everything-back
+    name: revert-all
     provider: {type: python, module: console.experiments.chaostoolkit.actions, func: revert_all}
 runtime: {rollbacks: {strategy: always}, hypothesis: {strategy: default}}
 extensions:
@@ -44,12 +44,12 @@ extensions:
     blast_radius: {max_targets: 1}
     duration: 130
     abort_if:
-      - "moving > 120 s"
+      - "moving > 120s"
     rollback_plan:
       - revert the injection and verify it
       - wait for steady state
     success_criteria:
-      - "moving > 0 s"
-      - "moving <= 60 s"
+      - "moving > 0s"
+      - "moving <= 60s"
       - "coverage_late >= 90%"
       - "errors <= 5%"

@@ -1,4 +1,4 @@
-title: "PD repairs the replicas of a lost store"
+title: "Replica repair after store loss"
 description: >-
   Stops a store for 5min. For this run only, PD and the other stores mark it down after 40s instead of 30min.
   Requires a fourth store. Increase the duration if the store holds more than 100 replicas.
@@ -6,7 +6,7 @@ tags: [tikv, domain, scheduling]
 contributions: {availability: high, reliability: medium}
 configuration: {}
 steady-state-hypothesis:
-  title: The cluster serves within its limits
+  title: Coverage, latency and errors are within limits
   probes:
     - type: probe
       name: every-region-has-a-leader
@@ -30,7 +30,7 @@ method:
       arguments: {kind: stop, target: store-with-most-leaders, duration: 300, params: {down_time: 40}}
 rollbacks:
   - type: action
-    name: put-everything-back
+    name: revert-all
     provider: {type: python, module: console.experiments.chaostoolkit.actions, func: revert_all}
 runtime: {rollbacks: {strategy: always}, hypothesis: {strategy: default}}
 extensions:
@@ -46,7 +46,7 @@ extensions:
     blast_radius: {max_targets: 1}
     duration: 300
     abort_if:
-      - "errors > 90% for 40 s"
+      - "errors > 90% for 40s"
     rollback_plan:
       - revert the injection and verify it
       - wait for steady state
@@ -54,4 +54,4 @@ extensions:
       - "lost_replicas = 0"
       - "coverage_late >= 90%"
       - "throughput >= 50%"
-      - "recovery < 120 s"
+      - "recovery < 120s"

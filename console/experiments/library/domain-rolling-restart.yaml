@@ -1,11 +1,11 @@
-title: "A rolling restart of all stores"
+title: "Store rolling restart"
 description: >-
   Planned maintenance: restarts one store at a time, waiting for each to be healthy.
 tags: [tikv, domain, planned]
 contributions: {availability: high, reliability: medium}
 configuration: {}
 steady-state-hypothesis:
-  title: The cluster serves within its limits
+  title: Coverage, latency and errors are within limits
   probes:
     - type: probe
       name: every-region-has-a-leader
@@ -29,7 +29,7 @@ method:
       arguments: {kind: rolling-restart, target: all-stores, duration: 300, params: {grace: 5}}
 rollbacks:
   - type: action
-    name: put-everything-back
+    name: revert-all
     provider: {type: python, module: console.experiments.chaostoolkit.actions, func: revert_all}
 runtime: {rollbacks: {strategy: always}, hypothesis: {strategy: default}}
 extensions:
@@ -50,4 +50,4 @@ extensions:
     success_criteria:
       - "stores >= 2"
       - "throughput_after >= 70%"
-      - "recovery < 120 s"
+      - "recovery < 120s"

@@ -1,11 +1,11 @@
-title: "A store that joins and leaves"
+title: "Store scale-out and scale-in"
 description: >-
   A new store joins and receives replicas. The revert decommissions it gracefully until it is Tombstone.
 tags: [tikv, domain, membership]
 contributions: {availability: high, reliability: medium}
 configuration: {}
 steady-state-hypothesis:
-  title: The cluster serves within its limits
+  title: Coverage, latency and errors are within limits
   probes:
     - type: probe
       name: every-region-has-a-leader
@@ -29,7 +29,7 @@ method:
       arguments: {kind: scale-out, target: tikv2, duration: 45}
 rollbacks:
   - type: action
-    name: put-everything-back
+    name: revert-all
     provider: {type: python, module: console.experiments.chaostoolkit.actions, func: revert_all}
 runtime: {rollbacks: {strategy: always}, hypothesis: {strategy: default}}
 extensions:

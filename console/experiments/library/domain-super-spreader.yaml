@@ -1,11 +1,11 @@
-title: "The hottest store is removed"
+title: "Hottest store failure"
 description: >-
   Pauses the store with the most requests according to PD, whose failure has the widest impact.
 tags: [tikv, domain, super-spreader]
 contributions: {availability: high, reliability: medium}
 configuration: {}
 steady-state-hypothesis:
-  title: The cluster serves within its limits
+  title: Coverage, latency and errors are within limits
   probes:
     - type: probe
       name: every-region-has-a-leader
@@ -21,7 +21,7 @@ steady-state-hypothesis:
       provider: {type: python, module: console.experiments.chaostoolkit.probes, func: errors_percent}
 method:
   - type: action
-    name: pause-it
+    name: inject-pause
     provider:
       type: python
       module: console.experiments.chaostoolkit.actions
@@ -29,7 +29,7 @@ method:
       arguments: {kind: pause, target: hottest-store, duration: 40}
 rollbacks:
   - type: action
-    name: put-everything-back
+    name: revert-all
     provider: {type: python, module: console.experiments.chaostoolkit.actions, func: revert_all}
 runtime: {rollbacks: {strategy: always}, hypothesis: {strategy: default}}
 extensions:
@@ -47,6 +47,6 @@ extensions:
       - revert the injection and verify it
       - wait for steady state
     success_criteria:
-      - "detection < 5 s"
+      - "detection < 5s"
       - "coverage_late >= 60%"
-      - "recovery < 120 s"
+      - "recovery < 120s"

@@ -1,11 +1,11 @@
-title: "A store that answers 100 ms late"
+title: "Store network latency (100ms)"
 description: >-
   Delays a store's outbound traffic. Nothing is down, but every request to it is slow.
 tags: [tikv, infrastructure, latency]
 contributions: {availability: high, reliability: medium}
 configuration: {}
 steady-state-hypothesis:
-  title: The cluster serves within its limits
+  title: Coverage, latency and errors are within limits
   probes:
     - type: probe
       name: every-region-has-a-leader
@@ -21,7 +21,7 @@ steady-state-hypothesis:
       provider: {type: python, module: console.experiments.chaostoolkit.probes, func: errors_percent}
 method:
   - type: action
-    name: latency-it
+    name: inject-latency
     provider:
       type: python
       module: console.experiments.chaostoolkit.actions
@@ -29,7 +29,7 @@ method:
       arguments: {kind: latency, target: store-with-most-leaders, duration: 30, params: {delay: 100, jitter: 10}}
 rollbacks:
   - type: action
-    name: put-everything-back
+    name: revert-all
     provider: {type: python, module: console.experiments.chaostoolkit.actions, func: revert_all}
 runtime: {rollbacks: {strategy: always}, hypothesis: {strategy: default}}
 extensions:

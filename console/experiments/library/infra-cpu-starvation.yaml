@@ -1,11 +1,11 @@
-title: "A store that starves for CPU"
+title: "Store CPU starvation"
 description: >-
   Limits a store to 0.1 CPU cores. It still responds, slowly.
 tags: [tikv, infrastructure, resource]
 contributions: {availability: high, reliability: medium}
 configuration: {}
 steady-state-hypothesis:
-  title: The cluster serves within its limits
+  title: Coverage, latency and errors are within limits
   probes:
     - type: probe
       name: every-region-has-a-leader
@@ -21,7 +21,7 @@ steady-state-hypothesis:
       provider: {type: python, module: console.experiments.chaostoolkit.probes, func: errors_percent}
 method:
   - type: action
-    name: cpu-it
+    name: inject-cpu
     provider:
       type: python
       module: console.experiments.chaostoolkit.actions
@@ -29,7 +29,7 @@ method:
       arguments: {kind: cpu, target: store-with-most-leaders, duration: 30, params: {percent: 10}}
 rollbacks:
   - type: action
-    name: put-everything-back
+    name: revert-all
     provider: {type: python, module: console.experiments.chaostoolkit.actions, func: revert_all}
 runtime: {rollbacks: {strategy: always}, hypothesis: {strategy: default}}
 extensions:
@@ -49,4 +49,4 @@ extensions:
     success_criteria:
       - "coverage >= 100%"
       - "stores >= 2"
-      - "recovery < 120 s"
+      - "recovery < 120s"

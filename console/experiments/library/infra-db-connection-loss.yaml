@@ -1,4 +1,4 @@
-title: "Losing a store from the network for 30 seconds"
+title: "Store network partition (30s)"
 description: >-
   Fully partitions a store to simulate a lost database connection. Clients reconnect to the new leaders, and the
   store rejoins afterward.
@@ -6,7 +6,7 @@ tags: [tikv, infrastructure, network]
 contributions: {availability: high, reliability: medium}
 configuration: {}
 steady-state-hypothesis:
-  title: The cluster serves within its limits
+  title: Coverage, latency and errors are within limits
   probes:
     - type: probe
       name: every-region-has-a-leader
@@ -22,7 +22,7 @@ steady-state-hypothesis:
       provider: {type: python, module: console.experiments.chaostoolkit.probes, func: errors_percent}
 method:
   - type: action
-    name: partition-it
+    name: inject-partition
     provider:
       type: python
       module: console.experiments.chaostoolkit.actions
@@ -30,7 +30,7 @@ method:
       arguments: {kind: partition, target: store-with-most-leaders, duration: 30}
 rollbacks:
   - type: action
-    name: put-everything-back
+    name: revert-all
     provider: {type: python, module: console.experiments.chaostoolkit.actions, func: revert_all}
 runtime: {rollbacks: {strategy: always}, hypothesis: {strategy: default}}
 extensions:
@@ -51,7 +51,7 @@ extensions:
     success_criteria:
       - "throughput >= 50%"
       - "coverage_late >= 90%"
-      - "detection < 10 s"
-      - "recovery < 120 s"
+      - "detection < 10s"
+      - "recovery < 120s"
     abort_if:
-      - "errors > 50% for 20 s"
+      - "errors > 50% for 20s"

@@ -1,4 +1,4 @@
-title: "A PD follower that hangs"
+title: "Hung PD follower"
 description: >-
   A dependency that accepts connections but never responds is worse than one that is down. A PD follower hangs; the
   data plane must not block on it.
@@ -6,7 +6,7 @@ tags: [tikv, infrastructure, timeout]
 contributions: {availability: high, reliability: medium}
 configuration: {}
 steady-state-hypothesis:
-  title: The cluster serves within its limits
+  title: Coverage, latency and errors are within limits
   probes:
     - type: probe
       name: every-region-has-a-leader
@@ -22,7 +22,7 @@ steady-state-hypothesis:
       provider: {type: python, module: console.experiments.chaostoolkit.probes, func: errors_percent}
 method:
   - type: action
-    name: pause-it
+    name: inject-pause
     provider:
       type: python
       module: console.experiments.chaostoolkit.actions
@@ -30,7 +30,7 @@ method:
       arguments: {kind: pause, target: pd-follower, duration: 30}
 rollbacks:
   - type: action
-    name: put-everything-back
+    name: revert-all
     provider: {type: python, module: console.experiments.chaostoolkit.actions, func: revert_all}
 runtime: {rollbacks: {strategy: always}, hypothesis: {strategy: default}}
 extensions:

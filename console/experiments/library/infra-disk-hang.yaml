@@ -1,4 +1,4 @@
-title: "A store whose disk hangs"
+title: "Hung store disk"
 description: >-
   Blocks all disk writes on a store. TiKV 8.5.7 and later exits after 60s, which is expected; the revert restarts
   it.
@@ -6,7 +6,7 @@ tags: [tikv, infrastructure, disk]
 contributions: {availability: high, reliability: medium}
 configuration: {}
 steady-state-hypothesis:
-  title: The cluster serves within its limits
+  title: Coverage, latency and errors are within limits
   probes:
     - type: probe
       name: every-region-has-a-leader
@@ -30,7 +30,7 @@ method:
       arguments: {kind: disk-hang, target: tikv2, duration: 75}
 rollbacks:
   - type: action
-    name: put-everything-back
+    name: revert-all
     provider: {type: python, module: console.experiments.chaostoolkit.actions, func: revert_all}
 runtime: {rollbacks: {strategy: always}, hypothesis: {strategy: default}}
 extensions:
@@ -50,4 +50,4 @@ extensions:
     success_criteria:
       - "coverage_late >= 90%"
       - "throughput >= 50%"
-      - "recovery < 120 s"
+      - "recovery < 120s"

@@ -1,11 +1,11 @@
-title: "A store with far too little memory"
+title: "Store memory pressure"
 description: >-
   Lowers a store's memory limit below what it needs. It may be OOM-killed, and the others take over.
 tags: [tikv, infrastructure, resource]
 contributions: {availability: high, reliability: medium}
 configuration: {}
 steady-state-hypothesis:
-  title: The cluster serves within its limits
+  title: Coverage, latency and errors are within limits
   probes:
     - type: probe
       name: every-region-has-a-leader
@@ -21,7 +21,7 @@ steady-state-hypothesis:
       provider: {type: python, module: console.experiments.chaostoolkit.probes, func: errors_percent}
 method:
   - type: action
-    name: memory-it
+    name: inject-memory
     provider:
       type: python
       module: console.experiments.chaostoolkit.actions
@@ -29,7 +29,7 @@ method:
       arguments: {kind: memory, target: tikv1, duration: 30, params: {megabytes: 128}}
 rollbacks:
   - type: action
-    name: put-everything-back
+    name: revert-all
     provider: {type: python, module: console.experiments.chaostoolkit.actions, func: revert_all}
 runtime: {rollbacks: {strategy: always}, hypothesis: {strategy: default}}
 extensions:
@@ -49,4 +49,4 @@ extensions:
       - wait for steady state
     success_criteria:
       - "coverage_late >= 90%"
-      - "recovery < 120 s"
+      - "recovery < 120s"

@@ -1,11 +1,11 @@
-title: "A store behind a bad link"
+title: "Store packet loss"
 description: >-
   Drops 30% of a store's packets. Connections stay open, but retransmissions slow them down.
 tags: [tikv, infrastructure, network]
 contributions: {availability: high, reliability: medium}
 configuration: {}
 steady-state-hypothesis:
-  title: The cluster serves within its limits
+  title: Coverage, latency and errors are within limits
   probes:
     - type: probe
       name: every-region-has-a-leader
@@ -21,7 +21,7 @@ steady-state-hypothesis:
       provider: {type: python, module: console.experiments.chaostoolkit.probes, func: errors_percent}
 method:
   - type: action
-    name: loss-it
+    name: inject-loss
     provider:
       type: python
       module: console.experiments.chaostoolkit.actions
@@ -29,7 +29,7 @@ method:
       arguments: {kind: loss, target: tikv0, duration: 30, params: {percent: 30}}
 rollbacks:
   - type: action
-    name: put-everything-back
+    name: revert-all
     provider: {type: python, module: console.experiments.chaostoolkit.actions, func: revert_all}
 runtime: {rollbacks: {strategy: always}, hypothesis: {strategy: default}}
 extensions:
@@ -48,4 +48,4 @@ extensions:
       - wait for steady state
     success_criteria:
       - "coverage >= 90%"
-      - "recovery < 120 s"
+      - "recovery < 120s"

@@ -1,11 +1,11 @@
-title: "The PD leader is killed"
+title: "PD leader failure"
 description: >-
   Kills the PD leader. Another member is elected while the data plane keeps serving.
 tags: [tikv, infrastructure, pd]
 contributions: {availability: high, reliability: medium}
 configuration: {}
 steady-state-hypothesis:
-  title: The cluster serves within its limits
+  title: Coverage, latency and errors are within limits
   probes:
     - type: probe
       name: every-region-has-a-leader
@@ -21,7 +21,7 @@ steady-state-hypothesis:
       provider: {type: python, module: console.experiments.chaostoolkit.probes, func: errors_percent}
 method:
   - type: action
-    name: kill-it
+    name: inject-kill
     provider:
       type: python
       module: console.experiments.chaostoolkit.actions
@@ -29,7 +29,7 @@ method:
       arguments: {kind: kill, target: pd-leader, duration: 30}
 rollbacks:
   - type: action
-    name: put-everything-back
+    name: revert-all
     provider: {type: python, module: console.experiments.chaostoolkit.actions, func: revert_all}
 runtime: {rollbacks: {strategy: always}, hypothesis: {strategy: default}}
 extensions:
@@ -50,5 +50,5 @@ extensions:
     success_criteria:
       - "throughput >= 70%"
       - "members >= 2"
-      - "detection < 5 s"
-      - "recovery < 120 s"
+      - "detection < 5s"
+      - "recovery < 120s"

@@ -1,4 +1,4 @@
-title: "Up to 95 % of what the cluster can do"
+title: "Load ramp to 95% of peak"
 description: >-
   Measures peak throughput across all clients, then ramps the load in percentages of that peak, reverting each step
   before the next.
@@ -6,7 +6,7 @@ tags: [tikv, load]
 contributions: {availability: high, reliability: medium}
 configuration: {}
 steady-state-hypothesis:
-  title: The cluster serves within its limits
+  title: Coverage, latency and errors are within limits
   probes:
     - type: probe
       name: every-region-has-a-leader
@@ -75,7 +75,7 @@ method:
     pauses: {after: 8}
 rollbacks:
   - type: action
-    name: put-everything-back
+    name: revert-all
     provider: {type: python, module: console.experiments.chaostoolkit.actions, func: revert_all}
 runtime: {rollbacks: {strategy: always}, hypothesis: {strategy: default}}
 extensions:
@@ -95,12 +95,12 @@ extensions:
       - revert the last step and verify it
       - wait for steady state
     success_criteria:
-      - "steps_latency < 50 ms"
+      - "steps_latency < 50ms"
       - "steps_errors <= 0.1%"
       - "steps_reached >= 60%"
       - "coverage >= 100%"
       - "stores >= 3"
       - "throughput_after >= 70%"
     abort_if:
-      - "errors > 5% for 5 s"
+      - "errors > 5% for 5s"
     canary: false

@@ -1,11 +1,11 @@
-title: "Each tier: storage"
+title: "Tier failure: storage"
 description: >-
   Defense in depth, second tier: a store shuts down gracefully.
 tags: [tikv, tier]
 contributions: {availability: high, reliability: medium}
 configuration: {}
 steady-state-hypothesis:
-  title: The cluster serves within its limits
+  title: Coverage, latency and errors are within limits
   probes:
     - type: probe
       name: every-region-has-a-leader
@@ -21,7 +21,7 @@ steady-state-hypothesis:
       provider: {type: python, module: console.experiments.chaostoolkit.probes, func: errors_percent}
 method:
   - type: action
-    name: stop-it
+    name: inject-stop
     provider:
       type: python
       module: console.experiments.chaostoolkit.actions
@@ -29,7 +29,7 @@ method:
       arguments: {kind: stop, target: tikv2, duration: 40}
 rollbacks:
   - type: action
-    name: put-everything-back
+    name: revert-all
     provider: {type: python, module: console.experiments.chaostoolkit.actions, func: revert_all}
 runtime: {rollbacks: {strategy: always}, hypothesis: {strategy: default}}
 extensions:
@@ -49,4 +49,4 @@ extensions:
     success_criteria:
       - "throughput >= 50%"
       - "coverage_late >= 90%"
-      - "recovery < 120 s"
+      - "recovery < 120s"

@@ -15,6 +15,7 @@ from console.model.session_api import RefusedError
 from console.model.view import ExperimentEntry, ExperimentRun
 from console.session.live import Session
 from console.storage import Database, StorageError, audit
+from console.util.formatting import compact_units
 from console.util.safe_output import clean_line
 from console.util.structs import replace
 
@@ -154,7 +155,7 @@ class LibraryExperiments:
 
 
 def _build_verdict_rows(verdicts: Sequence[CriterionVerdict]) -> tuple[tuple[str, str, bool | None], ...]:
-    return tuple((v.criterion, v.actual, v.passed) for v in verdicts)
+    return tuple((compact_units(v.criterion), compact_units(v.actual), v.passed) for v in verdicts)
 
 
 def _build_gate_rows(gates: Sequence[GateResult]) -> tuple[tuple[str, str, bool | None], ...]:

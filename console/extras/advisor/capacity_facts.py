@@ -198,6 +198,6 @@ def describe_balance(request: AdviceRequest) -> list[Fact]:
     ):
         mean = sum(values.values()) / len(values) if values else 0.0
         hot = [n for n, v in values.items() if mean > 0 and v > HOT_FACTOR * mean]
-        lines += [f"{n} {word} {values[n] / mean:.1f} times as much as the mean of all" for n in hot]
-    even = "Leaders and CPU are spread evenly over the stores."
+        lines += [f"{n} {word} {values[n] / mean:.1f} times as much as the store average" for n in hot]
+    even = "Leaders and CPU usage are balanced across stores."
     return [Fact(format_list(lines) or even, format_live_source("stores"))]

@@ -115,7 +115,7 @@ def _describe_dependencies(packages: Sequence[str]) -> list[Fact]:
     imports = _read_imports()
     lines = [
         f"- `{package}` uses {', '.join(sorted(imports[package])) or 'no other package'}. "
-        "A change to its interface reaches "
+        "A change to its interface affects "
         f"{', '.join(user for user, targets in imports.items() if package in targets) or 'no other package'}."
         for package in packages
     ]

@@ -42,9 +42,7 @@ def _describe_fault(spec: Fault, request: AdviceRequest) -> Fact:
     # An invisible fault shares only its nearest diagnosis with another kind, not the repair.
     advice = None if is_usually_invisible(spec.kind) else load_signatures().get(find_answer_word(spec.kind))
     repair = (
-        f"\n\nWhat to do about it: {advice.adapt_to(TYPICAL_CLUES).action.format(c='the target')}"
-        if advice is not None
-        else ""
+        f"\n\nRemediation: {advice.adapt_to(TYPICAL_CLUES).action.format(c='the target')}" if advice is not None else ""
     )
     felt = _find_client_effect(spec.kind, request)
     clients = f" Client impact: {felt}." if felt else ""
@@ -106,7 +104,7 @@ def _compare_faults(first_kind: str, second_kind: str) -> list[Fact]:
     for first, second in ((first_kind, second_kind), (second_kind, first_kind)):
         texts = (text for s in _list_scenarios(first) for i, text in s.look_alikes.items() if _has_kind(i, second))
         lines += [f"- with **{second}**: {text}" for text in texts]
-    head = f"{first_kind} and {second_kind} look alike. What tells them apart:"
+    head = f"{first_kind} and {second_kind} look alike. How to distinguish them:"
     return [Fact("\n".join([head, "", *dict.fromkeys(lines)]), "signatures and failure scenarios")] if lines else []
 
 

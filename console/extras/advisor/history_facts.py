@@ -105,7 +105,7 @@ async def describe_progress(request: AdviceRequest) -> list[Fact]:
     if any(a.hints for a in user_attempts):
         lines.append(f"- hints cost you {sum(a.hints for a in user_attempts) * 10} points so far")
     if len(slow) > 2:
-        lines.append("- your answers are right but slow: look first for the column that differs, then for the cause")
+        lines.append("- your answers are correct but slow: find the outlier column first, then the cause")
     return [Fact("\n".join(lines), "your drills")]
 
 
@@ -211,8 +211,7 @@ async def describe_tickets(request: AdviceRequest) -> list[Fact]:
         return [Fact("There are no tickets: no lasting incident has been detected on this cluster.", "tickets")]
     open_count = sum(t.is_open for t in listed_tickets)
     head = (
-        f"{pluralize(len(listed_tickets), 'ticket')}; "
-        f"{f'{open_count} still open' if open_count else 'all of it is over'}."
+        f"{pluralize(len(listed_tickets), 'ticket')}; {f'{open_count} still open' if open_count else 'all have ended'}."
     )
     if request.question.has_match(r"\b(long(est)?|worst)\b"):
         listed_tickets.sort(key=_measure_duration, reverse=True)
@@ -243,7 +242,7 @@ def _format_ticket(ticket: Ticket) -> str:
     return (
         f"**{ticket.id}** {ticket.component}: {ticket.diagnosis.get('fault') or ticket.symptom}, "
         f"{times}{format_utc_minute(ticket.began_wall)} UTC, {end_text}, {ticket.state.label}"
-        f"{', injected on purpose' if ticket.injection else ''}"
+        f"{', deliberately injected' if ticket.injection else ''}"
     )
 
 
@@ -271,7 +270,9 @@ async def describe_runs(request: AdviceRequest) -> list[Fact]:
     except UnavailableError as error:
         return [Fact(f"Failed to read runs: {error}.", "reports")]
     if not all_runs:
-        return [Fact("There are no runs yet.", "reports", (SuggestedAction("experiments", "lists what can be run"),))]
+        return [
+            Fact("There are no runs yet.", "reports", (SuggestedAction("experiments", "lists available experiments"),))
+        ]
     text = request.question.text
     named_runs = [r for r in all_runs if r.id in text or r.id.rpartition("-")[2] in request.question.words]
     if request.question.has_match(r"\bcompare\b|\bdifferen|\bagainst\b|\btwo (last|newest)\b"):
@@ -345,7 +346,7 @@ async def compare_runs(request: AdviceRequest) -> list[Fact]:
     """Compare the two named runs, or the two newest."""
     all_runs = await _list_readable_runs(request)
     if len(all_runs) < 2:
-        return [Fact("A comparison needs two runs.", "reports")]
+        return [Fact("A comparison requires two runs.", "reports")]
     named_runs = [r for r in all_runs if r.id in request.question.text]
     return await _build_comparison(request, *(named_runs if len(named_runs) == 2 else all_runs[:2]))
 

@@ -53,7 +53,7 @@ async def describe_detection(request: AdviceRequest) -> list[Fact]:
         Fact(
             "\n".join([head, "", *rows]),
             format_live_source(incident.id),
-            (SuggestedAction("timeline", "every event in order"),),
+            (SuggestedAction("timeline", "full event timeline"),),
         )
     ]
 

@@ -210,7 +210,7 @@ def _describe_component(name: str, view: View) -> Fact:
     if instance is not None and instance.stats is not None and instance.stats.cpu_pct is not None:
         lines.append(f"CPU {instance.stats.cpu_pct:.0f}% of a core, memory {instance.stats.mem >> 20} MiB")
     return Fact(
-        f"**{name}**: {'; '.join(lines) or 'there are no data about it'}.",
+        f"**{name}**: {'; '.join(lines) or 'no data is available'}.",
         format_live_source(name),
         (SuggestedAction(f"details {name}", "shows its details and log"),),
     )
@@ -288,9 +288,7 @@ def describe_versions(request: AdviceRequest) -> list[Fact]:
             facts.append(f"image {box.image}")
         if facts:
             found.append(f"{name}: {', '.join(facts)}")
-    return [
-        Fact(format_list(found) or "The running versions are not known.", format_live_source("PD and the platform"))
-    ]
+    return [Fact(format_list(found) or "The running versions are unknown.", format_live_source("PD and the platform"))]
 
 
 def describe_regions(request: AdviceRequest) -> list[Fact]:

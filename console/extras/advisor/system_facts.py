@@ -62,7 +62,7 @@ def _format_section(title: str, head: Sequence[str], rows: Iterable[Sequence[obj
         for row in sorted(rows, key=lambda row: natural_sort_key(str(row[0])))
     ]
     table = "\n".join(f"| {' | '.join(row)} |" for row in (head, ["---"] * len(head), *cells))
-    return f"## {title}\n\n{table if cells else 'None is known.'}"
+    return f"## {title}\n\n{table if cells else 'None found.'}"
 
 
 def describe_system(request: AdviceRequest) -> list[Fact]:

@@ -38,7 +38,7 @@ class ConvertedFault(Struct, frozen=True):
 
 
 class Conversion(Struct):
-    """The faults in the order in which the experiment injects them, one after the other."""
+    """The faults in the order in which the experiment injects them, in sequence."""
 
     title: str = ""
     faults: list[ConvertedFault] = field(default_factory=list)
@@ -121,15 +121,15 @@ class Conversion(Struct):
             "blast_radius": {"max_targets": 1},
             "duration": _simplify(total_s),
             "rollback_plan": ["revert the injection and verify it", "wait for steady state"],
-            "success_criteria": [f"recovery < {MAX_RECOVERY_S} s"],
+            "success_criteria": [f"recovery < {MAX_RECOVERY_S}s"],
         }
         return {
             "title": clean_line(self.title, 200) or f"Converted from {tool}",
             "description": f"Converted from {tool}: {pluralize(len(self.faults), 'fault')}"
-            f"{', one after the other' if len(self.faults) > 1 else ''}.",
+            f"{', in sequence' if len(self.faults) > 1 else ''}.",
             "configuration": {},
             "method": method,
-            "rollbacks": [build_action("put-everything-back", "revert_all")],
+            "rollbacks": [build_action("revert-all", "revert_all")],
             "runtime": {"rollbacks": {"strategy": "always"}, "hypothesis": {"strategy": "default"}},
             "extensions": [own_block],
         }

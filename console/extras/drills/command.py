@@ -338,7 +338,7 @@ def show_progress(whole_team: bool, as_json: bool) -> int:
     for name, (passed_count, count) in by_level.items():
         click.echo(f"{name:<9} {'■' * passed_count}{'·' * (count - passed_count)}  {passed_count} of {count}")
     if due:
-        click.echo(f"due again: {', '.join(due)}")
+        click.echo(f"due for review: {', '.join(due)}")
     click.echo(f"next: chaos-console drill run {next_drill}" if next_drill else "all passed; review in a few days")
     return ExitCode.OK
 
@@ -347,7 +347,7 @@ def show_progress(whole_team: bool, as_json: bool) -> int:
 @click.argument("name", required=False, default="", shell_complete=DRILL)
 @click.option("--yes", is_flag=True, help="Skip the confirmation prompt.")
 def reset_attempts(name: str, yes: bool) -> int:
-    """Delete your attempts at one drill, or at all of them."""
+    """Delete your attempts for one drill, or for all drills."""
     if name and name not in load_drills():
         raise build_not_found_failure("drill", name, load_drills())
     user = _read_user()

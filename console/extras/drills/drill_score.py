@@ -150,8 +150,8 @@ def _evaluate_answer(drill: Drill, answer: DrillAnswer, truth: Truth) -> dict[st
     kind = any(answer.fault == f or (f != NO_FAULT and is_correct_diagnosis(answer.fault, f)) for f in drill.faults)
     place = answer.component in truth.components if truth.components else not answer.component
     shares_by_part = {
-        "kind": (float(kind), "right" if kind else f"it was {' or '.join(drill.faults)}"),
-        "place": (float(place), "right" if place else f"it was {_join_components(truth.components)}"),
+        "kind": (float(kind), "correct" if kind else f"expected {' or '.join(drill.faults)}"),
+        "place": (float(place), "correct" if place else f"expected {_join_components(truth.components)}"),
         "since": _evaluate_onset(answer, truth),
     }
     for part, text, words in (("evidence", answer.evidence, drill.evidence), ("action", answer.action, drill.action)):

@@ -85,13 +85,13 @@ def evaluate_sections(flawed_text: FlawedText, answer: str) -> drill_score.TaskR
     named_sections = set(answer.lower().replace(",", " ").split())
     if not named_sections or (unknown := named_sections - SECTION_TEXTS.keys()):
         complaint = f"{min(unknown)} is not a section; " if named_sections else ""
-        raise DrillAnswerError(f"{complaint}name the sections that are wrong: {', '.join(SECTION_TEXTS)}")
+        raise DrillAnswerError(f"{complaint}name the incorrect sections: {', '.join(SECTION_TEXTS)}")
     share = max(
         0.0,
         (len(named_sections & flawed_text.wrong) - len(named_sections - flawed_text.wrong)) / len(flawed_text.wrong),
     )
     truth = ", ".join(sorted(flawed_text.wrong))
-    return drill_score.TaskResult(share, "every mistake found" if share == 1 else f"the mistakes were in {truth}")
+    return drill_score.TaskResult(share, "all mistakes found" if share == 1 else f"the mistakes were in {truth}")
 
 
 class Lesson:
@@ -303,7 +303,7 @@ class Lesson:
             return "" if self.score is None else f"{self.score.points} points: {'; '.join(self.score.lines)}"
         self._show_goal()
         preliminary = evaluate_drill(self._drill, self._answer, Truth(self._events.correct_components, self.began))
-        repair = "Now repair it, here or from another terminal: `w` shows the form and addresses; the clock is running"
+        repair = "Now repair it, here or from another terminal: `w` shows the form and addresses; the timer is running"
         return f"{'; '.join(preliminary.lines[:2])}. {repair}"
 
     def next_chapter(self) -> None:

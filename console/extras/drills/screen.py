@@ -185,7 +185,7 @@ class DrillForm(Listing):
             return self._build_drill_rows(columns)
         if not asks:
             has_ended = sheet.points is not None
-            message = "The drill has ended." if has_ended else "This drill asks for an action, not an answer."
+            message = "The drill has ended." if has_ended else "This drill requires an action, not an answer."
             return [Row(line((message, "dim")))]
         rows = [
             Row(
@@ -201,7 +201,9 @@ class DrillForm(Listing):
 
     def _build_drill_rows(self, columns: int) -> list[Row]:
         if not self.drills:
-            message = "loading…" if self.drills is None else "None here: `chaos-console drill run` starts one."
+            message = (
+                "loading…" if self.drills is None else "No drill is running. Start one with `chaos-console drill run`."
+            )
             return [Row(line((message, "dim")))]
         table = fit_grid(DRILL_COLUMNS, columns)
         rows = [

@@ -125,21 +125,21 @@ def write_decision(options: _StepArgs) -> int:
 @synth.command("map")
 @_add_step_options
 def write_map(options: _StepArgs) -> int:
-    """Write this session's part of the map (DOT), and merge it into the common map."""
+    """Write this session's part of the map (DOT), and merge it into the shared map."""
     return _run_step("map", options)
 
 
 @synth.command("notarize")
 @_add_step_options
 def notarize_files(options: _StepArgs) -> int:
-    """Seal the checksums of all files of a session in the audit log."""
+    """Seal the checksums of all session files in the audit log."""
     return _run_step("notarize", options)
 
 
 @synth.command("summary")
 @_add_step_options
 def write_summary(options: _StepArgs) -> int:
-    """Write a readable summary."""
+    """Write a Markdown summary."""
     return _run_step("summary", options)
 
 
@@ -148,7 +148,7 @@ def write_summary(options: _StepArgs) -> int:
 @click.option("--out", metavar="DIR", default="synthesis_output", show_default=True, help="Output directory.")
 @click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
 def verify_seal(session: str, out: str, as_json: bool) -> int:
-    """Compare a session's files with their seal; exit 1 if a byte has changed."""
+    """Compare a session's files with their seal; exit 1 if any file has changed."""
     files = _create_session_files(session, out)
     wrong = run_async(
         query_database(lambda db: checksums.find_changes(db, session, files.sums, files.summary, files.folder))

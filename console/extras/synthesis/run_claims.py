@@ -8,12 +8,13 @@ from console.model.experiment import Status
 from console.model.incident import Vantage
 from console.model.run_facts import RunFacts
 from console.storage.runs import StoredRun
+from console.util.formatting import compact_units
 
 from .claim import Claim, Contradiction
 
 _VANTAGE_NAMES: dict[str, str] = {
     Vantage.DOCKER: "the engine",
-    Vantage.PROBE: "the console's own probes",
+    Vantage.PROBE: "the console's probes",
     Vantage.WORKLOAD: "the client",
 }
 
@@ -41,8 +42,8 @@ def _check_hypothesis(run: StoredRun, facts: RunFacts) -> Iterator[Contradiction
     operator = Claim("operator", expected, run.source or run.experiment)
     failed = [c for c in facts.get("criteria") or () if isinstance(c, Mapping) and c.get("passed") is False]
     for criterion in failed:
-        criterion_text = str(criterion.get("criterion"))
-        actual = str(criterion.get("actual"))
+        criterion_text = compact_units(str(criterion.get("criterion")))
+        actual = compact_units(str(criterion.get("actual")))
         report = Claim("report", f"{criterion_text} did not hold", f"{run.folder}/report.md")
         proposal = f"follow the report's recommendations and run it again, or accept {actual} in the criterion"
         yield Contradiction(
@@ -72,7 +73,7 @@ def _check_control_plane(facts: RunFacts) -> Iterator[Contradiction]:
     counted_by = _VANTAGE_NAMES.get(str(first), str(first))
     yield Contradiction(
         f"the health of {target}",
-        Claim("PD", f"nothing is wrong with {target}", "no report from PD during the run"),
+        Claim("PD", f"no problem with {target}", "no report from PD during the run"),
         Claim(counted_by, f"{target} fails", f"detected after {float(after):.1f}s"),
         f"probe {target} directly",
         f"it stopped responding normally; {counted_by} detected that after {float(after):.1f}s",
@@ -89,7 +90,7 @@ def _check_diagnosis(run: StoredRun, facts: RunFacts) -> Iterator[Contradiction]
     if not colon or "✗" not in verdict:
         return
     yield Contradiction(
-        "what had failed",
+        "the failed component",
         Claim("rules", diagnosis, "the console's diagnosis, made without knowledge of the injection"),
         Claim(
             "operator", f"the fault was in {', '.join(_read_names(facts, 'intended'))}", f"the journal of run {run.id}"

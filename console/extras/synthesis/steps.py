@@ -215,11 +215,11 @@ def write_summary(
         "",
         *(f"- {_escape_text(d)}" for d in record.decision),
         "",
-        *([f"Grounds: {_escape_text('; '.join(record.grounds))}.", ""] if record.grounds else []),
+        *([f"Rationale: {_escape_text('; '.join(record.grounds))}.", ""] if record.grounds else []),
         "## Contradictions",
         "",
         *(line for c in contradictions for line in _format_contradiction(c)),
-        *([] if contradictions else ["None was found.", ""]),
+        *([] if contradictions else ["None found.", ""]),
         *(["## Open questions", "", *open_ones, ""] if open_ones else []),
         "## Files and their SHA-256",
         "",
@@ -236,7 +236,7 @@ def _format_contradiction(c: Contradiction) -> list[str]:
         f"  - {_escape_text(s.source)}: {_escape_text(s.says)} ({_escape_text(s.evidence)})"
         for s in (c.first, c.second)
     ]
-    lines = [f"- **{_escape_text(c.about)}** ({c.found_by})", *sides, f"  - decides: {_escape_text(c.test)}"]
+    lines = [f"- **{_escape_text(c.about)}** ({c.found_by})", *sides, f"  - deciding test: {_escape_text(c.test)}"]
     if c.result:
         lines.append(f"  - result: {_escape_text(c.result)}")
     if c.proposal:

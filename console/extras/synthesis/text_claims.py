@@ -54,11 +54,11 @@ def propose_resolution(first_claim: Claim, second_claim: Claim, figures: tuple[s
     weaker, stronger = sorted((first_claim, second_claim), key=_rate_support)
     if _rate_support(weaker) < _rate_support(stronger):
         reason = "it cites an observation" if _rate_support(stronger) > 0 else "the other is worded as a guess"
-        return f"work with the statement of {stronger.source} ({stronger.evidence}), because {reason}"
+        return f"go with the statement by {stronger.source} ({stronger.evidence}), because {reason}"
     goals = [claim for claim in (first_claim, second_claim) if _GOAL_PATTERN.search(claim.says)]
     if len(goals) == 1:
         goal = f"{goals[0].source} ({goals[0].evidence})"
-        return f"take the statement of {goal} as the goal, and the other as the state to change"
+        return f"treat the statement by {goal} as the goal, and the other as the state to change"
     if goals:
         return "both are preferences: agree on exit criteria, then try the one that is easier to revert"
     if figures is not None:

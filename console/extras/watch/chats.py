@@ -85,7 +85,7 @@ class KillSwitch:
     async def revert_all(self) -> str:
         """Revert everything, and disarm."""
         try:
-            report = await revert_labs(None, reason="kill switch, from a chat")
+            report = await revert_labs(None, reason="kill switch, from chat")
         except StorageError as error:
             return f"Nothing was reverted: {error}"
         lines = [f"{r.kind} on {r.component}: {r.outcome.value}, {r.detail}" for r in report.results]

@@ -157,7 +157,7 @@ async def _run_watch(options: Options, host: str, port: int | None) -> int:
 
 
 def _describe_start(project: str, settings: Settings, host: str, port: int | None) -> str:
-    routes = ", ".join(r.name for r in settings.alerts) or "nobody (define [[alerts]] routes in the config file)"
+    routes = ", ".join(r.name for r in settings.alerts) or "no routes (define [[alerts]] routes in the config file)"
     page = f"; http://{host}:{port}/metrics" if port is not None else ""
     return f"watching {clean_line(project, 100)}; alerts go to {routes}{page}"
 

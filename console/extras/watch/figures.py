@@ -104,7 +104,7 @@ class MetricsCollector(Struct, frozen=True, eq=False):  # a registry keeps colle
         yield _build_counter("diagnoses", "completed diagnoses", tally.diagnoses)
         yield _build_counters("model_tokens", "model input and output tokens", "direction", tally.tokens.items())
         yield _build_counter("model_cost_usd", "model cost, if pricing is known", tally.cost_usd)
-        yield _build_counters("chat_commands", "commands from a chat", "command", self.command_counts.items())
+        yield _build_counters("chat_commands", "chat commands", "command", self.command_counts.items())
 
 
 def _collect_cluster(view: View) -> Iterator[Metric]:

@@ -48,11 +48,11 @@ size=$(wc -c <"$file"); offset=$((size / 4))
 show() {{ dd if="$file" bs=1 skip=$offset count={DAMAGE_BYTES} 2>/dev/null | od; }}
 before=$(show)
 dd if=/dev/urandom of="$file" bs=1 seek=$offset count={DAMAGE_BYTES} conv=notrunc 2>/dev/null
-[ "$(show)" = "$before" ] || echo "{DAMAGE_BYTES} bytes of $file are overwritten at $offset" >"$note"
+[ "$(show)" = "$before" ] || echo "{DAMAGE_BYTES} bytes of $file were overwritten at offset $offset" >"$note"
 """
 _TRY_SNAPSHOT = """[ -L snap ] || exit 0
 (echo x >snap/trial) 2>/dev/null || :
-if [ -e snap/trial ] && [ ! -s snap/trial ]; then echo 'its folder of snapshots takes no more byte'; fi
+if [ -e snap/trial ] && [ ! -s snap/trial ]; then echo 'its snapshot directory is full'; fi
 rm -f snap/trial"""
 
 
@@ -237,7 +237,7 @@ async def _keep_generation(undo: DestructiveUndo) -> AsyncIterator[ScratchRecord
     """Keep a step of a fault away from a fresh lab, which a revert in another process may make at any time."""
     async with lock_lab(undo["lab"], is_shared=True) as record:
         if record is None or record.generation != undo["generation"]:
-            raise PlatformError("the lab was recreated or removed meanwhile")
+            raise PlatformError("the lab has since been recreated or removed")
         yield record
 
 

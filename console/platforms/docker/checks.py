@@ -48,9 +48,7 @@ async def _check_engine(endpoint: EngineEndpoint) -> list[DoctorCheck]:
         lead = await lab.read_clock_lead(endpoint.host)
         helpers = await _check_helper(lab)
     except PlatformError as error:
-        return [
-            DoctorCheck(name, ok=False, message=str(error), remedy="without it the console runs on a simulated cluster")
-        ]
+        return [DoctorCheck(name, ok=False, message=str(error), remedy="the console falls back to a simulated cluster")]
     finally:
         await lab.disconnect()
     text = f"{version.get('Version')} (API {version.get('ApiVersion')}) at {endpoint.url}, from {endpoint.source}"

@@ -147,7 +147,7 @@ async def _remove_lab(project: str, volumes: bool) -> int:
         overflow_text = f" and {len(remaining_containers) - 3} more" if len(remaining_containers) > 3 else ""
         raise CommandError(
             f"{', '.join(remaining_containers[:3])}{overflow_text} of project "
-            f"{clean_line(project, 80)} do not belong to the shipped lab and "
+            f"{clean_line(project, 80)} do not belong to the bundled lab and "
             "remain: remove them with the Compose file that created them",
             code or ExitCode.NOT_RUN,
         )

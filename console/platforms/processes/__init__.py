@@ -46,9 +46,9 @@ TRAITS = Traits(
     wording={
         "network": {
             "action": "Look for a firewall rule on the host of {c}: nft list ruleset.",
-            "confirm": "Its process runs, and packets to its ports are lost.",
+            "confirm": "Its process is running, but packets to its ports are dropped.",
         },
-        "exit": {"confirm": "The process is gone, and its log has no shutdown message."},
+        "exit": {"confirm": "The process has exited, and its log has no shutdown message."},
         "exits": {"confirm": "Its log shows the last lines before each start."},
         "memory": {"confirm": "Its cgroup shows how close it is to the limit."},
         "oom": {"confirm": "dmesg shows that the kernel killed it."},

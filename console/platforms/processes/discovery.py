@@ -242,7 +242,7 @@ def describe_running() -> str:
     if Role.PD not in roles:
         return ""
     servers = f"{pluralize(roles.count(Role.PD), 'PD member')} and {pluralize(roles.count(Role.STORE), 'store')}"
-    return f"`chaos-console --local` opens the {servers} that run on this host"
+    return f"`chaos-console --local` opens the {servers} running on this host"
 
 
 def _is_in_container(pid: int) -> bool:

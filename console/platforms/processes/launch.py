@@ -29,14 +29,14 @@ _NAMESPACES = ("mnt", "user")
 # Both scripts begin so. A command keeps its first word if that still names the program, as a link to it does.
 _ENTER_FOLDER = """folder=$1 program=$2 output=$3 errors=$4 playground=$5 named=$6; shift 6
 refuse() { printf '%s\\n' "$1" >&2; exit 1; }
-cd -P -- "$folder" 2>/dev/null || refuse "its folder $folder is gone"
+cd -P -- "$folder" 2>/dev/null || refuse "its working directory $folder no longer exists"
 [ "$named" -ef "$program" ] || named=$program
-[ -f "$named" -a -x "$named" ] || refuse "$named is gone"
+[ -f "$named" -a -x "$named" ] || refuse "$named no longer exists"
 """
 # The further arguments are the files that it reads at its start.
-_REHEARSE = f"""{_ENTER_FOLDER}for file; do [ -r "$file" ] || refuse "it cannot read $file any more"; done
+_REHEARSE = f"""{_ENTER_FOLDER}for file; do [ -r "$file" ] || refuse "it can no longer read $file"; done
 for file in "$output" "$errors"; do
-  [ ! -f "$file" -o -w "$file" ] || refuse "its user cannot open its output $file"
+  [ ! -f "$file" -o -w "$file" ] || refuse "its user cannot open the output file $file"
 done"""
 # Prints the pid. A playground does not know that process, so this script ends it with the playground.
 _START = f"""{_ENTER_FOLDER}true 2>/dev/null >>"$output" || output=/dev/null
@@ -141,7 +141,7 @@ def _list_obstacles(server: LocalServer) -> Iterator[str]:
             yield from _list_confinements(pid, server.owner.uid)
             yield from _list_losses(server)
     except (OSError, psutil.Error) as error:
-        yield f"its process cannot be examined ({error})"
+        yield f"its process cannot be inspected ({error})"
 
 
 def _list_losses(server: LocalServer) -> Iterator[str]:
@@ -153,7 +153,7 @@ def _list_losses(server: LocalServer) -> Iterator[str]:
     groups = server.settings.control_groups if server.settings else ()
     for group in groups:
         if control_groups.would_lose_limits(group):
-            yield f"it could not return to its cgroup {group}, which has limits"
+            yield f"it could not rejoin its cgroup {group}, which has limits"
 
 
 def _is_piped(pid: int) -> bool:
@@ -174,7 +174,7 @@ def _list_confinements(pid: int, uid: int) -> Iterator[str]:
     if _has_other_capabilities(status, own_status, uid):
         yield "a new process would have different capabilities"
     if own_status.get("NoNewPrivs") == "1" and status.get("NoNewPrivs") == "0":
-        yield "the console runs with NoNewPrivs, and it does not"
+        yield "the console runs with NoNewPrivs, but the process does not"
     if "(enforce)" in (profile := _read_profile(pid)) and profile != _read_profile(os.getpid()):
         yield "it has an AppArmor profile"
 

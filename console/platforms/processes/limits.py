@@ -163,7 +163,7 @@ class Limit(HostFault[LimitUndo]):
 
     async def check_effect(self, lab: ProcessLab, undo: LimitUndo) -> str:
         if self.spec.kind == FaultWord.MEMORY and not (await require_instance(lab, undo)).running:
-            return f"{undo['service']} died at the limit"
+            return f"{undo['service']} was killed at the limit"
         return await super().check_effect(lab, undo)
 
     async def revert(self, lab: ProcessLab, undo: LimitUndo) -> None:
@@ -172,7 +172,9 @@ class Limit(HostFault[LimitUndo]):
             await self.start_ended(lab, undo)
 
     def describe_revert(self, undo: LimitUndo) -> str:
-        revert_text = f"{undo['file']} is restored" if undo["group"] == undo["home"] else "it returns to its cgroup"
+        revert_text = (
+            f"{undo['file']} is restored" if undo["group"] == undo["home"] else "it is moved back to its cgroup"
+        )
         return f"{revert_text}; a fallback timer on the host does this after {undo['seconds']}s"
 
 

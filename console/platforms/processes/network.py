@@ -42,7 +42,7 @@ case $group in */{_GROUP_PREFIX}*) ;;
 printf '%s\\n' "$group" "${{group#$root}}"
 """
 _LIST_SOCKETS = """ss -tanp | grep -F ",pid=$pid,fd=" ||
-{ echo "ss shows no socket of process $pid; root in a container needs CAP_SYS_PTRACE to see them" >&2; exit 1; }"""
+{ echo "ss lists no sockets for PID $pid; in a container, root needs CAP_SYS_PTRACE to see them" >&2; exit 1; }"""
 _LEAVE_GROUPS = f"""{DISSOLVE_GROUP}if [ -d $unified ] && ! nft list tables | grep -q {TABLE_PREFIX}; then
 find $unified -type d -name '{_GROUP_PREFIX}*' -prune -print |
 while read -r made; do dissolve "$made" "${{made%/*}}"; done
@@ -55,9 +55,9 @@ _REMOVE_EMPTY_TABLE = """if rules=$(nft list table {family} mangle 2>/dev/null) 
 ! printf '%s\\n' "$rules" | grep -Evq '^[[:space:]]*(table |chain |type .* policy accept;$|}}$|$)'
 then nft delete table {family} mangle; fi
 """
-_TRY_MATCH = """[ -e $unified/cgroup.procs ] || { echo 'it has no cgroup v2'; exit; }
+_TRY_MATCH = """[ -e $unified/cgroup.procs ] || { echo 'cgroup v2 is not mounted'; exit; }
 nft -c 'add table inet trial; add chain inet trial c; add rule inet trial c socket cgroupv2 level 0 "/"' 2>/dev/null ||
-echo 'to match a control group it needs Linux 5.13 and nftables 0.9.9'"""
+echo 'cgroup matching requires Linux 5.13 and nftables 0.9.9'"""
 
 
 class Direction(IntEnum):
@@ -247,7 +247,7 @@ async def _check_groups(lab: ProcessLab, sender: InstanceFacts, other_instances:
         check_group((await shell.run(f"find_group {sender.pid:d} ''; printf %s \"$group\"")) or MOUNT)
         return True
     if not sender.host or sum(other_instance.host == sender.host for other_instance in other_instances) > 1:
-        raise PlatformError(f"{sender.service} shares its host, which cannot tell its connections apart: {obstacle}")
+        raise PlatformError(f"{sender.service} shares its host, which cannot isolate its connections: {obstacle}")
     return False
 
 

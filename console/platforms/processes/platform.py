@@ -190,7 +190,7 @@ async def _check_cluster(lab: ProcessLab) -> list[DoctorCheck]:
     await lab.wait_for_cluster_id()
     if not lab.cluster_id:
         return [DoctorCheck("cluster", ok=False, message=f"the cluster of {names} has no known ID: {lab.id_failure}")]
-    consent = "faults are allowed" if lab.is_allowed else "the console only observes"
+    consent = "faults are allowed" if lab.is_allowed else "the console is observe-only"
     return [
         DoctorCheck("cluster", ok=True, message=f"the cluster {lab.cluster_id} has {names}"),
         *(DoctorCheck("cluster", None, note) for note in lab.list_notes()),

@@ -30,7 +30,7 @@ from .local import LocalLab
 from .log_files import read_local_end
 from .users import User, run_as
 
-_CHECK_PLACE = '[ -w "$1" ] || { echo "its user cannot make a folder in $1" >&2; exit 1; }'
+_CHECK_PLACE = '[ -w "$1" ] || { echo "its user cannot create a directory in $1" >&2; exit 1; }'
 _MAKE_FOLDER = 'mkdir -m 700 -- "$1" && printf %s "$2" >"$1/tikv.toml"'
 
 
@@ -97,7 +97,7 @@ class ProcessScaleOut(ScaleOut[ProcessLab, ProcessJoinUndo]):
             return None
         log = await asyncio.to_thread(read_local_end, _read_owner(undo), f"{undo['folder']}/tikv.log", 0, MAX_LOG_BYTES)
         words = find_crash_log(log.text.splitlines()) if log else None
-        return words.summary if words else "its process is gone"
+        return words.summary if words else "its process exited"
 
     async def read_launch_time(self, lab: ProcessLab, undo: ProcessJoinUndo) -> float | None:
         for process in await asyncio.to_thread(_find_processes, undo):

@@ -136,7 +136,7 @@ class ProcessScratchHost(ScratchHost):
         try:
             await asyncio.to_thread(run_as, get_own_user(), _TRY_MOUNT)
         except PlatformError as error:
-            reason = f"this user cannot mount a tmpfs in a namespace of its own ({error})"
+            reason = f"this user cannot mount a tmpfs in a private namespace ({error})"
             return Availability(ok=False, reason=reason, remedy="start the scratch lab as root, or with --docker")
         return Availability(ok=True)
 

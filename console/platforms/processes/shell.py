@@ -34,7 +34,7 @@ _ARM_TIMER = """mkdir -m 700 {folder}
 scope=; if [ "$(id -u)" = 0 ] && [ -d /run/systemd/system ]; then scope='systemd-run --quiet --scope'; fi
 printf %s {script} | setsid $scope sh >{folder}/output 2>&1 &
 for _ in $(seq 100); do grep -qs '^{word}$' {folder}/output && exit; sleep 0.05; done
-echo "the timer did not start: $(tail -n 1 {folder}/output)" >&2; exit 1"""
+echo "the revert timer failed to start: $(tail -n 1 {folder}/output)" >&2; exit 1"""
 _RUN_TIMER = """set +e; {helper}
 echo armed; read -r now _ </proc/uptime; until=$((${{now%.*}} + {seconds}))
 while [ -O {folder} ] && read -r now _ </proc/uptime && [ "${{now%.*}}" -lt $until ]; do sleep 1; done

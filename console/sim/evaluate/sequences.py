@@ -218,7 +218,7 @@ def summarize_sequences(results: Sequence[SequenceResult]) -> SequenceFigures:
         "stated_right": round(counts["stated_right"] / max(1, counts["stated"]), 4),
         "felt": counts["felt"],
         "felt_named": round(counts["felt_right"] / max(1, counts["felt"]), 4),
-        "left_out": {"no client felt them": counts["unfelt"]},
+        "left_out": {"no client impact": counts["unfelt"]},
         "left_out_named": counts["unfelt_right"],
         "without_cause": counts["without_cause"],
         "renamed": counts["renamed"],

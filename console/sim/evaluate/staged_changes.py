@@ -150,7 +150,7 @@ def fill_disk(world: World, targets: Sequence[SimContainer], severity: float) ->
 def transfer_pd_leader(world: World, _targets: Sequence[SimContainer], _severity: float) -> Undo:
     """Transfer the leadership of PD."""
     if not world.pd.elections.transfer_leadership():
-        raise UnstageableError("no PD member can take the leadership")
+        raise UnstageableError("no other PD member can become leader")
     return leave_as_it_is
 
 

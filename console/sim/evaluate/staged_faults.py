@@ -185,7 +185,7 @@ def _hold_fault(world: World, target: SimContainer, words: Sequence[str]) -> Und
     """Run the fault helper's program in the target's namespace."""
     result = run_chx(world, target, ["chx", "hold", f"e{target.id[:8]}", HELPER_HOLD_S, *words])
     if result.code or result.on_finish is None:
-        raise UnstageableError(result.err.strip() or "the helper refused")
+        raise UnstageableError(result.err.strip() or "the helper rejected the fault")
     finish = result.on_finish
     return lambda: discard_result(finish())
 

@@ -6,7 +6,7 @@
 ╭┤ ★··★· ├───┤ ·★··· ├───┤ ··★·★ ├╮
 │╰───┬───╯   ╰───┬───╯   ╰───┬───╯│
 │    └───────────┼───────────┘    │
-│         clients: served         │
+│         clients: active         │
 ╰───── links between stores ──────╯
 
 Boxes that do not fit into one row have a second one below the clients. Its links to PD go round the left side.

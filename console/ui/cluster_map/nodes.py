@@ -390,7 +390,7 @@ def _describe_service(view: View, status: ClusterStatus) -> Span:
         return ("read probes OK", "dim")
     state = find_load_state(view)
     if state is LoadState.FLOWS:
-        return ("served", "dim")
+        return ("active", "dim")
     if state is LoadState.ZERO:
         return ("0 ops/s", "warn")
     return ("stopped" if state in (LoadState.OFF, LoadState.DONE) else "not measured", "dim")

@@ -3,7 +3,7 @@
 PD ● pd0 ★ pd1 ● pd2            peers
 ├─[tikv0  ★··★·  2 leaders ]──●──┐
 └─[tikv1  ·?···  isolated  ]──✖──┤
-                 clients: served ┘
+                 clients: active ┘
 """
 
 from __future__ import annotations

@@ -23,7 +23,7 @@ from console.ui.widgets.listing import Row
 from .base import Overlay
 
 PICKER_KEYS = line(
-    *(("type", "key"), (" to find", "dim"), (" · ", "faint")),
+    *(("type", "key"), (" to filter", "dim"), (" · ", "faint")),
     *(("enter", "key"), (" preview", "dim"), (" · ", "faint"), ("esc", "key"), (" back", "dim")),
 )
 NAME_CHARACTERS = string.ascii_lowercase + string.digits + "-_."

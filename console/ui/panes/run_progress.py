@@ -12,7 +12,7 @@ from console.ui.formatting import format_clock, format_clock_tenths
 from console.ui.styled_text import EMPTY_LINE, Line, line, measure_width, pad, wrap
 from console.ui.table import Cell, Column, fit_column, fit_grid
 from console.ui.widgets.listing import Listing, Row
-from console.util.formatting import pluralize
+from console.util.formatting import compact_units, pluralize
 
 STATUS_TONES = {"HYPOTHESIS_CONFIRMED": "ok", "HYPOTHESIS_REJECTED": "warn", "EXPERIMENT_FAILED": "bad"}
 LABEL_WIDTH = 12
@@ -84,8 +84,8 @@ class RunProgress(Listing):
 def _build_preview(entry: ExperimentEntry, columns: int) -> list[Line]:
     fields = [("hypothesis", entry.hypothesis), *(("method", m) for m in entry.method)]
     limits = f"{pluralize(entry.targets, 'target')}, {entry.duration_s:g}s, then automatic revert"
-    fields += [("limits", limits), *(("criteria", c) for c in entry.criteria)] + [
-        ("aborts if", a) for a in entry.abort_if
+    fields += [("limits", limits), *(("criteria", compact_units(c)) for c in entry.criteria)] + [
+        ("abort if", compact_units(a)) for a in entry.abort_if
     ]
     return [row for label, text in fields for row in _build_labelled_lines(label, text, columns)]
 

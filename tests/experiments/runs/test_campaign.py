@@ -241,8 +241,8 @@ async def test_the_trend_compares_the_same_experiment(stage: CampaignSession) ->
     stage.ends = {"domain-n-1": REJECTED_RUN}
     await create_runner(stage, "c2").run()
     text = build_report(await read_campaign_record(stage, "c2"))
-    assert "| N-1: one store is removed | recovery | 1 | 20.0 | 20.0 | 20.0 | 20.0 | unchanged |" in text
-    assert "| Each tier: client | detection | 0 | - | - | - | - | not measured |" in text
+    assert "| N-1: single store failure | recovery | 1 | 20.0 | 20.0 | 20.0 | 20.0 | unchanged |" in text
+    assert "| Tier failure: client | detection | 0 | - | - | - | - | not measured |" in text
 
 
 @pytest.mark.parametrize(

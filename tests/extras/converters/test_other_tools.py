@@ -154,7 +154,7 @@ def test_each_field_that_is_not_carried_over_has_its_line(tmp_path: Path) -> Non
         "or PD member instead",
         "13: spec/selector/nodes: ['a']: to select by host, set `target: host:NAME`",
         "15: spec/delay: the original fault has no time limit; reverting after 60s",
-        "16: spec/delay/latency: delay = 5000 ms is outside 1 to 2000 ms; using 2000",
+        "16: spec/delay/latency: delay = 5000ms is outside 1 to 2000ms; using 2000",
         "17: spec/delay/correlation: '25': packets are selected independently",
         "18: spec/device: 'eth1': the fault affects all connections of its target",
         "19: spec/novelty: 1: unsupported and skipped",

@@ -172,7 +172,7 @@ def test_the_mistakes_of_a_text_are_those_that_a_check_finds() -> None:
         read_ = build_text(seed)
         found = {w.where for w in postmortem_text.find_weaknesses(read_.text) if w.gravity != "note"}
         assert found == read_.wrong
-        assert evaluate_sections(read_, " ".join(read_.wrong)) == TaskResult(1.0, "every mistake found")
+        assert evaluate_sections(read_, " ".join(read_.wrong)) == TaskResult(1.0, "all mistakes found")
         other = evaluate_sections(read_, " ".join(SECTION_TEXTS.keys() - read_.wrong))
         assert isinstance(other, TaskResult)
         assert other.share == 0

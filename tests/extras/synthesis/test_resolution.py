@@ -9,10 +9,10 @@ from console.extras.synthesis.text_claims import find_contradictions, settle_con
 @pytest.mark.parametrize(
     ("ann", "bo", "proposal"),
     [
-        ("The failover takes 5 s.", "We measured that the failover takes 40 s.", "of Bo (notes:2), because it cites"),
-        ("The failover takes 5 s.", "The failover probably takes 40 s.", "of Ann (notes:1), because the other"),
+        ("The failover takes 5 s.", "We measured that the failover takes 40 s.", "by Bo (notes:2), because it cites"),
+        ("The failover takes 5 s.", "The failover probably takes 40 s.", "by Ann (notes:1), because the other"),
         ("The failover takes 5 s.", "The failover takes 40 s.", "the worse of 5 s and 40 s"),
-        ("The failover must take 5 s.", "The failover takes 40 s.", "of Ann (notes:1) as the goal"),
+        ("The failover must take 5 s.", "The failover takes 40 s.", "by Ann (notes:1) as the goal"),
         ("We should enable the failover.", "We should disable the failover.", "both are preferences"),
         ("The failover is tested.", "The failover is not tested.", "neither is better supported"),
     ],

@@ -34,9 +34,9 @@ def test_consistent_run_has_no_contradiction() -> None:
 @pytest.mark.parametrize(
     ("given", "about", "first", "second"),
     [
-        ({"seen_s": {"probe": 0.3}}, "the health of tikv1", "PD", "the console's own probes"),
+        ({"seen_s": {"probe": 0.3}}, "the health of tikv1", "PD", "the console's probes"),
         ({"deviated": ["tikv1", "tikv2"]}, "the blast radius", "operator", "report"),
-        ({"explained": "called pause of tikv1, 60%: kind ✗ component ✓"}, "what had failed", "rules", "operator"),
+        ({"explained": "called pause of tikv1, 60%: kind ✗ component ✓"}, "the failed component", "rules", "operator"),
         (
             {"status": "HYPOTHESIS_REJECTED", "criteria": [{"criterion": "p99 < 5", "actual": "9", "passed": False}]},
             "the hypothesis", "operator", "report",

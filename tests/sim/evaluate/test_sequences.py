@@ -38,6 +38,6 @@ def test_the_report_says_what_it_left_out_and_a_floor_can_fail() -> None:
     sequences = summarize_sequences([SequenceResult(7, counts, ("pause tikv0 from 9 to 30s: no incident",), 300.0)])
     result = {**build_result([], modes=()), "sequences": sequences}
     page = render_markdown(result)
-    assert "| injected faults excluded | 5 (5: no client felt them), 1 of them diagnosed |" in page
+    assert "| injected faults excluded | 5 (5: no client impact), 1 of them diagnosed |" in page
     assert "- seed 7: pause tikv0 from 9 to 30s: no incident" in page
     assert list_violations(result) == ["sequences: stated_right is 0.75, below 1.00"]

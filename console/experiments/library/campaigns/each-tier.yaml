@@ -1,5 +1,5 @@
 # A ten-minute regression check: fail one component in each tier, then stores by name.
-title: "Each tier loses one"
+title: "Single failure in each tier"
 description: Fails the client, the control plane and each store in sequence. For nightly runs.
 experiments:
   - tier-client

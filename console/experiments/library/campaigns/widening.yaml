@@ -1,5 +1,5 @@
 # Widens from one store to two. Smaller experiments run first, regardless of list order. Requires --limit 2.
-title: "From one store to two"
+title: "Widening blast radius: N-1 to N-2"
 description: Random N-1, critical-store N-1, then N-2. Stops at the first rejected run.
 experiments:
   - domain-n-2                  # widens domain-n-1, so it is run after it

@@ -1,10 +1,10 @@
-title: "Honest disks lose no acknowledged write"
+title: "Control: power loss with durable fsync"
 description: >-
   Control for finding-lying-disk: all stores are killed simultaneously and restarted with their disks intact.
 tags: [tikv, finding]
 method:
   - type: action
-    name: cut-the-power
+    name: simulate-power-loss
     provider:
       type: python
       module: console.experiments.chaostoolkit.actions

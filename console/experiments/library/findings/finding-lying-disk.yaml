@@ -1,11 +1,11 @@
-title: "Disks that lie about a sync lose acknowledged writes"
+title: "Lost writes on disks that ignore fsync"
 description: >-
   A documented risk: Raft relies on durable fsync. All stores lose power, and each disk drops the last five seconds
   of acknowledged writes. The run is expected to be rejected.
 tags: [tikv, finding]
 method:
   - type: action
-    name: cut-the-power
+    name: simulate-power-loss
     provider:
       type: python
       module: console.experiments.chaostoolkit.actions

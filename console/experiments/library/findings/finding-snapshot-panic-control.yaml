@@ -1,10 +1,10 @@
-title: "A store returns by a snapshot"
+title: "Control: snapshot catch-up with free space"
 description: >-
   Control for finding-snapshot-panic: the same settings and downtime, with space for snapshots.
 tags: [tikv, finding]
 method:
   - type: action
-    name: take-a-store-away
+    name: take-store-down
     provider:
       type: python
       module: console.experiments.chaostoolkit.actions
@@ -12,7 +12,7 @@ method:
       arguments: {kind: kill, target: tikv2, duration: 60}
     pauses: {after: 15}
   - type: action
-    name: bring-it-back
+    name: restart-store
     provider:
       type: python
       module: console.experiments.chaostoolkit.actions

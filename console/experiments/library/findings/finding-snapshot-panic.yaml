@@ -1,4 +1,4 @@
-title: "A full folder of snapshots ends a healthy store"
+title: "Store panic on a full snapshot directory"
 description: >-
   Open bug https://github.com/tikv/tikv/issues/18406. A store returns after its leaders have truncated the log it
   needs. One leader fails to write the snapshot and panics after five attempts. The setting only shortens the
@@ -6,14 +6,14 @@ description: >-
 tags: [tikv, finding]
 method:
   - type: action
-    name: fill-the-folder-of-snapshots
+    name: fill-snapshot-directory
     provider:
       type: python
       module: console.experiments.chaostoolkit.actions
       func: inject
       arguments: {kind: snapshots-full, target: tikv0, duration: 300}
   - type: action
-    name: take-a-store-away
+    name: take-store-down
     provider:
       type: python
       module: console.experiments.chaostoolkit.actions
@@ -21,7 +21,7 @@ method:
       arguments: {kind: kill, target: tikv2, duration: 60}
     pauses: {after: 15}
   - type: action
-    name: bring-it-back
+    name: restart-store
     provider:
       type: python
       module: console.experiments.chaostoolkit.actions

@@ -1,10 +1,10 @@
-title: "The usual lease serves no stale read"
+title: "Control: default leader lease"
 description: >-
   Control for finding-stale-read: the same partition, with the default lease and election timeout.
 tags: [tikv, finding]
 method:
   - type: action
-    name: cut-it-off
+    name: partition-store
     provider:
       type: python
       module: console.experiments.chaostoolkit.actions

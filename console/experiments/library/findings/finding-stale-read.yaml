@@ -1,4 +1,4 @@
-title: "A long lease on one store serves stale reads"
+title: "Stale reads with a long leader lease"
 description: >-
   A risk from two documented settings. A store validates its lease only against its own election timeout. With both
   raised on one store, the others elect a new leader while the old one still serves reads. Hibernation is disabled
@@ -6,7 +6,7 @@ description: >-
 tags: [tikv, finding]
 method:
   - type: action
-    name: cut-it-off
+    name: partition-store
     provider:
       type: python
       module: console.experiments.chaostoolkit.actions

@@ -48,7 +48,7 @@ def _check_experiment(experiment: Experiment) -> Iterator[Weakness]:
             NOTE,
             "abort_if",
             "no abort condition is defined",
-            "Add one, such as `throughput < 30% for 10 s`.",
+            "Add one, such as `throughput < 30% for 10s`.",
         )
     if experiment.duration_s > LONG_DURATION_S:
         yield Weakness(NOTE, "duration", f"{experiment.duration_s:.0f}s: most effects are visible within one minute")

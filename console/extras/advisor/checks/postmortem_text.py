@@ -40,7 +40,7 @@ def _check_impact(text: str) -> Iterator[Weakness]:
         yield Weakness(WARNING, "impact", "this section is missing", "Who was affected, how much and for how long?")
     elif not re.search(r"\d", body):
         yield Weakness(
-            WARNING, "impact", "not quantified", ("Add operations lost, downtime, or the percentage of users affected.")
+            WARNING, "impact", "not quantified", ("Add failed requests, downtime, or the percentage of users affected.")
         )
 
 
@@ -63,7 +63,9 @@ def _check_timeline(text: str) -> Iterator[Weakness]:
 
 def _check_cause(text: str) -> Iterator[Weakness]:
     if (blame := _BLAME_PATTERN.search(text)) is not None:
-        yield Weakness(CRITICAL, "cause", f"`{blame[0]}` stops at blaming a person", "What made this mistake easy?")
+        yield Weakness(
+            CRITICAL, "cause", f"`{blame[0]}` blames a person instead of a cause", "What made this mistake easy?"
+        )
     if not find_section(text, "cause", "causes", "explanation", "why").strip():
         yield Weakness(WARNING, "cause", "this section is missing")
 

@@ -60,7 +60,7 @@ def _check_safety(data: Mapping[str, Any]) -> Iterator[Weakness]:
         )
     if safety.get("abort_if") == []:
         yield Weakness(
-            WARNING, "safety.abort_if", "no condition reverts a fault automatically", 'Keep `"stale > 20 s"` at least.'
+            WARNING, "safety.abort_if", "no condition reverts a fault automatically", 'Keep at least `"stale > 20s"`.'
         )
 
 

@@ -58,7 +58,7 @@ async def revert_with_code(context: ChatContext, request: ChatRequest) -> str:
     )
     return (
         f"This reverts, on every cluster of this console:\n{injected_lines}\n"
-        f"and blocks injections until somebody arms the console again.\nTo confirm: revert {code}"
+        f"and blocks injections until the console is re-armed.\nTo confirm: revert {code}"
     )
 
 

@@ -62,7 +62,7 @@ class Webhook:
         if self._repository.lower() not in ("", _read_repository(delivery).lower()):
             return Reply(204)
         if event is not None and time.time() - event.at_wall > MAX_EVENT_AGE_S:
-            raise ForbiddenError("an event that is too old")
+            raise ForbiddenError("the event is too old")
         if self._review is not None and (pull := find_pull_request(delivery)) is not None:
             self._review(pull)
         if event is None:

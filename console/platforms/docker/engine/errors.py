@@ -28,7 +28,7 @@ def describe_engine_error(error: BaseException) -> str:
         ("FileNotFoundError", "the engine socket does not exist"),
         ("Connection refused", "connection refused"),
         ("ConnectionRefusedError", "connection refused"),
-        ("Permission denied", "permission denied on the engine socket; join the group `docker` or use sudo"),
+        ("Permission denied", "permission denied on the engine socket; join the `docker` group or use sudo"),
         ("CERTIFICATE_VERIFY_FAILED", "its certificate is not signed by the CA of this context"),
         ("certificate required", "it requires a client certificate, and this context has none"),
         ("HTTP response to HTTPS", "it does not support TLS"),

@@ -94,7 +94,7 @@ class DuplicateStore(FaultKind[DockerLab, TwinUndo]):
 
     async def verify(self, lab: DockerLab, undo: TwinUndo) -> list[Check]:
         helpers = await lab.engine.list_containers({HELPER_LABEL: undo["id"]})
-        store_text = "the second store still exists" if helpers else "the second store is gone"
+        store_text = "the second store still exists" if helpers else "the second store was removed"
         twins = await self._list_accepted_twins(lab, undo)
         pd_text = f"PD also lists store {twins[0]} at {undo['address']}" if twins else "PD lists one store there"
         return [Check(not helpers, store_text, final=not helpers), Check(not twins, pd_text, final=not twins)]

@@ -76,7 +76,7 @@ async def _run_command(lab: DockerLab, undo: HelperUndo, held_fault: HeldFault, 
         return await helper.run_once(lab, undo["id"], command, held_fault.spec)
     code, output = await lab.engine.execute(name, ["chx", *command])
     if code:
-        raise EngineError(f"{name}: {output.strip()[-200:] or f'chx {command[0]} ended with code {code}'}")
+        raise EngineError(f"{name}: {output.strip()[-200:] or f'chx {command[0]} exited with code {code}'}")
     return output
 
 

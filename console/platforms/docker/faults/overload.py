@@ -51,7 +51,7 @@ class _SecondClient(FaultKind[DockerLab, SecondContainerUndo]):
 
     async def verify(self, lab: DockerLab, undo: SecondContainerUndo) -> list[Check]:
         helpers = await lab.engine.list_containers({HELPER_LABEL: undo["id"]})
-        message = "the second client still exists" if helpers else "the second client is gone"
+        message = "the second client still exists" if helpers else "the second client has stopped"
         return [Check(not helpers, message, final=not helpers)]
 
     def describe_revert(self, undo: SecondContainerUndo) -> str:

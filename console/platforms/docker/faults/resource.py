@@ -386,7 +386,7 @@ class DiskFill(_HelperFault[FillUndo]):
         await held_fault.revert(lab, undo, self._hold(undo))
 
     async def verify(self, lab: DockerLab, undo: FillUndo) -> list[Check]:
-        clean = f"the fill file is gone from {undo['service']}'s volume"
+        clean = f"the fill file was removed from {undo['service']}'s volume"
         return await held_fault.verify(lab, undo, self._hold(undo), clean)
 
     def describe_revert(self, undo: FillUndo) -> str:

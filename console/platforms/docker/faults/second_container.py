@@ -62,7 +62,9 @@ async def plan_store(lab: DockerLab, target: InstanceFacts, spec: InjectionSpec)
 async def plan_container(lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> SecondContainerUndo:
     """Return what the container is made of. Raises EngineError."""
     if not target.networks:
-        raise EngineError(f"{target.service} has no network of its own, so a second container could not use its ports")
+        raise EngineError(
+            f"{target.service} has no dedicated network namespace, so a second container could not use its ports"
+        )
     inspection = await lab.engine.inspect(target.id)
     config = inspection.get("Config") or {}
     host = inspection.get("HostConfig") or {}

@@ -214,7 +214,7 @@ class Bandwidth(NamespaceFault):
         # kbit/s, as the cap.
         sent_kbit = max((s.tx_rate or 0.0 for s in stats if s is not None), default=0.0) * 8 / 1000
         if 0 < sent_kbit < params["rate"]:
-            return f"none at present: {' and '.join(targets)} sent {sent_kbit:,.0f} kbit/s, less than the cap"
+            return f"none currently: {' and '.join(targets)} sent {sent_kbit:,.0f} kbit/s, less than the cap"
         return super().predict_signs(cluster, targets, params)
 
 

@@ -121,7 +121,7 @@ def _choose_authorization(user: UserEntry, folder: Path) -> tuple[str, str]:
 def _format_bearer(token: str, origin: str) -> str:
     token = token.strip()
     if _CONTROL_CHARACTER.search(token):
-        raise PlatformError(f"there is a line break or a control character inside {origin}")
+        raise PlatformError(f"found a line break or control character in {origin}")
     return f"Bearer {token}" if token else ""
 
 

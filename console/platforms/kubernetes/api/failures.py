@@ -60,7 +60,7 @@ def describe_connection_error(access: KubeAccess, error: Exception) -> str:
     proxy = describe_proxy(access.proxy or "")
     reason = _describe_cause(error)
     if isinstance(error, ProxyError) and error.status is not None:
-        return f"the proxy {proxy} refuses to connect to {access.server}: HTTP {error.status} {reason}"
+        return f"the proxy {proxy} refused to connect to {access.server}: HTTP {error.status} {reason}"
     if isinstance(error, ProxyError):
         return f"the proxy {proxy} cannot be used: {reason}"
     if proxy:
@@ -73,7 +73,7 @@ def _describe_cause(error: BaseException) -> str:
     cause = error if isinstance(error, ssl.SSLError) and error.__cause__ is None else error.__cause__
     if isinstance(cause, ssl.SSLCertVerificationError):
         field = "tls-server-name" if "mismatch" in cause.verify_message else "certificate-authority"
-        return f"its certificate is not accepted ({clean_line(cause.verify_message)}); see the kubeconfig {field}"
+        return f"its certificate was rejected ({clean_line(cause.verify_message)}); see the kubeconfig {field}"
     if isinstance(cause, ssl.SSLError):
         return f"TLS failed: {str(cause.reason or cause).lower().replace('_', ' ')}"
     if isinstance(cause, ConnectionError) and cause.errno:

@@ -134,7 +134,7 @@ class ChaosFault(FaultKind[KubeLab, ChaosUndo]):
         pod = await lab.pods.find_pod(undo["name"])
         if pod is None:
             raise TargetGoneError(f"the pod {undo['name']} was removed")
-        gone_check = Check(ok=True, message=f"Chaos Mesh has recovered {undo['name']}, and its object is gone")
+        gone_check = Check(ok=True, message=f"Chaos Mesh has recovered {undo['name']}, and its object was deleted")
         on_present_pod = undo.copy()
         on_present_pod["container"] = pod.id
         checks = [gone_check, *await check_running(lab, on_present_pod)]

@@ -43,9 +43,9 @@ _DESIRED_STATE_LISTS = ("tcs", "iptables", "ipsets", "actions")
 _HALF_INJECTED = "Not Injected/Wait"
 # The words of a failed injection, and their usual cause; the daemon's own error is only in its log.
 _CAUSE_BY_WORDS = {
-    "unable to set tcs": "the node's kernel may lack sch_netem or sch_tbf, which `modprobe` loads there",
+    "unable to set tcs": "the node's kernel may lack sch_netem or sch_tbf; load them with `modprobe`",
     "expected docker://": "chaos-daemon expects another container runtime; `doctor --kube` prints the setting",
-    "toda": "its file system, toda, runs on amd64 nodes with FUSE only",
+    "toda": "its file system, toda, requires amd64 nodes with FUSE",
 }
 MAX_CONFLICTS = 5
 FAILING_S = 4.0  # an injection that fails for so long is given up
@@ -131,7 +131,7 @@ async def wait_until_injected(pods: KubePods, kind: str, name: str) -> None:
         causes = "".join(f" ({cause})" for words, cause in _CAUSE_BY_WORDS.items() if words in reason)
         raise PlatformError(f"Chaos Mesh failed to inject it: {reason}{causes}")
     if not is_injected(chaos):
-        reason = _NO_TARGET if not _list_records(chaos) else "no reason was given"
+        reason = _NO_TARGET if not _list_records(chaos) else "no reason given"
         raise PlatformError(f"Chaos Mesh has not injected the fault within {INJECT_TIMEOUT_S:g}s: {reason}")
 
 

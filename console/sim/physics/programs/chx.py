@@ -24,10 +24,10 @@ def run_chx(machine: Machine, container: SimContainer, argv: Sequence[str]) -> R
     words = list(argv[1:])
     try:
         if not words:
-            raise ArgumentsError("say what: hold, undo, show, sweep, marks, probe")
+            raise ArgumentsError("missing command: hold, undo, show, sweep, marks, probe")
         command = _COMMAND_BY_NAME.get(words[0])
         if command is None:
-            raise ArgumentsError(f"no command {words[0]}")
+            raise ArgumentsError(f"unknown command {words[0]}")
         return command(machine, container, words[1:])
     except ArgumentsError as bad:
         return Result(code=1, err=f"chx: {bad}\n")
@@ -38,7 +38,7 @@ def run_chx(machine: Machine, container: SimContainer, argv: Sequence[str]) -> R
 
 def _hold_fault(machine: Machine, container: SimContainer, words: Sequence[str]) -> Result:
     if len(words) < 3:
-        raise ArgumentsError("hold ID SECONDS FAULT ARGS")
+        raise ArgumentsError("usage: hold ID SECONDS FAULT ARGS")
     id_ = words[0]
     seconds = parse_number(words[1])
     fault = words[2]
@@ -75,7 +75,7 @@ def _apply_fault(
     if fault in RULE_BUILDERS:
         min_args, build = RULE_BUILDERS[fault]
         if len(args) < min_args:
-            raise ArgumentsError(f"{fault} wants more")
+            raise ArgumentsError(f"{fault} requires more arguments")
         rules = [replace(r, comment=build_mark(id_)) for r in build(args)]
         if fault in QDISC_BY_FAULT:
             netns.qdisc = f"{QDISC_BY_FAULT[fault]} c4a5: dev eth0 root refcnt 2 {' '.join(args)}"
@@ -98,7 +98,7 @@ def _apply_fault(
     if fault == "write" and len(args) >= 3:
         machine.write_control_file(args[0], args[1])
         return _do_nothing
-    raise ArgumentsError(f"no fault {fault}")
+    raise ArgumentsError(f"unknown fault {fault}")
 
 
 def _do_nothing() -> None:

@@ -31,7 +31,7 @@ def parse_number(text: str, unit: str = "") -> float:
 
 def _parse_directions(word: str) -> tuple[Direction, ...]:
     if word not in DIRECTIONS_BY_WORD:
-        raise ArgumentsError(f"direction {word}")
+        raise ArgumentsError(f"invalid direction {word}")
     return DIRECTIONS_BY_WORD[word]
 
 
