@@ -45,7 +45,7 @@ class ApplicationFault(Struct, frozen=True):
     """One of the faults that break clients."""
 
     name: str
-    title: str  # identifies stored runs, so it keeps its released wording
+    title: str  # identifies stored runs; model/experiment_titles.py maps former titles
     kind: FaultWord
     selector: str
     fails_over: bool = True  # the cluster serves again while the fault lasts
@@ -56,22 +56,20 @@ APPLICATION_FAULTS = (
     # It runs first because it shows whether the probe depends on the cluster, which every other verdict assumes.
     ApplicationFault(
         "cluster-restart",
-        title="the whole cluster is stopped and started",
+        title="cluster restart",
         kind=FaultWord.STOP,
         selector="all",
         fails_over=False,
         needs_scratch=True,
     ),
-    ApplicationFault("store-kill", "a store is killed", FaultWord.KILL, BUSIEST_STORE),
-    ApplicationFault("store-pause", "a store is frozen", FaultWord.PAUSE, BUSIEST_STORE),
-    ApplicationFault("store-partition", "a store is cut off", FaultWord.PARTITION, BUSIEST_STORE),
-    ApplicationFault("pd-leader-kill", "PD's leader is killed", FaultWord.KILL, "pd-leader"),
-    ApplicationFault("pd-leader-pause", "PD's leader is frozen", FaultWord.PAUSE, "pd-leader"),
-    ApplicationFault("pd-leader-partition", "PD's leader is cut off", FaultWord.PARTITION, "pd-leader"),
-    ApplicationFault("pd-leader-transfer", "PD's leader is moved", FaultWord.LEADER_TRANSFER, "pd-leader"),
-    ApplicationFault(
-        "rolling-restart", "the servers restart in turn", FaultWord.ROLLING_RESTART, "all", fails_over=False
-    ),
+    ApplicationFault("store-kill", "store kill", FaultWord.KILL, BUSIEST_STORE),
+    ApplicationFault("store-pause", "store pause", FaultWord.PAUSE, BUSIEST_STORE),
+    ApplicationFault("store-partition", "store partition", FaultWord.PARTITION, BUSIEST_STORE),
+    ApplicationFault("pd-leader-kill", "PD leader kill", FaultWord.KILL, "pd-leader"),
+    ApplicationFault("pd-leader-pause", "PD leader pause", FaultWord.PAUSE, "pd-leader"),
+    ApplicationFault("pd-leader-partition", "PD leader partition", FaultWord.PARTITION, "pd-leader"),
+    ApplicationFault("pd-leader-transfer", "PD leader transfer", FaultWord.LEADER_TRANSFER, "pd-leader"),
+    ApplicationFault("rolling-restart", "rolling restart", FaultWord.ROLLING_RESTART, "all", fails_over=False),
 )
 
 

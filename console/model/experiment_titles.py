@@ -1,4 +1,4 @@
-"""Former titles of the library experiments.
+"""Former titles of the library experiments and the `app test` faults.
 
 A title identifies an experiment in stored runs and in `widens`, so a renamed one must still match its former title.
 """
@@ -48,6 +48,15 @@ _TITLES_BY_FORMER_TITLE = {
     "The usual lease serves no stale read": "Control: default leader lease",
     "Two stores at one address": "Duplicate store address",
     "Up to 95 % of what the cluster can do": "Load ramp to 95% of peak",
+    "Application: the whole cluster is stopped and started": "Application: cluster restart",
+    "Application: a store is killed": "Application: store kill",
+    "Application: a store is frozen": "Application: store pause",
+    "Application: a store is cut off": "Application: store partition",
+    "Application: PD's leader is killed": "Application: PD leader kill",
+    "Application: PD's leader is frozen": "Application: PD leader pause",
+    "Application: PD's leader is cut off": "Application: PD leader partition",
+    "Application: PD's leader is moved": "Application: PD leader transfer",
+    "Application: the servers restart in turn": "Application: rolling restart",
 }
 
 

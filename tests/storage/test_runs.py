@@ -5,6 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from console.experiments import library
+from console.experiments.application_verdict import APPLICATION_FAULTS
 from console.experiments.parser import ExperimentDocument, read_document
 from console.experiments.validation import check_experiment
 from console.model.experiment import Experiment
@@ -49,6 +50,7 @@ def test_campaign_variant_keeps_its_axes() -> None:
 
 def test_former_titles_resolve_to_distinct_library_titles() -> None:
     titles = {read_document(path).data["title"] for path in (*library.list_files(), *library.list_finding_files())}
+    titles |= {f"Application: {fault.title}" for fault in APPLICATION_FAULTS}
     assert set(_TITLES_BY_FORMER_TITLE.values()) <= titles
     assert len(set(_TITLES_BY_FORMER_TITLE.values())) == len(_TITLES_BY_FORMER_TITLE)
     assert not titles & set(_TITLES_BY_FORMER_TITLE)

@@ -71,6 +71,7 @@ class RegionSpreader:
         client = self._harness.session.reading.create_client()
         try:
             async with asyncio.timeout(SAMPLE_TIMEOUT_S):
+                client.set_routes(await list_regions(self._harness.actor.lab.pd))  # PD cannot look up the empty key.
                 return await sample_keys(client)
         finally:
             await client.close()
