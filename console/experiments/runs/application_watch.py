@@ -185,7 +185,7 @@ class ApplicationWatch:
 
     def describe_state(self) -> str:
         """Return whether the cluster and the app are available now."""
-        cluster = "available" if self.measure_service(0.0) > 0 else "unavailable"
+        cluster = "available" if self.measure_service(0.0) > MIN_STALL_S else "unavailable"
         if end := self._measured.end:
             return f"cluster {cluster}; app exited with {end}"
         return f"cluster {cluster}; app {'available' if is_serving(self.application) else 'down'}"
