@@ -58,7 +58,7 @@ class ProgramOutput:
         self._awaits_message = False
         return panics
 
-    def list_last_lines(self) -> tuple[str, ...]:
+    def list_last_lines(self, max_length: int = SHOWN_LENGTH) -> tuple[str, ...]:
         """Return the end of the output, printable and without secrets."""
         lines = [*self._lines, self._partial_line.decode(errors="replace")]
         size = 0
@@ -67,4 +67,4 @@ class ProgramOutput:
                 del lines[:-count]
                 break
         last_lines = [line for line in clean_lines(lines, MAX_LINE_BYTES) if line.strip()][-SHOWN_LINES:]
-        return tuple(elide_middle(line, SHOWN_LENGTH) for line in last_lines)
+        return tuple(elide_middle(line, max_length) for line in last_lines)

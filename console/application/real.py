@@ -6,7 +6,7 @@ import asyncio
 import shlex
 from collections.abc import Sequence
 
-from console.model.application import ProbeErrorKind, ProbeOutcome, ProbeResult
+from console.model.application import MAX_QUOTED_ERROR_LENGTH, ProbeErrorKind, ProbeOutcome, ProbeResult
 from console.settings import ApplicationSettings
 
 from .checks import CheckRunner
@@ -118,5 +118,5 @@ class RealApplication:
         if not check.exit_code:
             return ProbeResult()
         # A command can fail after its write was committed.
-        output = " | ".join(check.output.list_last_lines())
+        output = " | ".join(check.output.list_last_lines(MAX_QUOTED_ERROR_LENGTH))
         return ProbeResult(ProbeOutcome.UNKNOWN, ": ".join(filter(None, (describe_exit(check.exit_code), output))))

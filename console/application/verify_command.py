@@ -11,6 +11,7 @@ from typing import IO
 
 from msgspec import Struct
 
+from console.model.application import MAX_QUOTED_ERROR_LENGTH
 from console.settings import ApplicationSettings
 from console.util.formatting import format_utc
 
@@ -75,7 +76,7 @@ class VerifyCommand:
         log.add_line(f"--- {error or 'passed'}")
         return VerifyAttempt(
             error,
-            command.output.list_last_lines(),
+            command.output.list_last_lines(MAX_QUOTED_ERROR_LENGTH),
             could_run=command.exit_code != NOT_FOUND_EXIT_CODE,
             has_timed_out=command.exit_code is None,
         )

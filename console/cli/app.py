@@ -167,7 +167,7 @@ async def _run_test(
 
         def print_step(step: str, detail: str) -> None:
             minutes, seconds = divmod(int(session.now()), 60)
-            click.echo(f"{minutes:3}:{seconds:02}  {RunEvent.find_label(step):<12} {clean_line(detail, 500)}", err=True)
+            click.echo(f"{minutes:3}:{seconds:02}  {RunEvent.find_label(step):<12} {clean_line(detail, 300)}", err=True)
 
         test = ApplicationTest(harness, print_step)
         trials = list[FaultTrial]()

@@ -12,7 +12,7 @@ from msgspec import Struct, to_builtins
 
 from console.experiments.application_advice import list_advice
 from console.experiments.application_verdict import FaultTrial, Survival, choose_exit_code
-from console.model.application import DataStatus
+from console.model.application import MAX_QUOTED_ERROR_LENGTH, DataStatus
 from console.model.exit_codes import ExitCode
 from console.model.view import Mode, View
 from console.settings import ApplicationSettings
@@ -22,8 +22,9 @@ from console.util.formatting import elide_middle, join_words, pluralize
 from .common import print_table
 
 MAX_TEXT_COLUMNS = 100
-MAX_ERROR_LENGTH = 700  # the probe error log has the full text
+BRIEF_OUTPUT_LINES = 5  # of an app that did not crash, whose output is mostly routine
 LABEL_WIDTH = 9
+MAX_FACT_LENGTH = 150
 _RESULT_BY_CODE = {ExitCode.OK: "PASS", ExitCode.CHECK_FAILED: "FAIL"}
 _DATA_CELLS = {DataStatus.PASSED: "ok", DataStatus.FAILED: "FAIL"}
 
@@ -148,7 +149,7 @@ def _describe_data(result: ApplicationResult) -> str:
         caveat = f", but only on a retry after {join_words(retried)}" if retried else ""
         return f"verify passed before the first fault and after each recovery{caveat}"
     outcome = "first failed" if trial.data.status is DataStatus.FAILED else "was inconclusive"
-    return f"verify {outcome} after {trial.fault}: {trial.data.describe()}"
+    return f"verify {outcome} after {trial.fault}: {elide_middle(trial.data.describe(), MAX_FACT_LENGTH)}"
 
 
 def _print_details(trial: FaultTrial) -> None:
@@ -159,13 +160,13 @@ def _print_details(trial: FaultTrial) -> None:
     reason = "the app kept running after a panic" if trial.verdict is Survival.SURVIVED else trial.reason
     _print_wrapped(f"{trial.fault}: {'; '.join(filter(None, (reason, trial.control)))}")
     if trial.error and trial.verdict not in (Survival.SURVIVED, Survival.VERIFY_FAILED):
-        _print_wrapped(f"last failed probe: {elide_middle(trial.error, MAX_ERROR_LENGTH)}", "  ")
+        _print_wrapped(f"last failed probe: {elide_middle(trial.error, MAX_QUOTED_ERROR_LENGTH)}", "  ")
     for panic in trial.panics:
         _print_wrapped(f"output: {panic}", "  ")
     is_verify_relevant = trial.data.status in (DataStatus.FAILED, DataStatus.INCONCLUSIVE)
     for title, lines in (
-        ("last app output", trial.output),
-        ("output of the restarted process", trial.control_output),
+        ("last app output", trial.output if trial.verdict is Survival.CRASHED else trial.output[-BRIEF_OUTPUT_LINES:]),
+        ("output of the restarted process", trial.control_output[-BRIEF_OUTPUT_LINES:]),
         ("verify output", trial.data.output if is_verify_relevant else ()),
     ):
         if lines:

@@ -15,6 +15,7 @@ VERIFY_KIND = "verify"
 DEFAULT_WITHIN_S = 10.0
 DEFAULT_STARTUP_TIMEOUT_S = 60.0
 DEFAULT_VERIFY_TIMEOUT_S = 60.0
+MAX_QUOTED_ERROR_LENGTH = 700  # client libraries dump whole structs, with the cause in the middle; logs have the rest
 PROBES_PER_S = 4  # while none is open
 SIMULATED_SCHEME = "sim:"  # of a URL that stands for an application of the simulator
 

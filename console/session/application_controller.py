@@ -10,7 +10,14 @@ from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from console.model.application import SIMULATED_SCHEME, ApplicationPhase, ApplicationState, DataStatus, SimulatedKind
+from console.model.application import (
+    MAX_QUOTED_ERROR_LENGTH,
+    SIMULATED_SCHEME,
+    ApplicationPhase,
+    ApplicationState,
+    DataStatus,
+    SimulatedKind,
+)
 from console.model.fault import Refusal
 from console.model.refusal_code import RefusalCode
 from console.model.session_events import Noted, SessionEvent
@@ -18,6 +25,7 @@ from console.observe.plan import Sources
 from console.observe.supervised_source import Emit, Tasks
 from console.settings import ApplicationSettings
 from console.tikv.address import join_address, split_address
+from console.util.formatting import elide_middle
 
 from .change_counter import ChangeCounter
 from .resources import SessionResources
@@ -180,7 +188,8 @@ class ApplicationController:
     async def explain_failure(self, what: str) -> NotReadyError:
         """Return the error of an application that has ended, or of which `what` holds."""
         state = self._state
-        reason = f"{what} ({state.error})" if state is not None and state.error else what
+        error = elide_middle(self.last_probe_error, MAX_QUOTED_ERROR_LENGTH)
+        reason = f"{what} ({error})" if state is not None and state.error else what
         if state is not None and state.end:
             reason = f"it exited with {state.end}"
         if address := await self._find_unreachable_address():
