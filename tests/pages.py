@@ -95,8 +95,8 @@ def _get_family_order(spec: Fault) -> int:
 def _format_fault(spec: Fault) -> Iterator[str]:
     yield f"### `{spec.kind}`"
     yield ""
-    targets = " or ".join(spec.target_words)
-    own_target = "" if targets == "store or pd or other server" else f" Target: {targets}."
+    targets = " or ".join(spec.target_words).replace("store or pd or other server", "any server")
+    own_target = "" if targets == "any server" else f" Target: {targets}."
     own_duration = "" if spec.default_duration_s == 300 else f" Duration: {spec.default_duration_s:g}s."
     yield f"{spec.help} Symptoms: {spec.signature}.{own_target}{own_duration}".strip()
     yield ""

@@ -66,7 +66,7 @@ class LogStream:
                 raise ValueError("invalid gzip data")
         for name, mark, command in _OTHER_FORMATS:
             if re.match(mark, first):
-                raise ValueError(f"it is {name}; use `{command} | chaos-console ask --mode logs -`")
+                raise ValueError(f"the file is {name}; use `{command} | chaos-console ask --mode logs -`")
         encoding = "utf-8" if first.startswith(bytes(4)) else find_encoding(first[: len(first) // 2 * 2])
         if encoding == "utf-8":
             if len(first) - len(first.translate(None, _CONTROL_BYTES)) > MAX_CONTROL_SHARE * len(first):

@@ -187,7 +187,7 @@ KEY_TABLE: tuple[Key, ...] = (
     Key("choose", "enter", "choose", "show fault details, or choose a fault if none is active", _W.FAULTS,
         show=69),
     Key("hold", "space", "pause", "pause or resume scrolling", _W.DIAGNOSIS, show=80),
-    Key("decide", "enter", "decide", "run a read-only test to decide between two hypotheses", _W.DIAGNOSIS,
+    Key("decide", "enter", "run test", "run a read-only test to decide between two hypotheses", _W.DIAGNOSIS,
         show=82, verb="decide"),
     Key("copy", "c", "copy", "copy the recommended commands to the clipboard and a file", _W.DIAGNOSIS,
         show=78),

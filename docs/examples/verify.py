@@ -13,7 +13,7 @@ try:
 except urllib.error.HTTPError as error:
     sys.exit(f"the data is unreadable: {error.read().decode()}")
 except OSError as error:
-    sys.exit(f"the bank does not respond: {error}")
+    sys.exit(f"the bank is not responding: {error}")
 
 balances = {key.removeprefix("bank/account/"): int(value) for key, value in rows if "/account/" in key}
 bookings = Counter[str]()

@@ -28,7 +28,7 @@ async def test_f_offers_the_kinds_that_fit_and_enter_twice_injects() -> None:
         await d.press("j", "f")
         assert d.is_overlay(KindPicker)
         text = d.read_text("KindPicker Sheet")
-        assert "Inject on tikv1" in text
+        assert "Inject into tikv1" in text
         assert text.index("for other targets") < min(text.index("leader-transfer"), text.index("client-paused"))
         await d.press("enter")
         assert d.is_overlay(PreviewForm)
@@ -57,7 +57,7 @@ async def test_typing_finds_a_kind_and_esc_shows_all_again() -> None:
         await d.press(*"lat")  # in `isolate-pd`, too
         assert d.overlay.sheet.cursor == "latency"
         await d.press(*"ency")
-        assert "Inject on tikv0  /latency" in d.read_text("KindPicker Sheet")
+        assert "Inject into tikv0  /latency" in d.read_text("KindPicker Sheet")
         assert d.overlay.sheet.cursor == "latency"
         await d.press("escape")
         assert "partition" in d.read_text("KindPicker Sheet")

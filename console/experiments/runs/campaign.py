@@ -301,9 +301,9 @@ def restore_experiment(item: StoredItem) -> Experiment:
         )
     except (ReadingError, KeyError, TypeError) as error:
         raise CampaignError(
-            f"{item.label} can no longer be run: its secrets are missing from its file: {error}"
+            f"{item.label} cannot be rerun: required secrets are missing from the experiment file: {error}"
         ) from error
     result = check_experiment(ExperimentDocument(item.source, raw))
     if isinstance(result, Experiment):
         return result
-    raise CampaignError(f"{item.label} can no longer be run: {result[0]}")
+    raise CampaignError(f"{item.label} cannot be rerun: {result[0]}")

@@ -24,7 +24,7 @@ CONTROL_PLANE_FAULTS = (
         family="control plane",
         title="Leader eviction",
         signature="new scheduler listed; the store's leader count drops to 0 in seconds; process healthy",
-        help="Evicts all store leaders; revert removes the scheduler.",
+        help="Evicts all region leaders from the store; revert removes the scheduler.",
         targets=(Role.STORE,),
         failure_type="resource",
         removes_target=False,
@@ -35,7 +35,10 @@ CONTROL_PLANE_FAULTS = (
         family="control plane",
         title="Scheduling stopped",
         signature="no operators despite uneven scores; no other symptom until a replica needs repair",
-        help="PD stops moving leaders and replicas. The zero limits expire; revert clears them immediately.",
+        help=(
+            "PD stops moving leaders and replicas. Its scheduling limits are set to 0 with a TTL; revert restores"
+            " them immediately."
+        ),
         targets=(Role.PD,),
         failure_type="resource",
         removes_target=False,
@@ -48,7 +51,11 @@ CONTROL_PLANE_FAULTS = (
         signature="very slow replica movement on this store; no other symptom",
         help="Throttles replica movement; revert restores the original limits.",
         targets=(Role.STORE,),
-        params=(Param("rate", default=0.1, low=0.01, high=1000, unit="peers/min", help="add and remove peer rate"),),
+        params=(
+            Param(
+                "rate", default=0.1, low=0.01, high=1000, unit="peers/min", help="add-peer and remove-peer rate limit"
+            ),
+        ),
         failure_type="resource",
         removes_target=False,
         status=ComponentStatus("limited"),
@@ -127,8 +134,8 @@ CONTROL_PLANE_FAULTS = (
         title="Scale out and in",
         signature="PD lists a new store and copies replicas to it; on revert it is Offline until drained",
         help=(
-            "Adds a new store and removes it on revert. PD assigns it replicas but few leaders. It "
-            "runs until drained; then its data and tombstone are removed."
+            "Adds a new store and removes it on revert. PD assigns it replicas but few leaders. Revert drains the"
+            " store, then removes its data and tombstone."
         ),
         targets=(Role.STORE,),
         failure_type="resource",

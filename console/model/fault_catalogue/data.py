@@ -32,7 +32,7 @@ DATA_FAULTS = (
         kind=FaultWord.CORRUPT_RECORD,
         family="data",
         title="Corrupt record",
-        signature="checksum mismatch; no detection source reads records",
+        signature="checksum mismatch; not detected, because monitoring does not read stored data",
         help=("Corrupts a canary record; other data is untouched. Revert rewrites, verifies and deletes the canaries."),
         targets=(Role.LOAD,),
         failure_type="error",
@@ -48,7 +48,9 @@ DATA_FAULTS = (
         kind=FaultWord.LYING_DISK,
         family="data",
         title="Lying disk",
-        signature="the store restarts; a single store may panic; a quorum loses acknowledged writes",
+        signature=(
+            "the store restarts; one targeted store may panic; if a quorum is targeted, acknowledged writes are lost"
+        ),
         help=f"Simulates a power failure that loses recently synced writes. {_ONLY_IN_SCRATCH}",
         targets=(Role.STORE,),
         params=(Param("seconds", default=5, low=0, high=30, unit="s", help="window of lost writes; 0: none lost"),),

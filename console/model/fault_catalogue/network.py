@@ -79,8 +79,8 @@ NETWORK_FAULTS = (
         title="Partial partition",
         signature="only the link between the two sides fails; regions keep quorum; clients keep working",
         help=(
-            "Partitions two stores or zones. Target: tikv0~tikv1 or zone:a~zone:b; the first side counts as "
-            "down. A single store is partitioned from the next one."
+            "Partitions two stores or zones. Target: tikv0~tikv1 or zone:a~zone:b; the guard treats the first "
+            "side as down. A single store is partitioned from the next one."
         ),
         targets=(Role.STORE,),
         failure_type="error",
@@ -130,7 +130,7 @@ NETWORK_FAULTS = (
         targets=ANY_SERVER,
         params=(
             Param("percent", default=25, low=1, high=90, unit="%", help="packets reordered"),
-            Param("delay", default=20, low=1, high=500, unit="ms", help="other packets' delay"),
+            Param("delay", default=20, low=1, high=500, unit="ms", help="delay of the remaining packets"),
         ),
         failure_type="latency",
         removes_target=False,
@@ -161,7 +161,7 @@ NETWORK_FAULTS = (
         kind=FaultWord.CORRUPT,
         family="network",
         title="Corruption",
-        signature="looks like packet loss: corrupt packets are dropped and retransmitted",
+        signature="same as packet loss, because corrupt packets are dropped and retransmitted",
         help="Corrupts a percentage of packets.",
         targets=ANY_SERVER,
         params=(Param("percent", default=5, low=0.1, high=50, unit="%", help="packets corrupted"),),
@@ -177,7 +177,7 @@ NETWORK_FAULTS = (
         kind=FaultWord.BANDWIDTH,
         family="network",
         title="Bandwidth cap",
-        signature="egress flat at the cap; lower but very steady throughput",
+        signature="egress traffic plateaus at the limit; lower but very steady throughput",
         help="Limits the target's bandwidth; refused if another root qdisc exists.",
         targets=ANY_SERVER,
         params=(Param("rate", default=1000, low=32, high=1_000_000, unit="kbit/s", help="egress limit"),),
@@ -201,7 +201,7 @@ NETWORK_FAULTS = (
         family="network",
         title="Flapping",
         signature="one store repeatedly drops out and recovers; PD may never report Disconnected",
-        help="Repeatedly drops the network; stops on revert.",
+        help="Repeatedly disconnects the target; stops on revert.",
         targets=ANY_SERVER,
         params=(
             Param("on", default=5, low=1, high=60, unit="s", help="downtime per cycle"),

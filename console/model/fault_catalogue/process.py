@@ -15,7 +15,8 @@ PROCESS_FAULTS = (
         family="process",
         title="Kill",
         signature=(
-            "exit code 137, connections refused; throughput dips only if it had leaders; PD reports it after 10-20s"
+            "exit code 137, connections refused; throughput dips only if the store had leaders; PD reports it "
+            "after 10-20s"
         ),
         help="Kills the process with SIGKILL; revert restarts it.",
         targets=ANY_SERVER,
@@ -48,7 +49,7 @@ PROCESS_FAULTS = (
         family="process",
         title="Pause",
         signature="connections are accepted but get no response; throughput drops to zero within 1s",
-        help="Pauses the process; sockets stay open. Resumed on revert.",
+        help="Pauses the process, leaving its sockets open; revert resumes it.",
         targets=ANY_SERVER,
         status=FROZEN,
     ),
@@ -86,8 +87,8 @@ PROCESS_FAULTS = (
         title="Long absence",
         signature="same as kill; after restart it receives a snapshot of every region written while it was down",
         help=(
-            "Keeps a store down past Raft log retention. Other stores keep short logs, so seconds of writes act "
-            "like hours. Revert restores their limit, restarts the store and counts snapshots."
+            "Keeps a store down past Raft log retention. Lowers log retention on the other stores to simulate "
+            "hours of downtime. Revert restores their limit, restarts the store and counts snapshots."
         ),
         targets=(Role.STORE,),
         params=(
@@ -107,8 +108,8 @@ COMPOSITE_FAULTS = (
         title="PD quorum loss",
         signature="PD requests that need a leader fail; reads and writes block on the next TSO request",
         help=(
-            "Pauses a majority of PD members. Target: majority. Requires --allow-quorum-loss and a large enough "
-            "blast radius."
+            "Pauses a majority of PD members. Target: majority. Requires --allow-quorum-loss and a high enough "
+            "blast radius limit."
         ),
         targets=(Role.PD,),
         majority=True,

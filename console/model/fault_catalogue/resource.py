@@ -17,8 +17,8 @@ RESOURCE_FAULTS = (
         family="resource",
         title="Clock skew",
         signature=(
-            "skewed Date header in responses; a PD leader sees all heartbeats as late or early until the next "
-            "ones; no symptoms on a store"
+            "skewed Date header in responses; on the PD leader, heartbeat ages are wrong until each store's next "
+            "heartbeat; no symptoms on a store"
         ),
         help=(
             "Skews the clock of one process. TSO is monotonic: if the PD leader's clock was ahead, timestamps "
@@ -48,7 +48,7 @@ RESOURCE_FAULTS = (
         kind=FaultWord.CPU,
         family="resource",
         title="CPU quota",
-        signature="throttling counters rise, CPU flat at the quota, low throughput; nothing is down",
+        signature="throttling counters rise, CPU usage plateaus at the quota, low throughput; nothing is down",
         help="Limits the target's CPU; it still responds, but slowly.",
         targets=ANY_SERVER,
         params=(Param("percent", default=10, low=1, high=400, unit="% of a core", help="CPU limit"),),
@@ -89,7 +89,9 @@ RESOURCE_FAULTS = (
         kind=FaultWord.DISK_SLOW,
         family="resource",
         title="Disk throttle",
-        signature="append and commit slow, slow score doubling every 3s, other stores healthy; PD still reports Up",
+        signature=(
+            "high append and commit latency; slow score doubles every 3s; other stores are healthy; PD still reports Up"
+        ),
         help="Throttles direct and synchronous writes; the limit is removed on revert or when the helper exits.",
         targets=STORE_OR_PD,
         params=(Param("kilobytes", default=512, low=1, high=1_000_000, unit="kB/s", help="maximum write rate"),),
@@ -102,7 +104,7 @@ RESOURCE_FAULTS = (
         family="resource",
         title="Hung disk",
         signature=(
-            "responds and looks healthy but completes no writes; leaders move away; TiKV 8.5.7 or later exits after 60s"
+            "the server looks healthy but completes no writes; leaders move away; TiKV 8.5.7 or later exits after 60s"
         ),
         help="Blocks all disk writes while the process keeps running. If the store exits, revert restarts it.",
         targets=STORE_OR_PD,
@@ -116,8 +118,8 @@ RESOURCE_FAULTS = (
         kind=FaultWord.DISK_ERROR,
         family="resource",
         title="Disk error",
-        signature="exits on its next sync and logs the failed call; leaders move away",
-        help="Fails every store sync with EIO. Scratch lab only; revert restarts the store.",
+        signature="the store exits on its next fsync and logs the failed call; leaders move away",
+        help="Makes every fsync call on the store fail with EIO. Scratch lab only; revert restarts the store.",
         targets=(Role.STORE,),
         failure_type="error",
         needs_scratch=True,
@@ -132,7 +134,7 @@ RESOURCE_FAULTS = (
         kind=FaultWord.DISK_FULL,
         family="resource",
         title="Disk fill",
-        signature="available space near zero; writes fail, reads are fine",
+        signature="available space near zero; writes fail; reads succeed",
         help=(
             f"Fills the disk with a file. Refused if the Docker engine would have under {MIN_FREE_MB} MB free; "
             "revert deletes only that file."

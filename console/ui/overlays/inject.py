@@ -107,7 +107,7 @@ class KindPicker(Picker):
         self.target = target
 
     def get_prompt(self) -> str:
-        return f"Inject on {self.target}"
+        return f"Inject into {self.target}"
 
     def build_rows(self, columns: int) -> list[Row]:
         entries = [entry for entry in self.view.faults if self.typed in entry.fault.kind]

@@ -101,7 +101,7 @@ class RegionTable(Listing):
         if error := self.view.cluster.region_list.error:
             return join_parts([line((f"refresh failed: {error}", "warn"))], self.body_width - 4)
         if not self.view.cluster.region_list.is_whole and self.evaluated:
-            return line((f"{len(self.evaluated)} of the unhealthy, hot and moving regions", "dim"))
+            return line((f"showing {len(self.evaluated)} unhealthy, hot or moving regions", "dim"))
         legend = (line(glyph, (f" {state.label}", "dim")) for state, glyph in _PEER_GLYPHS.items())
         return join_parts(legend, self.body_width - 4, ("  ", "t")) if self._needs_legend else EMPTY_LINE
 

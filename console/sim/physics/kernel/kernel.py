@@ -84,7 +84,7 @@ class ClusterSpec(Struct, frozen=True):
         if self.target is not None and self.target < 0:
             raise ValueError("target: not below 0")
         if not 0 <= self.read_share <= 1:
-            raise ValueError("read_share: between 0 and 1")
+            raise ValueError("read_share must be between 0 and 1")
         if self.noise < 0 or self.strain < 0:
             raise ValueError("noise, strain: not below 0")
 
