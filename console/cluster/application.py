@@ -32,10 +32,8 @@ def fold_report(cluster: Cluster, obs: Observation) -> Cluster:
     if not _is_possible(report):
         return cluster
     application = _add_report(cluster.application, report, obs.t)
-    if application.last_pass is None:
+    if application.last_pass is None or report.paused:
         return replace(cluster, application=application)
-    if report.paused:
-        return replace(cluster, application=application, workload=replace(cluster.workload, last_summary=obs.t))
     return replace(cluster, application=application, workload=_add_interval(cluster.workload, report, obs.t))
 
 
@@ -98,6 +96,7 @@ def _add_report(before: ApplicationState | None, report: ApplicationReport, t: f
         passes=(*before.passes, *new_passes)[-MAX_PROBES:],
         verifications=before.verifications,
         has_verified=before.has_verified,
+        is_paused=report.paused,
     )
 
 

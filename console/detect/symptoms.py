@@ -187,7 +187,7 @@ SYMPTOMS: Mapping[Symptom, SymptomRow] = {
     Symptom.FOREIGN_LOAD: SymptomRow(
         strength=EvidenceStrength.LOAD, signal=Signal.REQUESTS, timing=_AFTER_RETRIES, shows=Kind.LOAD,
         follows=_NO_KIND,
-        template="store load [is|was] {value} times what the workload sends"),
+        template="store load [is|was] {value} times the workload's rate"),
 
     Symptom.REFUSED: _sign(Signal.PORT, _BY_REFUSAL, Kind.OUTAGE, _NO_KIND, "{it} [refuses|refused] connections"),
     Symptom.CLOSED: _sign(Signal.PORT, _BY_REFUSAL, Kind.OUTAGE, _NO_KIND, "{it} closed an open connection"),
@@ -209,7 +209,7 @@ SYMPTOMS: Mapping[Symptom, SymptomRow] = {
         "{its} links to the other stores [are|were] slow"),
     Symptom.PEERS_LOST: _sign(
         Signal.METRICS, _BY_SAMPLE, Kind.PEER_LINK, _PROCESS_KINDS,
-        "the other stores [report|reported] no link to {it}"),
+        "the other stores [report|reported] {it} as unreachable"),
     Symptom.THROTTLED: _sign(
         Signal.ENGINE, _BY_COUNT, Kind.CPU, _NO_KIND, "{it} [is|was] CPU-throttled {value}% of its busy time"),
     Symptom.FEWER_CORES: _sign(
@@ -221,7 +221,7 @@ SYMPTOMS: Mapping[Symptom, SymptomRow] = {
         Signal.METRICS, _BY_STANDSTILL, Kind.DISK, _NO_KIND,
         "{it} [responds|responded] but [completes|completed] no writes"),
     Symptom.DISK_FULL: _sign(
-        Signal.METRICS, _BY_THE_MINUTE, Kind.DISK, _NO_KIND, "{it} [reports|reported] no space for writes"),
+        Signal.METRICS, _BY_THE_MINUTE, Kind.DISK, _NO_KIND, "{it} [reports|reported] a full disk"),
     Symptom.NO_SPACE: _sign(Signal.PD, _BY_THE_MINUTE, Kind.DISK, _NO_KIND, "PD [reports|reported] no space on {it}"),
     Symptom.LEADER_UNSTABLE: _sign(
         Signal.MEMBERS, _BY_ANSWERS, Kind.SETTING, _NO_KIND, "the PD leader changed {value} times, to {other}"),
@@ -234,7 +234,7 @@ SYMPTOMS: Mapping[Symptom, SymptomRow] = {
         "PD [reports|reported] {it} as {other}"),
     Symptom.LEADER_MOVED: _echo(
         Signal.MEMBERS, _BY_ELECTION, Kind.SETTING, _RAFT_KINDS, "PD leadership moved from {it} to {other}"),
-    Symptom.CLIENT_REFUSED: _complaint("[is|was] refused by {it}"),
+    Symptom.CLIENT_REFUSED: _complaint("had its connection refused by {it}"),
     Symptom.CLIENT_RESET: _complaint("had its connection reset by {it}"),
     Symptom.CLIENT_NO_SUCH_HOST: _complaint("[cannot|could not] resolve {it}"),
     Symptom.CLIENT_TIMED_OUT: _complaint("[times|timed] out connecting to {it}"),
@@ -258,7 +258,7 @@ SYMPTOMS: Mapping[Symptom, SymptomRow] = {
         "the other stores [report|reported] slow links to {it}"),
     Symptom.PEERS_PENDING: _spread(
         Signal.PD, Timing(20.0, 25.0, is_exact=False), Kind.PEER_LINK, _RAFT_KINDS,
-        "leaders left {it} despite normal heartbeats, and replicas [lag|lagged] behind"),
+        "{it} lost leaders despite normal heartbeats, and replicas [are|were] lagging"),
     Symptom.UNHEALTHY: _spread(
         Signal.MEMBERS, _BY_COMPLAINT, Kind.OUTAGE, _RAFT_KINDS, "{other} [cannot|could not] reach {it}"),
     Symptom.LEADER_LOST: _spread(
@@ -278,7 +278,7 @@ SYMPTOMS: Mapping[Symptom, SymptomRow] = {
     Symptom.CLIENT_SLOW: _spread(
         Signal.PACE, _BY_TREND, _HARM_KINDS, _NO_KIND, "client latency [is|was] {value}ms (baseline {baseline}ms)"),
 
-    Symptom.HANGS: _hint(Signal.TIMEOUT, _PROCESS_KINDS, "{it} also [accepts|accepted] direct connections"),
+    Symptom.HANGS: _hint(Signal.TIMEOUT, _PROCESS_KINDS, "{it} still [accepts|accepted] direct connections"),
     Symptom.OUT_OF_REACH: _hint(Signal.TIMEOUT, _PROCESS_KINDS, "packets sent to {its} direct address [are|were] lost"),
     Symptom.LONG_TAIL: _hint(Signal.DELAY, _WORK_KINDS | _RAFT_KINDS, "some of {its} responses [take|took] {value}ms"),
     Symptom.ALL_LATE: _hint(Signal.DELAY, _NO_KIND, "most components [are|were] slow at the same time"),
@@ -289,11 +289,11 @@ SYMPTOMS: Mapping[Symptom, SymptomRow] = {
     Symptom.LEADERS_LEFT: _hint(
         Signal.PD, _RAFT_KINDS | Kind.SETTING,
         "{its} leaders moved to {other}", Timing(MOMENT_S, 15.0, is_exact=False)),
-    Symptom.LEADER_GONE: _hint(Signal.MEMBERS, Kind.OUTAGE, "the other members [are|were] refused by {it}"),
+    Symptom.LEADER_GONE: _hint(Signal.MEMBERS, Kind.OUTAGE, "{it} [refuses|refused] peer connections"),
     Symptom.CLOSING: _hint(Signal.MEMBERS, Kind.OUTAGE, "{it} reported a shutdown"),
     Symptom.ALL_BUSY: _hint(Signal.REQUESTS, Kind.LOAD, "the extra load [goes|went] to all stores with leaders"),
     Symptom.ONE_BUSY: _hint(Signal.REQUESTS, Kind.LOAD, "nearly all additional load [goes|went] to {other}"),
-    Symptom.CARRIES_ALL: _hint(Signal.CLIENT, _HARM_KINDS, "{other} served nearly all clients before"),
+    Symptom.CARRIES_ALL: _hint(Signal.CLIENT, _HARM_KINDS, "{other} was serving nearly all client traffic"),
     # A client notices a connection that broke long ago only when leaders move there, so this is no sign of a cause.
     Symptom.CLIENT_NO_CONNECTION: _complaint("[has|had] no usable connection to {it}", EvidenceStrength.HINT),
     Symptom.CLIENT_BUSY: _complaint("[gets|got] ServerIsBusy from {it}", EvidenceStrength.HINT),

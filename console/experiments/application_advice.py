@@ -41,7 +41,7 @@ def list_advice(trials: Sequence[FaultTrial]) -> list[str]:
 def advise_on_data(failure: Verification) -> str:
     """Return the next step after a failed verification."""
     if failure.was_app_down:
-        return "the app was down during verification. Check the data directly, to tell damage from the outage."
+        return "the app was down during verification. Check the data directly, to rule out corruption."
     if failure.has_timed_out:
         return "the verify command timed out. Find out whether it is blocked or slow; if slow, raise --verify-timeout."
     return _DATA_ADVICE
@@ -68,8 +68,8 @@ def _advise_on_stuck_app(trial: FaultTrial) -> str:
     if trial.error_kind is ProbeErrorKind.UNREACHABLE:
         return "the app stopped accepting connections. Check its output for a crashed server process."
     if not trial.control:
-        return "restart the app. If that fixes it, the cause is state in the process, such as a stale client."
+        return "restart the app. If that fixes it, the cause is in-process state, such as a stale client."
     return (
-        "a restart fixed it, so the cause is state in the process. If the errors come from the client library, "
+        "a restart fixed it, so the cause is in-process state. If the errors come from the client library, "
         "recreate the client after repeated failures."
     )

@@ -32,8 +32,8 @@ MAX_QUOTED_PANICS = 3
 MIN_ERROR_WINDOW_S = 15.0  # a shorter period of errors is a burst
 MAX_SERIAL_LATENCY_S = 1.0  # slower probes overlap, so an outage leaves a backlog of them
 _PROBE_IGNORES_CLUSTER = (
-    "the probe kept passing while the whole cluster was down, so it either does not use the cluster or is "
-    "acknowledged before the commit"
+    "the probe kept passing while the whole cluster was down, so either it does not use the cluster, or the app "
+    "acknowledges writes before they commit"
 )
 _REJECTION_BY_ERROR_KIND = {
     ProbeErrorKind.RATE_LIMITED: "the app rate-limits the probes; allow four requests per second",
@@ -228,9 +228,9 @@ def _judge(fault: ApplicationFault, cluster: Cluster, injected: Period, lag_s: f
         return Survival.CRASHED, f"the app exited with {application.end}"
     lag = format_duration(lag_s)
     if lag_s <= application.within_s and not is_serving(application):
-        return Survival.NOT_JUDGED, "the app was still unstable when the observation ended"
+        return Survival.NOT_JUDGED, "the app was still unstable at the end of the observation window"
     if lag_s <= application.within_s:
-        return Survival.SURVIVED, f"the app recovered within {application.within_s:g}s of the cluster"
+        return Survival.SURVIVED, f"the app recovered within {application.within_s:g}s of cluster recovery"
     if not is_serving(application):
         return Survival.NEVER, f"the app was still down {lag} after the cluster recovered"
     at_revert = [outage for outage in list_outages(application) if outage.began < injected.ended <= outage.ended]
@@ -307,5 +307,5 @@ def add_verification(trial: FaultTrial, verification: Verification) -> FaultTria
         reason = f"the data could not be verified ({verification.reason})"
         return replace(trial, verdict=Survival.NOT_JUDGED, reason=reason)
     if verification.status is DataStatus.STILL_FAILING and trial.verdict in (Survival.LATE, Survival.NEVER):
-        return replace(trial, verdict=Survival.NOT_JUDGED, reason=f"{trial.reason}, but its data was already damaged")
+        return replace(trial, verdict=Survival.NOT_JUDGED, reason=f"{trial.reason}, but its data was already corrupted")
     return trial

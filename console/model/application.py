@@ -155,3 +155,4 @@ class ApplicationState(Struct, frozen=True):
     passes: tuple[float, ...] = ()  # when the latest successful probes were answered, in order
     verifications: tuple[Verification, ...] = ()  # the latest ones
     has_verified: bool = False  # the verify command has passed at least once
+    is_paused: bool = False  # as in the latest report

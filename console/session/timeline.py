@@ -208,6 +208,8 @@ class Timeline:
         for panic in application.panics:
             if panic.t == t and all(panic.text != earlier.text for earlier in before.panics[-MAX_REPEATED_PANICS:]):
                 self.add_event(t, "app", f"output: {panic.text}", "warn")
+        if application.is_paused and not before.is_paused:
+            self.add_event(t, "app", "probes paused for verification", "info")
         for result in application.verifications[-1:]:
             if result not in before.verifications[-1:]:
                 self.add_event(

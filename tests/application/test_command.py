@@ -157,7 +157,7 @@ def test_a_crash_is_found_with_its_output_and_a_control(tmp_path: Path) -> None:
     (row,) = json.loads(result.stdout)["faults"]
     assert (row["verdict"], row["reason"]) == ("crashed", "the app exited with exit code 7")
     assert row["panics"] == row["output"][-1:] == ["panic: the leader has changed, token=[redacted]"]
-    assert row["control"].startswith("a restarted process served steadily")
+    assert row["control"].startswith("after a restart, the app was stable")
     assert ET.parse(tmp_path / "junit.xml").find("testsuite[@name='pd-leader-transfer']//failure") is not None
 
 

@@ -60,7 +60,7 @@ def test_errors_at_the_baseline_rate_are_not_blamed(tmp_path, monkeypatch, seed,
 def test_a_restarted_process_that_passes_only_some_probes_does_not_count_as_working(tmp_path, monkeypatch) -> None:
     trial = run_flaky_app(tmp_path, monkeypatch, 0, lambda _, is_data_damaged: 0.4 if is_data_damaged else 0)
     assert trial.verdict is Survival.NOT_JUDGED
-    assert trial.control == "a restarted process also fails: its probes keep failing (HTTP 500)"
+    assert trial.control == "the app still fails after a restart: its probes keep failing (HTTP 500)"
 
 
 @parametrize_first_quick(

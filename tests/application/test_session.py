@@ -66,7 +66,7 @@ def test_a_new_process_is_the_control_and_the_next_fault_begins_clean(
     monkeypatch.setattr(SimulatedApplication, "probe", fail_for_good)
     first, second = run_in_virtual_time(play_faults(tmp_path, "sim:healthy", "store-kill", "pd-leader-kill"))
     assert (first.verdict, first.error) == (Survival.NEVER, "the region has no leader")
-    assert first.control.startswith("a restarted process served steadily")
+    assert first.control.startswith("after a restart, the app was stable")
     assert second.stalls[0].began < 2 < second.cluster_back_s
 
 

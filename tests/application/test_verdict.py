@@ -235,7 +235,7 @@ def test_advice_names_only_causes_with_evidence() -> None:
 
     assert "hung" in advise(Survival.AFTER_REVERT, error_kind=ProbeErrorKind.TIMEOUT)
     assert "hung" not in advise(Survival.AFTER_REVERT)
-    assert "a restart fixed it" in advise(Survival.NEVER, control="a restarted process served steadily")
+    assert "a restart fixed it" in advise(Survival.NEVER, control="after a restart, the app was stable")
     assert "a restart fixed it" not in advise(Survival.NEVER)
     assert "client" not in advise(Survival.NEVER, control="served", error_kind=ProbeErrorKind.UNREACHABLE)
     assert "timeouts" not in advise(Survival.LATE, data=Verification(DataStatus.FAILED))

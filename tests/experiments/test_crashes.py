@@ -71,7 +71,7 @@ async def test_crash_with_a_supervisor_restart_is_reported_and_kept(server: SimS
     assert await session.wait_until(lambda: session.view().cluster.instances["tikv1"].state == "running", TIMEOUT_S)
     diagnosis = next(j.diagnosis for j in session.diagnosed if j.diagnosis.fault == "crash")
     assert diagnosis.narrative.startswith(f"tikv1 crashed: {SNAPSHOT_WORDS}.")
-    assert diagnosis.action.startswith("Back up the log and data of tikv1")
+    assert diagnosis.action.startswith("Back up tikv1's logs and data")
 
     server.call(lambda world: world.crash(world.find_container("tikv1")))
     assert await session.wait_until(lambda: list_named(session.diagnosed, "tikv1") == ["crash", "kill"], TIMEOUT_S)

@@ -308,8 +308,8 @@ async def test_a_contradiction_is_shown_with_the_test_that_decides() -> None:
     assert find_deciding_test(view.diagnosis, other) == "dmesg or State.OOMKilled"
     text = await read_pane(view, "#diagnosis", (160, 60))
     assert "CONTRADICTION" in text
-    assert "claude-sonnet-5 says kill tikv1, rules says memory tikv1" in text
-    assert "decide by dmesg or State.OOMKilled" in text
+    assert "claude-sonnet-5: kill on tikv1; rules: memory on tikv1" in text
+    assert "next test dmesg or State.OOMKilled" in text
     agreeing = replace(view, earlier=(happenings.build_diagnosis_run(author="rules"),))
     assert find_contradiction(agreeing) is None
 

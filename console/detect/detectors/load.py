@@ -180,7 +180,7 @@ SENT_TUNING = Tuning(ratio=0.0)  # only the usual rate is of interest
 
 
 class HotStoreDetector(Detector):
-    """Detector of a store that served nearly all clients before they slowed down: the cause is then on that store.
+    """Detector of a store that was serving nearly all client traffic they slowed down: the cause is then on that store.
 
     docs/facts/tikv.md 0.3: all keys of a small benchmark are in one region, whose leader serves every request.
     """

@@ -30,7 +30,7 @@ class RegionCoverage(Struct, frozen=True):
             return self.note
         counts = f"{pluralize(self.regions, 'region')}, with leaders on {pluralize(self.leader_stores or 0, 'store')}"
         caveat = "; cross-region transactions were not tested" if self.regions == 1 else ""
-        return f"app data covers {counts}{caveat}{f' ({self.note})' if self.note else ''}"
+        return f"app data spans {counts}{caveat}{f' ({self.note})' if self.note else ''}"
 
 
 class RegionSpreader:
@@ -62,7 +62,7 @@ class RegionSpreader:
             return RegionCoverage(note=f"not split: {str(error) or 'the key scan timed out'}")
         notes = (
             problem,
-            "" if scratch.is_temporary else "may include data of other clients of this lab",
+            "" if scratch.is_temporary else "may include data from other clients in this lab",
             "only the first keys were sampled" if sample.is_truncated else "",
         )
         return RegionCoverage(len(covered), len({region.leader for region in covered}), "; ".join(filter(None, notes)))

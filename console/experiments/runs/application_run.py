@@ -143,7 +143,7 @@ def _build_run(record: TrialRecord, trial: FaultTrial, scratch: ScratchRecord | 
 
 def _build_experiment(record: TrialRecord, trial: FaultTrial, within_s: float) -> Experiment:
     title = f"Application: {record.fault.title}"
-    hypothesis = f"The app recovers within {within_s:g}s of the cluster."
+    hypothesis = f"The app recovers within {within_s:g}s of cluster recovery."
     return Experiment(
         title=title,
         description="Run by `chaos-console app test`.",

@@ -140,7 +140,7 @@ class ApplicationTest:
         record.end_revert(cycle.reverts)
         rollback = find_worst_outcome(cycle.reverts)
         if rollback is not Outcome.COMPLETE:
-            self._stop_reason = f"the revert of {fault.name} is {rollback.value}"
+            self._stop_reason = f"{fault.name} revert status: {rollback.value}"
             doubt = doubt or self._stop_reason
         elif not await self._watch.watch_recovery(lambda: False):
             doubt = doubt or "cluster recovery was not observed after the revert"
@@ -221,14 +221,14 @@ class ApplicationTest:
             if not await self._watch.wait_for_steady_process():
                 raise await application.explain_failure("its probes keep failing")
         except NotReadyError as error:
-            self._stop_reason = f"after {trial.fault}, a restarted process also fails"
+            self._stop_reason = f"after {trial.fault}, the app still fails after a restart"
             return replace(
                 trial,
                 verdict=Survival.NOT_JUDGED if trial.verdict is Survival.NEVER else trial.verdict,
-                control=f"a restarted process also fails: {error.reason}",
+                control=f"the app still fails after a restart: {error.reason}",
                 control_output=error.output,
             )
-        return replace(trial, control=f"a restarted process served steadily for {STEADY_S:g}s")
+        return replace(trial, control=f"after a restart, the app was stable for {STEADY_S:g}s")
 
     async def _verify_data(self, trial: FaultTrial, record: TrialRecord) -> FaultTrial:
         verifier = self._session.application.verifier

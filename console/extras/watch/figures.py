@@ -108,7 +108,7 @@ class MetricsCollector(Struct, frozen=True, eq=False):  # a registry keeps colle
 
 
 def _collect_cluster(view: View) -> Iterator[Metric]:
-    yield _build_gauge("level", "0 green, 1 yellow, 2 orange, 3 red, -1 blind", _LEVELS[view.level])
+    yield _build_gauge("level", "0 green, 1 yellow, 2 orange, 3 red, -1 no data", _LEVELS[view.level])
     yield _build_gauge("injections", "active faults in this lab", len(view.active))
     health_values = [(h.name, float(h.well)) for role in SERVER_ROLES for h in evaluate_components(view.cluster, role)]
     yield _build_gauges("component_well", "1 if all sources report the component as healthy", "name", health_values)

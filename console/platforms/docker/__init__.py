@@ -46,7 +46,7 @@ TRAITS = Traits(
         "exits": {"confirm": "docker logs shows the last lines before each exit."},
         "memory": {"confirm": "docker stats shows how close it is to the limit."},
         "oom": {"confirm": "docker inspect shows OOMKilled."},
-        "cpu": {"confirm": "docker stats shows its CPU use, and whether that stays at a limit."},
+        "cpu": {"confirm": "docker stats shows whether its CPU usage is pinned at the limit."},
     },
     options=(
         ClusterOption(

@@ -51,7 +51,7 @@ TRAITS = Traits(
         "exits": {"confirm": "kubectl logs --previous shows the last lines before the exit."},
         "memory": {"confirm": "kubectl top pod shows how close it is to the limit."},
         "oom": {"confirm": "kubectl describe pod shows its last state as OOMKilled."},
-        "cpu": {"confirm": "kubectl top pod shows its CPU use, and whether that stays at a limit."},
+        "cpu": {"confirm": "kubectl top pod shows whether its CPU usage is pinned at the limit."},
     },
     options=(
         ClusterOption(

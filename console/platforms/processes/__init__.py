@@ -52,7 +52,7 @@ TRAITS = Traits(
         "exits": {"confirm": "Its log shows the last lines before each start."},
         "memory": {"confirm": "Its cgroup shows how close it is to the limit."},
         "oom": {"confirm": "dmesg shows that the kernel killed it."},
-        "cpu": {"confirm": "top shows its CPU use, and whether that stays at a limit."},
+        "cpu": {"confirm": "top shows whether its CPU usage is pinned at the limit."},
     },
     describe_nearby=_describe_nearby,
     options=(

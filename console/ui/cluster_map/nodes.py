@@ -319,7 +319,7 @@ class MapReader:
             return (state.effect, IMPACT_TONES[state.impact])
         if self._status.is_unknown:
             return ("unknown", "dim")
-        return ("serves", "ok") if application.phase is ApplicationPhase.RUNNING else ("not ready yet", "warn")
+        return ("available", "ok") if application.phase is ApplicationPhase.RUNNING else ("not ready", "warn")
 
     def _draw_application(self, words: Span) -> tuple[Line, ...]:
         """Return its box in one line, with and without the state of transactions."""

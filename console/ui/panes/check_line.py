@@ -11,7 +11,7 @@ from console.ui.widgets.chart import AXIS_WIDTH, TimeAxis
 
 # The glyph, the style and the word of each cell that is not plainly done, the worst first.
 LOOK_BY_CELL = {
-    consistency.EVIDENCE_CELL: ("!", "alarm", "contradiction"),
+    consistency.EVIDENCE_CELL: ("!", "alarm", "violation"),
     consistency.UNKNOWN_CELL: ("?", "act", "unknown"),
     consistency.FAILED_CELL: ("x", "warn", "failed"),
     consistency.WAITING_CELL: ("─", "dim", "waiting"),

@@ -308,13 +308,13 @@ class DiagnosisView(Pane):
         own_diagnosis = run.diagnosis
         other_diagnosis = other_run.diagnosis
         message = (
-            f"{run.author} says {own_diagnosis.fault} {own_diagnosis.component}, "
-            f"{other_run.author} says {other_diagnosis.fault} {other_diagnosis.component}."
+            f"{run.author}: {own_diagnosis.fault} on {own_diagnosis.component}; "
+            f"{other_run.author}: {other_diagnosis.fault} on {other_diagnosis.component}."
         )
         rows = [EMPTY_LINE, line(("▲ CONTRADICTION ", "chip-warn")), *_wrap_paragraph(message, columns, "warn")]
         test = find_deciding_test(run, other_run)
         return rows + (
-            _wrap_paragraph(test, columns, "strong", line(("decide by", "head")), LABEL_WIDTH) if test else []
+            _wrap_paragraph(test, columns, "strong", line(("next test", "head")), LABEL_WIDTH) if test else []
         )
 
     def _build_ambiguity(self, run: DiagnosisRun, columns: int) -> list[Line]:
@@ -324,7 +324,7 @@ class DiagnosisView(Pane):
             return []
         question = f"{ambiguity.between[0]} or {ambiguity.between[1]}?"
         rows = [EMPTY_LINE, *_wrap_paragraph(question, columns, "warn", line(("undecided", "head")), LABEL_WIDTH)]
-        rows += _wrap_paragraph(ambiguity.test, columns, "t", line(("decide by", "head")), LABEL_WIDTH)
+        rows += _wrap_paragraph(ambiguity.test, columns, "t", line(("next test", "head")), LABEL_WIDTH)
         result = self.view.looks.get(run.incident, "")
         if result:
             rows += _wrap_paragraph(result, columns, "t", line(("result", "head")), LABEL_WIDTH)

@@ -29,7 +29,7 @@ MAX_NAME_WIDTH = 30
 _STYLE_BY_CHANGE = {True: "ok", False: "bad", None: "dim"}
 REPORT_COLUMNS = (
     Column("mark", "", width=1, keep=100),
-    Column("when", "BEGAN (UTC)", width=16, keep=90),
+    Column("when", "START (UTC)", width=16, keep=90),
     Column("status", "STATUS", width=11, keep=100),
     Column("rollback", "ROLLBACK", width=8, keep=85),
     Column("detected", "DETECT", width=8, keep=70, right=True),

@@ -121,6 +121,8 @@ def _build_load(view: View) -> Line:
         return ()
     last = find_last_interval(view)
     state = find_load_state(view)
+    if view.cluster.application is not None and view.cluster.application.is_paused:
+        return line(("probes paused", "dim"))
     if state is LoadState.SILENT:
         return line(("load silent", "warn"))
     if last is None or state in (LoadState.OFF, LoadState.DONE, LoadState.IDLE):

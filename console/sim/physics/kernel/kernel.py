@@ -70,23 +70,23 @@ class ClusterSpec(Struct, frozen=True):
     def __post_init__(self) -> None:
         """Refuse impossible sizes, and name the field."""
         if not 1 <= self.members <= 9:
-            raise ValueError("members: between 1 and 9")
+            raise ValueError("members must be between 1 and 9")
         if not 1 <= self.stores <= 2000:
-            raise ValueError("stores: between 1 and 2000")
+            raise ValueError("stores must be between 1 and 2000")
         if not 0 <= self.zones <= min(self.stores, len(ascii_lowercase)):
-            raise ValueError("zones: at most one for each store, and at most 26")
+            raise ValueError("zones must not exceed the number of stores, or 26")
         if self.regions < 1:
-            raise ValueError("regions: at least 1")
+            raise ValueError("regions must be at least 1")
         if not 1 <= self.replicas <= 7:
-            raise ValueError("replicas: between 1 and 7")
+            raise ValueError("replicas must be between 1 and 7")
         if self.threads < 1:
-            raise ValueError("threads: at least 1")
+            raise ValueError("threads must be at least 1")
         if self.target is not None and self.target < 0:
-            raise ValueError("target: not below 0")
+            raise ValueError("target must not be negative")
         if not 0 <= self.read_share <= 1:
             raise ValueError("read_share must be between 0 and 1")
         if self.noise < 0 or self.strain < 0:
-            raise ValueError("noise, strain: not below 0")
+            raise ValueError("noise and strain must not be negative")
 
     def build_zone_label(self, store: int) -> dict[str, str]:
         """Return the label with the zone of the store of this number; none without zones."""
