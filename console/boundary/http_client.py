@@ -101,7 +101,7 @@ class HttpPool:
         try:
             parts = parse_url(url)
             if (parts.scheme == "https") != (context is not None):
-                raise ValueError("certificates are needed for https, and only for it")
+                raise ValueError("a TLS context is required for https and not allowed for http")
             request = self._encode_request(method, parts, _complete_headers(parts, headers), body)
         except ValueError as error:
             raise HttpError("InvalidURL", str(error)) from error

@@ -95,7 +95,7 @@ class ResponseParser:
     def on_message_begin(self) -> None:
         """Refuse a second response, and forget an interim one."""
         if self.is_complete:
-            raise MalformedResponseError("a second response")
+            raise MalformedResponseError("unexpected second response")
         self.reason = b""
         self.headers.clear()
 

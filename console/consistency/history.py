@@ -295,7 +295,7 @@ class History:
 
     def _add_time(self, time_ns: float) -> None:
         if not abs(time_ns) < 2**64:
-            raise ExcessError("a time that exceeds 64 bits")
+            raise ExcessError("the timestamp exceeds 64 bits")
         if self._origin_ns is None:
             self._origin_ns = time_ns if time_ns > MAX_START_S * NS_PER_S else 0
         self._times.append((time_ns - self._origin_ns) / NS_PER_S)

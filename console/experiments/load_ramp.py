@@ -198,7 +198,7 @@ class LoadRamp:
         client_ops = self._meter.measure_client(cluster).ops
         requests = self._meter.measure_requests(cluster)
         if client_ops <= 0 or requests <= 0:
-            raise LoadNotMeasuredError("the workload completes no operations, so requests per operation are unknown")
+            raise LoadNotMeasuredError("cannot measure requests per operation: the workload completed no operations")
         self._client_ops = client_ops
         self._requests_per_operation = requests / client_ops
         return True

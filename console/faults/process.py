@@ -198,7 +198,7 @@ class Restart(ProcessKind):
     async def check_effect(self, lab: Lab, undo: ProcessUndo) -> str:
         facts = await require_instance(lab, undo)
         if facts.started_at == undo["started_at"]:
-            raise NoEffectError(f"{facts.service} still has the start time {facts.started_at[:19]}Z")
+            raise NoEffectError(f"{facts.service} has not restarted: its start time is still {facts.started_at[:19]}Z")
         return f"{facts.service} has a new start time, {facts.started_at[:19]}Z"
 
     async def restore_process(self, lab: Lab, undo: ProcessUndo) -> None:

@@ -280,7 +280,7 @@ class StoreMetricsSource:
         except (HttpError, TimeoutError):
             return  # the store's health is reported by its probe, so a missing page needs no message
         except caps.ExcessError as error:
-            raise SourceError(f"{self.name}: a metrics page of {error}") from error
+            raise SourceError(f"{self.name}: metrics response rejected: {error}") from error
         if text is None:
             await self._clock.sleep(UNSERVED_PERIOD_S)
             return

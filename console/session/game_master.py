@@ -72,7 +72,7 @@ class GameMaster:
         """
         self._known_ids = frozenset(earlier_ids)
         earlier_secrets = set(self._secret_ids)
-        result: tuple[Injection, ...] | Refusal = Refusal(RefusalCode.UNAVAILABLE, "no fault was tried")
+        result: tuple[Injection, ...] | Refusal = Refusal(RefusalCode.UNAVAILABLE, "no injection was attempted")
         try:
             result = await self._try_faults(request, faults, inject)
         finally:

@@ -82,7 +82,7 @@ class LoadController(ClientController[OwnLoadState]):
             config = await self._start_process(request, preview)
         await self._has_begun.wait()
         if self.state is not None and not self.state.is_running:
-            raise LoadFailedError(self.state.error or "it was stopped")
+            raise LoadFailedError(self.state.error or "the workload was stopped")
         way = "over SQL in a dedicated database" if config.through_sql else "on dedicated RawKV keys"
         return f"{describe_workload(config.workload, config.rate)}, {way}"
 

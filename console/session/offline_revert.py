@@ -237,7 +237,7 @@ async def _ensure_leftovers_watched(db: Database, lab: KnownLab, journal: Journa
         return
     try:
         if db.unwritable:
-            raise OSError("it requires the journal")
+            raise OSError("the journal is not writable")
         await ensure_watchdog_running(db, db.path, lab.engine_url, lab.project, lab.id)
     except (OSError, StorageError) as error:
         seconds = max(revert_procedure.get_landing_seconds(i) for i in leftovers)

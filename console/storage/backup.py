@@ -74,7 +74,7 @@ async def back_up(db: Database, target: Path) -> int:
             await copy.close()
         if not check_rows or check_rows[0][0] != "ok":
             raise sqlite3.DatabaseError(
-                f"integrity check of the copy: {check_rows[0][0] if check_rows else 'no response'}"
+                f"the backup failed its integrity check: {check_rows[0][0] if check_rows else 'no response'}"
             )
     except BaseException as error:
         _delete_file(target)

@@ -124,7 +124,7 @@ def _prepare_connection(connection: sqlite3.Connection, path: Path, *, log: bool
         connection.execute("PRAGMA secure_delete=ON")  # what the journal drops may be a secret
         check = connection.execute("PRAGMA quick_check(1)").fetchall()
         if not check or check[0][0] != "ok":
-            raise DatabaseDamagedError(f"integrity check: {check[0][0] if check else 'no response'}")
+            raise DatabaseDamagedError(f"integrity check failed: {check[0][0] if check else 'no response'}")
         _migrate_schema(connection, path)
         ensure_indexes(connection)
     except BaseException:

@@ -56,7 +56,7 @@ class _InstantSelector(selectors.DefaultSelector):
         ready = super().select(0)
         if not ready:
             if timeout is None:
-                raise RuntimeError("deadlock: all tasks wait, and no timer is set")
+                raise RuntimeError("deadlock: all tasks are blocked and no timer is pending")
             self._advance(timeout)
         return ready
 

@@ -92,7 +92,7 @@ def read_sheet(home: Path) -> DrillSheet:
             raise NoDrillError("the last drill crashed")
         return msgspec.json.decode(text_file.read_file(path, caps.OWN_FILE), type=DrillSheet)
     except (OSError, ValueError) as error:
-        raise NoDrillError("no drill is running; `chaos-console drill run` opens one") from error
+        raise NoDrillError("no drill is running; `chaos-console drill run` starts one") from error
 
 
 def send_request(home: Path, request: DrillRequest) -> DrillReply:

@@ -140,7 +140,7 @@ class Eviction(_ControlPlaneFault[StoreUndo]):
 
     async def check_effect(self, lab: Lab, undo: StoreUndo) -> str:
         if undo["store"] not in await list_evicted_stores(lab):
-            raise NoEffectError("PD lists no eviction of this store")
+            raise NoEffectError("PD reports no leader eviction for this store")
         return f"PD is evicting leaders from store {undo['store']} ({undo['service']})"
 
     async def find_end(self, lab: Lab, undo: StoreUndo) -> str:
@@ -224,7 +224,7 @@ async def _is_running(lab: Lab, scheduler: str) -> bool:
     if isinstance(stored, list):
         for entry in stored:
             if isinstance(entry, dict) and f"{entry.get('type')}-scheduler" == scheduler and not entry.get("disable"):
-                raise PlatformError(f"PD has stored {scheduler} and has not started it yet", retryable=True)
+                raise PlatformError(f"PD has {scheduler} in its config but has not started it yet", retryable=True)
     return False
 
 

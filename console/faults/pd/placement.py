@@ -139,7 +139,7 @@ class MissingLabel(_PlacementFault[LabelUndo]):
 
     async def check_effect(self, lab: Lab, undo: LabelUndo) -> str:
         if await self._read_label(lab, undo) is not None:
-            raise NoEffectError(f"PD still has the label {undo['label']} of {undo['service']}")
+            raise NoEffectError(f"PD still reports the label {undo['label']} on {undo['service']}")
         return f"PD has no {undo['label']} label for store {undo['store']} ({undo['service']})"
 
     async def find_end(self, lab: Lab, undo: LabelUndo) -> str:

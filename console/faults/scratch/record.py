@@ -93,7 +93,7 @@ def choose_ports(spec: ScratchSpec) -> dict[str, ServerPorts]:
     try:
         return {name: ServerPorts(next(free), next(free)) for name in spec.server_names}
     except StopIteration:
-        raise PlatformError(f"too few ports from {_PORTS.start} to {_PORTS.stop - 1} are free") from None
+        raise PlatformError(f"not enough free ports in the range {_PORTS.start}-{_PORTS.stop - 1}") from None
 
 
 def _is_free(port: int) -> bool:

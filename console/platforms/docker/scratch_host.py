@@ -63,7 +63,7 @@ class DockerScratchHost(ScratchHost):
                 budget = preflight.build_budget(await engine.read_info(), preflight.read_store_limit())
                 return ScratchPlace(engine.where.url, images, budget)
         except EngineError as error:
-            raise PlatformError(f"Docker cannot run it ({error})") from error
+            raise PlatformError(f"Docker cannot run the scratch lab ({error})") from error
 
     async def check_host_access(self, record: ScratchRecord) -> None:
         async with _open_engine(record.address) as engine:

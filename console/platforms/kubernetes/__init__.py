@@ -26,7 +26,7 @@ def _build_address(options: GivenOptions) -> str:
             "--kube, --namespace and --cluster cannot be combined with other cluster options", ExitCode.USAGE
         )
     if "/" in namespace or "/" in cluster:
-        raise OpenError("--namespace and --cluster take plain names", ExitCode.USAGE)
+        raise OpenError("--namespace and --cluster must not contain a slash", ExitCode.USAGE)
     return format_kube_address(context, namespace, cluster)
 
 

@@ -186,7 +186,7 @@ class HostFault(FaultKind[ProcessLab, HostUndoT]):
         if holding_hosts := await self._list_holding(lab, undo):
             return [Check(ok=False, message=f"it still exists on {holding_hosts[0].title}", final=False)]
         if not (facts := await require_instance(lab, undo)).running:
-            raise TargetGoneError(f"it was removed, and {facts.service} is {facts.state_text} (external cause)")
+            raise TargetGoneError(f"the fault was removed, and {facts.service} is {facts.state_text} (external cause)")
         return [Check(ok=True, message="no leftovers on the host"), *await check_running(lab, undo)]
 
 

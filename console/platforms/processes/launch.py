@@ -70,7 +70,7 @@ def start_again(server: LocalServer) -> LocalServer:
             raise PlatformError("the returned PID belongs to another user")
         return replace(server, process=identity, started_at=discovery.format_start(process), is_child=False)
     except (ValueError, psutil.Error) as error:
-        raise PlatformError("it exited immediately") from error
+        raise PlatformError("the process exited immediately") from error
 
 
 def _run_like(

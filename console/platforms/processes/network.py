@@ -247,7 +247,7 @@ async def _check_groups(lab: ProcessLab, sender: InstanceFacts, other_instances:
         check_group((await shell.run(f"find_group {sender.pid:d} ''; printf %s \"$group\"")) or MOUNT)
         return True
     if not sender.host or sum(other_instance.host == sender.host for other_instance in other_instances) > 1:
-        raise PlatformError(f"{sender.service} shares its host, which cannot isolate its connections: {obstacle}")
+        raise PlatformError(f"{sender.service} is on a shared host, and its connections cannot be isolated: {obstacle}")
     return False
 
 
@@ -279,7 +279,7 @@ async def _read_sockets(shell: Shell, sender: Sender) -> Sockets:
     elif owner.isdecimal():
         match = f"meta skuid {owner}"
     else:
-        raise PlatformError(f"the user of the process on {shell.title} cannot be matched")
+        raise PlatformError(f"cannot match traffic by process owner on {shell.title}")
     return _parse_sockets(match, table)
 
 

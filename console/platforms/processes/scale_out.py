@@ -62,7 +62,7 @@ class ProcessScaleOut(ScaleOut[ProcessLab, ProcessJoinUndo]):
             await asyncio.to_thread(launch.check_start, model)
             await asyncio.to_thread(run_as, model.owner, _CHECK_PLACE, [place])
         except PlatformError as error:
-            raise PlatformError(f"no store like {target.service} can be started: {error}") from error
+            raise PlatformError(f"cannot start a new store based on {target.service}: {error}") from error
         host, _ = split_address(model.instance.dialled[0])
         status_host, _ = split_address(model.instance.status)
         ports = (await asyncio.to_thread(choose_ports, ScratchSpec()))["tikv0"]

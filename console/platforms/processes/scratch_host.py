@@ -210,7 +210,7 @@ def _find_in_tiup(tag: str) -> dict[str, str]:
     ]
     if present:
         remedy = f"installed: {clean_line(', '.join(present), 400)}; {remedy}"
-    raise PlatformError(f"TiUP has not installed PD and TiKV {tag or 'of one version'} ({remedy})")
+    raise PlatformError(f"TiUP has not installed PD and TiKV {tag or 'with matching versions'} ({remedy})")
 
 
 def _list_installed(kind: str) -> dict[str, str]:

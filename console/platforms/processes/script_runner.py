@@ -94,4 +94,4 @@ async def _read_capped(stream: asyncio.StreamReader | None) -> str:
         await stream.readexactly(caps.HOST_RESPONSE.most_bytes)
     except asyncio.IncompleteReadError as ended:
         return ended.partial.decode(errors="replace")
-    raise OSError(f"its output exceeds {caps.HOST_RESPONSE.size_text}")
+    raise OSError(f"script output exceeds {caps.HOST_RESPONSE.size_text}")

@@ -127,7 +127,7 @@ def find_supervisor(process: psutil.Process, groups: Sequence[str], program: str
         values = {"folder": parent.cwd(), "is_wrapped": "yes" if len(family) > 1 else ""}
         return Supervisor(name, _read_controller(parent, name), values)
     if _OTHER_SUPERVISOR.fullmatch(name):
-        raise PlatformError(f"{name} would restart it, and the console cannot control that")
+        raise PlatformError(f"{name} would restart the process, and the console cannot control that supervisor")
     return _find_service(family, groups)
 
 
@@ -205,5 +205,5 @@ def _find_program_of_supervisord(parent: psutil.Process, pid: int) -> Supervisor
     if match is None and parent.pid == 1 and " RUNNING " in programs and " STARTING " not in programs:
         return None  # it has only adopted an orphan
     if match is None:
-        raise PlatformError("supervisord runs it, and `supervisorctl status` does not list it as running")
+        raise PlatformError("supervisord manages the process, but `supervisorctl status` does not list it as running")
     return Supervisor("supervisord", user, {**values, "unit": match[1]})

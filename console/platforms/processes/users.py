@@ -100,7 +100,7 @@ def _open_in_child(user: User, path: str) -> int:
         try:
             subprocess.run(["/bin/sh", "-c", ":"], preexec_fn=send_descriptor, timeout=DEADLINE_S, check=True)
         except subprocess.SubprocessError as error:
-            raise OSError(errno.EIO, f"it cannot be opened as {user.name}") from error
+            raise OSError(errno.EIO, f"the file cannot be opened as {user.name}") from error
         response, files, _, _ = socket.recv_fds(ours, 16, 1)
     if not files:
         raise OSError(int(response), os.strerror(int(response)))

@@ -140,7 +140,7 @@ def read_expectations(folder: Path) -> dict[str, RecordExpectation]:
 
 def _parse_expectation(path: Path, name: str, table: Any) -> RecordExpectation:
     if not isinstance(table, Mapping) or set(table) - {"must", "may"}:
-        raise ExpectationError(f"{path}: [{name!r}] accepts only the two lists must and may")
+        raise ExpectationError(f"{path}: [{name!r}] accepts only the lists `must` and `may`")
     listed = {key: table.get(key, []) for key in ("must", "may")}
     found = {key: tuple(_parse_fault(path, name, e) for e in rows) for key, rows in listed.items()}
     return RecordExpectation(found["must"], found["may"])

@@ -97,7 +97,7 @@ def limit_memory_tightly(world: World, targets: Sequence[SimContainer], _severit
 def _find_stores(world: World, targets: Sequence[SimContainer]) -> list[StoreNode]:
     nodes = [n for t in targets if (n := world.find_store(t)) is not None]
     if not nodes:
-        raise UnstageableError("the targets include no store")
+        raise UnstageableError("none of the targets is a store")
     return nodes
 
 

@@ -126,7 +126,7 @@ class _Table:
     def read_text(self, key: str, default: str | None = None, *, choices: tuple[str, ...] = ()) -> str:
         value = self._get_value(key, default)
         if not isinstance(value, str):
-            raise ScenarioError(f"{self.where}: {key} must be text")
+            raise ScenarioError(f"{self.where}: {key} must be a string")
         if choices and value not in choices:
             raise ScenarioError(f"{self.where}: {key} = {value!r} is not one of {', '.join(choices)}")
         return value
@@ -142,10 +142,12 @@ class _Table:
     ) -> tuple[str, ...]:
         value = self._get_value(key, default)
         if not isinstance(value, (list, tuple)) or not all(isinstance(v, str) for v in value):
-            raise ScenarioError(f"{self.where}: {key} must be a list of words")
+            raise ScenarioError(f"{self.where}: {key} must be a list of strings")
         unknown_word = next((v for v in value if choices and v not in choices), None)
         if unknown_word is not None:
-            raise ScenarioError(f"{self.where}: {key} holds {unknown_word!r}, which is not one of {', '.join(choices)}")
+            raise ScenarioError(
+                f"{self.where}: {key} contains {unknown_word!r}, which is not one of {', '.join(choices)}"
+            )
         return tuple(value)
 
     def read_flag(self, key: str, default: bool) -> bool:

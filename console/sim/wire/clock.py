@@ -19,7 +19,7 @@ class SimClock:
 
     def __init__(self, world: World, speed: float) -> None:
         if speed <= 0:
-            raise ValueError("speed: above 0")
+            raise ValueError("speed must be greater than 0")
         self.world = world
         self.speed = speed
         self._base = world.now

@@ -54,7 +54,7 @@ def read_mode(path: Path) -> AdviceMode:
     except (OSError, ValueError) as error:
         raise ModeError(f"{path.name}: {error}") from error
     if mode.version < 1 or not 20 <= mode.words <= 2000:
-        raise ModeError(f"{path.name}: version is 1 or more, words 20 to 2000")
+        raise ModeError(f"{path.name}: version must be at least 1, and words must be between 20 and 2000")
     return replace(mode, name=path.stem)
 
 

@@ -255,7 +255,7 @@ def parse_quiet_hours(route: AlertRoute) -> tuple[time, time]:
         begin, end = (time.fromisoformat(part.strip()) for part in route.quiet.split("-"))
     except ValueError as error:
         raise RouteError(
-            f"route {route.name!r}: quiet = {route.quiet!r} is not a period such as 22:00-07:00"
+            f"route {route.name!r}: quiet = {route.quiet!r} is not a time range such as 22:00-07:00"
         ) from error
     return begin, end
 

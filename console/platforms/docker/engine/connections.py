@@ -76,11 +76,11 @@ class EngineConnections:
             return UnixPool(place.rstrip("/") or DEFAULT_URL.removeprefix("unix://"))
         parts = urlsplit(url if scheme else f"tcp://{url}")
         if parts.query or parts.fragment or parts.password:
-            raise ValueError("it must have no password, query or fragment")
+            raise ValueError("the URL must not contain a password, query or fragment")
         if parts.scheme == "ssh":
             return _SshPool(parts)
         if parts.scheme not in ("tcp", "http", "https"):
-            raise ValueError("it must begin with unix://, tcp://, http://, https:// or ssh://")
+            raise ValueError("the URL must begin with unix://, tcp://, http://, https:// or ssh://")
         if not parts.port:
             raise ValueError("a port is required")
         is_tls = parts.scheme == "https" or (parts.scheme == "tcp" and self._where.tls is not None)
@@ -95,7 +95,7 @@ class _SshPool(HttpPool):
     def __init__(self, address: SplitResult) -> None:
         super().__init__(idle_s=IDLE_SSH_S)
         if not address.hostname or address.path.strip("/"):
-            raise ValueError("it must have the form ssh://[USER@]HOST[:PORT]")
+            raise ValueError("the URL must have the form ssh://[USER@]HOST[:PORT]")
         user = ["-l", address.username] if address.username else []
         port = ["-p", str(address.port)] if address.port else []
         host = address.netloc.rpartition("@")[2].removesuffix(f":{address.port}").strip("[]")  # an alias keeps its case

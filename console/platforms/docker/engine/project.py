@@ -132,7 +132,7 @@ class ComposeProject:
         if len(self.engines) == 1:
             return next(iter(self.engines.values()))
         if container not in self._names:
-            raise EngineError(f"no engine has listed the container {shorten_id(container)}")
+            raise EngineError(f"container {shorten_id(container)} not found on any engine")
         return self.engines[self._names[container][0]]
 
     async def inspect(self, container: str) -> dict[str, Any]:

@@ -142,6 +142,6 @@ async def _choose_host(lab: DockerLab, target: InstanceFacts, spec: InjectionSpe
     if await find_own_address(lab.engine, network, target):
         if address := await find_free_address(lab.engine, network, taken_hosts):
             return address
-        raise EngineError(f"the network {network} has no fixed address left for a new store")
+        raise EngineError(f"the network {network} has no static IP address available for a new store")
     names = (f"{Role.STORE.traits.family}{number}" for number in itertools.count(1))
     return next(name for name in names if name not in taken_hosts)

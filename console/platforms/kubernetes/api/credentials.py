@@ -88,7 +88,7 @@ def _list_impersonation(user: UserEntry) -> tuple[tuple[str, str], ...]:
         (f"Impersonate-{name}", value) for name, values in impersonation.items() for value in values if value
     )
     if any(_CONTROL_CHARACTER.search(value) or not value.strip() for _, value in headers):
-        raise PlatformError("the kubeconfig as, as-uid, as-groups or as-user-extra is blank or has a line break")
+        raise PlatformError("kubeconfig field as, as-uid, as-groups or as-user-extra is blank or has a line break")
     return headers
 
 

@@ -43,7 +43,7 @@ def choose_proxy(server: str, proxy_url: str) -> str | None:
     except ValueError:
         is_valid = False
     if not is_valid:
-        raise ValueError(f"{origin} must be a URL with http, https or socks5, not {describe_proxy(proxy)!r}")
+        raise ValueError(f"{origin} must be an http, https or socks5 URL, not {describe_proxy(proxy)!r}")
     return parts.geturl()
 
 

@@ -153,7 +153,7 @@ def select_pods(lab: KubeLab, pods: Iterable[InstanceFacts]) -> dict[str, Any]:
     """Return the selector that names exactly these pods. Raises PlatformError for none: it would mean all."""
     names = sorted(p.name for p in pods)
     if not names:
-        raise PlatformError("no pod to partition it from")
+        raise PlatformError("no pod to partition the target from")
     return {"pods": {lab.pods.namespace: names}}
 
 

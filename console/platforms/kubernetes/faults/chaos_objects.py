@@ -129,10 +129,10 @@ async def wait_until_injected(pods: KubePods, kind: str, name: str) -> None:
     if _is_failing(chaos):
         reason = find_message(chaos, "Apply")
         causes = "".join(f" ({cause})" for words, cause in _CAUSE_BY_WORDS.items() if words in reason)
-        raise PlatformError(f"Chaos Mesh failed to inject it: {reason}{causes}")
+        raise PlatformError(f"Chaos Mesh failed to inject the fault: {reason}{causes}")
     if not is_injected(chaos):
         reason = _NO_TARGET if not _list_records(chaos) else "no reason given"
-        raise PlatformError(f"Chaos Mesh has not injected the fault within {INJECT_TIMEOUT_S:g}s: {reason}")
+        raise PlatformError(f"Chaos Mesh did not inject the fault within {INJECT_TIMEOUT_S:g}s: {reason}")
 
 
 async def wait_until_tried(pods: KubePods, kind: str, name: str) -> None:
@@ -181,7 +181,9 @@ async def recover(pods: KubePods, kind: str, name: str, *, one_shot: bool) -> No
         elif chaos is not None and not _is_recovered(chaos):
             reason = find_message(chaos, "Recover") or find_message(chaos, "Apply")  # it ends an injection first
             reason = reason or "no response from chaos-controller-manager; try restarting it"
-            raise NotConfirmedError(f"{reason}; `kubectl -n {pods.namespace} describe {RESOURCE_BY_KIND[kind]} {name}`")
+            raise NotConfirmedError(
+                f"{reason}; see `kubectl -n {pods.namespace} describe {RESOURCE_BY_KIND[kind]} {name}`"
+            )
     await _delete(pods, path)
     if await _wait_for(pods, kind, name, RECOVER_TIMEOUT_S, lambda _: False) is not None:
         raise NotConfirmedError(f"the object {name} is still being deleted")

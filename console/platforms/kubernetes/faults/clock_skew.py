@@ -108,7 +108,7 @@ async def _read_pod_date(lab: KubeLab, undo: ChaosUndo) -> float:
     connections = HttpConnections(NO_TLS)
     async with _explain_failure(undo["name"]):
         if pod is None or (url := pod.build_url(port)) is None:
-            raise ValueError("it has no port")
+            raise ValueError("the pod has no reachable port")
         try:
             while True:
                 async with connections.stream("GET", url + path, deadline_s=CLOCK_TIMEOUT_S) as response:

@@ -74,7 +74,7 @@ class ClusterSpec(Struct, frozen=True):
         if not 1 <= self.stores <= 2000:
             raise ValueError("stores must be between 1 and 2000")
         if not 0 <= self.zones <= min(self.stores, len(ascii_lowercase)):
-            raise ValueError("zones must not exceed the number of stores, or 26")
+            raise ValueError("zones must be between 0 and the number of stores (at most 26)")
         if self.regions < 1:
             raise ValueError("regions must be at least 1")
         if not 1 <= self.replicas <= 7:
