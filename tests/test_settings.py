@@ -49,7 +49,7 @@ def test_a_number_may_have_a_unit() -> None:
         ("[diagnose]\napi = 'ollama'\n", "available: auto, anthropic, openai"),
         ("poll = = 1\n", "not TOML"),
         ("\xff\xfea", "invalid UTF-16"),
-        ("# caf\xe9\n", "old code page"),
+        ("# caf\xe9\n", "legacy encoding"),
         ("x = " + "[" * 5000, "nested deeper"),
         ("x = " + "[" * 60 + "]" * 60, "nested deeper"),
         ("x = " + "9" * 5000, "not TOML"),

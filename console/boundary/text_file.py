@@ -70,7 +70,7 @@ def decode_text(raw: bytes, cap: Cap) -> str:
             raise ValueError(f"invalid {encoding.upper()} despite its byte order mark; save it as UTF-8") from error
         line = raw.count(b"\n", 0, error.start) + 1
         raise ValueError(
-            f"line {line} is not UTF-8, but probably an old code page such as Windows-1252; save it as UTF-8"
+            f"line {line} is not UTF-8 (probably a legacy encoding such as Windows-1252); save it as UTF-8"
         ) from error
     if "\0" in text:
         raise ValueError("not a text file: it contains NUL bytes")

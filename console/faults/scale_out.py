@@ -204,7 +204,7 @@ async def plan_join(lab: Lab, target: InstanceFacts, spec: InjectionSpec, addres
     stores = await _list_stores(lab)
     if tombstones := [str(store.id) for store in stores if store.state == TOMBSTONE_STATE]:
         raise PlatformError(
-            f"PD can only remove all tombstones together, and has one for store {', '.join(tombstones)}; remove it "
+            f"PD can only remove all tombstones at once, and one exists for store {', '.join(tombstones)}; remove it "
             "with `pd-ctl store remove-tombstone` or `tiup cluster prune`"
         )
     voter_count = (await lab.pd_queries.read_placement()).most_voters

@@ -90,7 +90,7 @@ def select_targets(
     """
     text = selector.strip()
     if SIDES_PATTERN.fullmatch(text):
-        raise SelectorError(f"{text}: only cut-between has two sides")
+        raise SelectorError(f"{text}: only cut-between accepts a two-sided selector")
     if text == "majority":
         fitting_instances = [c for c in instances if c.role in roles]
         text = f"random:{len(fitting_instances) // 2 + 1}"

@@ -120,7 +120,7 @@ class ScratchSpec(Struct, frozen=True):
             try:
                 tomllib.loads(self.format_config(name))
             except tomllib.TOMLDecodeError as error:
-                raise ScratchSpecError(f"a key of {name} is set both as a value and as a table") from error
+                raise ScratchSpecError(f"a config key for {name} is set both as a value and as a table") from error
 
     def list_chosen(self, server: str) -> dict[str, object]:
         """Return the values that the settings give to one server. Its own settings win over those of its kind.

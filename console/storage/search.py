@@ -75,7 +75,7 @@ async def _search_table(db: Database, p: _SearchedTable, match: str, limit: int)
         rows = await db.fetch_rows(sql, (match, limit))
     except StorageError as error:
         if "no such" in str(error):
-            raise StorageError(f"{p.where.label} texts cannot be searched: there is no index ({error})") from error
+            raise StorageError(f"{p.where.label} records cannot be searched: no search index ({error})") from error
         raise
     marks = _JSON_MARKS if p.where in (FoundIn.TICKET, FoundIn.AUDIT) else {}
     return [

@@ -40,7 +40,7 @@ def test_every_encoding_gives_the_same_text(raw: bytes, tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("raw", "said"),
     [
-        (TEXT.encode("cp1252"), r"line 1 is not UTF-8, but probably an old code page .* save it as UTF-8"),
+        (TEXT.encode("cp1252"), r"line 1 is not UTF-8 .probably a legacy encoding .* save it as UTF-8"),
         (b"a picture\0\1\2 and more bytes", "not a text file"),
         (codecs.BOM_UTF16_LE + b"a", "invalid UTF-16 despite its byte order mark"),
         (gzip.compress(TEXT.encode())[:-9], "truncated gzip data"),

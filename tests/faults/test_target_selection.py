@@ -187,5 +187,5 @@ def test_the_far_side_is_other_stores(selector: str) -> None:
 
 
 def test_other_faults_have_no_sides() -> None:
-    with pytest.raises(SelectorError, match="only cut-between has two sides"):
+    with pytest.raises(SelectorError, match="only cut-between accepts a two-sided selector"):
         choose_targets("tikv0~tikv1")

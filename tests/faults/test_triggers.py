@@ -226,7 +226,7 @@ async def test_the_tombstone_of_another_store_is_never_removed(bed: SimBed, hand
     bed.server.call(lambda world: world.pd.stores.metas.update({99: buried}))
     refusal = await hand.inject("scale-out", "tikv1")
     assert isinstance(refusal, Refusal)
-    assert "has one for store 99" in refusal.reason
+    assert "one exists for store 99" in refusal.reason
 
 
 # -- all three -------------------------------------------------------------------------------------------------------

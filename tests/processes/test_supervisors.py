@@ -84,7 +84,7 @@ async def test_restarted_unit_stays_under_systemd(servers: StandIns, unit: Path,
 @pytest.mark.thorough
 async def test_a_unit_that_systemctl_does_not_reach_is_refused(servers: StandIns, unit: Path) -> None:
     (servers.bin / "systemctl").write_text("#!/bin/sh\necho no bus >&2; exit 1")
-    assert "systemctl fails (no bus); try --tiup" in await find_refusal(servers)
+    assert "systemctl failed (no bus); try --tiup" in await find_refusal(servers)
 
 
 @pytest.mark.thorough

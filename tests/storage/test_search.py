@@ -76,9 +76,9 @@ async def test_missing_index_is_rebuilt(db: Database, tmp_path: Path, harm: str)
 
 async def test_missing_table_is_a_one_line_error(db: Database) -> None:
     await db.execute("DROP TABLE search_reports")
-    with pytest.raises(StorageError, match="report texts cannot be searched"):
+    with pytest.raises(StorageError, match="report records cannot be searched"):
         await search_texts(db, "disk")
-    with pytest.raises(UnavailableError, match="report texts cannot be searched"):
+    with pytest.raises(UnavailableError, match="report records cannot be searched"):
         await TextSearch(db).find("disk")
 
 

@@ -75,6 +75,6 @@ async def test_the_kill_switch_and_the_command_word_work_here() -> None:
         await d.press("colon")
         await d.type_text("reports")
         await d.press("enter")
-        assert "BEGAN" in d.read_text("#reports")
+        assert "START (UTC)" in d.read_text("#reports")
         await d.press("ctrl+r")
         assert d.session.list_calls("revert_all")

@@ -79,7 +79,7 @@ def _parse_onset(text: str, now: float) -> float:
     if (clock := _CLOCK_PATTERN.fullmatch(text)) is not None:
         return int(clock[1]) * 60 + float(clock[2])
     if (ago := _AGO_PATTERN.fullmatch(text)) is None:
-        raise DrillAnswerError(f"since {text}: expected a timeline time (0:42) or time ago (30s)")
+        raise DrillAnswerError(f"since {text}: expected a timeline position (0:42) or a relative time (30s)")
     unit = ago[2] or ""
     unit_s = 60 if unit.startswith("min") else 1
     return now - float(ago[1]) * unit_s

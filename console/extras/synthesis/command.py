@@ -313,7 +313,7 @@ def _read_input(path: Path) -> str:
 async def _read_material(db: Database, topic: str, options: _StepArgs) -> SynthesisInput:
     inputs = tuple(Path(i) for i in options.inputs)
     if len(inputs) > MAX_INPUTS:
-        raise ValueError(f"{len(inputs)} inputs; {MAX_INPUTS} at most")
+        raise ValueError(f"too many inputs ({len(inputs)}); the maximum is {MAX_INPUTS}")
     run = await runs.find_run(db, options.run_id) if options.run_id else None
     if options.run_id and run is None:
         raise ValueError(f"run {options.run_id!r} not found; see `chaos-console experiment runs`")

@@ -181,7 +181,9 @@ def _find_service(family: Sequence[psutil.Process], groups: Sequence[str]) -> Su
     try:
         output = run_as(asker, supervisor.format_script('$systemctl show -p MainPID,Transient "$unit"')).split()
     except PlatformError as error:
-        raise PlatformError(f"it is in {unit.name}, and systemctl fails ({error}); try --tiup") from error
+        raise PlatformError(
+            f"the process belongs to {unit.name}, but systemctl failed ({error}); try --tiup"
+        ) from error
     if not any(f"MainPID={member.pid}" in output for member in family):
         return None
     if "Transient=yes" in output:

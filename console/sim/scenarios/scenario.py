@@ -89,7 +89,7 @@ def load_scenarios(folder: Path = SCENARIO_FOLDER) -> dict[str, Scenario]:
     for path in sorted(folder.glob("*.toml")):
         scenario = read_scenario(path)
         if scenario.id in by_id:
-            raise ScenarioError(f"{path.name}: id {scenario.id!r} is taken by another file")
+            raise ScenarioError(f"{path.name}: id {scenario.id!r} is already used by another file")
         by_id[scenario.id] = scenario
     for scenario in by_id.values():
         unknown_id = next((i for i in scenario.look_alikes if i not in by_id), None)

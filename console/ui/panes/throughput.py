@@ -122,6 +122,8 @@ class Throughput(Pane):
             return self._list_read_figures(latest)
         last = self._read_last_interval()
         state = find_load_state(self.view)
+        if self.view.cluster.application is not None and self.view.cluster.application.is_paused:
+            return [line(("probes paused for verification", "dim"))]
         if state is LoadState.SILENT:
             silence = format_duration(measure_silence_s(self.view) or 0)
             return [line((f"no output for {silence}", "warn")), line(("workload silent", "dim"))]

@@ -159,7 +159,7 @@ def test_an_answer_is_read_or_refused_in_one_line() -> None:
     assert parse_answer("kill pd0; since 30 s", 60.0).since == 30.0
     for text, problem in (
         ("pauze tikv1", "did you mean pause"),
-        ("kill x; since soon", "expected a timeline time"),
+        ("kill x; since soon", "expected a timeline position"),
         ("kill x; because y", "since, evidence or action"),
         ("", "KIND"),
     ):

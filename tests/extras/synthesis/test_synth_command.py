@@ -75,7 +75,7 @@ def test_two_inputs_of_one_name_are_both_read(out: Path) -> None:
         (out.parent / folder / "notes.txt").write_text(line)
     inputs = [w for f in ("a", "b") for w in ("--input", str(out.parent / f / "notes.txt"))]
     assert "1 contradiction" in run_synth(out, "--topic", "x", *inputs)
-    assert "52 inputs; 50 at most" in run_synth(out, "--topic", "y", *inputs * 26, code=2)
+    assert "too many inputs (52); the maximum is 50" in run_synth(out, "--topic", "y", *inputs * 26, code=2)
 
 
 @pytest.mark.thorough

@@ -77,7 +77,7 @@ def test_duplicate_ids_and_unknown_look_alikes_are_refused(tmp_path: Path) -> No
     with pytest.raises(ScenarioError, match="look_alikes names"):
         load_scenarios(tmp_path)
     (tmp_path / "b.toml").write_text(EXAMPLE_TEXT, encoding="utf-8")
-    with pytest.raises(ScenarioError, match="taken by another file"):
+    with pytest.raises(ScenarioError, match="already used by another file"):
         load_scenarios(tmp_path)
 
 
