@@ -84,8 +84,8 @@ def test_application(
     \b
     Placeholders, also set as environment variables:
       {pd}      PD_ENDPOINTS  PD addresses (host:port,host:port)
-      {id}      PROBE_ID      Unique probe ID, for the URL, body, headers or --check
-      {probes}  PROBE_LOG     File of "ID acknowledged|failed|unknown", for --verify
+      {id}      PROBE_ID      Unique probe ID, for the request or --check
+      {probes}  PROBE_LOG     File of probe IDs and outcomes, for --verify
 
     Exit 0 passed, 1 failed, 3 refused by a safety rule, 4 revert not COMPLETE, 6 not ready or inconclusive.
 

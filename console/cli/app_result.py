@@ -18,6 +18,7 @@ from console.model.view import Mode, View
 from console.settings import ApplicationSettings
 from console.tikv.server_ends import list_seen_crashes
 from console.util.formatting import elide_middle, join_words, pluralize
+from console.util.structs import replace
 
 from .common import print_table
 
@@ -87,11 +88,11 @@ def to_data(result: ApplicationResult) -> dict[str, Any]:
 
 def print_result(result: ApplicationResult) -> None:
     """Print the details of each problem, then the table and the summary, which stay visible on a short terminal."""
-    stop_reasons = set[str]()
+    printed = set[str]()  # A panic or a reason to skip often repeats under every fault.
     for trial in result.trials:
-        if trial.verdict is not Survival.NOT_PLAYED or trial.reason not in stop_reasons:
-            _print_details(trial)
-        stop_reasons.add(trial.reason)
+        if trial.verdict is not Survival.NOT_PLAYED or trial.reason not in printed:
+            _print_details(replace(trial, panics=tuple(panic for panic in trial.panics if panic not in printed)))
+        printed.update((trial.reason, *trial.panics))
     if advice := list_advice(result.trials):
         click.echo("\nSuggestions")
         for sentence in advice:

@@ -471,7 +471,7 @@ class Execution:
         if state.check is not None and state.experiment.stale_reads:
             self._context.set_stale_reads(on=True)
         weight = describe_load(before, (i.component for i in result))
-        until_then = f"; until then {weight}" if weight else ""
+        until_then = f"; before the fault: {weight}" if weight else ""
         self._add_mark(RunEvent.INJECTED, f"{step.kind} on {', '.join(i.component for i in result)}{until_then}")
         return True
 

@@ -192,7 +192,7 @@ def _build_head(run: Run) -> list[str]:
         "",
         *([f"**{run.outage}.**", ""] if run.outage else []),
         f"- Run: `{run.id}`, {format_utc(run.began_wall)}",
-        f"- Duration: {took:.0f}s ({_describe_fault_duration(run)} at most {e.duration_s:g}s)",
+        f"- Duration: {took:.0f}s ({_describe_fault_duration(run)}limit {e.duration_s:g}s)",
         f"- Environment: {e.environment}, {run.mode} cluster `{_escape_text(run.project)}`",
         *([f"- Run with: {_escape_text(run.how)}"] if run.how else []),
         *([f"- Dry run: {e.runtime.dry} were skipped"] if e.runtime.dry else []),
@@ -214,8 +214,8 @@ def _describe_fault_duration(run: Run) -> str:
     """Return how long the fault was in effect."""
     times = {m.what: m.t for m in reversed(run.marks)}
     if RunEvent.INJECTED not in times or RunEvent.REVERT_STARTED not in times:
-        return "fault"
-    return f"fault for {times[RunEvent.REVERT_STARTED] - times[RunEvent.INJECTED]:.0f}s, of"
+        return "fault "
+    return f"fault active for {times[RunEvent.REVERT_STARTED] - times[RunEvent.INJECTED]:.0f}s, "
 
 
 def _build_execution(run: Run) -> list[str]:
@@ -240,7 +240,8 @@ def _build_results(run: Run) -> list[str]:
             f"| steady state | holds again | {_describe_steady_state(run.steady_after)} | "
             f"{_PASS_WORDS[run.steady_after]} |"
         )
-    recovery_text = "not recovered" if run.recovery_s is None else f"{run.recovery_s:.1f}s"
+    unknown_text = "not measured" if run.steady_after else "not recovered"
+    recovery_text = unknown_text if run.recovery_s is None else f"{run.recovery_s:.1f}s"
     return [*lines, "", f"Time to recover from the start of the revert: {recovery_text}.", ""]
 
 

@@ -49,7 +49,7 @@ def test_a_sound_application_survives_and_its_store_is_hit(tmp_path: Path) -> No
 
 def test_a_stuck_application_serves_only_after_the_revert(tmp_path: Path) -> None:
     (trial,) = run_in_virtual_time(play_faults(tmp_path, "sim:stuck", "pd-leader-pause"))
-    assert trial.verdict is Survival.AFTER_REVERT
+    assert (trial.verdict, trial.error, trial.error_kind) == (Survival.AFTER_REVERT, "timed out after 10s", "timeout")
     assert trial.cluster_back_s + 20 < trial.reverted_s < trial.application_back_s
 
 

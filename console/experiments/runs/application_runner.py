@@ -14,7 +14,7 @@ from console.experiments.application_verdict import (
     withhold_untested_pass,
 )
 from console.faults.revert_procedure import find_worst_outcome
-from console.model.application import DataStatus, Period
+from console.model.application import DataStatus, Period, ProbeErrorKind
 from console.model.application_stats import is_serving
 from console.model.fault import Injection, InjectionRequest, Outcome, Refusal
 from console.model.refusal_code import RefusalCode
@@ -119,10 +119,11 @@ class ApplicationTest:
     async def _run_trial(self, fault: ApplicationFault, record: TrialRecord) -> FaultTrial:
         session = self._session
         doubt = ""
+        held_error = "", ProbeErrorKind.OTHER
         injected = held = Period(session.now(), session.now())
 
         async def hold(injections: Sequence[Injection]) -> None:
-            nonlocal doubt, injected, held
+            nonlocal doubt, injected, held, held_error
             applied_at = session.now()
             began = min(applied_at if each.called is None else each.called for each in injections)
             record.begin_fault(began, injections)
@@ -132,6 +133,7 @@ class ApplicationTest:
                 doubt = str(error)
             injected = Period(began, session.now())
             held = Period(applied_at, session.now())
+            held_error = session.application.last_probe_error, self._watch.application.error_kind
             record.begin_revert()
 
         cycle = await self._harness.run_fault(self._build_request(fault), hold, "test finished")
@@ -148,12 +150,16 @@ class ApplicationTest:
         trial = evaluate_trial(
             fault, session.cluster, injected, doubt, baseline=self._watch.baseline, cluster_down=cluster_down
         )
+        error, error_kind = session.application.last_probe_error, trial.error_kind
+        if trial.verdict is Survival.AFTER_REVERT:  # Later errors come from the backlog, and do not explain the outage.
+            error, error_kind = held_error
         is_down = trial.verdict in (Survival.NEVER, Survival.CRASHED) or trial.application_back_s is None
         return replace(
             trial,
             target=",".join(each.component for each in cycle.injections),
             began_wall=round(self._harness.clock.wall() - (session.now() - injected.began), 1),
-            error=trial.error and session.application.last_probe_error,
+            error=trial.error and error,
+            error_kind=error_kind,
             output=session.application.list_last_lines() if is_down else (),
             rollback=rollback,
         )

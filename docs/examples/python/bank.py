@@ -18,7 +18,7 @@ async def book(transfer: int) -> None:
     payer = transfer % ACCOUNTS
     payee = (payer + 1 + transfer % (ACCOUNTS - 1)) % ACCOUNTS
     ledger_key = f"bank/ledger/{transfer}".encode()
-    txn = await client.begin()
+    txn = await client.begin()  # The library panics if a failed attempt drops this, which ends the retries.
     # An earlier attempt may have committed although it failed. Its ledger row makes the retry idempotent.
     if await txn.get(ledger_key) is None:
         for account, amount in ((payer, -1), (payee, 1)):
