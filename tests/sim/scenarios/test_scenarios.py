@@ -52,7 +52,7 @@ def write_scenario(tmp_path: Path, text: str) -> Path:
         ('where = "live"', 'where = "nowhere"', "where = 'nowhere' is not one of"),
         ("lasts_s = 40", 'lasts_s = "long"', "lasts_s must be a number from 1 to 600"),
         ("lasts_s = 40", "lasts_s = 4000", "lasts_s must be a number from 1 to 600"),
-        ('faults = ["kill"]', 'faults = ["murder"]', "faults holds 'murder'"),
+        ('faults = ["kill"]', 'faults = ["murder"]', "faults contains 'murder'"),
         ('act = "crash"\n', "", "act is missing"),
         ("[answer]", "[unread]", "[answer] is missing"),
         ('probe = "', 'oracle = "', "'oracle' is not one of"),
