@@ -6,7 +6,7 @@ the program's exit code, or with 128 + n after signal n.
     python -I -S guardian.py USER MODE PROGRAM [ARGUMENT ...]
 
 USER is `UID:GID:GROUP,GROUP` or empty. MODE is `service` or `command`. A service behaves as in a terminal: its standard
-input stays open, and it may daemonize. Each check starts a guardian, so this module imports only small modules.
+input stays open, and it may daemonize. Each check starts a guardian, so keep its imports small.
 """
 
 from __future__ import annotations

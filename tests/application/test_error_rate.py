@@ -45,7 +45,7 @@ def run_flaky_app(
 def test_errors_that_stay_above_the_baseline_are_no_recovery(tmp_path, monkeypatch, seed, before, after) -> None:
     trial = run_flaky_app(tmp_path, monkeypatch, seed, lambda is_damaged, _: after if is_damaged else before)
     assert trial.verdict is Survival.NEVER, trial
-    assert "served steadily" in trial.control
+    assert "was stable" in trial.control
 
 
 @pytest.mark.thorough

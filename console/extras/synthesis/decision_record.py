@@ -172,13 +172,13 @@ def draw_svg(dot: str) -> bytes:
     """Draw a graph with Graphviz. Raises NotDrawnError."""
     program = shutil.which("dot")
     if program is None:
-        raise NotDrawnError("not drawn: Graphviz (`dot`) is not installed")
+        raise NotDrawnError("failed to render the graph: Graphviz (`dot`) is not installed")
     try:
         result = subprocess.run(
             [program, "-Tsvg"], input=dot.encode(), capture_output=True, timeout=DRAW_TIMEOUT_S, check=False
         )
     except (OSError, subprocess.TimeoutExpired) as error:
-        raise NotDrawnError(f"not drawn: {type(error).__name__}") from error
+        raise NotDrawnError(f"failed to render the graph: {type(error).__name__}") from error
     if result.returncode != 0:
-        raise NotDrawnError(f"not drawn: {clean_line(result.stderr.decode(errors='replace'), 200)}")
+        raise NotDrawnError(f"failed to render the graph: {clean_line(result.stderr.decode(errors='replace'), 200)}")
     return result.stdout

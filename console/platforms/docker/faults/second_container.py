@@ -63,7 +63,7 @@ async def plan_container(lab: DockerLab, target: InstanceFacts, spec: InjectionS
     """Return what the container is made of. Raises EngineError."""
     if not target.networks:
         raise EngineError(
-            f"{target.service} has no dedicated network namespace, so a second container could not use its ports"
+            f"{target.service} has no dedicated network namespace, so a second container cannot use its ports"
         )
     inspection = await lab.engine.inspect(target.id)
     config = inspection.get("Config") or {}
