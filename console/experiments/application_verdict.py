@@ -187,23 +187,24 @@ def evaluate_trial(
     if verdict is not Survival.CRASHED and verdict.is_blame:
         doubt = doubt or _find_probe_problem(measured, baseline, zero)
     if doubt:
-        verdict, reason = Survival.NOT_JUDGED, doubt
+        verdict = Survival.NOT_JUDGED
+        reason = doubt
     stalls = clip_periods(list_stalls(application), watched)
     panics = dict.fromkeys(panic.text for panic in application.panics if panic.t > zero)
     application_back_s = outage.ended - zero if outage else 0.0
+    has_recovered = is_serving(application) and verdict is not Survival.NEVER
+    has_failed_probe = measured.failures[-1:] > (zero,)
     return FaultTrial(
         fault=fault.name,
         verdict=verdict,
         reason=reason,
         reverted_s=round(injected.seconds, 1),
         cluster_back_s=round(max(0.0, cluster_back - zero), 1) if cluster_back < cluster.t else None,
-        application_back_s=round(application_back_s, 1)
-        if is_serving(application) and verdict is not Survival.NEVER
-        else None,
+        application_back_s=round(application_back_s, 1) if has_recovered else None,
         lag_s=None if doubt else round(lag_s, 1),
         stalls=tuple(Period(round(stall.began - zero, 1), round(stall.ended - zero, 1)) for stall in stalls),
-        error=measured.error if measured.failures[-1:] > (zero,) else "",
-        error_kind=measured.error_kind if measured.failures[-1:] > (zero,) else ProbeErrorKind.OTHER,
+        error=measured.error if has_failed_probe else "",
+        error_kind=measured.error_kind if has_failed_probe else ProbeErrorKind.OTHER,
         probe_uses_cluster=_find_dependence(measured, outages, cluster_outages, cluster_down),
         panics=tuple(panics)[:MAX_QUOTED_PANICS],
     )

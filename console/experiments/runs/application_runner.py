@@ -119,11 +119,12 @@ class ApplicationTest:
     async def _run_trial(self, fault: ApplicationFault, record: TrialRecord) -> FaultTrial:
         session = self._session
         doubt = ""
-        held_error = "", ProbeErrorKind.OTHER
+        held_error = ""
+        held_error_kind = ProbeErrorKind.OTHER
         injected = held = Period(session.now(), session.now())
 
         async def hold(injections: Sequence[Injection]) -> None:
-            nonlocal doubt, injected, held, held_error
+            nonlocal doubt, injected, held, held_error, held_error_kind
             applied_at = session.now()
             began = min(applied_at if each.called is None else each.called for each in injections)
             record.begin_fault(began, injections)
@@ -133,7 +134,8 @@ class ApplicationTest:
                 doubt = str(error)
             injected = Period(began, session.now())
             held = Period(applied_at, session.now())
-            held_error = session.application.last_probe_error, self._watch.application.error_kind
+            held_error = session.application.last_probe_error
+            held_error_kind = self._watch.application.error_kind
             record.begin_revert()
 
         cycle = await self._harness.run_fault(self._build_request(fault), hold, "test finished")
@@ -150,10 +152,12 @@ class ApplicationTest:
         trial = evaluate_trial(
             fault, session.cluster, injected, doubt, baseline=self._watch.baseline, cluster_down=cluster_down
         )
-        error, error_kind = session.application.last_probe_error, trial.error_kind
+        error = session.application.last_probe_error
+        error_kind = trial.error_kind
         if trial.verdict is Survival.AFTER_REVERT:  # Later errors come from the backlog, and do not explain the outage.
-            error, error_kind = held_error
-        is_down = trial.verdict in (Survival.NEVER, Survival.CRASHED) or trial.application_back_s is None
+            error = held_error
+            error_kind = held_error_kind
+        is_down = trial.verdict is Survival.CRASHED or trial.application_back_s is None
         return replace(
             trial,
             target=",".join(each.component for each in cycle.injections),
