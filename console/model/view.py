@@ -63,6 +63,8 @@ class ChartMark(LabeledEnum):
     FAULT = "fault"
     DETECTED = "detected"
     REVERTED = "reverted"
+    RECOVERED = "recovered"  # clients are served again
+    CLUSTER_RECOVERED = "cluster recovered"  # marked only if the app recovers later, or not at all
 
 
 class TimelineEvent(Struct, frozen=True):
