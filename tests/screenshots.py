@@ -52,8 +52,14 @@ DEMO_PICTURES: dict[str, tuple[tuple[int, int], Wanted]] = {
     "compact-80x24": (COMPACT_SIZE, lambda v: len(v.cluster.workload.intervals) >= 11),
     "fault-live": (WIDE_SIZE, lambda v: bool(v.active and v.verdicts)),
     "diagnosing": (WIDE_SIZE, _tells_of_clients),
-    "detected": (WIDE_SIZE, lambda v: v.timer is not None and all(at is not None for _, at in v.timer.lanes)),
-    "reverted": (WIDE_SIZE, lambda v: v.timer is not None and v.timer.recovered is not None and v.level is Level.GREEN),
+    "detected": (
+        WIDE_SIZE,
+        lambda v: v.latest_record is not None and all(at is not None for _, at in v.latest_record.lanes),
+    ),
+    "reverted": (
+        WIDE_SIZE,
+        lambda v: v.latest_record is not None and v.latest_record.healthy is not None and v.level is Level.GREEN,
+    ),
 }
 
 
@@ -125,7 +131,7 @@ async def _take_detection(name: str, size: tuple[int, int], **options: Any) -> N
         live = await session()
         await _wait_until(pilot, lambda: len(live.view().cluster.workload.intervals) >= 12)
         await pilot.press("j", "f", "enter", "enter")
-        await _wait_until(pilot, lambda: bool(live.view().timer and live.view().timer.diagnosed))
+        await _wait_until(pilot, lambda: bool(live.view().latest_record and live.view().latest_record.diagnosed))
         await _pause(pilot, 3.0)
         _save(name, app.export_screenshot(title="Chaos Console"))
         await live.close("the picture is taken")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections import Counter
 from collections.abc import Sequence
 from contextlib import AbstractContextManager, nullcontext, suppress
 from typing import TYPE_CHECKING, Any
@@ -399,18 +400,21 @@ async def _wait_for_rates(session: Observer, kind: str) -> None:
 async def _inject_and_stay(options: Options, request: InjectionRequest, as_json: bool) -> int:
     """Inject, and wait until the injection has ended: it expired, an abort condition tripped, or it was reverted."""
     session = await start_session(options)
-    printed_events = set(session.timeline.events)  # a later line may be inserted before one of these
+    # A line can be inserted before a printed one, or get a more exact time later.
+    printed = Counter(event.text for event in session.view().timeline)
 
     def is_over() -> bool:
-        for event in session.timeline.events:
-            if not as_json and event not in printed_events:
-                printed_events.add(event)
+        listed = Counter[str]()
+        for event in session.view().timeline:
+            listed[event.text] += 1
+            if not as_json and listed[event.text] > printed[event.text]:
+                printed[event.text] += 1
                 click.echo(f"{event.t:8.1f}  {event.source:<10} {event.text}")
         return not session.resources.actor or not {i.id for i in session.resources.actor.live} & set(ids)
 
     def has_revert_result() -> bool:
         is_over()
-        return any(event.source == "revert" and event.t >= began for event in session.timeline.events)
+        return any(event.source == "revert" and event.t >= began for event in session.view().timeline)
 
     ids: list[str] = []
     try:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from console.model.consistency import CheckState, Verdict
 from console.model.fault_catalogue import FAULTS
 from console.model.fault_outcome import FaultOutcome
-from console.model.view import Timer
+from console.model.fault_record import FaultRecord
 from console.util.formatting import find_nearest
 from console.util.safe_output import clean_line
 
@@ -53,22 +53,22 @@ class AudienceGuess:
 OBSERVER_BY_LANE = {"docker": "the engine", "probe": "a probe", "workload": "the clients", "pd": "PD metrics"}
 
 
-def describe_detection(timer: Timer) -> str:
+def describe_detection(record: FaultRecord) -> str:
     """Describe how soon the console saw the fault, and whether PD has noticed it."""
-    detected_s = (timer.detected or timer.zero) - timer.zero
+    detected_s = (record.detected or record.began) - record.began
     detection_text = (
         f"The console detected the fault {f'in {detected_s:.1f}s' if round(detected_s, 1) else 'immediately'}"
     )
     control_plane = "PD, the control plane,"
-    if timer.pd_noticed is None and not timer.pd_sees:
+    if record.pd_noticed is None and not record.pd_sees:
         return f"{detection_text}; {control_plane} cannot see it."
-    if timer.pd_noticed is None:
+    if record.pd_noticed is None:
         return (
-            f"{detection_text}; {control_plane} {'has not noticed yet' if timer.ended is None else 'did not notice'}."
+            f"{detection_text}; {control_plane} {'has not noticed yet' if record.ended is None else 'did not notice'}."
         )
-    if timer.pd_noticed == timer.detected:
-        return f"{control_plane} noticed the fault first, after {timer.pd_noticed - timer.zero:.1f}s."
-    return f"{detection_text}; {control_plane} took {timer.pd_noticed - timer.zero:.1f}s."
+    if record.pd_noticed == record.detected:
+        return f"{control_plane} noticed the fault first, after {record.pd_noticed - record.began:.1f}s."
+    return f"{detection_text}; {control_plane} took {record.pd_noticed - record.began:.1f}s."
 
 
 def describe_explanations(explanations: list[str]) -> str:
@@ -95,10 +95,10 @@ def _describe_data(check: CheckState | None) -> str:
     return "consistency violation found"
 
 
-def list_milestones(timer: Timer) -> list[tuple[str, float | None]]:
+def list_milestones(record: FaultRecord) -> list[tuple[str, float | None]]:
     """List the times that the timer measures, by name and in their usual order; None for those that are missing."""
-    marks: list[tuple[str, float | None]] = [*timer.lanes]
-    if timer.first_token is not None:
-        marks.append(("first token", timer.first_token))
-    marks += [("PD noticed", timer.pd_noticed), ("diagnosed", timer.diagnosed)]
-    return [*marks, ("reverted", timer.reverted), ("recovered", timer.recovered)]
+    marks: list[tuple[str, float | None]] = [*record.lanes]
+    if record.first_token is not None:
+        marks.append(("first token", record.first_token))
+    marks += [("PD noticed", record.pd_noticed), ("diagnosed", record.diagnosed)]
+    return [*marks, ("recovered", record.clients_recovered), ("reverted", record.reverted), ("healthy", record.healthy)]

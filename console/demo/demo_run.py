@@ -21,9 +21,10 @@ from console.faults.revert_procedure import find_worst_outcome
 from console.model.client_stats import measure_read_stall
 from console.model.experiment import CriterionVerdict, Experiment, Run, RunMark, Sample, Status
 from console.model.fault import Revert
+from console.model.fault_record import FaultRecord
 from console.model.listed_rows import DEMO_TITLE_PREFIX
 from console.model.run_values import RunEvent
-from console.model.view import Timer, View
+from console.model.view import View
 from console.session.live import Session
 from console.storage import Database, runs
 from console.util.formatting import compact_units
@@ -59,20 +60,20 @@ class DemoRun:
         self.marks.append(RunMark(t, chapter, line))
 
 
-def _build_marks(demo: DemoRun, timer: Timer | None) -> tuple[RunMark, ...]:
+def _build_marks(demo: DemoRun, record: FaultRecord | None) -> tuple[RunMark, ...]:
     """Return the demo's lines, with the two marks from which a report measures the fault's duration."""
     marks = [*demo.marks]
-    if timer is not None:
-        marks.append(RunMark(timer.zero, RunEvent.INJECTED, timer.title))
-        if timer.reverted is not None:
-            marks.append(RunMark(timer.reverted, RunEvent.REVERT_STARTED, timer.title))
+    if record is not None:
+        marks.append(RunMark(record.began, RunEvent.INJECTED, record.title))
+        if record.reverted is not None:
+            marks.append(RunMark(record.reverted, RunEvent.REVERT_STARTED, record.title))
     return tuple(sorted(marks, key=lambda m: m.t))
 
 
-def _build_samples(view: View, timer: Timer | None) -> tuple[Sample, ...]:
+def _build_samples(view: View, record: FaultRecord | None) -> tuple[Sample, ...]:
     """Return the clients' results before, during and after the fault, with the components that deviated."""
-    zero = timer.zero if timer is not None else math.inf
-    revert_began = timer.reverted if timer is not None and timer.reverted is not None else math.inf
+    zero = record.began if record is not None else math.inf
+    revert_began = record.reverted if record is not None and record.reverted is not None else math.inf
 
     def find_phase(t: float) -> str:
         if t < zero:
@@ -115,27 +116,27 @@ def _evaluate_criteria(
 async def store_demo_run(db: Database, session: Session, home: Path, demo: DemoRun, demo_end: DemoEnd) -> Run:
     """Store the demo's row and files. Raises StorageError and OSError."""
     resources = session.resources
-    timer = session.timing.fault_timer
-    diagnosis = session.diagnoser.find_run(timer.incident) if timer is not None else None
+    record = session.tracker.latest_injected
+    diagnosis = session.diagnoser.find_run(record.incident) if record is not None else None
     reverts = demo_end.reverts
     view = session.view()
-    zero = timer.zero if timer is not None else 0.0
+    zero = record.began if record is not None else 0.0
     detection_times = (
-        tuple((lane, seconds - zero) for lane, seconds in timer.lanes if seconds is not None)
-        if timer is not None
+        tuple((lane, seconds - zero) for lane, seconds in record.lanes if seconds is not None)
+        if record is not None
         else ()
     )
     detection_s = min((delay_s for _, delay_s in detection_times), default=None)
     recovery_s = (
         None
-        if timer is None or timer.recovered is None or timer.reverted is None
-        else max(0.0, timer.recovered - timer.reverted)
+        if record is None or record.healthy is None or record.reverted is None
+        else max(0.0, record.healthy - record.reverted)
     )
-    samples = _build_samples(view, timer)
-    verdicts = _evaluate_criteria(demo_end, samples, detection_s, recovery_s) if timer is not None else ()
+    samples = _build_samples(view, record)
+    verdicts = _evaluate_criteria(demo_end, samples, detection_s, recovery_s) if record is not None else ()
     unmet = [f"{compact_units(v.criterion)} failed" for v in verdicts if not v.passed]
     failures = [*demo_end.deviations, *unmet] or ([f"exited with code {demo_end.code}"] if demo_end.code else [])
-    record = resources.recording.path if resources.recording else None
+    recording = resources.recording.path if resources.recording else None
     length_s = max(0.0, session.now() - demo.marks[0].t) if demo.marks else 0.0
     recent = [incident for incident in view.incidents if incident.ended is None or incident.ended >= zero]
     failing_components = {component for incident in recent for component in incident.components}
@@ -146,7 +147,7 @@ async def store_demo_run(db: Database, session: Session, home: Path, demo: DemoR
             title=f"{DEMO_TITLE_PREFIX}{demo.title}",
             description="Guided demo run by `chaos-console demo`.",
             type="demo",
-            target=timer.title if timer is not None else "",
+            target=record.title if record is not None else "",
             hypothesis=DEMO_HYPOTHESIS,
             environment=resources.mode.value.lower(),
             max_targets=demo.max_targets,
@@ -166,9 +167,9 @@ async def store_demo_run(db: Database, session: Session, home: Path, demo: DemoR
         ended_wall=demo.began_wall + length_s,  # the cluster's time, which runs faster in a simulation
         samples=samples,
         verdicts=verdicts,
-        marks=_build_marks(demo, timer),
+        marks=_build_marks(demo, record),
         intended=tuple(sorted({c for r in reverts for c in r.component.split(",")})),
-        deviated=tuple(sorted(failing_components)) if timer is not None else (),
+        deviated=tuple(sorted(failing_components)) if record is not None else (),
         unexpected=(*demo_end.deviations, *demo_end.skipped, *describe_outage(samples)),
         detection_s=detection_s,
         seen=detection_times,
@@ -177,15 +178,15 @@ async def store_demo_run(db: Database, session: Session, home: Path, demo: DemoR
         recovery_s=recovery_s,
         outage_s=outage_s,
         outage=outage,
-        steady_before=timer is not None or None,
-        steady_after=None if timer is None else timer.recovered is not None,
+        steady_before=record is not None or None,
+        steady_after=None if record is None else record.healthy is not None,
         reverts=tuple(f"{r.kind} on {r.component}: {r.outcome.value}, {r.detail}" for r in reverts),
-        record=str(record or ""),
+        record=str(recording or ""),
         rerun_command=demo.rerun_command,
         how=f"chaos-console {__version__}",
     )
     folder = home / "experiments" / run.id
     data = build_journal(run)
-    await asyncio.to_thread(write_run_files, folder, run, data, record, (0.0, session.now()))
+    await asyncio.to_thread(write_run_files, folder, run, data, recording, (0.0, session.now()))
     await runs.add_run(db, run, str(folder), data)
     return run

@@ -332,8 +332,8 @@ class GuidedDemo:
         elif await stage.wait_until(lambda: count_leaderless() > 0, LOSS_TIMEOUT_S):
             stage.print_line(f"{pluralize(count_leaderless(), 'region')} without a leader")
             if await stage.wait_until(lambda: not count_leaderless(), ELECTION_TIMEOUT_S):
-                timer = session.view().timer
-                after = f", {session.now() - timer.zero:.0f}s after the fault" if timer is not None else ""
+                record = session.view().latest_record
+                after = f", {session.now() - record.began:.0f}s after the fault" if record is not None else ""
                 stage.show_caption(f"Elections complete: every region has a leader again{after}.")
                 stage.print_line(f"new leaders elected{after}")
 
@@ -353,10 +353,10 @@ class GuidedDemo:
             elif Vantage.PD in part.lanes:
                 await self._stage.wait_until(self._is_pd_decided, deadline)
             self._stage.show_caption(self._build_detection_caption(part))
-        timer = self._session.view().timer
+        record = self._session.view().latest_record
         for lane in VANTAGE_LANES:
-            at = dict(timer.lanes).get(lane) if timer else None
-            after = "not detected yet" if at is None or timer is None else f"{at - timer.zero:.1f}s"
+            at = dict(record.lanes).get(lane) if record else None
+            after = "not detected yet" if at is None or record is None else f"{at - record.began:.1f}s"
             self._stage.print_line(f"{name_vantage(lane, self._session.view().cluster):>9}  {after}")
         message = f"nothing was detected within {deadline:.0f}s"
         if not self._list_detected_lanes() and message not in self.deviations:
@@ -366,8 +366,8 @@ class GuidedDemo:
 
     def _note_skipped_lanes(self, part: ScriptChapter) -> None:
         missing = [captions.OBSERVER_BY_LANE[lane] for lane in part.lanes if lane not in self._list_detected_lanes()]
-        timer = self._session.view().timer
-        waited_s = self._session.now() - timer.zero if timer is not None else 0.0
+        record = self._session.view().latest_record
+        waited_s = self._session.now() - record.began if record is not None else 0.0
         self.skipped.append(
             f"the demo continued after {waited_s:.0f}s, before {' and '.join(missing)} detected the fault"
         )
@@ -382,17 +382,17 @@ class GuidedDemo:
 
     def _is_pd_decided(self) -> bool:
         """Return whether PD has noticed the fault, or has no way to."""
-        timer = self._session.view().timer
-        return timer is not None and (timer.pd_noticed is not None or not timer.pd_sees)
+        record = self._session.view().latest_record
+        return record is not None and (record.pd_noticed is not None or not record.pd_sees)
 
     def _list_detected_lanes(self) -> set[str]:
-        timer = self._session.view().timer
+        record = self._session.view().latest_record
         self._follow_explanation()
-        return {lane for lane, seconds in timer.lanes if seconds is not None} if timer else set()
+        return {lane for lane, seconds in record.lanes if seconds is not None} if record else set()
 
     def _build_detection_caption(self, part: ScriptChapter) -> str:
-        timer = self._session.view().timer
-        return part.shown_caption if timer is None else f"{captions.describe_detection(timer)} {part.caption}".strip()
+        record = self._session.view().latest_record
+        return part.shown_caption if record is None else f"{captions.describe_detection(record)} {part.caption}".strip()
 
     def _follow_explanation(self) -> None:
         verdict = next(reversed([*self._session.view().verdicts.values()]), None)
@@ -468,9 +468,9 @@ class GuidedDemo:
     def _has_recovered(self) -> bool:
         """Return whether the fault's incident has ended, and the cluster is healthy or has another incident."""
         view = self._session.view()
-        timer = self._session.timing.fault_timer
-        has_other_incident = any(timer.running and not timer.injection for timer in view.timers)
-        return (timer is None or not timer.running) and (view.level is Level.GREEN or has_other_incident)
+        record = self._session.tracker.latest_injected
+        has_other_incident = any(each.ended is None and each.sure for each in view.incidents)
+        return (record is None or not record.running) and (view.level is Level.GREEN or has_other_incident)
 
     def _describe_unhealthy(self) -> str:
         """Return what is wrong with each server, or else the state of the cluster as the header has it."""
@@ -492,14 +492,14 @@ class GuidedDemo:
 
     async def _show_report(self, part: ScriptChapter) -> None:
         await self._check.end_check()
-        timer = self._session.timing.fault_timer
-        run = self._session.diagnoser.find_run(timer.incident) if timer is not None else None
-        if timer is not None:
-            outcome = build_outcome(timer, self._session.view())
+        record = self._session.tracker.latest_injected
+        run = self._session.diagnoser.find_run(record.incident) if record is not None else None
+        if record is not None:
+            outcome = build_outcome(record)
             self._stage.show_caption(captions.summarize_demo(outcome, self._session.consistency.state))
-            for milestone, seconds in captions.list_milestones(timer):
+            for milestone, seconds in captions.list_milestones(record):
                 name = name_vantage(milestone, self._session.view().cluster)
-                self._stage.print_line(f"{name:>12}  {'-' if seconds is None else f'{seconds - timer.zero:.1f}s'}")
+                self._stage.print_line(f"{name:>12}  {'-' if seconds is None else f'{seconds - record.began:.1f}s'}")
         if self._check.summary:
             self._stage.print_line(self._check.summary)
         if run is not None and run.score is not None:

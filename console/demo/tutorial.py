@@ -41,7 +41,7 @@ def _list_injected_kinds(view: View) -> set[str]:
 
 
 def _has_pd_noticed(view: View) -> bool:
-    return view.timer is not None and view.timer.pd_noticed is not None
+    return view.latest_record is not None and view.latest_record.pd_noticed is not None
 
 
 TUTORIAL_STEPS = (

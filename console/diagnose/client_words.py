@@ -40,7 +40,14 @@ def describe_client_stats(stats: ClientStats, *, is_open: bool) -> str:
         sentences.append(OTHERS_NOT_MEASURED)
     else:
         sentences = [_describe_counters(load, is_open=is_open), NOT_MEASURED]
+    if stats.timestamp_stall.has_happened and stats.stalled_s == 0 and not _is_application(load):
+        is_blocked = is_open and bool(stats.timestamp_stall.present_s)
+        sentences.insert(0, f"RawKV traffic needs no TSO, so it {'continues' if is_blocked else 'continued'}.")
     return " ".join(filter(None, (_describe_timestamp_stall(stats.timestamp_stall, is_open=is_open), *sentences)))
+
+
+def _is_application(load: LoadStats | None) -> bool:
+    return load is not None and load.counted_by == "application"
 
 
 def _describe_timestamp_stall(stall: Stall, *, is_open: bool) -> str:
@@ -90,7 +97,7 @@ def _describe_counters(load: LoadStats | None, *, is_open: bool) -> str:
 
 def _describe_client(load: LoadStats, *, is_open: bool) -> str:
     """Return what a client has counted itself; empty while that is too little to say anything."""
-    if load.counted_by == "application":
+    if _is_application(load):
         return _describe_application(load.stall, is_open=is_open)
     subject = "Check clients" if load.counted_by == "check" else "Clients"
     latest = _format_rate(load.latest)

@@ -11,9 +11,10 @@ from console.detect.symptoms import MOMENT_S, SYMPTOMS, EvidenceStrength, descri
 from console.model.client_stats import ClientStats, build_client_stats
 from console.model.cluster import Cluster
 from console.model.component import SERVER_ROLES, Role, natural_sort_key
-from console.model.diagnosis import LASTED_BLANK, Ambiguity, Diagnosis, Hypothesis
+from console.model.diagnosis import Ambiguity, Diagnosis, Hypothesis
 from console.model.fault_catalogue import LOAD_FAULTS
 from console.model.health.cluster_level import CLIENT_SYMPTOMS, STALL_SYMPTOMS, find_lost_majority, is_host_busy
+from console.model.health.component_health import is_down
 from console.model.health.region_health import count_leaders
 from console.model.incident import Finding, Incident
 from console.model.vocabulary import FaultWord, Symptom
@@ -94,12 +95,14 @@ def diagnose(
     *,
     known_start: float | None = None,
     is_felt_elsewhere: bool = False,
+    stats: ClientStats | None = None,
 ) -> Diagnosis:
     """Return the diagnosis of an incident at `cluster.t`, from its ranked explanations.
 
     Args:
         known_start: The beginning of an incident from before the session.
         is_felt_elsewhere: Clients have suffered meanwhile, and detection gave that to another incident alone.
+        stats: The client impact to report, in place of the one measured during the incident.
     """
     best, *rivals = hypotheses
     names = sorted(incident.components, key=natural_sort_key) or [best.component]
@@ -111,7 +114,7 @@ def diagnose(
     headline = (signature.after if is_over else signature.during).format(**words)
     if best.confidence < MIN_CERTAIN_CONFIDENCE and fault != FaultWord.UNKNOWN:
         headline = "Most likely " + (headline if signature.during.startswith("{") else _lower_first(headline))
-    stats = build_client_stats(cluster, incident.began, incident.ended)
+    stats = stats or build_client_stats(cluster, incident.began, incident.ended)
     clients = FELT_ELSEWHERE if is_felt_elsewhere else _describe_clients(incident, stats, cluster.t)
     sentences = (
         headline,
@@ -141,7 +144,6 @@ def diagnose(
         ambiguity=None if is_over else find_ambiguity(hypotheses),
         is_over=is_over,
         stalled_s=None if stats.stalled_s is None else round(stats.stalled_s, 1),
-        past_headline=signature.after.format(**words | {"lasted": LASTED_BLANK}),
     )
 
 
@@ -310,7 +312,8 @@ def _describe_pd_response(name: str, findings: Mapping[Symptom, Finding], incide
         return f"{successor} took over as PD leader."
     if incident.cause_ended is not None or cluster.leader is None:
         return ""
-    if leader_lost is not None and (leader_lost.active or cluster.leader != name):
+    is_lost = leader_lost is not None and (leader_lost.active or cluster.leader != name)
+    if is_lost or (cluster.leader == name and is_down(cluster, name)):
         return f"{name} was the PD leader."
     if cluster.leader == name:
         return f"{name} is the current PD leader."

@@ -9,18 +9,18 @@ from typing import Unpack
 
 from console.model.fault import Injection, InjectionEvent, InjectionState, Revert
 from console.storage import StorageError
-from console.storage.journal import InjectionChanges, Journal
+from console.storage.journal import InjectionChanges, Journal, RevertSteps
 from console.util.structs import replace
 
 MAX_INJECTIONS = 60  # the newest ones; live injections are kept in addition
 MAX_JOURNAL_ROWS = 30
 
-# It gets the injection before the change (None if it was unknown), after it, and the reason of its revert.
-ElsewhereListener = Callable[[Injection | None, Injection, str], None]
+# It gets the injection before the change (None if it was unknown), after it, and its revert if it has ended.
+ElsewhereListener = Callable[[Injection | None, Injection, RevertSteps | None], None]
 
 
-def _ignore_change(old_injection: Injection | None, new_injection: Injection, reason: str) -> None:
-    del old_injection, new_injection, reason
+def _ignore_change(old_injection: Injection | None, new_injection: Injection, revert: RevertSteps | None) -> None:
+    del old_injection, new_injection, revert
 
 
 class Registry:
@@ -104,12 +104,12 @@ class Registry:
                 continue
             if before is None and injection.state.live:
                 self.put(injection)
-                self.elsewhere(None, injection, "")
+                self.elsewhere(None, injection, None)
             elif before is not None and before.state is not injection.state:
                 after = replace(injection, called=before.called, returned=before.returned)
                 self.put(after)
-                reason = await self.journal.find_revert_reason(after.id) if after.state.undone else ""
-                self.elsewhere(before, after, reason)
+                revert = await self.journal.find_revert_steps(after.id) if after.state.undone else None
+                self.elsewhere(before, after, revert)
 
     async def add_live(self) -> None:
         """Add everything that is live in the journal. A journal that cannot be read changes nothing."""

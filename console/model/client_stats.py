@@ -47,6 +47,7 @@ class Stall(Struct, frozen=True):
     total_s: float = 0.0
     present_s: float = 0.0  # the outage in which nothing is served right now; 0 if there is none
     longest_gap_s: float = 0.0  # the longest time without any return
+    periods: tuple[Period, ...] = ()  # of the outages, oldest first
 
     @property
     def has_happened(self) -> bool:
@@ -357,7 +358,9 @@ def measure_load_stall(intervals: Sequence[Interval], baseline_ops: float) -> St
         return Stall()
     lengths = [_sum_seconds(outage) for outage in outages]
     gaps = [_sum_seconds(run) for is_gap, run in groupby(intervals, lambda each: _is_gap(each, baseline_ops)) if is_gap]
-    return Stall(max(lengths), sum(lengths), lengths[-1] if _is_gap(intervals[-1], baseline_ops) else 0.0, max(gaps))
+    present_s = lengths[-1] if _is_gap(intervals[-1], baseline_ops) else 0.0
+    periods = tuple(Period(each[-1].t - seconds, each[-1].t) for each, seconds in zip(outages, lengths, strict=True))
+    return Stall(max(lengths), sum(lengths), present_s, max(gaps), periods)
 
 
 def measure_application_stall(application: ApplicationState, limits: Period) -> Stall:
@@ -367,7 +370,7 @@ def measure_application_stall(application: ApplicationState, limits: Period) -> 
         return Stall()
     longest_s = max(stall.seconds for stall in stalls)
     present_s = stalls[-1].seconds if stalls[-1].ended == application.t else 0.0
-    return Stall(longest_s, sum(stall.seconds for stall in stalls), present_s, longest_s)
+    return Stall(longest_s, sum(stall.seconds for stall in stalls), present_s, longest_s, tuple(stalls))
 
 
 def build_read_stats(rounds: Sequence[ReadRound], began: float, ended_at: float | None, now: float) -> ReadStats | None:
@@ -407,12 +410,15 @@ def find_read_outages(rounds: Iterable[ReadRound]) -> list[list[ReadRound]]:
 
 def measure_read_stall(rounds: Sequence[ReadRound]) -> Stall:
     """Return the time in which at least one read was stalled. The waits of several regions overlap."""
-    lengths = [_measure_rounds(outage) for outage in find_read_outages(rounds)]
-    if not lengths:
+    outages = find_read_outages(rounds)
+    if not outages:
         return Stall()
+    lengths = [_measure_rounds(outage) for outage in outages]
+    periods = tuple(Period(outage[0].t - outage[0].waited_s, outage[-1].t) for outage in outages)
     gaps = [_measure_rounds(list(run)) for is_stall, run in groupby(rounds, lambda each: each.is_stall) if is_stall]
     longest_s = max(lengths)
-    return Stall(longest_s, sum(lengths), lengths[-1] if rounds[-1].is_stall else 0.0, min(max(gaps), longest_s))
+    present_s = lengths[-1] if rounds[-1].is_stall else 0.0
+    return Stall(longest_s, sum(lengths), present_s, min(max(gaps), longest_s), periods)
 
 
 def measure_timestamp_stall(rounds: Sequence[ReadRound]) -> Stall:

@@ -10,7 +10,6 @@ from msgspec import Struct
 from console.model.correct_diagnosis import format_answer_word
 
 RULES_AUTHOR = "rules"
-LASTED_BLANK = "{lasted}"
 _DELAY_PATTERN = re.compile(r" [+-]\d+\.\d s:")
 
 
@@ -107,7 +106,6 @@ class Diagnosis(Struct, frozen=True):
     suggested: tuple[str, ...] = ()  # commands that a model suggests; nothing has checked them
     is_over: bool = False  # its cause has ended, so its action is not offered any more
     stalled_s: float | None = None  # the clients' longest stall by the best source; None if that was not measured
-    past_headline: str = ""  # the first sentence as it reads once the cause has ended, with `LASTED_BLANK` in it
 
     @property
     def headline(self) -> str:

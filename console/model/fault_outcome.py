@@ -4,14 +4,15 @@ from __future__ import annotations
 
 from msgspec import Struct
 
-from .client_stats import build_client_stats
-from .view import Timer, View
+from .fault_record import FaultRecord, RecordedIncident
+from .vocabulary import Symptom
 
 NOT_NAMED = "undiagnosed"
 NOT_INJECTED = "not injected here"
 REVERTED_FIRST = "reverted before PD noticed"
 OVER_FIRST = "ended before PD noticed"  # of a fault that ends by itself
 DURING_ANOTHER = "during another fault"
+_NAME_BY_SYMPTOM = {Symptom.HELD_AS_SLOW: "slow-store eviction", Symptom.SNAPSHOTS_NEEDED: "snapshot catch-up"}
 
 
 class FaultOutcome(Struct, frozen=True):
@@ -26,6 +27,7 @@ class FaultOutcome(Struct, frozen=True):
     began_before_session: bool
     is_unnamed: bool = False  # something was detected, but the diagnosis does not name the fault
     client_effect: str = ""  # `clients` without the subject
+    side_effects: tuple[str, ...] = ()
 
     @property
     def detection(self) -> str:
@@ -40,28 +42,31 @@ class FaultOutcome(Struct, frozen=True):
         return f"{detection_text}, {NOT_NAMED}" if self.is_unnamed else detection_text
 
 
-def build_outcome(timer: Timer, view: View) -> FaultOutcome:
-    """Return the outcome of a timer's fault; of one that still runs, as far as it is known."""
-    diagnosis = view.verdicts.get(timer.incident)
-    title = timer.title
-    if not timer.injection and diagnosis is not None and timer.is_unannounced:
-        title = f"{diagnosis.fault} {diagnosis.component}"
-    is_timed = bool(timer.injection) and not timer.before
+def build_outcome(record: FaultRecord) -> FaultOutcome:
+    """Return the outcome of a fault, as far as it is known."""
+    is_timed = bool(record.injections) and not record.before
     return FaultOutcome(
-        title=title,
-        detected_s=None if timer.detected is None or not is_timed else max(0.0, timer.detected - timer.zero),
-        pd_noticed_s=None if timer.pd_noticed is None or not is_timed else max(0.0, timer.pd_noticed - timer.zero),
-        clients=_summarize_clients(timer, view),
-        client_effect=_summarize_clients(timer, view, names_clients=False),
-        is_injected=bool(timer.injection),
-        is_in_force=timer.running and timer.ended is None,
-        began_before_session=timer.before,
-        is_unnamed=timer.is_unnamed and timer.detected is not None and not timer.before,
+        title=record.title,
+        detected_s=None if record.detected is None or not is_timed else record.detected - record.began,
+        pd_noticed_s=None if record.pd_noticed is None or not is_timed else record.pd_noticed - record.began,
+        clients=_summarize_clients(record),
+        client_effect=_summarize_clients(record, names_clients=False),
+        is_injected=bool(record.injections),
+        is_in_force=record.is_active,
+        began_before_session=record.before,
+        is_unnamed=record.is_unnamed and record.detected is not None and not record.before,
+        side_effects=tuple(dict.fromkeys(map(name_side_effect, record.side_effects))),
     )
 
 
-def _summarize_clients(timer: Timer, view: View, *, names_clients: bool = True) -> str:
-    if timer.is_felt_elsewhere:
+def name_side_effect(side_effect: RecordedIncident) -> str:
+    """Return a side effect in a few words. An uncertain diagnosis is not named."""
+    incident = side_effect.incident
+    names = [_NAME_BY_SYMPTOM[fact.symptom] for fact in incident.facts if fact.symptom in _NAME_BY_SYMPTOM]
+    return f"{next(iter(names), 'degradation')} on {incident.component}"
+
+
+def _summarize_clients(record: FaultRecord, *, names_clients: bool = True) -> str:
+    if record.is_felt_elsewhere:
         return DURING_ANOTHER
-    stats = timer.clients or build_client_stats(view.cluster, timer.zero, None)
-    return stats.summarize(is_final=not timer.running, names_clients=names_clients)
+    return record.clients.summarize(is_final=not record.running, names_clients=names_clients)

@@ -100,6 +100,7 @@ class FaultRemoved(Struct, frozen=True):
     t: float
     injection: Injection
     revealed: bool = False
+    verified: float | None = None  # set if another process has verified the revert already
 
 
 class Reverted(Struct, frozen=True):

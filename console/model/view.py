@@ -7,10 +7,10 @@ from enum import StrEnum
 
 from msgspec import Struct, field
 
-from .client_stats import ClientStats
 from .cluster import EMPTY_MAPPING, Cluster
 from .diagnosis import Diagnosis, DiagnosisRun
 from .fault import Availability, Fault, Injection, InjectionState, Revert
+from .fault_record import FaultRecord
 from .health.cluster_level import Level
 from .incident import Incident
 from .labeled_enum import LabeledEnum
@@ -76,6 +76,7 @@ class TimelineEvent(Struct, frozen=True):
     tone: str = "info"  # info, good, warn, bad, act (an act of the operator)
     action: str = ""  # the platform event behind the line, such as `pause`
     refusal: str = ""  # the request and the reason, if the line reports a refusal
+    source_name: str = ""  # the data source, if the line reports that it became unavailable or was restored
 
 
 class FaultEntry(Struct, frozen=True):
@@ -83,39 +84,6 @@ class FaultEntry(Struct, frozen=True):
 
     fault: Fault
     availability: Availability
-
-
-class Timer(Struct, frozen=True):
-    """The detection timer of one injection, or of an incident without one. Times are on the session clock.
-
-    `zero` is the start: just before the engine call. `lanes` holds the time of detection by each vantage point.
-    """
-
-    title: str
-    zero: float
-    returned: float | None = None
-    lanes: tuple[tuple[str, float | None], ...] = ()
-    pd_noticed: float | None = None  # when PD itself said that something is wrong, which its figures may show earlier
-    pd_sees: bool = True  # False for a kind of fault that PD has no way to notice
-    first_token: float | None = None  # of a model
-    diagnosed: float | None = None
-    reverted: float | None = None
-    ended: float | None = None  # when the fault had left its last target, by a revert or by itself as a restart does
-    recovered: float | None = None
-    running: bool = True
-    before: bool = False  # the incident began before the session, so no vantage point was first
-    injection: str = ""  # its id; empty for an incident that no injection explains
-    kind: str = ""  # of the injected fault
-    incident: str = ""  # its id, once there is one
-    is_unnamed: bool = False  # the diagnosis of its incident is unknown, or not the injected fault
-    clients: ClientStats | None = None  # what they felt; None while the timer runs
-    is_felt_elsewhere: bool = False  # what clients felt meanwhile belongs to another cause
-    is_unannounced: bool = False  # no injection explains its incident
-
-    @property
-    def detected(self) -> float | None:
-        """The time of the first detection by any vantage point."""
-        return min((t for _, t in self.lanes if t is not None), default=None)
 
 
 class RevertProgress(Struct, frozen=True):
@@ -258,16 +226,15 @@ class View(Struct, frozen=True):
     incidents: tuple[Incident, ...] = ()
     # The rules' present diagnosis by incident.
     verdicts: Mapping[str, Diagnosis] = field(default_factory=lambda: EMPTY_MAPPING)
-    causes: Mapping[str, Injection] = field(default_factory=lambda: EMPTY_MAPPING)  # the live injection by incident
     looks: Mapping[str, str] = field(default_factory=lambda: EMPTY_MAPPING)  # the result of a deciding test by incident
-    timers: tuple[Timer, ...] = ()  # one for each fault and each other cause of this session, oldest first
+    fault_records: tuple[FaultRecord, ...] = ()  # one for each fault of this session, injected or not, oldest first
     diagnosis: DiagnosisRun | None = None
     earlier: tuple[DiagnosisRun, ...] = ()
     timeline: tuple[TimelineEvent, ...] = ()
     revert: RevertProgress | None = None
     playback: Playback | None = None
     chapter: Chapter | None = None
-    marks: tuple[tuple[float, str], ...] = ()  # for the throughput plot: (t, "fault" | "detected" | "reverted")
+    marks: tuple[tuple[float, str], ...] = ()  # the milestones of the fault records, each with its `ChartMark`
     load_on: bool | None = None  # None: unknown
     starting: str = ""  # the task that delays the first observation
     record_path: str = ""
@@ -279,9 +246,21 @@ class View(Struct, frozen=True):
     was_simulated: bool = False  # it is the replay of a simulated cluster
 
     @property
-    def timer(self) -> Timer | None:
-        """The newest timer."""
-        return self.timers[-1] if self.timers else None
+    def latest_record(self) -> FaultRecord | None:
+        """The record of the latest fault."""
+        return self.fault_records[-1] if self.fault_records else None
+
+    def find_record(self, incident: str) -> FaultRecord | None:
+        """Return the record of the latest fault that an incident shows."""
+        return next((record for record in reversed(self.fault_records) if record.has_incident(incident)), None)
+
+    def find_cause(self, incident: str) -> Injection | None:
+        """Return the active injection that caused an incident, unless it is hidden."""
+        for record in reversed(self.fault_records):
+            live = [each for each in record.injections if each.state.live and not each.is_hidden]
+            if live and record.has_incident(incident):
+                return live[0]
+        return None
 
     @property
     def focus(self) -> ChapterFocus | None:

@@ -6,7 +6,6 @@ from console.model.cluster import REGION_LIST_KIND
 from console.model.health.region_health import have_moved
 from console.model.incident import Incident
 from console.model.observation import Observation
-from console.model.view import ChartMark
 from console.observe.record import TIME_DIGITS
 from console.observe.supervised_source import clean_observation
 
@@ -42,7 +41,7 @@ class Ingestion:
         has_changed = pipeline.feed(obs)
         if obs.kind.startswith("stats/"):
             self._parts.usage.add_sample(pipeline.cluster, obs.kind.removeprefix("stats/"))
-        self._parts.timeline.observe(obs, pipeline.cluster, pipeline.detection.incidents)
+        self._parts.timeline.observe(obs, pipeline.cluster)
         if has_changed:
             self._report_incidents()
         if has_changed or obs.kind == "tick":
@@ -65,12 +64,11 @@ class Ingestion:
             self._parts.changes.note_change()
 
     def _follow_incidents(self) -> None:
-        """Start the diagnoses and deciding tests that are due, and update the detection timer."""
-        for diagnosed in self._parts.policy.follow_incidents(self._parts.now()):
-            self._parts.operations.marks.append((diagnosed.incident.opened, ChartMark.DETECTED))
+        """Start the diagnoses and deciding tests that are due, and update the fault records."""
+        self._parts.policy.follow_incidents(self._parts.now())
         self._parts.deciding_tests.start_due_test(self._parts.now())
-        self._parts.update_timer()
+        self._parts.update_records()
         if not self._parts.resources.is_short:
-            running = (timer for timer in self._parts.timing.timers if timer.running)
-            is_eventful = any(timer.injection or self._parts.now() - timer.zero < YOUNG_INCIDENT_S for timer in running)
+            running = (record for record in self._parts.tracker.records if record.running)
+            is_eventful = any(each.injection or self._parts.now() - each.began < YOUNG_INCIDENT_S for each in running)
             self._parts.sources.follow_regions(self._parts.resources.pipeline.cluster, is_eventful=is_eventful)

@@ -167,7 +167,7 @@ class Session(SessionParts):
         """Return the present state."""
         if self._view is not None and self._view.seq == self.changes.version:
             return self._view
-        self.update_timer()
+        self.update_records()
         view = build_view(
             self, why_simulated=self.why_simulated, chapter=self._chapter, is_presented=self._is_presented
         )

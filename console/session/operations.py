@@ -13,13 +13,13 @@ from console.faults.revert_scheduler import describe_expiry
 from console.model import abort_conditions
 from console.model.cluster import Cluster
 from console.model.component import Role
+from console.model.diagnosis import RULES_AUTHOR
 from console.model.fault import (
     ASKED_FOR,
     Availability,
     Injection,
     InjectionRequest,
     InjectionState,
-    Outcome,
     Preview,
     Refusal,
     Revert,
@@ -38,19 +38,20 @@ from console.model.session_events import (
     Reverted,
     SessionEvent,
 )
-from console.model.view import ChartMark, ExperimentEntry, FaultEntry, RevertProgress
+from console.model.view import ExperimentEntry, FaultEntry, RevertProgress
 from console.storage import StorageError
+from console.storage.journal import RevertSteps
 from console.util.correlation import correlate_call, get_correlation_id, use_correlation_id
 from console.util.structs import replace
 
 from . import game_master
 from .application_controller import find_unready_refusal
 from .check_controller import CheckController
-from .detection_timer import DetectionTiming
 from .diagnoser import Diagnoser
 from .load_controller import LoadController
+from .records.tracker import FaultTracker
 from .resources import SessionResources
-from .verdict import find_diagnosed_incident, score_diagnosis, score_injection
+from .verdict import score_diagnosis
 
 REVERTING_STATE = InjectionState.REVERTING
 # The text and the reason of a revert that has to be repeated
@@ -71,7 +72,7 @@ class Operations:
     def __init__(
         self,
         resources: SessionResources,
-        timing: DetectionTiming,
+        tracker: FaultTracker,
         diagnoser: Diagnoser,
         consistency: CheckController,
         own_load: LoadController,
@@ -79,7 +80,7 @@ class Operations:
         changed: Callable[[], None],
     ) -> None:
         self._resources = resources
-        self._timing = timing
+        self._tracker = tracker
         self._diagnoser = diagnoser
         self._emit = emit
         self._changed = changed
@@ -93,7 +94,6 @@ class Operations:
         self.master = game_master.GameMaster(self.actor.policy.seed if self.actor is not None else None)
         self._watches: dict[str, abort_conditions.AbortWatch] = {}
         self.tripped: dict[str, abort_conditions.TrippedCondition] = {}  # by injection
-        self.marks: list[tuple[float, str]] = []
         self.faults: tuple[FaultEntry, ...] = ()
         self._correlation_ids: dict[str, str] = {}  # correlation id by injection, so that its revert has the same one
 
@@ -206,19 +206,22 @@ class Operations:
         began = injection.called if injection.called is not None else asked
         self._emit(Injected(self._now(), began, injection, self.master.mask_secret(injection)))
 
-    def _report_foreign_change(self, before: Injection | None, after: Injection, reason: str) -> None:
-        """Report that another console, a command or the watchdog changed an injection of this lab."""
+    def _report_foreign_change(self, before: Injection | None, after: Injection, revert: RevertSteps | None) -> None:
+        """Report that another console, a command or the watchdog changed an injection, with the journal's times."""
         now = self._now()
         if before is None and after.state.live:
-            clock = self._resources.clock
-            began = max(0.0, now - (clock.wall() - after.began_wall) * clock.speed)
-            self._timing.record_beginning(after.id, began)
-            self._emit(Injected(now, began, after, after, elsewhere=True))
+            self._emit(Injected(now, self._to_session_time(after.began_wall), after, after, elsewhere=True))
         elif before is not None and after.state.undone and not before.state.undone:
-            self._timing.record_removal(after.id, now)
-            self.marks.append((now, ChartMark.REVERTED))
-            self._emit(RevertBegun(now, [after], reason or "by another process", "external"))
-            self._emit(FaultRemoved(now, after))
+            began = now if revert is None else self._to_session_time(revert.began_wall)
+            verified = now if revert is None else self._to_session_time(revert.ended_wall)
+            reason = revert.reason if revert is not None else ""
+            self._emit(RevertBegun(began, [after], reason or "by another process", "external"))
+            self._emit(FaultRemoved(began, after, verified=verified))
+
+    def _to_session_time(self, wall: float) -> float:
+        """Convert a past Unix time to the session clock; 0 if it was before the session."""
+        clock = self._resources.clock
+        return max(0.0, self._now() - max(0.0, clock.wall() - wall) * clock.speed)
 
     def _report_audit_failure(self, why: str) -> None:
         self._emit(Noted(self._now(), "console", f"failed to write the audit log: {why}", "bad"))
@@ -311,10 +314,7 @@ class Operations:
             await self.revert_injections([injection.id], f"abort condition: {tripped}")
 
     def _report_removal(self, injection: Injection) -> None:
-        now = self._now()
-        self._timing.record_removal(injection.id, now)
-        self.marks.append((now, ChartMark.REVERTED))
-        self._emit(FaultRemoved(now, injection, revealed=self.master.reveal_injection(injection.id)))
+        self._emit(FaultRemoved(self._now(), injection, revealed=self.master.reveal_injection(injection.id)))
         self._changed()
 
     def _report_result(self, result: Revert) -> None:
@@ -326,24 +326,16 @@ class Operations:
         self._changed()
 
     def _report_verdict(self, result: Revert) -> None:
-        """The fault is reverted and no longer secret: report how good the diagnosis was, or that it was missed."""
-        injection = next((i for i in self.actor.injections if i.id == result.injection), None) if self.actor else None
-        if injection is not None and result.outcome is Outcome.COMPLETE:
-            text, tone = score_injection(injection, result, self._resources.pipeline.diagnosed)
-            if text:
-                self._emit(Noted(self._now(), "diagnosis", text, tone))
-        timer = self._timing.timer
-        if timer is None:
+        """Compare the diagnosis with the fault, which is no longer secret now that it is reverted."""
+        record = self._tracker.find_record(result.injection)
+        if record is None:
             return
-        incident = timer.incident
-        zero = timer.zero
-        # Of several faults, the timer and the pane may each follow another one.
-        if injection is not None and injection.called is not None:
-            own_incident = find_diagnosed_incident(injection, injection.called, self._resources.pipeline.diagnosed)
-            incident, zero = (incident, zero) if own_incident is None else (own_incident.incident.id, injection.called)
-        run = self._diagnoser.find_run(incident)
-        if run is not None and run.diagnosis is not None:
-            self._diagnoser.set_score(incident, score_diagnosis(run.diagnosis, result, zero))
+        for run in (self._diagnoser.find_run(each.incident.id) for each in record.incidents):
+            if run is None:
+                continue
+            diagnosis = record.diagnosis if run.author == RULES_AUTHOR else run.diagnosis
+            if diagnosis is not None:
+                self._diagnoser.set_score(run.incident, score_diagnosis(diagnosis, result, record.began))
 
     # -- lever and load ---------------------------------------------------------------------------------------------
 

@@ -15,7 +15,6 @@ from .application_controller import ApplicationController
 from .change_counter import ChangeCounter
 from .check_controller import CheckController
 from .deciding_tests import DecidingTests
-from .detection_timer import DetectionTiming
 from .diagnoser import Diagnoser, ModelTools
 from .diagnosis_policy import DiagnosisPolicy
 from .instance_details import ComponentInspector, UsageHistory
@@ -23,6 +22,7 @@ from .load_controller import LoadController
 from .lookups import Lookups
 from .operations import Operations
 from .own_reads import ReadingSupervisor
+from .records.tracker import FaultTracker
 from .resources import SessionResources
 from .sinks import Sinks
 from .stuck_client import ClientRestarter
@@ -45,7 +45,7 @@ class SessionParts:
     reading: ReadingSupervisor
     usage: UsageHistory
     inspector: ComponentInspector
-    timing: DetectionTiming
+    tracker: FaultTracker
     diagnoser: Diagnoser
     operations: Operations
     stuck_client: ClientRestarter
@@ -87,8 +87,7 @@ class SessionParts:
         actor = self.resources.actor
         return tuple(self.operations.master.mask_secret(i) for i in actor.injections) if actor else ()
 
-    def update_timer(self) -> None:
-        """Update the timeline and detection timers from the current injections."""
-        injections = self.list_shown_injections()
-        self.timeline.add_begun_injections(injections)
-        self.timing.update(injections, self.diagnosed, self.diagnoser.run, self.resources.pipeline.cluster)
+    def update_records(self) -> None:
+        """Update the fault records, and the timeline that shows them."""
+        self.tracker.update(self.list_shown_injections(), self.diagnosed, self.diagnoser.run, self.cluster)
+        self.timeline.set_records(self.tracker.records)

@@ -20,6 +20,7 @@ from console.model.client_stats import build_client_stats
 from console.model.cluster import Cluster, name_vantage
 from console.model.diagnosis import Diagnosis, DiagnosisRun, DiagnosisStatus
 from console.model.fault import Injection
+from console.model.fault_record import FaultRecord
 from console.model.health.cluster_level import Level, evaluate_level
 from console.model.incident import Incident
 from console.model.session_events import (
@@ -43,7 +44,6 @@ from console.util.structs import replace
 from .diagnoser import RULES_AUTHOR
 from .resources import SessionResources
 from .tickets import Tickets
-from .verdict import find_diagnosed_incident
 
 LOG = logging.getLogger(__name__)
 BEAT_S = 1.0  # while an incident is open or a change is unwritten
@@ -71,6 +71,7 @@ class TicketWriter:
 
     Args:
         diagnosed: Returns all incidents of the session with the rules' diagnosis.
+        find_record: Returns the record of an injection's fault.
         ticket_book: The tickets of the session, which it tells the incident of each.
     """
 
@@ -79,19 +80,21 @@ class TicketWriter:
         resources: SessionResources,
         ticket_book: Tickets,
         diagnosed: Callable[[], Sequence[DiagnosedIncident]],
+        find_record: Callable[[str], FaultRecord | None],
         emit: Callable[[SessionEvent], None],
     ) -> None:
         self._resources = resources
         self._ticket_book = ticket_book
         self._diagnosed = diagnosed
+        self._find_record = find_record
         self._emit = emit
         self.who = ticket_book.who
         self.lab = ticket_book.lab
         self._written: dict[str, _WrittenState] = {}  # by incident
         self._wake = asyncio.Event()
         self._answers: deque[DiagnosisRun] = deque(maxlen=MAX_WAITING_EVENTS)
-        self._faults: dict[str, tuple[Injection, float]] = {}  # hidden until they are reverted
-        self._revealed: deque[tuple[Injection, float]] = deque(maxlen=MAX_WAITING_EVENTS)
+        self._faults: dict[str, Injection] = {}  # hidden until they are reverted
+        self._revealed: deque[Injection] = deque(maxlen=MAX_WAITING_EVENTS)
         self._runs: deque[tuple[str, float, float]] = deque(maxlen=MAX_WAITING_EVENTS)  # id, began, ended
         self._next_old_check = MIN_HEALTHY_S  # on the session clock
         self._failing = ""
@@ -105,8 +108,8 @@ class TicketWriter:
                 pass
             case DiagnosisDone(_, run) if run.status is DiagnosisStatus.DONE:
                 self._answers.append(run)
-            case Injected(_, began, injection):
-                self._faults[injection.id] = (injection, began)
+            case Injected(_, _, injection):
+                self._faults[injection.id] = injection
             case FaultRemoved(_, injection) if injection.id in self._faults:
                 self._revealed.append(self._faults.pop(injection.id))
             case RunEnded(_, run):
@@ -292,19 +295,17 @@ class TicketWriter:
                 data = _build_diagnosis_data(run.author, run.diagnosis)
                 await tickets.record_diagnosis(db, self._written[run.incident].ticket, run.author, data)
             self._answers.remove(run)
-        for injection, began in list(self._revealed):
-            diagnosed_incident = find_diagnosed_incident(injection, began, self._diagnosed())
-            if diagnosed_incident is not None and diagnosed_incident.incident.id in unwritten:
+        for injection in list(self._revealed):
+            record = self._find_record(injection.id)
+            incidents = [] if record is None else [each.incident.id for each in record.incidents]
+            if unwritten.intersection(incidents):
                 continue
-            if diagnosed_incident is not None and diagnosed_incident.incident.id in self._written:
-                text = f"{injection.kind} on {injection.component} ({injection.id})"
-                actor = self._resources.actor
-                is_own = actor is None or injection.owner == actor.policy.owner
-                injector = self.who if is_own else "another process"
-                await tickets.link_ticket(
-                    db, injector, self._written[diagnosed_incident.incident.id].ticket, injection=text
-                )
-            self._revealed.remove((injection, began))
+            actor = self._resources.actor
+            injector = self.who if actor is None or injection.owner == actor.policy.owner else "another process"
+            text = f"{injection.kind} on {injection.component} ({injection.id})"
+            for ticket in [self._written[each].ticket for each in incidents if each in self._written]:
+                await tickets.link_ticket(db, injector, ticket, injection=text)
+            self._revealed.remove(injection)
         while self._runs:
             name, began, ended = self._runs[0]
             for diagnosed in self._diagnosed():

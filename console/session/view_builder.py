@@ -9,9 +9,9 @@ from console.model.view import Chapter, View
 from console.util.private_text import hide_private
 
 from .parts import SessionParts
+from .records.rendering import apply_records
 
 MAX_START_S = 10.0  # after this time without any data, the session reports that there is no cluster
-MAX_MARKS = 60
 
 
 def build_view(parts: SessionParts, *, why_simulated: str, chapter: Chapter | None, is_presented: bool) -> View:
@@ -20,8 +20,7 @@ def build_view(parts: SessionParts, *, why_simulated: str, chapter: Chapter | No
     cluster = parts.resources.pipeline.cluster
     actor = resources.actor
     incidents = tuple(j.incident for j in parts.diagnosed)
-    injections = parts.list_shown_injections()
-    return View(
+    view = View(
         seq=parts.changes.version,
         now=parts.now(),
         wall=parts.resources.clock.wall(),
@@ -37,25 +36,23 @@ def build_view(parts: SessionParts, *, why_simulated: str, chapter: Chapter | No
         is_presented=is_presented,
         journal=resources.supervisor.journal_error if resources.supervisor else "",
         unsent_alert=parts.unsent_alerts.message,
-        injections=injections,
+        injections=parts.list_shown_injections(),
         limit=actor.policy.limit if actor else 0,
         faults=parts.operations.faults,
         incidents=incidents,
         verdicts={j.incident.id: j.diagnosis for j in parts.diagnosed},
-        causes=parts.timing.find_causes(injections, parts.diagnosed),
         looks=parts.deciding_tests.results,
-        timers=parts.timing.timers,
         diagnosis=parts.diagnoser.run,
         earlier=parts.diagnoser.earlier,
         timeline=parts.timeline.events,
         revert=parts.operations.progress,
         chapter=chapter,
-        marks=tuple(sorted([*parts.operations.marks, *parts.timing.list_fault_marks()])[-MAX_MARKS:]),
         load_on=is_load_running(cluster),
         starting="" if _has_begun(cluster) else "cluster data",
         record_path=str(resources.recording.path) if resources.recording else "",
         experiment=resources.experiments.run if resources.experiments else None,
     )
+    return apply_records(view, parts.tracker.records)
 
 
 def _describe_disarming(parts: SessionParts, *, is_presented: bool) -> str:

@@ -14,7 +14,6 @@ from .application_controller import ApplicationController
 from .change_counter import ChangeCounter
 from .check_controller import CheckController
 from .deciding_tests import DecidingTests
-from .detection_timer import DetectionTiming
 from .diagnoser import PROMPTS_FOLDER, UNRECORDED_FOLDER, Diagnoser, ModelTools
 from .diagnosis_policy import DiagnosisPolicy
 from .instance_details import ComponentInspector, UsageHistory
@@ -23,6 +22,7 @@ from .load_controller import LoadController
 from .lookups import Lookups
 from .operations import Operations
 from .own_reads import ReadingSupervisor
+from .records.tracker import FaultTracker
 from .resources import SessionResources
 from .sinks import LogSink, RecordSink, Sinks
 from .stuck_client import ClientRestarter
@@ -42,9 +42,10 @@ def build_session(resources: SessionResources) -> Session:
 
     # Events
     timeline = Timeline()
-    sinks = Sinks(timeline, LogSink(), changed=changes.note_change)
+    tracker = FaultTracker()
+    sinks = Sinks(tracker, timeline, LogSink(), changed=changes.note_change)
     tickets = Tickets.create(resources)
-    ticket_writer = TicketWriter(resources, tickets, lambda: pipeline.diagnosed, sinks.emit)
+    ticket_writer = TicketWriter(resources, tickets, lambda: pipeline.diagnosed, tracker.find_record, sinks.emit)
     sinks.add_sink(ticket_writer)
     _connect_recording(resources, sinks)
 
@@ -75,13 +76,12 @@ def build_session(resources: SessionResources) -> Session:
     def report_diagnosis(run: DiagnosisRun) -> None:
         sinks.emit(DiagnosisDone(clock.now(), run))
 
-    timing = DetectionTiming()
     diagnoser = Diagnoser(clock.now, changes.note_change, report_diagnosis)
     consistency = CheckController(resources, feed, sinks.emit)
     own_load = LoadController(resources, feed, sinks.emit)
     operations = Operations(
         resources=resources,
-        timing=timing,
+        tracker=tracker,
         diagnoser=diagnoser,
         consistency=consistency,
         own_load=own_load,
@@ -127,7 +127,7 @@ def build_session(resources: SessionResources) -> Session:
         reading=ReadingSupervisor(resources, sources, feed),
         usage=usage,
         inspector=inspector,
-        timing=timing,
+        tracker=tracker,
         diagnoser=diagnoser,
         operations=operations,
         stuck_client=stuck_client,

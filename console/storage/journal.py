@@ -69,6 +69,14 @@ class ConcurrentUpdateError(StorageError):
     """Another process has changed the injection in the meantime."""
 
 
+class RevertSteps(Struct, frozen=True):
+    """The last revert of an injection, as the journal has it. Times are Unix seconds."""
+
+    reason: str
+    began_wall: float
+    ended_wall: float
+
+
 class InjectionChanges(TypedDict, total=False):
     """The fields of an injection that can change along with its state."""
 
@@ -230,6 +238,16 @@ class Journal:
         except StorageError:
             return ""
         return str(rows[0]["note"]) if rows else ""
+
+    async def find_revert_steps(self, injection: str) -> RevertSteps | None:
+        """Return the last revert of one injection; None if it had none. Raises StorageError."""
+        rows = await self._db.fetch_rows(
+            "SELECT state, at_wall FROM steps WHERE injection=? ORDER BY seq", (injection,)
+        )
+        starts = [row["at_wall"] for row in rows if row["state"] == InjectionState.REVERTING.value]
+        if not starts:
+            return None
+        return RevertSteps(await self.find_revert_reason(injection), starts[-1], rows[-1]["at_wall"])
 
 
 def _add_step(db: Connection, injection: Injection, note: str) -> None:

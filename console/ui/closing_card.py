@@ -25,9 +25,10 @@ from console.model.component import SERVER_ROLES, Role
 from console.model.consistency import CheckState, format_analysis
 from console.model.crash import EndReason
 from console.model.fault_outcome import NOT_NAMED, OVER_FIRST, REVERTED_FIRST, FaultOutcome, build_outcome
+from console.model.fault_record import FaultRecord
 from console.model.health.cluster_status import build_cluster_status
 from console.model.health.component_health import list_components
-from console.model.view import Mode, Timer, View
+from console.model.view import Mode, View
 from console.tikv.server_ends import is_ending_fault, list_possible_crashes, list_seen_crashes
 from console.util.data_folder import make_private_folder, refuse_link
 from console.util.formatting import format_duration, format_table_head, join_words, pluralize
@@ -44,7 +45,7 @@ CARD_COLUMNS = 100
 CHART_ROWS = 9
 MIN_CHART_ROWS = 4
 MAX_CHART_ROWS = 18
-LABEL_WIDTH = 11
+LABEL_WIDTH = 12
 COLUMN_GAP = 2
 MAX_OUTCOMES = 40  # the latest ones
 MAX_TEXT_LENGTH = 300
@@ -67,16 +68,16 @@ class ClosingCard:
     def __init__(self, view: View) -> None:
         self._view = view
         self._aliases = _choose_aliases(view.cluster)
-        faults = [timer for timer in view.timers if timer.injection]
+        faults = [record for record in view.fault_records if record.injection]
         self._fault_count = len(faults)
         self._faults = dict(list(enumerate(faults, 1))[-MAX_OUTCOMES:])  # by their numbers
-        self._incidents = [timer for timer in view.timers if not timer.injection][-MAX_OUTCOMES:]
+        self._incidents = [record for record in view.fault_records if not record.injection][-MAX_OUTCOMES:]
 
     @property
     def has_content(self) -> bool:
         """Whether anything has happened."""
         cluster = self._view.cluster
-        return bool(self._view.timers or cluster.crashes or cluster.consistency)
+        return bool(self._view.fault_records or cluster.crashes or cluster.consistency)
 
     @property
     def title(self) -> str:
@@ -133,29 +134,33 @@ class ClosingCard:
 
     def _list_tables(self) -> list[Table]:
         """Return the table of faults and that of other incidents, if they have rows."""
-        faults = Table(_FAULT_TITLES, [self._build_fault_row(timer) for timer in self._faults.values()])
+        faults = Table(_FAULT_TITLES, [self._build_fault_row(record) for record in self._faults.values()])
         if self._fault_count > 1:
             numbered_rows = [(str(number), *row) for number, row in zip(self._faults, faults.rows, strict=True)]
             faults = Table(("#", *faults.titles), numbered_rows)
-        outcomes = (build_outcome(timer, self._view) for timer in self._incidents)
+        outcomes = (build_outcome(record) for record in self._incidents)
         incidents = [(self._hide_names(outcome.title), _describe_clients(outcome)) for outcome in outcomes]
         return [table for table in (faults, Table(_INCIDENT_TITLES, incidents)) if table.rows]
 
-    def _build_fault_row(self, timer: Timer) -> tuple[str, ...]:
-        outcome = build_outcome(timer, self._view)
+    def _build_fault_row(self, record: FaultRecord) -> tuple[str, ...]:
+        outcome = build_outcome(record)
         title = self._hide_names(outcome.title)
-        duration_text = "ongoing" if timer.ended is None else format_duration(timer.ended - timer.zero)
+        duration_text = "ongoing" if record.ended is None else format_duration(record.ended - record.began)
         return (
             title,
             duration_text,
             _describe_detection(outcome),
-            _describe_notice(outcome, timer),
+            _describe_notice(outcome, record),
             _describe_clients(outcome),
         )
 
     def _list_facts(self) -> list[tuple[str, str]]:
         facts = [*self._list_check_facts(), *self._list_verify_facts()] or [("data", "not checked")]
         facts += self._list_crash_facts()
+        for number, record in self._faults.items():
+            if side_effects := build_outcome(record).side_effects:
+                text = f"{join_words(side_effects)}, from {self._name_faults([number])}"
+                facts.append(("side effect", self._hide_names(text)))
         if left_out := self._fault_count - len(self._faults):
             facts.append(("omitted", f"the first {pluralize(left_out, 'fault')}"))
         return facts
@@ -164,7 +169,7 @@ class ClosingCard:
         cluster = self._view.cluster
         incidents = self._view.incidents
         facts = [("crash", self._hide_names(crash.summary)) for crash in list_seen_crashes(cluster, incidents)]
-        ordered_incidents = {timer.incident for timer in self._view.timers if is_ending_fault(timer.kind)}
+        ordered_incidents = {record.incident for record in self._view.fault_records if is_ending_fault(record.kind)}
         if names := list_possible_crashes(cluster, (each for each in incidents if each.id not in ordered_incidents)):
             facts.append(("crashes", self._hide_names(f"possible: {join_words(names)} {EndReason.SILENT.label}")))
         none_seen = "no unexpected crashes" if ordered_incidents else "none detected"
@@ -178,7 +183,7 @@ class ClosingCard:
             facts.append(("data", self._hide_names(format_analysis(check.analysis))))
             facts.append(("checked", f"{self._describe_coverage(check)}, {_describe_reads(check)}"))
         unchecked_numbers = [
-            n for n, timer in self._faults.items() if not any(_is_partly_checked(check, timer) for check in checks)
+            n for n, record in self._faults.items() if not any(_is_partly_checked(check, record) for check in checks)
         ]
         if checks and unchecked_numbers:
             facts.append(("unchecked", self._name_faults(unchecked_numbers)))
@@ -191,7 +196,7 @@ class ClosingCard:
             return []
         failures = (each for each in application.verifications if each.status is DataStatus.FAILED)
         result = next(failures, application.verifications[-1])
-        earlier = [number for number, timer in self._faults.items() if timer.zero < result.t]
+        earlier = [number for number, record in self._faults.items() if record.began < result.t]
         when = f"after {self._name_faults(earlier[-1:])}" if earlier else "before any fault"
         text = f"verify {result.status.label} {when}"
         if result.status is not DataStatus.FAILED and (later := [n for n in self._faults if n not in earlier]):
@@ -203,11 +208,11 @@ class ClosingCard:
         return [] if cluster.consistency is None else [*cluster.earlier_checks, cluster.consistency]
 
     def _describe_coverage(self, check: CheckState) -> str:
-        wholly_checked = [number for number, timer in self._faults.items() if _is_wholly_checked(check, timer)]
+        wholly_checked = [number for number, record in self._faults.items() if _is_wholly_checked(check, record)]
         partly = [
             number
-            for number, timer in self._faults.items()
-            if _is_partly_checked(check, timer) and number not in wholly_checked
+            for number, record in self._faults.items()
+            if _is_partly_checked(check, record) and number not in wholly_checked
         ]
         parts = [f"throughout {self._name_faults(wholly_checked)}"] if wholly_checked else []
         if partly:
@@ -245,7 +250,7 @@ class ClosingCard:
             subject = "requests/s (server metrics)"
         elif view.cluster.workload.by_application:
             subject = "successful app probes per second"
-        numbered_marks = [(timer.zero, str(number)) for number, timer in self._faults.items()]
+        numbered_marks = [(record.began, str(number)) for number, record in self._faults.items()]
         marks = numbered_marks if self._fault_count > 1 else view.marks
         lines = [EMPTY_LINE, line((subject, "dim")), *draw_chart(series, marks, axis, rows)]
         if (check := view.cluster.consistency) is not None:
@@ -262,16 +267,16 @@ def _describe_detection(outcome: FaultOutcome) -> str:
     return "not yet" if outcome.is_in_force else "undetected"
 
 
-def _describe_notice(outcome: FaultOutcome, timer: Timer) -> str:
+def _describe_notice(outcome: FaultOutcome, record: FaultRecord) -> str:
     if outcome.pd_noticed_s is not None:
         return format_seconds(outcome.pd_noticed_s)
     if outcome.began_before_session:
         return "—"
-    if not timer.pd_sees:
+    if not record.pd_sees:
         return "invisible to PD"
     if outcome.is_in_force:
         return "not yet"
-    return OVER_FIRST if timer.reverted is None else REVERTED_FIRST
+    return OVER_FIRST if record.reverted is None else REVERTED_FIRST
 
 
 def _describe_clients(outcome: FaultOutcome) -> str:
@@ -284,20 +289,20 @@ def _describe_reads(check: CheckState) -> str:
     return "with leader reads"
 
 
-def _is_partly_checked(check: CheckState, timer: Timer) -> bool:
+def _is_partly_checked(check: CheckState, record: FaultRecord) -> bool:
     """Return whether a check's clients were at work at some time of a fault."""
     if check.recorded is None:
         return False
     began, ended = check.recorded
-    return timer.zero < ended and (timer.ended is None or began < timer.ended)
+    return record.began < ended and (record.ended is None or began < record.ended)
 
 
-def _is_wholly_checked(check: CheckState, timer: Timer) -> bool:
+def _is_wholly_checked(check: CheckState, record: FaultRecord) -> bool:
     """Return whether a check's clients were at work from the injection to the end of the fault, or until now."""
-    if check.recorded is None or not _is_partly_checked(check, timer):
+    if check.recorded is None or not _is_partly_checked(check, record):
         return False
     began, ended = check.recorded
-    return began <= timer.zero and (check.is_running or (timer.ended is not None and timer.ended <= ended))
+    return began <= record.began and (check.is_running or (record.ended is not None and record.ended <= ended))
 
 
 def _measure_columns(table: Table) -> list[int]:

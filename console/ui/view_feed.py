@@ -35,7 +35,7 @@ _NEWS_FIELDS = (
     "disarmed",
     "unsent_alert",
     "load_on",
-    "timer",
+    "latest_record",
 )
 
 
@@ -138,7 +138,8 @@ def _find_clock_second(now: float) -> int:
 
 def _is_active(view: View) -> bool:
     experiment = view.experiment is not None and view.experiment.running
-    signs = (view.active, view.starting, view.playback, view.chapter, experiment, view.timer and view.timer.running)
+    is_timing = view.latest_record is not None and view.latest_record.running
+    signs = (view.active, view.starting, view.playback, view.chapter, experiment, is_timing)
     return any(signs) or any(not i.ended for i in view.incidents)
 
 

@@ -7,14 +7,14 @@ import pytest
 from console.demo.captions import describe_detection, describe_explanations, summarize_demo
 from console.model.consistency import Analysis, CheckState, Verdict
 from console.model.fault_outcome import FaultOutcome
-from console.model.view import Timer
+from console.model.fault_record import FaultRecord
 from console.util.structs import replace
 
 LANE_TIMES = {"docker": 10.1, "probe": 10.4, "pd": 25.7, "workload": None}
 
 
-def build_timer(reverted: float | None = None, **lanes: float | None) -> Timer:
-    return Timer("kill tikv1", 10.0, 10.1, tuple({**LANE_TIMES, **lanes}.items()), reverted=reverted)
+def build_timer(reverted: float | None = None, **lanes: float | None) -> FaultRecord:
+    return FaultRecord("kill tikv1", 10.0, lanes=tuple({**LANE_TIMES, **lanes}.items()), reverted=reverted)
 
 
 def test_detection_caption_says_whether_pd_has_noticed() -> None:

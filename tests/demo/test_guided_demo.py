@@ -18,10 +18,11 @@ from console.demo.stage import PlayOptions
 from console.model.cluster import Cluster, Interval, PdStore, Probe, Store, Workload
 from console.model.diagnosis import Diagnosis, DiagnosisRun, DiagnosisStatus
 from console.model.fault import Injection, InjectionRequest, InjectionState, Outcome, Refusal, Revert, Target
+from console.model.fault_record import FaultRecord
 from console.model.health.cluster_level import Level
 from console.model.observation import Reach
 from console.model.session_api import RefusedError
-from console.model.view import Chapter, Mode, Timer, View
+from console.model.view import Chapter, Mode, View
 from console.session.live import Session
 
 Told = tuple[int, list[tuple[int, str]], GuidedDemo]
@@ -99,10 +100,10 @@ class DemoSession:
         return "asked"
 
     def view(self) -> View:
-        timer = Timer("kill on tikv1", 10.0, 10.1, self.lanes, reverted=30.0) if self.injected else None
+        timer = FaultRecord("kill on tikv1", 10.0, lanes=self.lanes, reverted=30.0) if self.injected else None
         return View(
             seq=1, now=10.0, wall=0.0, mode=Mode.SIMULATED, project="lab", cluster=build_cluster(), level=self.level,
-            timers=(timer,) if timer else (),
+            fault_records=(timer,) if timer else (),
             load_on=self.load_on, record_path="/records/x.jsonl", disarmed=self.disarmed,
         )  # fmt: skip
 
@@ -128,8 +129,8 @@ class DemoSession:
         self.covered = hidden
 
     @property
-    def timing(self) -> Any:
-        return SimpleNamespace(fault_timer=self.view().timer)
+    def tracker(self) -> Any:
+        return SimpleNamespace(latest_injected=self.view().latest_record)
 
     async def inject(self, request: InjectionRequest) -> tuple[Injection, ...] | Refusal:
         if self.refusal is not None:

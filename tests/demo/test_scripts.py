@@ -71,7 +71,11 @@ def test_game_master_fault_is_detected_and_timed(seed: int) -> None:
     assert played.code == 0
     assert "the cluster has recovered" in lines
     assert any(line.startswith("diagnosis vs. injected fault: type ✓ component ✓") for line in lines), lines
-    secret = next(v.timer for v in played.frames if v.timer and v.timer.title == "a hidden fault" and v.timer.diagnosed)
+    secret = next(
+        v.latest_record
+        for v in played.frames
+        if v.latest_record and v.latest_record.title == "a hidden fault" and v.latest_record.diagnosed
+    )
     assert any(at for _, at in secret.lanes)
 
 

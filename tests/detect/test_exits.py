@@ -10,8 +10,8 @@ import pytest
 from console.detect.crashes import OrderedEnd, list_crashes
 from console.diagnose.pipeline import DiagnosisPipeline
 from console.model.crash import CRASH_LOG_KIND, EndReason
+from console.model.fault_record import FaultRecord, RecordedIncident
 from console.model.observation import Observation
-from console.model.view import Timer
 from console.ui.closing_card import ClosingCard
 from console.util.structs import replace
 from tests.ui import fakes
@@ -47,9 +47,9 @@ def count_crashes(pipeline: DiagnosisPipeline, ordered: Sequence[OrderedEnd] = (
     return len(list_crashes(pipeline.cluster, pipeline.detection.incidents, 0.0, ordered, allows_kills=True))
 
 
-def format_card(pipeline: DiagnosisPipeline, *timers: Timer) -> str:
+def format_card(pipeline: DiagnosisPipeline, *timers: FaultRecord) -> str:
     incidents = tuple(pipeline.detection.incidents)
-    view = replace(fakes.build_view(), cluster=pipeline.cluster, incidents=incidents, timers=timers)
+    view = replace(fakes.build_view(), cluster=pipeline.cluster, incidents=incidents, fault_records=timers)
     return ClosingCard(view).format_text()
 
 
@@ -88,5 +88,7 @@ def test_exit_without_a_status_is_not_surely_a_kill() -> None:
     assert [hypothesis.fault for hypothesis in diagnosed.diagnosis.hypotheses] == ["kill", "crash"]
     assert diagnosed.diagnosis.narrative.startswith("tikv1 exited abruptly")
     assert "possible: tikv1" in format_card(pipeline)
-    injected = Timer("kill tikv1", ENDED, injection="a", kind="kill", incident=diagnosed.incident.id)
+    injected = FaultRecord(
+        "kill tikv1", ENDED, (fakes.build_injection(),), (RecordedIncident(diagnosed.incident, diagnosed.diagnosis),)
+    )
     assert "no unexpected crashes" in format_card(pipeline, injected)

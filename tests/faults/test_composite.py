@@ -131,7 +131,7 @@ async def test_game_master_hides_the_fault_until_its_revert(bed: Bed, sessions: 
     (real,) = session.resources.actor.live  # type: ignore[union-attr]
     (shown,) = session.view().active
     assert (done[0].kind, shown.kind, shown.component) == ("hidden", "hidden", "hidden")
-    assert real.component not in repr((done, shown, session.view().timer))
+    assert real.component not in repr((done, shown, session.view().latest_record))
     ours = [e.text for e in session.timeline.events[reported:] if e.source == "operator"]
     assert ours
     assert not any(real.kind in t or real.component in t for t in ours)

@@ -8,23 +8,24 @@ from dataclasses import dataclass
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, cast
+from unittest import mock
 
 import pytest
 
 from console.faults.actor import Actor
 from console.faults.lab_control import Policy
 from console.faults.revert_scheduler import OTHER_PROCESS_GRACE_S
-from console.model.client_stats import ClientStats
 from console.model.cluster import Cluster
 from console.model.fault import Injection, InjectionEvent, InjectionState, Target
 from console.model.observation import LAB, Observation
 from console.model.session_events import Injected, RevertBegun, SessionEvent
 from console.observe.record import read_record
 from console.platforms.docker.lab import DockerLab
-from console.session.detection_timer import DetectionTiming
 from console.session.diagnoser import Diagnoser
 from console.session.flight_recorder import Recording
 from console.session.operations import Operations
+from console.session.records.rendering import list_marks
+from console.session.records.tracker import FaultTracker
 from console.session.resources import SessionResources
 from console.session.sinks import RecordSink, Sinks
 from console.storage import Database
@@ -54,7 +55,7 @@ class LocalSession:
     theirs: Journal
     recording: Recording
     reported: EventSink
-    timing: DetectionTiming
+    tracker: FaultTracker
 
     def list_recorded(self) -> list[Observation]:
         self.recording.close()
@@ -67,7 +68,7 @@ async def here(tmp_path: Path) -> AsyncIterator[LocalSession]:
     lab = cast(DockerLab, SimpleNamespace(id=LAB_ID, platform="docker", own_platform=None))
     actor = Actor(lab, ours, Policy("tester", "console a"), clock=lambda: NOW)
     recording = Recording(tmp_path / "records", "lab", {"started_at": "x"}, megabytes=1)
-    reported, timing = EventSink(), DetectionTiming()
+    reported, tracker = EventSink(), FaultTracker()
     components = SimpleNamespace(
         actor=actor,
         clock=SimpleNamespace(now=lambda: NOW, wall=time.time, speed=1.0),
@@ -75,15 +76,15 @@ async def here(tmp_path: Path) -> AsyncIterator[LocalSession]:
     )
     operations = Operations(
         cast(SessionResources, components),
-        timing,
+        tracker,
         Diagnoser(lambda: NOW, lambda: None, lambda _: None),
         None,
         SimpleNamespace(listeners=[]),
-        Sinks(reported, RecordSink(recording)).emit,
+        Sinks(tracker, reported, RecordSink(recording)).emit,
         lambda: None,
     )
     operations.list_faults()
-    yield LocalSession(operations, actor, Journal(theirs, LAB_ID), recording, reported, timing)
+    yield LocalSession(operations, actor, Journal(theirs, LAB_ID), recording, reported, tracker)
     await ours.close()
     await theirs.close()
 
@@ -101,15 +102,32 @@ async def test_foreign_injection_starts_the_timer_and_its_revert_stops_it(here: 
     theirs = build_injection(began_ago=3600.0, state=InjectionState.VERIFIED)
     await here.theirs.begin(replace(theirs, expires_wall=time.time() + 300))
     await here.actor.refresh()
-    here.timing.update(here.actor.injections, (), None, Cluster())
-    timer = here.timing.timer
+    here.tracker.update(here.actor.injections, (), None, Cluster())
+    timer = here.tracker.records[-1]
     assert timer is not None
     assert (timer.title, timer.before, timer.running) == ("kill tikv1", True, True)
     await here.theirs.move(theirs, InjectionEvent.REVERT_BEGAN)
     await here.theirs.move(theirs, InjectionEvent.RECOVERED)
     await here.actor.refresh()
-    here.timing.update(here.actor.injections, (), None, Cluster())
-    assert here.timing.timer == replace(timer, reverted=NOW, ended=NOW, running=False, clients=ClientStats())
+    here.tracker.update(here.actor.injections, (), None, Cluster())
+    (record,) = here.tracker.records
+    assert not record.running
+    assert record.reverted == record.ended <= record.verified <= NOW
+
+
+async def test_foreign_revert_is_dated_from_the_journal_without_its_verification(here: LocalSession) -> None:
+    theirs = build_injection(began_ago=30.0, state=InjectionState.VERIFIED)
+    await here.theirs.begin(theirs)
+    await here.actor.refresh()
+    with mock.patch("console.storage.journal.time", SimpleNamespace(time=lambda: theirs.began_wall + 18)):
+        await here.theirs.move(theirs, InjectionEvent.REVERT_BEGAN)
+    with mock.patch("console.storage.journal.time", SimpleNamespace(time=lambda: theirs.began_wall + 29)):
+        await here.theirs.move(theirs, InjectionEvent.RECOVERED)
+    here.operations._resources.clock.wall = lambda: theirs.began_wall + 30
+    await here.actor.refresh()
+    here.tracker.update(here.actor.injections, (), None, Cluster())
+    (record,) = here.tracker.records
+    assert (record.reverted, record.verified) == (pytest.approx(NOW - 12), pytest.approx(NOW - 1))
 
 
 async def test_foreign_injection_and_its_revert_are_in_the_flight_record(here: LocalSession) -> None:
@@ -125,7 +143,7 @@ async def test_foreign_injection_and_its_revert_are_in_the_flight_record(here: L
     (begun,) = [e for e in here.reported.events if isinstance(e, RevertBegun)]
     assert begun.reason == "its console exited, so the watchdog reverts it"
     seen = here.list_recorded()
-    assert [(o.src, o.kind) for o in seen] == [(LAB, k) for k in ("inject", "injected", "revert", "reverted")]
+    assert sorted((o.src, o.kind) for o in seen) == [(LAB, k) for k in ("inject", "injected", "revert", "reverted")]
     assert {o.data["id"] for o in seen} == {"x1"}
     assert all(o.data["kind"] == "kill" and o.data["target"] == "tikv1" for o in seen)
 
@@ -138,9 +156,8 @@ async def test_foreign_injection_is_dated_from_its_start(here: LocalSession) -> 
     assert reported.elsewhere
     assert reported.t == NOW
     assert reported.began < NOW - 4.9
-    timing = here.operations._timing
-    timing.update(here.actor.injections, (), None, Cluster())
-    assert timing.list_fault_marks() == [(reported.began, "fault")]
+    here.tracker.update(here.actor.injections, (), None, Cluster())
+    assert list_marks(here.tracker.records) == ((reported.began, "fault"),)
 
 
 async def test_injection_ended_before_the_session_is_ignored(here: LocalSession) -> None:

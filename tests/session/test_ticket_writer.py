@@ -15,8 +15,9 @@ import pytest
 from console.diagnose.llm.bundle import build_bundle
 from console.diagnose.pipeline import DiagnosedIncident
 from console.model.cluster import Cluster
-from console.model.diagnosis import Diagnosis, DiagnosisRun, DiagnosisStatus
+from console.model.diagnosis import Diagnosis, DiagnosisRun, DiagnosisStatus, Hypothesis
 from console.model.fault import Injection, Target
+from console.model.fault_record import FaultRecord
 from console.model.incident import Finding, Incident, Vantage
 from console.model.session_events import DiagnosisDone, FaultRemoved, Injected, Noted, RunEnded, SessionEvent
 from console.model.ticket import Ticket, TicketState, identify_cause
@@ -24,6 +25,7 @@ from console.model.view import Mode
 from console.model.vocabulary import FaultWord, Symptom
 from console.reports.kpi import DOWN_SYMPTOMS
 from console.session import ticket_writer
+from console.session.records.tracker import FaultTracker
 from console.session.resources import SessionResources
 from console.session.ticket_writer import MIN_HEALTHY_S, TicketWriter
 from console.session.tickets import Tickets
@@ -43,7 +45,9 @@ def build_diagnosed_incident(
         Finding(Vantage.PROBE, Symptom.REFUSED, "tikv1", 100.0, 100.0, "refuses connections"),
         Finding(Vantage.DOCKER, Symptom.EXITED, "tikv1", 100.1, 100.1, "exited with code 137"),
     )
-    said = Diagnosis("kill", "tikv1", 0.9, "it was killed", (), "start it", severity=severity)
+    said = Diagnosis(
+        "kill", "tikv1", 0.9, "it was killed", (Hypothesis("kill", "tikv1", 0.9),), "start it", severity=severity
+    )
     return DiagnosedIncident(Incident(id_, 100.0, 100.0, findings, ("tikv1",), over, sure), said)
 
 
@@ -68,7 +72,12 @@ class TicketSession:
             ),
         )  # fmt: skip
         self.ticket_book = Tickets(self.db, "lab/1", "ann")
-        self.writer = TicketWriter(parts, self.ticket_book, lambda: self.seen, self.reported.append)
+        self.writer = TicketWriter(parts, self.ticket_book, lambda: self.seen, self.find_record, self.reported.append)
+
+    def find_record(self, injection: str) -> FaultRecord | None:
+        tracker = FaultTracker()
+        tracker.update([replace(KILL_INJECTION, called=99.9)], self.seen, None, healthy())
+        return tracker.find_record(injection)
 
     async def update_tickets(self, *events: SessionEvent) -> tuple[Ticket, ...]:
         for event in events:

@@ -11,17 +11,18 @@ from tests.ui.playing import play
 @pytest.mark.thorough
 def test_a_death_is_one_line_and_its_effects_follow_while_the_fault_lasts() -> None:
     view = play(4, "kill tikv1", 26)[-1]
-    reported = [event.text for event in view.timeline if event.t > view.timer.zero]
+    reported = [event.text for event in view.timeline if event.t > view.latest_record.began]
     assert view.active
-    assert reported[:2] == ["tikv1 exited with code 137", "clients stalled"]
-    assert sorted(text.split()[0] for text in reported[2:]) == ["PD", "clients", "tikv1's"], reported
+    assert reported[0] == "tikv1 exited with code 137"
+    assert sorted(reported[1:3]) == ["clients stalled", "diagnosed: kill on tikv1"]
+    assert sorted(text.split()[0] for text in reported[3:]) == ["PD", "clients", "tikv1's"], reported
     assert max(map(len, reported)) <= 46, "the room beside pane 3 at 120 columns"
 
 
 @pytest.mark.thorough
 def test_a_long_injection_has_its_line_from_its_beginning_and_has_it_once() -> None:
     views = play(4, "crash-loop tikv1", 30)
-    for view in (view for view in views if view.timer is not None):
+    for view in (view for view in views if view.latest_record is not None):
         assert sum(event.text.startswith("crash-loop on tikv1") for event in view.timeline) == 1
     assert any("for up to" in event.text for event in views[-1].timeline)
 
@@ -31,3 +32,11 @@ def test_a_stall_that_goes_on_after_a_short_return_is_one_stall() -> None:
     for view in play(4, "crash-loop tikv1", 45):
         series = build_cluster_status(view).series
         assert sum(event.text == "clients stalled" for event in view.timeline) <= len(series.losses)
+
+
+@pytest.mark.thorough
+def test_losing_the_pd_leader_is_one_event_and_explains_why_rawkv_continues() -> None:
+    views = play("kill pd-leader", 20, "revert", 10)
+    assert not [event.text for view in views for event in view.timeline if event.text.startswith("source ")]
+    assert "RawKV traffic needs no TSO, so it continues." in views[18].diagnosis.text
+    assert not any("is the current PD leader" in view.diagnosis.text for view in views[:22] if view.diagnosis)

@@ -8,12 +8,15 @@ import pytest
 
 from console.demo.tape.virtual_session import open_virtual_session, run_in_virtual_time
 from console.diagnose.pipeline import DiagnosedIncident
+from console.model.cluster import Cluster
 from console.model.correct_diagnosis import find_answer_word
-from console.model.diagnosis import Diagnosis
+from console.model.diagnosis import Diagnosis, Hypothesis
 from console.model.fault import Injection, InjectionRequest, Outcome, Revert, Target
 from console.model.incident import Finding, Incident, Vantage
 from console.model.vocabulary import Symptom
-from console.session.verdict import score_diagnosis, score_injection
+from console.session.records.events import describe_result
+from console.session.records.tracker import FaultTracker
+from console.session.verdict import score_diagnosis
 from console.util.structs import replace
 from tests.faults.fixtures import KINDS
 
@@ -60,19 +63,25 @@ def build_diagnosed_incident(
     finding = Finding(Vantage.PROBE, Symptom.SILENT, component, began, seen, "silent")
     places = () if component is None else (component,)
     return DiagnosedIncident(
-        Incident("i1", began, seen, (finding,), places), replace(build_diagnosis(fault, began), component="tikv1")
+        Incident("i1", began, seen, (finding,), places),
+        replace(build_diagnosis(fault, began), hypotheses=(Hypothesis(fault, "tikv1", 0.9),)),
     )
+
+
+def score_injection(injection: Injection, diagnosed: list[DiagnosedIncident]) -> tuple[str, str]:
+    tracker = FaultTracker()
+    tracker.update([injection], diagnosed, None, Cluster())
+    return describe_result(tracker.latest_injected)
 
 
 def test_every_revert_reports_detection_and_diagnosis() -> None:
     line, tone = score_injection(
         build_injection(),
-        build_revert("pause"),
         [build_diagnosed_incident("kill", "tikv2"), build_diagnosed_incident("pause")],
     )
-    assert line == "detected in 1.5s, correctly diagnosed as pause on tikv1"
+    assert line == "detected in 1.5s, correctly diagnosed"
     assert tone == "good"
-    assert score_injection(build_injection(), build_revert("pause"), [build_diagnosed_incident("loss")])[1] == "warn"
+    assert score_injection(build_injection(), [build_diagnosed_incident("loss")])[1] == "warn"
 
 
 @pytest.mark.parametrize(
@@ -80,12 +89,10 @@ def test_every_revert_reports_detection_and_diagnosis() -> None:
     [[], [build_diagnosed_incident("kill", "tikv2")], [build_diagnosed_incident("pause", began=1.0, seen=2.0)]],
 )
 def test_missed_fault_is_reported(others: list[DiagnosedIncident]) -> None:
-    line, tone = score_injection(build_injection(), build_revert("pause"), others)
-    assert line.startswith("missed: pause on tikv1")
+    line, tone = score_injection(build_injection(), others)
+    assert line.startswith("missed: pause tikv1")
     assert tone == "warn"
-    assert score_injection(build_injection("duplicate"), build_revert("duplicate"), others)[1] == "info", (
-        "nothing shows of that one"
-    )
+    assert score_injection(build_injection("duplicate"), others)[1] == "info", "nothing shows of that one"
 
 
 def test_fault_injected_through_one_member_is_scored_for_pd() -> None:
@@ -94,18 +101,17 @@ def test_fault_injected_through_one_member_is_scored_for_pd() -> None:
     )
     answer = build_diagnosed_incident("scheduling-stopped", "pd")
     found = replace(answer, diagnosis=replace(answer.diagnosis, component="pd"))
-    over = replace(build_revert("scheduling-stopped"), component="pd1")
-    assert score_injection(stopped, over, [found])[0].endswith("correctly diagnosed as scheduling-stopped on pd")
-    assert score_injection(replace(stopped, kind="kill"), replace(over, kind="kill"), [found])[0].startswith("missed")
+    assert score_injection(stopped, [found])[0].endswith("correctly diagnosed")
+    assert score_injection(replace(stopped, kind="kill"), [found])[0].startswith("missed")
 
 
 def test_an_onset_between_two_readings_is_dated_from_the_first() -> None:
-    assert score_injection(build_injection(), build_revert("pause"), [build_diagnosed_incident("pause", began=3.2)])[
-        0
-    ].startswith("detected in 1.5s")
-    assert score_injection(
-        build_injection(), build_revert("pause"), [build_diagnosed_incident("pause", began=3.2, seen=3.9)]
-    )[0].startswith("missed")
+    assert score_injection(build_injection(), [build_diagnosed_incident("pause", began=3.2)])[0].startswith(
+        "detected in 1.5s"
+    )
+    assert score_injection(build_injection(), [build_diagnosed_incident("pause", began=3.2, seen=3.9)])[0].startswith(
+        "missed"
+    )
 
 
 @pytest.mark.thorough

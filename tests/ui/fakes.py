@@ -8,6 +8,7 @@ from console.model.cluster import Cluster, PdRegion, RegionChange, RegionList
 from console.model.consistency import Analysis, CheckPhase, CheckState, CheckTick, Operation, OperationOutcome, Verdict
 from console.model.diagnosis import Advice, DiagnosisStatus, SuggestedAction
 from console.model.fault import InjectionState
+from console.model.fault_record import FaultRecord, RecordedIncident
 from console.model.health.cluster_level import Level
 from console.model.listed_rows import (
     AuditEntry,
@@ -34,7 +35,6 @@ from console.model.view import (
     Playback,
     RevertProgress,
     TimelineEvent,
-    Timer,
     UsageSeries,
     View,
 )
@@ -324,20 +324,21 @@ def build_starting() -> View:
     )
 
 
-def build_kill_timer(*times, **more) -> Timer:
-    return Timer("kill tikv1", *times, injection=build_injection().id, incident=INCIDENT.id, **more)
+def build_kill_record(lanes, **more) -> FaultRecord:
+    incidents = (RecordedIncident(INCIDENT, RULES_DIAGNOSIS),)
+    return FaultRecord("kill tikv1", FAULT_AT, (build_injection(),), incidents, lanes=lanes, **more)
 
 
 def build_injected() -> View:
     """Build a view a second after the kill, when only the operator knows."""
     now = FAULT_AT + 1.0
-    timer = build_kill_timer(FAULT_AT, FAULT_AT + 0.4, (("docker", FAULT_AT + 0.3), ("probe", FAULT_AT + 0.6)))
+    timer = build_kill_record((("docker", FAULT_AT + 0.3), ("probe", FAULT_AT + 0.6)))
     return build_view(
         now=now,
         wall=WALL - 11,
         cluster=build_killed_cluster(beat=3.0, at=now),
         injections=(build_injection(),),
-        timers=(timer,),
+        fault_records=(timer,),
         level=Level.YELLOW,
         incidents=(OLD_INCIDENT, INCIDENT),
         timeline=TIMELINE + FAULT_EVENTS[:3],
@@ -347,9 +348,7 @@ def build_injected() -> View:
 
 def build_detected() -> View:
     """Build a view in which three vantage points have detected the fault and PD has not."""
-    timer = build_kill_timer(
-        FAULT_AT,
-        FAULT_AT + 0.4,
+    timer = build_kill_record(
         (("docker", FAULT_AT + 0.3), ("probe", FAULT_AT + 0.6), ("workload", FAULT_AT + 2.1), ("pd", None)),
     )
     return replace(
@@ -358,23 +357,23 @@ def build_detected() -> View:
         now=NOW,
         wall=WALL,
         cluster=build_killed_cluster(),
-        timers=(timer,),
+        fault_records=(timer,),
         timeline=TIMELINE + FAULT_EVENTS,
     )
 
 
 def build_diagnosing() -> View:
     streaming = build_diagnosis_run(DiagnosisStatus.STREAMING, text=NARRATIVE[:230])
-    timer = build_detected().timer
+    timer = build_detected().latest_record
     assert timer is not None
-    return replace(build_detected(), seq=3, diagnosis=streaming, timers=(replace(timer, first_token=FAULT_AT + 2.7),))
+    return replace(
+        build_detected(), seq=3, diagnosis=streaming, fault_records=(replace(timer, first_token=FAULT_AT + 2.7),)
+    )
 
 
 def build_diagnosed() -> View:
     """Build a view with the answers of both diagnosticians, after PD noticed."""
-    timer = build_kill_timer(
-        FAULT_AT,
-        FAULT_AT + 0.4,
+    timer = build_kill_record(
         (("docker", FAULT_AT + 0.3), ("probe", FAULT_AT + 0.6), ("workload", FAULT_AT + 2.1), ("pd", FAULT_AT + 17.2)),
         pd_noticed=FAULT_AT + 17.2,
         first_token=FAULT_AT + 2.7,
@@ -386,7 +385,7 @@ def build_diagnosed() -> View:
         now=NOW + 10,
         wall=WALL + 10,
         cluster=build_killed_cluster("Disconnected", 24.0, NOW + 10),
-        timers=(timer,),
+        fault_records=(timer,),
         diagnosis=build_diagnosis_run(),
     )
 
@@ -394,30 +393,36 @@ def build_diagnosed() -> View:
 def build_explained() -> View:
     """Build a view with the rules' answer to the injected kill; PD's figures showed it before PD itself noticed."""
     view = build_diagnosed()
-    assert view.timer is not None
-    lanes = tuple({**dict(view.timer.lanes), "pd": FAULT_AT + 11.5}.items())
+    assert view.latest_record is not None
+    lanes = tuple({**dict(view.latest_record.lanes), "pd": FAULT_AT + 11.5}.items())
     run = replace(build_diagnosis_run(author="rules", answer=RULES_DIAGNOSIS), first_text=None)
     return replace(
         view,
-        timers=(replace(view.timer, lanes=lanes, first_token=None, diagnosed=FAULT_AT + 0.9),),
+        fault_records=(replace(view.latest_record, lanes=lanes, first_token=None, diagnosed=FAULT_AT + 0.9),),
         diagnosis=replace(run, text=RULES_DIAGNOSIS.narrative),
         verdicts={INCIDENT.id: RULES_DIAGNOSIS},
-        causes={INCIDENT.id: build_injection()},
     )
 
 
 def build_ended() -> View:
     """Build a view after the revert of that kill."""
     view = build_explained()
-    assert view.timer is not None
+    assert view.latest_record is not None
     assert view.diagnosis is not None
     narrative = "tikv1 was killed and was down for 20s. Its container exited with code 137. Clients stalled for 11s."
     diagnosis = replace(RULES_DIAGNOSIS, narrative=narrative, is_over=True)
     return build_view(
         seq=7,
         incidents=(replace(INCIDENT, cause_ended=FAULT_AT + 20, ended=FAULT_AT + 21),),
-        timers=(
-            replace(view.timer, reverted=FAULT_AT + 20, ended=FAULT_AT + 20, recovered=FAULT_AT + 21, running=False),
+        fault_records=(
+            replace(
+                view.latest_record,
+                injections=(replace(build_injection(), state=InjectionState.REVERTED),),
+                reverted=FAULT_AT + 20,
+                ended=FAULT_AT + 20,
+                healthy=FAULT_AT + 21,
+                running=False,
+            ),
         ),
         diagnosis=replace(view.diagnosis, text=narrative, diagnosis=diagnosis),
         verdicts={INCIDENT.id: diagnosis},

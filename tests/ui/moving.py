@@ -10,9 +10,10 @@ from dataclasses import dataclass
 from console.model.cluster import Interval
 from console.model.diagnosis import DiagnosisRun, DiagnosisStatus
 from console.model.fault import Injection, InjectionRequest, InjectionState, Refusal, Revert
+from console.model.fault_record import FaultRecord, RecordedIncident
 from console.model.health.cluster_level import Level
 from console.model.incident import Incident
-from console.model.view import RevertProgress, TimelineEvent, Timer, View
+from console.model.view import RevertProgress, TimelineEvent, View
 from console.util.structs import replace
 
 from . import fakes, happenings, parts
@@ -111,15 +112,14 @@ class MovingSession(FakeSession):
             for n, d in (("docker", 0.3), ("probe", 0.6), ("workload", 2.1), ("pd", 17.2))
         )
         run = self._build_diagnosis_run(now)
-        timer = Timer(
+        timer = FaultRecord(
             f"{self.fault.kind} {self.fault.component}",
             at,
-            at + 0.4,
-            lanes,
+            lanes=lanes,
             first_token=run.first_text if run else None,
             diagnosed=run.finished if run else None,
-            injection=self.fault.id,
-            incident=happenings.INCIDENT.id if since > 0.6 else "",
+            injections=(self.fault,),
+            incidents=(RecordedIncident(happenings.INCIDENT, happenings.RULES_DIAGNOSIS),) if since > 0.6 else (),
         )
         seen = [m for m in ((at, "fault"), (at + 0.3, "detected")) if m[0] <= now]
         incident: tuple[Incident, ...] = (happenings.OLD_INCIDENT,)
@@ -131,7 +131,7 @@ class MovingSession(FakeSession):
         return replace(
             view,
             injections=(self.fault,),
-            timers=(timer,),
+            fault_records=(timer,),
             marks=tuple(seen),
             diagnosis=run,
             incidents=incident,

@@ -23,9 +23,11 @@ SETTLE_S = 12
 
 
 @cache
-def play(*steps: str | int, seed: int = 1, stores: int = 3, zones: int = 0, blind: bool = False) -> Sequence[View]:
+def play(
+    *steps: str | int, seed: int = 1, stores: int = 3, zones: int = 0, blind: bool = False, strain: float = 0.0
+) -> Sequence[View]:
     """Return a view for each second. A step is seconds to wait, `KIND TARGET`, `revert`, `check` or `check stale`."""
-    cluster = ClusterSpec(seed=seed, stores=stores, zones=zones, regions=4 * stores)
+    cluster = ClusterSpec(seed=seed, stores=stores, zones=zones, regions=4 * stores, strain=strain)
     return run_in_virtual_time(_play_steps(steps, cluster, blind=blind))
 
 

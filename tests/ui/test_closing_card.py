@@ -9,8 +9,8 @@ import pytest
 
 from console.model.consistency import Analysis, CheckPhase, CheckState, Verdict
 from console.model.crash import Crash, CrashLog
-from console.model.view import Timer
-from console.session.detection_timer import DetectionTiming
+from console.model.fault_record import FaultRecord
+from console.session.records.tracker import FaultTracker
 from console.ui.closing_card import ClosingCard
 from console.util.private_text import hide_private
 from console.util.structs import replace
@@ -27,7 +27,7 @@ STEPS = ("check", 4, "kill tikv1", 22, "revert", 25, "pause pd0", 6, "revert", 6
 def test_card_lists_each_fault_with_its_measurements() -> None:
     view = play(*STEPS)[-1]
     rows = [" ".join(row.split()) for row in ClosingCard(view).format_text().splitlines()]
-    stalled_s = view.verdicts[view.timers[0].incident].stalled_s
+    stalled_s = view.verdicts[view.fault_records[0].incident].stalled_s
     assert rows[0] == "Chaos Console: 2 faults on a simulated TiKV cluster of 3 stores"
     assert rows[3].startswith("1 kill tikv1 22s 0.1s ")
     assert rows[3].endswith(f"stalled {stalled_s:.0f}s")
@@ -37,22 +37,22 @@ def test_card_lists_each_fault_with_its_measurements() -> None:
     assert rows[-2] == "checked throughout faults 1 and 2, with leader reads"
 
 
-def read_card(*timers: Timer, checks: tuple[CheckState, ...] = ()) -> list[str]:
+def read_card(*timers: FaultRecord, checks: tuple[CheckState, ...] = ()) -> list[str]:
     view = fakes.build_view()
     cluster = replace(view.cluster, consistency=checks[-1] if checks else None, earlier_checks=checks[:-1])
-    text = ClosingCard(replace(view, cluster=cluster, timers=timers)).format_text()
+    text = ClosingCard(replace(view, cluster=cluster, fault_records=timers)).format_text()
     return [" ".join(row.split()) for row in text.splitlines()]
 
 
-def build_fault(zero: float) -> Timer:
-    return Timer(
+def build_fault(zero: float) -> FaultRecord:
+    return FaultRecord(
         "pause tikv1",
         zero,
         lanes=(("probe", zero + 1),),
         reverted=zero + 8,
         ended=zero + 8,
         running=False,
-        injection="x",
+        injections=(replace(fakes.build_injection(), kind="pause"),),
     )
 
 
@@ -66,7 +66,7 @@ def test_the_card_says_which_faults_each_check_covered_and_how_it_read() -> None
 
 
 def test_a_short_fault_was_reverted_before_pd_noticed_and_an_incident_is_no_fault() -> None:
-    rows = read_card(build_fault(10.0), Timer("latency pd2", 50.0, lanes=(("probe", 50.0),), running=False))
+    rows = read_card(build_fault(10.0), FaultRecord("latency pd2", 50.0, lanes=(("probe", 50.0),), running=False))
     assert "1 fault on" in rows[0]
     assert rows[3].startswith("pause tikv1 8s 1.0s reverted before PD noticed")
     assert rows[5].startswith("incident (not injected)")
@@ -74,13 +74,13 @@ def test_a_short_fault_was_reverted_before_pd_noticed_and_an_incident_is_no_faul
 
 
 def test_a_stall_that_goes_on_is_not_called_its_length() -> None:
-    during = next(view for view in play(*STEPS) if view.timer and view.now - view.timer.zero > 6)
+    during = next(view for view in play(*STEPS) if view.latest_record and view.now - view.latest_record.began > 6)
     assert "s or more" in ClosingCard(during).format_text()
 
 
 @pytest.mark.parametrize(("columns", "words"), [(80, "reverted before PD noticed"), (72, "reverted first")])
 def test_the_card_of_ten_faults_fits_a_narrow_terminal(columns: int, words: str) -> None:
-    view = replace(fakes.build_view(), timers=tuple(map(build_fault, range(10, 210, 20))))
+    view = replace(fakes.build_view(), fault_records=tuple(map(build_fault, range(10, 210, 20))))
     text = ClosingCard(view).format_text(columns)
     assert max(map(len, text.splitlines())) <= columns
     assert text.count(words) == 10
@@ -88,10 +88,10 @@ def test_the_card_of_ten_faults_fits_a_narrow_terminal(columns: int, words: str)
 
 def test_a_fault_that_was_seen_and_not_named_says_both() -> None:
     pipeline = end_server("tikv1", 137)
-    timing = DetectionTiming()
+    tracker = FaultTracker()
     injection = replace(fakes.build_injection(), kind="disk-hang", called=ENDED)
-    timing.update([injection], pipeline.diagnosed, None, pipeline.cluster)
-    row = ClosingCard(replace(fakes.build_view(), timers=timing.timers)).format_text().splitlines()[3]
+    tracker.update([injection], pipeline.diagnosed, None, pipeline.cluster)
+    row = ClosingCard(replace(fakes.build_view(), fault_records=tracker.records)).format_text().splitlines()[3]
     assert "s, undiagnosed" in row
 
 
@@ -100,7 +100,7 @@ def test_a_session_in_which_nothing_happened_leaves_no_card() -> None:
 
 
 def test_without_a_check_the_card_says_nothing_of_the_data() -> None:
-    assert "data       not checked" in ClosingCard(fakes.build_explained()).format_text()
+    assert "data        not checked" in ClosingCard(fakes.build_explained()).format_text()
 
 
 async def test_one_key_saves_a_picture_and_a_page(tmp_path) -> None:

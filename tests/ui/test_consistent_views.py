@@ -10,21 +10,24 @@ from collections.abc import Sequence
 
 import pytest
 
+from console.model.component import Role
 from console.model.fault import InjectionState
-from console.model.fault_outcome import build_outcome
+from console.model.fault_catalogue import FAULTS
 from console.model.health.cluster_level import Level, evaluate_level
 from console.model.view import View
-from console.observe.record import FlightRecord
+from console.observe.record import FlightRecord, read_record
 from console.session.replay.playback import ReplaySession
 from console.ui.panes.faults import list_shown_injections
 from console.ui.panes.regions import RegionTable
 from console.ui.panes.timer import format_figure
 from console.ui.widgets.header import Header
 from console.util.structs import replace
+from tests.conftest import RECORDS
 from tests.marks import parametrize_first_quick
 
 from .driving import open_app
 from .playing import play, play_and_record
+from .time_checks import check_summary, check_times
 
 STORE_FAULTS = (
     *("kill", "pause", "stop", "partition", "isolate-peers", "isolate-clients", "isolate-pd"),
@@ -81,7 +84,7 @@ def check_frame(header: str, topology: str, throughput: str, timer: str, diagnos
     if "STATE UNKNOWN" in header:
         assert not re.search("[✖‖×≈%▲┃?]", read_body(topology))
         assert not re.search(r"tikv\d|pd\d", narrative)
-        assert "seen: " not in timer
+        assert "not injected here" not in timer
         return
     if (
         "CLIENTS LAGGING" in header
@@ -142,17 +145,6 @@ def check_regions(header: str, topology: str, regions: str) -> None:
             assert find_seconds(r"(\d+) leader", read_box(topology, f"tikv{number}")) in (None, int(count))
 
 
-def check_outcomes(view: View) -> None:
-    """Hold the line of each earlier fault against the diagnosis of its incident."""
-    for timer in (each for each in view.timers if not each.running and each.incident in view.verdicts):
-        clients = build_outcome(timer, view).clients
-        narrative = view.verdicts[timer.incident].narrative
-        if "Clients were unaffected" in narrative and len(view.timers) == 1:
-            assert clients == "clients unaffected"
-        if clients == "clients unaffected":
-            assert not re.search("Clients (stalled|saw latency|dropped)", narrative)
-
-
 async def check_views(views: Sequence[View]) -> None:
     figures: dict[str, float] = {}
     async with open_app(view=views[0], size=(160, 48)) as driver:
@@ -172,13 +164,13 @@ async def check_views(views: Sequence[View]) -> None:
             try:
                 check_frame(*texts)
                 check_regions(*texts[:2], table)
-                check_outcomes(view)
+                check_times(view)
             except AssertionError as error:
                 error.add_note("\n".join([*texts, table]))
                 raise
             assert [pane.region for pane in panes] == places
-            for timer in view.timers:
-                key = timer.injection or timer.incident
+            for timer in view.fault_records:
+                key = timer.key
                 if format_figure(timer, view.now) == "--":
                     assert key not in figures or not timer.incident, "a detection was taken back"
                     continue
@@ -199,7 +191,7 @@ async def replay(record: FlightRecord, times: Sequence[float], *, reveal: bool =
 
 
 def list_fault_figures(view: View) -> list[tuple[str, str]]:
-    return [(timer.title, format_figure(timer, view.now)) for timer in view.timers if timer.injection]
+    return [(timer.title, format_figure(timer, view.now)) for timer in view.fault_records if timer.injection]
 
 
 def starve(view: View) -> View:
@@ -248,8 +240,8 @@ async def test_a_rolling_restart_is_one_fault_with_its_progress_also_in_a_replay
         steps = [words.partition(":")[0] for view in running for _, words in list_shown_injections(view)]
         assert len(steps) == len(running)
         assert list(dict.fromkeys(steps))[-3:] == ["4 of 6", "5 of 6", "6 of 6"]
-        assert all(view.timers[0].running and len(view.begun) <= 1 for view in running if view.timers)
-        assert [timer.title for timer in shown[-1].timers] == ["rolling-restart 6 servers"]
+        assert all(view.fault_records[0].running and len(view.begun) <= 1 for view in running if view.fault_records)
+        assert [timer.title for timer in shown[-1].fault_records] == ["rolling-restart 6 servers"]
 
 
 @pytest.mark.thorough
@@ -278,3 +270,70 @@ async def test_an_incident_that_nobody_injected_stands_apart_and_is_not_timed() 
             r"▲ pause pd0 not injected here · during another fault",
             read_body(driver.read_text("#faults")),
         )
+
+
+# These need a scratch lab, Kubernetes, a real Docker engine, or several targets.
+NOT_SIMULATED = ("clock-skew", "scale-out", "quorum-loss", *(kind for kind in FAULTS if FAULTS[kind].needs_scratch))
+
+
+def choose_target(kind: str) -> str:
+    roles = FAULTS[kind].targets
+    return "load" if Role.LOAD in roles else "tikv1" if Role.STORE in roles else "pd-leader"
+
+
+def check_all_times(views: Sequence[View]) -> None:
+    for view in views:
+        check_times(view)
+    check_summary(views[-1])
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("kind", [kind for kind in FAULTS if kind not in NOT_SIMULATED])
+def test_every_fault_type_has_one_record_and_the_same_times_everywhere(kind: str) -> None:
+    views = play(f"{kind} {choose_target(kind)}", 24, "revert", 14, seed=3)
+    check_all_times(views)
+    assert [record.kind for record in views[-1].fault_records] == [kind]
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("strain", [0.0, 1.0], ids=["quiet host", "busy host"])
+@parametrize_first_quick("seed", range(1, 25), longest=range(7, 25))
+def test_back_to_back_faults_have_the_same_times_everywhere(seed: int, strain: float) -> None:
+    chance = random.Random(seed)
+    steps: list[str | int] = []
+    for _ in range(3):
+        fault = f"{chance.choice(STORE_FAULTS)} tikv{chance.randrange(3)}"
+        steps += [chance.choice((fault, fault, "kill pd-leader")), chance.randrange(4, 22), "revert", 7]
+    check_all_times(play(*steps, 20, seed=seed, strain=strain))
+
+
+@pytest.mark.thorough
+@parametrize_first_quick(
+    "name",
+    ["tikv_bare_processes", "tikv_session_starved_host", "tikv_session_busy_host", "stand_ins_back_to_back"],
+    longest=["tikv_session_busy_host", "stand_ins_back_to_back"],
+)
+async def test_recordings_have_the_same_times_everywhere(name: str) -> None:
+    record = read_record(RECORDS / f"{name}.jsonl.gz")
+    views = await replay(record, [*range(0, int(record.duration), 3), record.duration], reveal=True)
+    check_all_times(views)
+    assert len(views[-1].fault_records) >= 10
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("milestone", ["diagnosed", "pd_noticed", "reverted", "verified", "healthy"])
+def test_a_milestone_that_differs_between_views_is_caught(milestone: str) -> None:
+    view = play("kill tikv1", 24, "revert", 14, seed=3)[-1]
+    (record,) = view.fault_records
+    shifted = replace(record, **{milestone: getattr(record, milestone) + 0.5})
+    with pytest.raises(AssertionError):
+        check_times(replace(view, fault_records=(shifted,)))
+
+
+@pytest.mark.thorough
+def test_a_fault_with_an_unknown_cause_does_not_take_over_the_next_one() -> None:
+    views = play("isolate-clients tikv0", 18, "revert", 8, "crash-loop tikv1", 20, seed=5)
+    first, second = views[-1].fault_records
+    assert (first.diagnosis.fault, second.diagnosis.fault) == ("isolate-clients", "crash-loop")
+    assert views[-1].diagnosis.incident == second.incident
+    assert first.clients.stalled_s == pytest.approx(first.reverted - first.began, abs=1.5)

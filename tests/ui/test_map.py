@@ -58,7 +58,7 @@ async def test_the_store_and_its_links_show_the_fault_without_colour(fault, word
 @pytest.mark.thorough
 async def test_leaders_are_seen_to_leave_and_to_arrive() -> None:
     views = await asyncio.to_thread(play, "isolate-peers tikv1", 25)
-    during = next(view for view in views if view.verdicts and view.now - view.timer.zero > 6)
+    during = next(view for view in views if view.verdicts and view.now - view.latest_record.began > 6)
     assert "4 of 12 regions have no leader" in await read_map(during)
     after = read_inside(await read_map(views[-1]))
     assert "?" not in after

@@ -9,7 +9,8 @@ import pytest
 
 from console.model.cluster import Cluster
 from console.model.diagnosis import DiagnosisStatus
-from console.model.view import TimelineEvent, Timer, View
+from console.model.fault_record import FaultRecord
+from console.model.view import TimelineEvent, View
 from console.ui.panes.diagnosis import find_contradiction, find_deciding_test
 from console.ui.panes.strip import filter_events
 from console.ui.panes.timer import compare_with_pd, format_figure, list_lanes
@@ -131,17 +132,19 @@ async def test_timer_has_a_lane_for_every_signal() -> None:
 @pytest.mark.parametrize("size", [(120, 40), (160, 48)])
 async def test_a_sign_in_the_data_of_pd_is_not_shown_as_its_notice(size: tuple[int, int]) -> None:
     view = fakes.build_detected()
-    timer = replace(view.timer, lanes=(("docker", view.timer.zero), ("pd", view.timer.zero + 11)))
-    text = await read_pane(replace(view, timers=(timer,)), "#timer", size)
+    timer = replace(
+        view.latest_record, lanes=(("docker", view.latest_record.began), ("pd", view.latest_record.began + 11))
+    )
+    text = await read_pane(replace(view, fault_records=(timer,)), "#timer", size)
     assert any("PD data" in row and "11.0s" in row for row in text.splitlines())
     assert any("PD noticed" in row and "not yet" in row for row in text.splitlines())
 
 
 async def test_stopped_timer_marks_signals_that_never_saw_the_fault() -> None:
-    running = fakes.build_detected().timer
+    running = fakes.build_detected().latest_record
     assert running is not None
-    timer = replace(running, running=False, recovered=FAULT_AT + 40)
-    text = await read_pane(replace(fakes.build_detected(), timers=(timer,)), "#timer", (160, 48))
+    timer = replace(running, running=False, healthy=FAULT_AT + 40)
+    text = await read_pane(replace(fakes.build_detected(), fault_records=(timer,)), "#timer", (160, 48))
     assert "never" in text
     assert "40.0s" in text
     assert compare_with_pd(timer)[0] == "PD did not notice"
@@ -149,15 +152,15 @@ async def test_stopped_timer_marks_signals_that_never_saw_the_fault() -> None:
 
 
 def test_the_large_figure_is_the_time_to_detect_and_stops_there() -> None:
-    timer = fakes.build_detected().timer
+    timer = fakes.build_detected().latest_record
     assert format_figure(replace(timer, lanes=()), FAULT_AT + 7.9) == "7"
     assert format_figure(timer, NOW) == format_figure(timer, NOW + 1000) == "0.3"
 
 
 def test_lanes_are_times_since_zero() -> None:
     view = fakes.build_diagnosed()
-    assert dict(list_lanes(view.timer, view))["PD noticed"] == pytest.approx(17.2)
-    assert compare_with_pd(view.timer)[0] == "16.9s before PD noticed"
+    assert dict(list_lanes(view.latest_record, view))["PD noticed"] == pytest.approx(17.2)
+    assert compare_with_pd(view.latest_record)[0] == "16.9s before PD noticed"
 
 
 @pytest.mark.parametrize(
@@ -171,7 +174,7 @@ def test_lanes_are_times_since_zero() -> None:
 )
 def test_a_lead_is_claimed_only_once_pd_has_noticed(pd_noticed: float | None, pd_sees: bool, headline: str) -> None:
     """PD's lane is filled in every case, by a sign in its figures."""
-    timer = fakes.build_explained().timer
+    timer = fakes.build_explained().latest_record
     assert timer is not None
     timer = replace(timer, pd_noticed=pd_noticed, pd_sees=pd_sees)
     assert compare_with_pd(timer)[0] == headline
@@ -189,7 +192,7 @@ async def test_diagnosis_streams_then_ranks() -> None:
     async with open_app(view=fakes.build_diagnosing(), size=(160, 60)) as d:
         assert "streaming" in d.read_text("#diagnosis")
         assert "tikv1 is down, not slow" in d.read_text("#diagnosis")
-        await d.show(fakes.build_diagnosed())
+        await d.show(replace(fakes.build_diagnosed(), fault_records=()))
         text = d.read_text("#diagnosis")
         for word in (
             "kill on tikv1 (93% confidence)",
@@ -271,7 +274,7 @@ async def test_the_action_for_an_injected_fault_is_its_revert() -> None:
     assert "docker start" not in text
     watching = await read_whole_diagnosis(replace(view, read_only=fakes.build_read_only().read_only))
     assert "Revert this fault from where it was injected." in watching
-    unannounced = await read_whole_diagnosis(replace(view, causes={}))
+    unannounced = await read_whole_diagnosis(replace(view, fault_records=()))
     assert "docker start tikvlab-tikv1-1" in unannounced
     assert "everts the" not in unannounced
 
@@ -394,8 +397,11 @@ def test_events_are_found_by_source_and_by_component() -> None:
 
 async def test_a_new_fault_clears_the_old_diagnosis() -> None:
     view = fakes.build_ended()
-    timers = (*view.timers, Timer("cpu-stress tikv0", NOW + 30, injection="inj-8"))
-    text = await read_whole_diagnosis(replace(view, timers=timers))
+    timers = (
+        *view.fault_records,
+        FaultRecord("cpu-stress tikv0", NOW + 30, injections=(replace(fakes.build_injection(), id="inj-8"),)),
+    )
+    text = await read_whole_diagnosis(replace(view, fault_records=timers))
     assert "Not detected yet: cpu-stress tikv0." in text
     assert "tikv1" not in text
 
@@ -403,11 +409,11 @@ async def test_a_new_fault_clears_the_old_diagnosis() -> None:
 @pytest.mark.thorough
 async def test_a_revert_changes_the_tense_before_the_signs_are_gone() -> None:
     views = await asyncio.to_thread(play, "crash-loop tikv2", 14, "revert", 20)
-    after = next(view for view in views if view.timer is not None and view.timer.reverted is not None)
-    assert not after.diagnosis.diagnosis.is_over
+    after = next(view for view in views if view.latest_record is not None and view.latest_record.reverted is not None)
+    assert after.latest_record.incidents[0].incident.cause_ended is None
     text = await read_whole_diagnosis(after)
     assert "tikv2 was in a crash loop" in text
-    assert "Reverted; waiting" in text
+    assert "the cluster is recovering" in text
 
 
 async def test_no_recovery_is_shown_while_the_fault_lasts() -> None:
@@ -422,6 +428,6 @@ async def test_no_recovery_is_shown_while_the_fault_lasts() -> None:
 @pytest.mark.thorough
 def test_only_the_cause_that_slows_the_clients_shows_their_loss() -> None:
     view = play("latency tikv2", 14, "kill pd-follower", 6)[-1]
-    slow, dead = (view.verdicts[timer.incident].narrative for timer in view.timers)
+    slow, dead = (view.verdicts[timer.incident].narrative for timer in view.fault_records)
     assert "ops/s (baseline " in slow
     assert "is reported under another incident" in dead

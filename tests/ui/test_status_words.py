@@ -56,7 +56,7 @@ def test_summary_follows_the_cluster_state(state: str, words: str) -> None:
 
 
 def test_unhealthy_cluster_is_not_called_healthy_without_an_injection() -> None:
-    view = replace(fakes.build_injected(), injections=(), timers=())
+    view = replace(fakes.build_injected(), injections=(), fault_records=())
     assert build_cluster_status(view).state.summary == "1 store down"
     assert build_cluster_status(replace(fakes.build_view(), level=Level.YELLOW)).state.summary == "degraded"
 

@@ -103,8 +103,8 @@ def _build_run(record: TrialRecord, trial: FaultTrial, scratch: ScratchRecord | 
     harness = record.harness
     application = session.application.settings
     assert application is not None
-    timer = session.timing.fault_timer if record.injections else None
-    seen = () if timer is None else tuple((lane, t - timer.zero) for lane, t in timer.lanes if t is not None)
+    fault = session.tracker.latest_injected if record.injections else None
+    seen = () if fault is None else tuple((lane, t - fault.began) for lane, t in fault.lanes if t is not None)
     command = ["chaos-console app test --only", trial.fault, *list_cluster_options(harness, scratch)]
     targets = tuple(sorted(each.component for each in record.injections))
     stall = f"The app stalled for {trial.longest_stall_s:.0f}s"

@@ -130,8 +130,8 @@ def _collect_observation(view: View) -> Iterator[Metric]:
     polls = [(name, cluster.get_port_probe(name).rtt_ms) for name in cluster.probes]
     poll_seconds = [(name, ms / 1000) for name, ms in polls if ms is not None]
     yield _build_gauges("poll_seconds", "response time of the component's last probe", "name", poll_seconds)
-    timer = view.timer
-    lanes = [(lane, t - timer.zero) for lane, t in timer.lanes if t is not None] if timer is not None else []
+    record = view.latest_record
+    lanes = [(lane, t - record.began) for lane, t in record.lanes if t is not None] if record is not None else []
     text = "time to detect the latest fault, by source"
     yield _build_gauges("detection_seconds", text, "lane", [(lane, s) for lane, s in lanes if s >= 0])
 

@@ -17,7 +17,6 @@ from console.model.cluster import Cluster
 from console.model.component import SERVER_ROLES, Role
 from console.model.consistency import Verdict
 from console.model.diagnosis import SEVERITIES, Diagnosis
-from console.model.fault import Injection
 from console.model.fault_catalogue import FAULTS
 from console.model.incident import Incident
 from console.model.throughput_series import ThroughputSeries, build_throughput_series
@@ -76,13 +75,12 @@ class OpenCause(Struct, frozen=True):
 
     incident: Incident
     diagnosis: Diagnosis
-    reverted: float | None  # when the fault that caused it was reverted, even if its signs still linger
-    is_in_force: bool = False  # that fault is not reverted, even if its signs have ended
+    is_in_force: bool = False  # the injected fault that caused it is not reverted, even if its signs have ended
 
     @property
     def is_over(self) -> bool:
         """Whether only the recovery is left."""
-        return self.reverted is not None or self.diagnosis.is_over
+        return self.diagnosis.is_over
 
 
 class ClusterStatus(Struct, frozen=True):
@@ -148,28 +146,14 @@ def evaluate_shown_regions(view: View) -> list[RegionHealth]:
 
 
 def _list_open_causes(view: View) -> tuple[OpenCause, ...]:
-    # An incident may have several faults. It is reverted once all of them are, unless it shows a new sign since.
-    reverted_at = dict[str, float]()
-    for timer in view.timers:
-        reverted = float("inf") if timer.reverted is None else timer.reverted
-        reverted_at[timer.incident] = max(reverted, reverted_at.get(timer.incident, reverted))
-    causes = list[OpenCause]()
-    for incident in view.incidents:
-        if incident.ended is None and incident.id in view.verdicts:
-            reverted = reverted_at.get(incident.id, float("inf"))
-            is_reverted = reverted <= view.now and all((f.again or f.seen) <= reverted for f in incident.facts)
-            injection = view.causes.get(incident.id)
-            # A restart is over with its call, and the console only waits for the server's return.
-            is_lasting = injection is not None and not _is_momentary(injection)
-            is_in_force = is_lasting and reverted > view.now
-            causes.append(
-                OpenCause(incident, view.verdicts[incident.id], reverted if is_reverted else None, is_in_force)
-            )
-    return tuple(causes)
+    open_incidents = (each for each in view.incidents if each.ended is None and each.id in view.verdicts)
+    return tuple(OpenCause(each, view.verdicts[each.id], _is_in_force(each, view)) for each in open_incidents)
 
 
-def _is_momentary(injection: Injection) -> bool:
-    return injection.kind in FAULTS and FAULTS[injection.kind].momentary
+def _is_in_force(incident: Incident, view: View) -> bool:
+    # A restart ends with its call, and the console then only waits for the server to return.
+    active = (record for record in view.fault_records if record.is_active and record.kind in FAULTS)
+    return any(record.has_incident(incident.id) and not FAULTS[record.kind].momentary for record in active)
 
 
 def _find_unhealthy_components(cluster: Cluster, causes: Sequence[OpenCause]) -> dict[str, ComponentStatus]:

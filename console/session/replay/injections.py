@@ -48,6 +48,8 @@ class InjectionHistory(Struct, frozen=True):
         )
         state = next((state for since, state in states if since <= t), InjectionState.INTENT)
         injection = replace(self.injection, state=state, called=self.began if self.began <= t else None)
+        if self.applied <= t:
+            injection = replace(injection, returned=self.applied)
         return hide_injection(injection) if self.is_secret and state.live else injection
 
 

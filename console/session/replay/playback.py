@@ -20,14 +20,16 @@ from console.extras import load_extra
 from console.model.cluster import Cluster
 from console.model.diagnosis import DiagnosisRun, DiagnosisStatus
 from console.model.fault import Injection, Revert
+from console.model.fault_record import FaultRecord
 from console.model.health.cluster_level import evaluate_level
 from console.model.health.component_health import is_load_running
 from console.model.observation import LAB, YCSB, Observation
 from console.model.session_api import AdvisorApi
-from console.model.view import ComponentDetails, Mode, Playback, TimelineEvent, Timer, View
+from console.model.session_events import FaultRemoved, RevertBegun
+from console.model.view import ComponentDetails, Mode, Playback, TimelineEvent, View
 from console.observe.record import FlightRecord
-from console.session.detection_timer import DetectionTiming
-from console.session.sinks import IncidentChanges
+from console.session.records.rendering import apply_records, list_marks
+from console.session.records.tracker import FaultTracker
 from console.session.timeline import Timeline
 from console.util.safe_output import clean_line
 
@@ -85,8 +87,8 @@ class _Frame(Struct, frozen=True):
     t: float
     cluster: Cluster
     diagnosed: tuple[DiagnosedIncident, ...]
-    events: int
-    timers: tuple[Timer, ...] = ()
+    events: tuple[TimelineEvent, ...] = ()
+    fault_records: tuple[FaultRecord, ...] = ()
     injections: tuple[Injection, ...] = ()
 
 
@@ -101,10 +103,8 @@ class ReplaySession(ShownSession):
         self._blind = blind
         self._pipeline = DiagnosisPipeline(blind=blind, sparse=record.sparse)
         self._timeline = Timeline()
-        self._timing = DetectionTiming()
-        self._incidents = IncidentChanges()
-        self._events: tuple[TimelineEvent, ...] = ()
-        self._frames: list[_Frame] = [_Frame(0.0, Cluster(sparse=record.sparse), (), 0)]
+        self._tracker = FaultTracker()
+        self._frames: list[_Frame] = [_Frame(0.0, Cluster(sparse=record.sparse), ())]
         self._times: list[float] = [0.0]
         self._every = FRAME_PERIOD_S
         self._slice_end = 0.0  # when the event loop gets its next turn
@@ -184,11 +184,10 @@ class ReplaySession(ShownSession):
             histories = [history for history in self._histories if history.planned <= t]
             self._injections = tuple(history.build_injection(t) for history in histories)
             for history, injection in zip(histories, self._injections, strict=True):
-                if history.began == t:
-                    self._timeline.add_event(t, "operator", f"injected {injection.kind} {injection.place}", "act")
+                if history.reverting == t:
+                    self._tracker.take(RevertBegun(t, [injection], ""))
                 if history.removed == t:
-                    self._timing.record_removal(injection.id, t)
-                    self._timeline.add_event(t, "operator", f"reverted {injection.kind} {injection.place}", "act")
+                    self._tracker.take(FaultRemoved(t, injection))
             self._add_frame(max(t, self.ready))
 
     async def _advance_to(self, until: float) -> bool:
@@ -206,10 +205,7 @@ class ReplaySession(ShownSession):
 
     def _add_observation(self, obs: Observation, changed: bool) -> None:
         changed |= self._pipeline.feed(obs)
-        self._timeline.observe(obs, self._pipeline.cluster, self._pipeline.detection.incidents)
-        if changed:
-            for change in self._incidents.find_changes(obs.t, (j.incident for j in self._pipeline.diagnosed)):
-                self._timeline.take(change)
+        self._timeline.observe(obs, self._pipeline.cluster)
         if changed or obs.t - self._times[-1] >= self._every:
             self._add_frame(obs.t)
 
@@ -217,21 +213,17 @@ class ReplaySession(ShownSession):
         if len(self._frames) >= MAX_FRAMES:
             del self._frames[1::2], self._times[1::2]
             self._every *= 2
-        self._events = self._timeline.events
         cluster = self._pipeline.cluster
         diagnosed_incidents = self._pipeline.diagnosed
-        last = self._frames[-1]
-        if not last.timers or diagnosed_incidents != last.diagnosed or self._injections is not last.injections:
-            self._timing.update(
-                self._injections, diagnosed_incidents, _build_diagnosis_run(diagnosed_incidents), cluster
-            )
+        self._tracker.update(self._injections, diagnosed_incidents, _build_diagnosis_run(diagnosed_incidents), cluster)
+        self._timeline.set_records(self._tracker.records)
         self._frames.append(
             _Frame(
                 t=t,
                 cluster=cluster,
                 diagnosed=diagnosed_incidents,
-                events=len(self._events),
-                timers=self._timing.timers,
+                events=self._timeline.events,
+                fault_records=self._tracker.records,
                 injections=self._injections,
             )
         )
@@ -297,7 +289,7 @@ class ReplaySession(ShownSession):
         """Return the view at the present position."""
         frame = self._frames[max(0, bisect.bisect_right(self._times, self._position) - 1)]
         incidents = tuple(j.incident for j in frame.diagnosed)
-        return View(
+        view = View(
             seq=self._version,
             now=self._position,
             wall=self.started_wall + self._position if self.started_wall else 0.0,
@@ -312,34 +304,22 @@ class ReplaySession(ShownSession):
             limit=sum(injection.state.live for injection in frame.injections),
             incidents=incidents,
             verdicts={j.incident.id: j.diagnosis for j in frame.diagnosed},
-            causes=self._timing.find_causes(frame.injections, frame.diagnosed),
-            timers=frame.timers,
             diagnosis=_build_diagnosis_run(frame.diagnosed),
-            timeline=self._events[: frame.events],
+            timeline=frame.events,
             playback=Playback(
                 position=self._position,
                 duration=self._record.duration,
                 speed=self._speed,
                 playing=self._playing,
-                marks=self._list_marks(),
+                marks=list_marks(self._tracker.records),
                 evaluated=self.ready,
             ),
-            marks=tuple(m for m in self._list_marks() if m[0] <= self._position),
             load_on=is_load_running(frame.cluster),
             starting="" if len(self._frames) > 1 else "the recording",
             record_path=str(self._record.path),
             was_simulated=read_mapping(self._record.header.get("cluster")).get("mode") == Mode.SIMULATED,
         )
-
-    def _list_marks(self) -> tuple[tuple[float, str], ...]:
-        """Return the times of the detected incidents and of the injections."""
-        marks = [(j.incident.opened, "detected") for j in self._pipeline.diagnosed]
-        marks += [(j.incident.ended, "recovered") for j in self._pipeline.diagnosed if j.incident.ended is not None]
-        marks += [(t, "fault") for t in {history.planned for history in self._histories}]
-        marks += [
-            (t, "reverted") for t in {history.removed for history in self._histories} if t <= self._record.duration
-        ]
-        return tuple(sorted(marks))
+        return apply_records(view, frame.fault_records)
 
     # -- Transport --------------------------------------------------------------------------------------------------
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import cast
 
 from console.model.diagnosis import (
-    LASTED_BLANK,
     RULES_AUTHOR,
     Diagnosis,
     DiagnosisRun,
@@ -25,7 +24,6 @@ from console.ui.keys import Where, build_bindings
 from console.ui.messages import DecidingTestRequested, Notice
 from console.ui.styled_text import EMPTY_LINE, Line, Span, draw_bar, join_parts, line, measure_width, pad, wrap
 from console.ui.widgets.listing import Row
-from console.util.formatting import format_duration
 from console.util.safe_output import clean_block
 from console.util.structs import replace
 
@@ -65,11 +63,11 @@ def find_shown_run(view: View) -> DiagnosisRun | None:
     causes = build_cluster_status(view).causes
     if any(cause.incident.id == run.incident and not cause.is_over for cause in causes):
         return run
-    is_of_present_fault = any(timer.incident == run.incident for timer in view.timers if timer.running)
+    is_of_present_fault = any(record.has_incident(run.incident) for record in view.fault_records if record.running)
     news = [cause.incident.opened for cause in causes if not cause.is_over]
     in_force = {cause.incident.id for cause in causes if cause.is_in_force} - {run.incident}
-    news += [timer.zero for timer in view.timers if not timer.incident or timer.incident in in_force]
-    is_newest = view.timer is not None and view.timer.incident == run.incident and is_of_present_fault
+    news += [record.began for record in view.fault_records if not record.incident or record.incident in in_force]
+    is_newest = view.latest_record is not None and view.latest_record.incident == run.incident and is_of_present_fault
     return None if any(t > run.started for t in news) and not is_newest else run
 
 
@@ -77,11 +75,11 @@ def list_unseen_faults(view: View) -> list[str]:
     """Return a message for each present fault that nothing shows; if none is present, for the last one."""
     if build_cluster_status(view).is_unknown:
         return []
-    present = [timer for timer in view.timers if timer.running] or view.timers[-1:]
+    present = [record for record in view.fault_records if record.running] or view.fault_records[-1:]
     return [
-        f"Not detected yet: {timer.title}." if timer.running else f"Not detected: {timer.title}."
-        for timer in present
-        if not timer.incident
+        f"Not detected yet: {record.title}." if record.running else f"Not detected: {record.title}."
+        for record in present
+        if record.detected is None and record.injections
     ]
 
 
@@ -96,15 +94,8 @@ def find_open_diagnosis(view: View) -> Diagnosis | None:
         return replace(cause.diagnosis, narrative=f"{cause.diagnosis.headline}. No symptoms now; fault still active.")
     if cause is None or cause.diagnosis.is_over:
         return _choose_author(view)
-    if cause.reverted is None:
-        chosen_author = _choose_author(view)
-        return chosen_author and replace(chosen_author, severity=status.raise_severity(chosen_author.severity))
-    clients = "" if status.client_state is None else f" {status.client_state.summary.capitalize()}."
-    headline = cause.diagnosis.past_headline.replace(
-        LASTED_BLANK, format_duration(cause.reverted - cause.incident.began)
-    )
-    narrative = f"{headline} Reverted; waiting for recovery.{clients}"
-    return replace(cause.diagnosis, narrative=narrative, is_over=True, ambiguity=None)
+    diagnosis = _choose_author(view)
+    return diagnosis and replace(diagnosis, severity=status.raise_severity(diagnosis.severity))
 
 
 def _choose_author(view: View) -> Diagnosis | None:
@@ -245,7 +236,7 @@ class DiagnosisView(Pane):
             rows += build_narrative(diagnosis, columns, is_of_rules=is_of_rules, is_beside_model=is_model)
         rows += self._build_contradiction(run, columns)
         action = (
-            [] if diagnosis is None else build_action(diagnosis, self.view.causes.get(run.incident), self.view, columns)
+            [] if diagnosis is None else build_action(diagnosis, self.view.find_cause(run.incident), self.view, columns)
         )
         if is_model and is_of_rules and run.text:  # the pane follows its end, where the model writes
             if self.streaming:
@@ -344,7 +335,7 @@ class DiagnosisView(Pane):
             )
             if cause is not None and not cause.is_in_force:
                 return line(("recovering", "dim"))
-            return line(("watching" if run.incident in self.view.causes else "ended", "dim"))
+            return line(("watching" if self.view.find_cause(run.incident) else "ended", "dim"))
         if run.author == RULES_AUTHOR and diagnosis is not None:
             return line(("rule-based " if self.body_width > NAME_WIDTH * 2 else "", "dim"), _build_severity(diagnosis))
         word, style = _describe_status(run)

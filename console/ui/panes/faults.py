@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from console.model.fault import HIDDEN_TITLE, Injection, InjectionState, group_by_request
 from console.model.fault_outcome import FaultOutcome, build_outcome
+from console.model.fault_record import FaultRecord
 from console.model.view import FaultEntry, View
 from console.model.vocabulary import FaultWord, Symptom
 from console.ui.keys import Where, build_bindings
@@ -20,6 +21,7 @@ from console.ui.styled_text import (
     line,
     measure_width,
     pad,
+    wrap,
 )
 from console.ui.widgets.bars import build_disarmed_bar
 from console.ui.widgets.listing import Row, is_match
@@ -63,6 +65,7 @@ KIND_WIDTH = 18
 TIME_LEFT_WIDTH = 12
 MIN_BAR_WIDTH = 6
 MAX_EARLIER = 100
+INDENT = 2
 
 
 def measure_life_left(injection: Injection, view: View) -> float:
@@ -88,7 +91,8 @@ def _describe_progress(injection: Injection, view: View) -> str:
     times = injection.params.get("times")
     if injection.kind != FaultWord.CRASH_LOOP or injection.state is not InjectionState.APPLYING or not times:
         return _STATE_WORDS.get(injection.state, injection.state.label)
-    incidents = (each for each in view.incidents if view.causes.get(each.id) == injection)
+    records = (record for record in view.fault_records if injection in record.injections)
+    incidents = (each.incident for record in records for each in record.incidents)
     exits = max((f.times for each in incidents for f in each.findings if f.symptom is Symptom.EXITED), default=0)
     return f"killed {min(exits, times):.0f} of {times:.0f} times"
 
@@ -110,21 +114,27 @@ class Faults(Pane):
 
     def build_rows(self, columns: int) -> list[Row]:
         view = self.view
-        rows = [row for each in list_shown_injections(view) for row in self._build_injection(*each, columns)]
+        rows = [row for each in list_shown_injections(view) for row in self._build_active(*each, columns)]
         if view.disarmed:
             rows = [*map(Row, build_disarmed_bar(view.disarmed, columns)), *rows]
         if not rows:
             empty_text = "No active faults" if view.cluster.instances else "No faults from this console"
             rows = [Row(line((f"○ {empty_text}", "dim")))]
-        active = {injection.id for injection in view.active}
-        ended_timers = (
-            t for t in view.timers[-MAX_EARLIER:] if not t.running or (t.reverted and t.injection not in active)
-        )
-        earlier_outcomes = [build_outcome(timer, view) for timer in ended_timers][::-1]
-        width = min(columns // 3, max((count_cells(outcome.title) for outcome in earlier_outcomes), default=0))
-        earlier_outcomes.sort(key=lambda outcome: not outcome.is_injected)  # the faults come first
-        lines = [_build_outcome_line(outcome, width, columns) for outcome in earlier_outcomes]
-        return rows + [Row(each) for each in lines if is_match(self.filter_text, get_plain_text(each))]
+        earlier = [record for record in view.fault_records[-MAX_EARLIER:] if not _is_listed_as_active(record)]
+        outcomes = [build_outcome(record) for record in reversed(earlier)]
+        outcomes.sort(key=lambda outcome: not outcome.is_injected)  # injected faults come first
+        width = min(columns // 3, max((count_cells(outcome.title) for outcome in outcomes), default=0))
+        for outcome in outcomes:
+            lines = [*_build_outcome_lines(outcome, width, columns), *_build_side_effect_lines(outcome)]
+            if is_match(self.filter_text, " ".join(map(get_plain_text, lines))):
+                rows += map(Row, lines)
+        return rows
+
+    def _build_active(self, injection: Injection, progress: str, columns: int) -> list[Row]:
+        """Return an active injection, with the side effects of its fault under the first one."""
+        outcomes = (build_outcome(record) for record in self.view.fault_records if record.injection == injection.id)
+        side_effects = (Row(each) for outcome in outcomes for each in _build_side_effect_lines(outcome))
+        return [*self._build_injection(injection, progress, columns), *side_effects]
 
     def _build_injection(self, injection: Injection, progress: str, columns: int) -> list[Row]:
         label = line(*name_injection(injection), "  ")
@@ -173,8 +183,8 @@ class Faults(Pane):
                 for i, progress in list_shown_injections(view)
             ]
             return [*parts, self.build_footer()]
-        if (last := next((timer for timer in reversed(view.timers) if timer.injection), None)) is not None:
-            outcome = build_outcome(last, view)
+        if (last := next((record for record in reversed(view.fault_records) if record.injection), None)) is not None:
+            outcome = build_outcome(last)
             return [line(("last: ", "dim"), outcome.title), line(outcome.clients), self.build_status()]
         return [line(("No active faults", "dim")), self.build_status()]
 
@@ -199,14 +209,27 @@ def _has_time_left(injection: Injection) -> bool:
     return injection.state is InjectionState.VERIFIED and bool(injection.expires_wall)
 
 
-def _build_outcome_line(outcome: FaultOutcome, title_width: int, columns: int) -> Line:
-    title = pad(line(outcome.title), title_width)
-    words = f"{outcome.detection} · {outcome.clients}"
-    if 2 + title_width + 2 + count_cells(words) > columns:
-        for whole, brief in _BRIEF_WORDS.items():
-            words = words.replace(whole, brief)
+def _is_listed_as_active(record: FaultRecord) -> bool:
+    return any(injection.state.live for injection in record.injections)
+
+
+def _build_outcome_lines(outcome: FaultOutcome, title_width: int, columns: int) -> list[Line]:
+    """Return the result of a fault on one line, in brief words if necessary, or else wrapped under its title."""
     mark = ("· ", "dim") if outcome.is_injected else ("▲ ", "warn")
-    return line(mark, *title, (f"  {words}", "dim"))
+    words = f"{outcome.detection} · {outcome.clients}"
+    brief = words
+    for whole, short in _BRIEF_WORDS.items():
+        brief = brief.replace(whole, short)
+    width = max(title_width, count_cells(outcome.title))
+    for text in (words, brief):
+        if INDENT + width + INDENT + count_cells(text) <= columns:
+            return [line(mark, *pad(line(outcome.title), width), (" " * INDENT + text, "dim"))]
+    first = line(mark, outcome.title, (" " * INDENT + outcome.detection, "dim"))
+    return [first, *(line((" " * INDENT + row, "dim")) for row in wrap(outcome.clients, columns - INDENT))]
+
+
+def _build_side_effect_lines(outcome: FaultOutcome) -> list[Line]:
+    return [line((" " * INDENT + f"side effect: {name}", "warn")) for name in outcome.side_effects]
 
 
 def build_entry_line(entry: FaultEntry, columns: int) -> Line:

@@ -36,7 +36,7 @@ def _list_what_keys_need(view: View) -> tuple[bool, ...]:
     return (
         bool(view.active) and view.playback is None,
         view.diagnosis is not None,
-        bool(view.timers or view.cluster.consistency),
+        bool(view.fault_records or view.cluster.consistency),
     )
 
 

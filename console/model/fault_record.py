@@ -1,0 +1,102 @@
+"""The record of one fault: its incidents, best diagnosis, client impact and milestones.
+
+The timer, timeline, fault pane, chart marks, diagnosis and summary all render from these records, so they agree on
+every time and duration.
+"""
+
+from __future__ import annotations
+
+from msgspec import Struct
+
+from .client_impact import ImpactPeriod
+from .client_stats import ClientStats
+from .diagnosis import Diagnosis
+from .fault import Injection
+from .incident import Incident
+
+
+class RecordedIncident(Struct, frozen=True):
+    """An incident of a fault. The narrative of its diagnosis uses the record's times and client impact."""
+
+    incident: Incident
+    diagnosis: Diagnosis
+
+
+class FaultRecord(Struct, frozen=True):
+    """One fault, injected or not. Times are on the session clock, and say when something happened.
+
+    A milestone is None until it is reached. Those that are reached keep this order::
+
+        began <= detected <= diagnosed, pd_noticed
+        began <= reverted <= verified, healthy
+        began <= clients_recovered <= healthy
+    """
+
+    title: str
+    began: float  # just before the platform call; the estimated onset if the fault was not injected
+    injections: tuple[Injection, ...] = ()  # one for each target of the request, in the order of their calls
+    incidents: tuple[RecordedIncident, ...] = ()  # the one with the best diagnosis first
+    side_effects: tuple[RecordedIncident, ...] = ()  # such as a slow-store eviction
+    lanes: tuple[tuple[str, float | None], ...] = ()  # the time of detection by each source
+    pd_noticed: float | None = None  # when PD itself reported a problem; its metrics may show one earlier
+    first_token: float | None = None  # of a model's answer
+    diagnosed: float | None = None  # when the diagnosis named the cause; of an injected fault, the correct one
+    cluster_recovered: float | None = None  # set only if the app stayed down after it
+    reverted: float | None = None  # when the revert took effect
+    verified: float | None = None
+    ended: float | None = None  # when the fault left its last target, by a revert or, like a restart, by itself
+    healthy: float | None = None  # when the fault had ended, and its targets and the clients had recovered
+    clients: ClientStats = ClientStats()
+    impact: tuple[ImpactPeriod, ...] = ()  # oldest first
+    running: bool = True  # the fault is active, or one of its incidents is open
+    before: bool = False  # it began before the session, so no source was first
+    pd_sees: bool = True  # False for a fault type that PD cannot notice
+    is_unnamed: bool = False  # the diagnosis is unknown, or is not the injected fault
+    is_felt_elsewhere: bool = False  # the client impact during it belongs to another fault
+    is_external: bool = False  # another process injected it
+
+    @property
+    def key(self) -> str:
+        """The ID of its first injection, or of its incident if it was not injected."""
+        return self.injection or self.incident
+
+    @property
+    def injection(self) -> str:
+        """The ID of its first injection; empty if it was not injected."""
+        return self.injections[0].id if self.injections else ""
+
+    @property
+    def kind(self) -> str:
+        """The injected fault type; empty if it was not injected."""
+        return self.injections[0].kind if self.injections else ""
+
+    @property
+    def incident(self) -> str:
+        """The ID of the incident with the best diagnosis; empty if there is none."""
+        return self.incidents[0].incident.id if self.incidents else ""
+
+    @property
+    def diagnosis(self) -> Diagnosis | None:
+        """The best diagnosis."""
+        return self.incidents[0].diagnosis if self.incidents else None
+
+    @property
+    def is_active(self) -> bool:
+        """Whether it was injected and has not ended."""
+        return bool(self.injections) and self.ended is None
+
+    @property
+    def detected(self) -> float | None:
+        """The time of the first detection by any source."""
+        return min((t for _, t in self.lanes if t is not None), default=None)
+
+    @property
+    def clients_recovered(self) -> float | None:
+        """The end of the client impact; None while it lasts, or if there was none."""
+        if any(period.is_ongoing for period in self.impact):
+            return None
+        return max((period.ended for period in self.impact), default=None)
+
+    def has_incident(self, incident: str) -> bool:
+        """Return whether an incident is one of its own, which excludes side effects."""
+        return any(each.incident.id == incident for each in self.incidents)

@@ -1,0 +1,107 @@
+"""Decides which incidents belong to an injected fault, which are its side effects, and which are unrelated."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Collection, Sequence
+
+from console.diagnose.pipeline import DiagnosedIncident
+from console.diagnose.rules import SURE_CONFIDENCE
+from console.model.correct_diagnosis import is_correct_diagnosis
+from console.model.fault import Injection
+from console.model.incident import Incident
+from console.model.vocabulary import FaultWord, Symptom
+
+from .injected_fault import InjectedFault, list_affected_components
+
+CLOCK_TOLERANCE_S = 1.0  # a platform event can be dated slightly before the console's own call
+ONSET_TOLERANCE_S = 3.0  # usage is read every 2s, and a change is dated from the reading before it
+MAX_RESPONSE_DELAY_S = 120.0  # how long after a fault an eviction or a snapshot is still attributed to it
+_RESPONSE_SYMPTOMS = (Symptom.HELD_AS_SLOW, Symptom.SNAPSHOTS_NEEDED)
+
+
+def list_own_incidents(
+    fault: InjectedFault, faults: Sequence[InjectedFault], diagnosed: Sequence[DiagnosedIncident]
+) -> list[DiagnosedIncident]:
+    """Return the incidents that show a fault, oldest first. An incident can show several faults.
+
+    Args:
+        faults: All faults, including this one. An incident without a component belongs to the latest before it.
+    """
+    own = list[DiagnosedIncident]()
+    for each in diagnosed:
+        incident = each.incident
+        if incident.flicker or is_response(incident):
+            continue
+        if not incident.components and _has_later_fault(fault, faults, incident):
+            continue
+        if any(_shows_injection(each, injection, fault, is_first=not own) for injection in fault.injections):
+            own.append(each)
+    return own
+
+
+def _has_later_fault(fault: InjectedFault, faults: Sequence[InjectedFault], incident: Incident) -> bool:
+    active = (other for other in faults if other.ended is None or incident.began <= other.ended)
+    return any(fault.began < other.began and _can_be_effect(other.began, incident) for other in active)
+
+
+def _shows_injection(
+    diagnosed: DiagnosedIncident, injection: Injection, fault: InjectedFault, *, is_first: bool
+) -> bool:
+    incident = diagnosed.incident
+    if injection.called is None:
+        return False
+    end = fault.find_end(injection) + (ONSET_TOLERANCE_S if fault.is_momentary else 0.0)
+    components = list_affected_components(injection)
+    is_correct = is_correct_diagnosis(diagnosed.diagnosis.fault, injection.kind)
+    # An inferred onset can be several seconds early.
+    is_found_later = is_correct and not incident.facts and injection.called <= incident.opened
+    if not _can_be_effect(injection.called, incident) and not is_found_later:
+        return _has_joined(incident, components or (), injection.called, end)
+    if incident.began > end or (components and incident.components and components.isdisjoint(incident.components)):
+        return False
+    # An injection without an effect must not claim a later failure whose cause the platform has stated.
+    is_later_fact = bool(incident.facts) and incident.began > injection.called + ONSET_TOLERANCE_S
+    is_expected = is_first if injection.is_hidden else is_correct
+    return is_expected or not is_later_fact
+
+
+def _can_be_effect(called: float, incident: Incident) -> bool:
+    return incident.opened >= called - CLOCK_TOLERANCE_S and incident.began >= called - ONSET_TOLERANCE_S
+
+
+def _has_joined(incident: Incident, components: Collection[str], called: float, end: float) -> bool:
+    """Return whether an older incident got a new finding on these components while the injection was active."""
+    for finding in incident.findings:
+        if finding.component not in components:
+            continue
+        is_new = called - CLOCK_TOLERANCE_S <= finding.seen and called - ONSET_TOLERANCE_S <= finding.onset <= end
+        if is_new or (finding.again is not None and called <= finding.again <= end):
+            return True
+    return False
+
+
+def is_response(incident: Incident) -> bool:
+    """Return whether an incident is only the cluster's response to an earlier failure of the same store."""
+    return bool(incident.facts) and all(finding.symptom in _RESPONSE_SYMPTOMS for finding in incident.facts)
+
+
+def is_side_effect(diagnosed: DiagnosedIncident, fault: InjectedFault, own: Sequence[DiagnosedIncident]) -> bool:
+    """Return whether an incident that shows no fault can be a side effect of this one.
+
+    That holds for the cluster's response on a target, and for inferred symptoms during the fault or its recovery. A
+    failure that the platform stated, or that is diagnosed with confidence on another component, is unrelated.
+    """
+    incident = diagnosed.incident
+    if incident.began < fault.began - ONSET_TOLERANCE_S:
+        return False
+    ends = (fault.ended, *(each.incident.ended for each in own))
+    recovered = max(math.inf if t is None else t for t in ends)
+    affected = (list_affected_components(injection) or set() for injection in fault.injections)
+    targets = set[str]().union(*affected, *(each.incident.components for each in own))
+    is_on_target = not targets.isdisjoint(incident.components)
+    if is_response(incident):
+        return is_on_target and incident.began <= recovered + MAX_RESPONSE_DELAY_S
+    diagnosis = diagnosed.diagnosis
+    is_vague = diagnosis.fault == FaultWord.UNKNOWN or diagnosis.confidence < SURE_CONFIDENCE
+    return not incident.facts and incident.began <= recovered + CLOCK_TOLERANCE_S and (is_vague or is_on_target)

@@ -1,0 +1,131 @@
+"""The timeline events of a fault record, each at the time when it happened."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from console.model.client_impact import APP_SUBJECT, ImpactPeriod, ImpactType
+from console.model.correct_diagnosis import is_usually_invisible
+from console.model.fault import HIDDEN_TITLE, Injection, InjectionState
+from console.model.fault_catalogue import FAULTS
+from console.model.fault_outcome import name_side_effect
+from console.model.fault_record import FaultRecord
+from console.model.incident import Finding, Vantage
+from console.model.view import TimelineEvent
+from console.model.vocabulary import FaultWord, Symptom
+from console.util.formatting import format_duration
+
+FINDING_SOURCE = "detected"
+SAME_EVENT_S = 1.0  # a platform event this close to the detection is the detection
+
+
+def list_record_events(record: FaultRecord, platform_events: Sequence[TimelineEvent]) -> Iterator[TimelineEvent]:
+    """Yield the events of a record. Of events at the same time, the cause comes first.
+
+    Args:
+        platform_events: The failures that the platform reported, which are on the timeline already.
+    """
+    for injection in record.injections:
+        if injection.called is not None:
+            yield TimelineEvent(injection.called, "operator", _describe_injection(injection, record), "act")
+    yield from _list_detection_events(record, platform_events)
+    if record.diagnosed is not None and (diagnosis := record.diagnosis) is not None and not record.is_unnamed:
+        yield TimelineEvent(record.diagnosed, "diagnosis", f"diagnosed: {diagnosis.fault} on {diagnosis.component}")
+    for period in record.impact:
+        yield from _list_impact_events(period, record.impact)
+    if record.cluster_recovered is not None:
+        yield TimelineEvent(record.cluster_recovered, "console", "cluster recovered; app still down", "warn")
+    for each in record.side_effects:
+        text = f"side effect of {record.title}: {name_side_effect(each)}"
+        yield TimelineEvent(max(record.began, each.incident.began), FINDING_SOURCE, text, "warn")
+    yield from _list_end_events(record)
+
+
+def _describe_injection(injection: Injection, record: FaultRecord) -> str:
+    host_text = f" (host {injection.host})" if injection.host else ""
+    text = HIDDEN_TITLE if injection.is_hidden else f"{injection.kind} on {injection.place}{host_text}"
+    if injection.expires_wall and not (injection.kind in FAULTS and FAULTS[injection.kind].momentary):
+        text += f" for up to {injection.expires_wall - injection.began_wall:.0f}s"
+    return f"{text}, by another process" if record.is_external else text
+
+
+def _list_detection_events(record: FaultRecord, platform_events: Sequence[TimelineEvent]) -> Iterator[TimelineEvent]:
+    """Yield the first symptom and the cluster's response. The timer has the times of all sources."""
+    detected = record.detected
+    if detected is None:
+        return
+    findings = [
+        finding
+        for each in record.incidents
+        for finding in each.incident.findings
+        if not finding.is_left_over and not finding.is_aftermath
+    ]
+    is_reported = any(abs(event.t - detected) <= SAME_EVENT_S for event in platform_events)
+    if not is_reported and detected != record.pd_noticed and (first := _find_nearest(findings, detected)):
+        is_in_impact = first.vantage is Vantage.WORKLOAD and bool(record.impact)
+        yield TimelineEvent(detected, FINDING_SOURCE, "client impact detected" if is_in_impact else first.text, "bad")
+    statements = [f for each in record.incidents for f in each.incident.keep_pd_statements().findings]
+    if record.pd_noticed is not None and (statement := _find_nearest(statements, record.pd_noticed)):
+        prefix = "" if statement.text.startswith("PD") else "PD noticed: "
+        yield TimelineEvent(record.pd_noticed, FINDING_SOURCE, prefix + statement.text, "bad")
+    for finding in findings:
+        if finding.symptom is Symptom.LEADERS_LEFT and finding.seen >= record.began:
+            yield TimelineEvent(finding.seen, FINDING_SOURCE, finding.text, "warn")
+
+
+def _find_nearest(findings: Sequence[Finding], t: float) -> Finding | None:
+    def measure_distance(finding: Finding) -> float:
+        return min(abs(seen - t) for seen in (finding.seen, finding.again) if seen is not None)
+
+    return min(findings, key=measure_distance, default=None)
+
+
+def _list_impact_events(period: ImpactPeriod, impact: Sequence[ImpactPeriod]) -> Iterator[TimelineEvent]:
+    is_app = period.subject == APP_SUBJECT
+    source = "app" if is_app else "clients"
+    if period.type is ImpactType.SLOWDOWN:
+        start, tone = ("partly failing" if is_app else "slowed"), "warn"
+        end = "back to baseline"
+    else:
+        start, tone = ("blocked" if period.type is ImpactType.TSO_STALL else "stalled"), "bad"
+        end = f"{'recovered' if is_app else 'resumed'} after {format_duration(period.seconds)}"
+    yield TimelineEvent(period.began, source, f"{period.subject} {start}", tone)
+    has_turned_into_stall = period.type is ImpactType.SLOWDOWN and any(each.began == period.ended for each in impact)
+    if not period.is_ongoing and not has_turned_into_stall:
+        yield TimelineEvent(period.ended, source, f"{period.subject} {end}", "good")
+
+
+def _list_end_events(record: FaultRecord) -> Iterator[TimelineEvent]:
+    names = sorted({name for each in record.incidents for name in each.incident.components})
+    subject = ",".join(names) or "cluster"
+    ends = [each.incident.ended for each in record.incidents]
+    is_reverting = any(each.state is InjectionState.REVERTING for each in record.injections)
+    is_lasting = record.kind not in FAULTS or not FAULTS[record.kind].momentary
+    if record.injections and is_lasting and ends and None not in ends:
+        quiet_since = max(t or 0.0 for t in ends)
+        if (record.ended is None and not is_reverting) or quiet_since + SAME_EVENT_S < (record.ended or 0.0):
+            yield TimelineEvent(quiet_since, "console", f"no symptoms on {subject}; fault still active")
+    if record.reverted is not None:
+        yield TimelineEvent(record.reverted, "operator", f"reverted {record.title}", "act")
+    if record.verified is not None:
+        yield TimelineEvent(record.verified, "diagnosis", *describe_result(record))
+    if record.healthy is not None:
+        verb = "are" if len(names) > 1 else "is"
+        yield TimelineEvent(record.healthy, "console", f"{subject} {verb} healthy", "good")
+
+
+def describe_result(record: FaultRecord) -> tuple[str, str]:
+    """Return one line on how an injected fault was detected and diagnosed, and its tone."""
+    diagnosis = record.diagnosis
+    if record.detected is None or diagnosis is None:
+        if is_usually_invisible(record.kind):
+            return f"{record.title} was not detected: it usually has no visible effect", "info"
+        if record.kind == FaultWord.DNS:
+            return f"{record.title} was not detected: it only affects new DNS lookups", "info"
+        return f"missed: {record.title} was not detected by any source", "warn"
+    detection = "detected" if record.before else f"detected in {record.detected - record.began:.1f}s"
+    if not record.is_unnamed:
+        return f"{detection}, correctly diagnosed", "good"
+    if diagnosis.fault == FaultWord.UNKNOWN:
+        return f"{detection}, but not diagnosed", "warn"
+    return f"{detection}, but diagnosed as {diagnosis.fault} on {diagnosis.component}", "warn"

@@ -1,0 +1,94 @@
+"""What the injector knows about a fault: its injections, and when they were reverted."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping
+
+from msgspec import Struct
+
+from console.model.correct_diagnosis import list_valid_components
+from console.model.fault import HIDDEN_TITLE, Injection
+from console.model.fault_catalogue import FAULTS, LOAD_FAULTS
+
+MAX_NAMED_TARGETS = 2
+
+
+class InjectionTimes(Struct, frozen=True):
+    """The times that session events have reported for one injection."""
+
+    external_began: float | None = None  # set if another process injected it; 0 if that was before the session
+    revert_began: float | None = None
+    removed: float | None = None
+    verified: float | None = None
+
+
+class InjectedFault(Struct, frozen=True):
+    """The injections of one request, in the order of their calls. The first one has been called."""
+
+    injections: tuple[Injection, ...]
+    times: Mapping[str, InjectionTimes]  # by injection
+
+    @property
+    def first(self) -> Injection:
+        """The injection that was called first."""
+        return self.injections[0]
+
+    @property
+    def began(self) -> float:
+        """The time of the first call."""
+        return self.first.called or 0.0
+
+    @property
+    def title(self) -> str:
+        """The fault type and its targets."""
+        if self.first.is_hidden:
+            return HIDDEN_TITLE
+        if len(self.injections) > MAX_NAMED_TARGETS:
+            return f"{self.first.kind} {len(self.injections)} servers"
+        return f"{self.first.kind} {','.join(dict.fromkeys(each.place for each in self.injections))}"
+
+    @property
+    def is_momentary(self) -> bool:
+        """Whether it ends with its call, as a restart does."""
+        return self.first.kind in FAULTS and FAULTS[self.first.kind].momentary
+
+    @property
+    def ended(self) -> float | None:
+        """When it left its last target; None while it is active."""
+        end = max(self.find_end(each) for each in self.injections)
+        return None if end == math.inf else max(end, self.began)
+
+    @property
+    def revert_began(self) -> float | None:
+        """When the last of its reverts began."""
+        return self._find_last([each.revert_began for each in self.times.values()])
+
+    @property
+    def removed(self) -> float | None:
+        """When the last of its reverts returned."""
+        return self._find_last([each.removed for each in self.times.values()])
+
+    @property
+    def verified(self) -> float | None:
+        """When the last of its reverts was verified."""
+        reverts = [each for each in self.times.values() if each.removed is not None]
+        if any(each.verified is None for each in reverts):
+            return None
+        return self._find_last([each.verified for each in reverts])
+
+    def find_end(self, injection: Injection) -> float:
+        """Return when one of its injections ended; infinity while that is active."""
+        if (removed := self.times[injection.id].removed) is not None:
+            return removed
+        return math.inf if injection.state.live else injection.returned or injection.called or 0.0
+
+    def _find_last(self, times: list[float | None]) -> float | None:
+        return None if self.ended is None else max((t for t in times if t is not None), default=None)
+
+
+def list_affected_components(injection: Injection) -> set[str] | None:
+    """Return the components on which an injection can show; None for added load and for a hidden fault."""
+    if injection.kind in LOAD_FAULTS or injection.is_hidden:
+        return None
+    return list_valid_components(injection.kind, injection.component) | set(injection.far_side)

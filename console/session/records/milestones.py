@@ -1,0 +1,141 @@
+"""Builds a fault's record from its incidents: the best diagnosis, and when it was detected, diagnosed and reverted."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+
+from console.diagnose.pipeline import DiagnosedIncident
+from console.diagnose.signatures import load_signatures
+from console.model.correct_diagnosis import find_answer_word, is_correct_diagnosis
+from console.model.diagnosis import RULES_AUTHOR, Diagnosis, DiagnosisRun, DiagnosisStatus
+from console.model.fault import HIDDEN_NAME
+from console.model.fault_record import FaultRecord, RecordedIncident
+from console.model.incident import Vantage
+from console.model.vocabulary import FaultWord
+from console.session.diagnosis_policy import SETTLE_S
+from console.util.structs import replace
+
+from .attribution import CLOCK_TOLERANCE_S
+from .injected_fault import InjectedFault
+
+STARTUP_S = 8.0  # an incident found while the console starts was there before
+
+
+def build_injected_record(fault: InjectedFault, own: Sequence[DiagnosedIncident]) -> FaultRecord:
+    """Return the record of an injected fault, without its diagnosis time and client impact."""
+    reverted = _date_revert(fault, own)
+    record = FaultRecord(
+        fault.title,
+        fault.began,
+        injections=fault.injections,
+        reverted=reverted,
+        verified=fault.verified,
+        ended=fault.ended if reverted is None else reverted,
+        before=not fault.began,
+        is_external=fault.times[fault.first.id].external_began is not None,
+    )
+    return _add_incidents(record, own)
+
+
+def build_observed_record(diagnosed: DiagnosedIncident) -> FaultRecord:
+    """Return the record of an incident that no injection explains."""
+    incident = diagnosed.incident
+    title = f"{diagnosed.diagnosis.fault} {diagnosed.diagnosis.component}"
+    if diagnosed.diagnosis.fault == FaultWord.UNKNOWN:
+        title = f"incident on {incident.component}"
+    record = FaultRecord(title, incident.began, ended=incident.cause_ended, before=incident.opened <= STARTUP_S)
+    return _add_incidents(record, [diagnosed])
+
+
+def _date_revert(fault: InjectedFault, own: Sequence[DiagnosedIncident]) -> float | None:
+    """Return when the revert took effect. A slow platform call returns after the cause has visibly ended."""
+    removed = fault.removed
+    cause_ends = [each.incident.cause_ended for each in own]
+    if removed is None or fault.revert_began is None or not cause_ends:
+        return removed
+    cause_ended = max(math.inf if t is None else t for t in cause_ends)
+    return cause_ended if fault.revert_began <= cause_ended < removed else removed
+
+
+def _add_incidents(record: FaultRecord, own: Sequence[DiagnosedIncident]) -> FaultRecord:
+    ranked = sorted(own, key=lambda each: _rank_incident(each, record.kind), reverse=True)
+    signatures = load_signatures()
+    diagnosed_word = ranked[0].diagnosis.fault if ranked else ""
+    signature = signatures.get(find_answer_word(record.kind)) or signatures.get(diagnosed_word)
+    # A first detection after the revert shows the revert, and one before the injection shows another fault.
+    period = record.began - CLOCK_TOLERANCE_S, math.inf if record.reverted is None else record.reverted
+    lanes = dict[str, float]()
+    notices = list[float]()
+    for incident in (each.incident for each in own):
+        earliest = max(record.began, incident.opened)  # a symptom counts once it has opened an incident
+        for lane, t in incident.find_detection_times(*period).items():
+            lanes[lane] = min(lanes.get(lane, math.inf), max(t, earliest))
+        if (notice := incident.find_pd_notice(*period)) is not None:
+            notices.append(max(notice, earliest))
+    return replace(
+        record,
+        incidents=tuple(RecordedIncident(each.incident, each.diagnosis) for each in ranked),
+        lanes=tuple((vantage.value, lanes.get(vantage)) for vantage in Vantage),
+        pd_noticed=min(notices, default=None),
+        pd_sees=signature is None or signature.pd_sees,
+        is_unnamed=bool(ranked) and (ranked[0].incident.flicker or not is_named(ranked[0].diagnosis, record.kind)),
+        running=record.is_active or any(each.incident.ended is None for each in own),
+    )
+
+
+def _rank_incident(diagnosed: DiagnosedIncident, kind: str) -> tuple[bool, bool, bool, bool, float]:
+    """Return a sort key under which a known cause outranks a vague one."""
+    incident = diagnosed.incident
+    diagnosis = diagnosed.diagnosis
+    has_cause = diagnosis.fault != FaultWord.UNKNOWN
+    return not incident.flicker, is_named(diagnosis, kind), has_cause, incident.ended is None, diagnosis.confidence
+
+
+def is_named(diagnosis: Diagnosis, kind: str) -> bool:
+    """Return whether a diagnosis names the injected fault, or any cause if the fault type is not known."""
+    if kind in ("", HIDDEN_NAME):
+        return diagnosis.fault != FaultWord.UNKNOWN
+    return is_correct_diagnosis(diagnosis.fault, kind)
+
+
+def add_diagnosis_time(
+    record: FaultRecord, previous: FaultRecord | None, run: DiagnosisRun | None, now: float
+) -> FaultRecord:
+    """Return the record with the time at which its cause was named. Asking again does not change that time."""
+    if record.detected is None or run is None:
+        return record
+    diagnosed = previous.diagnosed if previous is not None else None
+    first_token = previous.first_token if previous is not None else None
+    # An older fault can have opened the incident, and an answer about that fault says nothing about this one.
+    is_model_run = run.author != RULES_AUTHOR and record.has_incident(run.incident) and run.started >= record.began
+    if is_model_run and first_token is None:
+        first_token = run.first_text
+    is_named_by_model = is_model_run and run.diagnosis is not None and is_named(run.diagnosis, record.kind)
+    is_awaiting_answer = is_model_run and run.status is DiagnosisStatus.STREAMING
+    if is_named_by_model:
+        diagnosed = diagnosed or run.finished
+    elif record.is_unnamed:
+        diagnosed = None
+    elif not is_awaiting_answer and now - record.incidents[0].incident.opened >= SETTLE_S:
+        diagnosed = diagnosed or now
+    return replace(
+        record,
+        first_token=first_token,
+        diagnosed=None if diagnosed is None else max(diagnosed, record.detected),
+        is_unnamed=record.is_unnamed and not is_named_by_model,
+    )
+
+
+def add_healthy_time(record: FaultRecord) -> FaultRecord:
+    """Return the record with the time at which its targets and the clients had recovered from the ended fault."""
+    components = {name for each in record.incidents for name in each.incident.components}
+    on_targets = (each for each in record.side_effects if components.intersection(each.incident.components))
+    ends = [each.incident.ended for each in (*record.incidents, *on_targets)]
+    if record.injections:
+        ends.append(record.ended)
+    if record.impact:
+        ends.append(record.clients_recovered)
+    known_ends = [t for t in ends if t is not None]
+    has_recovered = bool(record.incidents) and len(known_ends) == len(ends)
+    return replace(record, healthy=max(known_ends) if has_recovered else None)

@@ -1,0 +1,59 @@
+"""The parts of a view that are rendered from its fault records: chart marks and diagnoses."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from console.model.diagnosis import RULES_AUTHOR, DiagnosisRun
+from console.model.fault_record import FaultRecord
+from console.model.view import ChartMark, View
+from console.model.vocabulary import FaultWord
+from console.util.structs import replace
+
+MAX_MARKS = 60
+
+
+def apply_records(view: View, records: tuple[FaultRecord, ...]) -> View:
+    """Return the view with these records, their marks, and their wording of the rule-based diagnoses."""
+    if not records:
+        return view
+    worded = {each.incident.id: each.diagnosis for r in records for each in (*r.incidents, *r.side_effects)}
+    verdicts = {incident: worded.get(incident, diagnosis) for incident, diagnosis in view.verdicts.items()}
+    view = replace(view, fault_records=records, verdicts=verdicts, marks=list_marks(records)[-MAX_MARKS:])
+    run = view.diagnosis
+    if run is None or run.author != RULES_AUTHOR or run.incident not in verdicts:
+        return view
+    incident = _choose_incident(run, view)
+    diagnosis = verdicts[incident]
+    return replace(view, diagnosis=replace(run, incident=incident, diagnosis=diagnosis, text=diagnosis.narrative))
+
+
+def _choose_incident(run: DiagnosisRun, view: View) -> str:
+    """Return the incident to show in place of the one that the rules chose: a known cause outranks a vague one."""
+    for record in reversed(view.fault_records):
+        best = record.diagnosis
+        if run.note or best is None or record.incident not in view.verdicts or best.fault == FaultWord.UNKNOWN:
+            continue
+        is_side_effect = any(each.incident.id == run.incident for each in record.side_effects)
+        is_outranked = record.has_incident(run.incident) and view.verdicts[run.incident].fault != best.fault
+        if is_outranked or (is_side_effect and (record.running or view.verdicts[run.incident].is_over)):
+            return record.incident
+        if record.has_incident(run.incident):
+            break
+    return run.incident
+
+
+def list_marks(records: Sequence[FaultRecord]) -> tuple[tuple[float, str], ...]:
+    """Return the milestones that are marked on a time axis, oldest first."""
+    marks = set[tuple[float, str]]()
+    for record in records:
+        milestones = (
+            (record.began if record.injections else None, ChartMark.FAULT),
+            (record.detected, ChartMark.DETECTED),
+            (record.cluster_recovered, ChartMark.CLUSTER_RECOVERED),
+            (record.clients_recovered, ChartMark.RECOVERED),
+            (record.reverted, ChartMark.REVERTED),
+        )
+        marks.update((t, mark) for t, mark in milestones if t is not None)
+    order = list(ChartMark)
+    return tuple(sorted(marks, key=lambda mark: (mark[0], order.index(ChartMark(mark[1])))))

@@ -1,0 +1,226 @@
+"""Keeps the fault records of a session up to date."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator, Mapping, Sequence
+
+from console.diagnose.pipeline import DiagnosedIncident
+from console.model.cluster import Cluster
+from console.model.consistency import CHECKED_COMPONENT
+from console.model.diagnosis import DiagnosisRun
+from console.model.fault import Injection, Outcome, group_by_request
+from console.model.fault_record import FaultRecord, RecordedIncident
+from console.model.incident import Incident
+from console.model.session_events import FaultRemoved, Injected, RevertBegun, Reverted, SessionEvent
+from console.model.throughput_series import build_throughput_series
+from console.session.diagnosis_policy import SETTLE_S
+from console.util.structs import replace
+
+from .attribution import MAX_RESPONSE_DELAY_S, is_response, is_side_effect, list_own_incidents
+from .impact import ImpactAssignment, reword_diagnoses
+from .injected_fault import InjectedFault, InjectionTimes
+from .milestones import add_diagnosis_time, add_healthy_time, build_injected_record, build_observed_record
+
+CLOSE_AFTER_S = MAX_RESPONSE_DELAY_S + 30.0  # a record without a change for this long is not rebuilt
+
+
+class FaultTracker:
+    """Keeps a record for each injection request of any process, and for each incident that none of them explains.
+
+    It is a sink, because only session events say when a fault was reverted.
+    """
+
+    def __init__(self) -> None:
+        self.records: tuple[FaultRecord, ...] = ()  # oldest first
+        self._times: dict[str, InjectionTimes] = {}  # by injection
+        self._inputs: tuple[object, ...] = ()  # of the last update
+
+    @property
+    def latest_injected(self) -> FaultRecord | None:
+        """The record of the latest injected fault; without one, the latest record."""
+        injected = [record for record in self.records if record.injections]
+        return next(reversed(injected or self.records), None)
+
+    def find_record(self, injection: str) -> FaultRecord | None:
+        """Return the record that includes an injection."""
+        return next((r for r in self.records if any(each.id == injection for each in r.injections)), None)
+
+    def take(self, event: SessionEvent) -> None:
+        """Note the times of injections and reverts. A repeated revert of a removed fault changes nothing."""
+        match event:
+            case Injected() if event.elsewhere:
+                self._set_times(event.injection.id, InjectionTimes(external_began=event.began))
+            case RevertBegun():
+                for injection in event.injections:
+                    if (times := self._get_times(injection.id)).removed is None:
+                        self._set_times(injection.id, replace(times, revert_began=event.t))
+            case FaultRemoved() if (times := self._get_times(event.injection.id)).removed is None:
+                self._set_times(event.injection.id, replace(times, removed=event.t, verified=event.verified))
+            case Reverted(t, result) if result.outcome is Outcome.COMPLETE:
+                times = self._get_times(result.injection)
+                self._set_times(result.injection, replace(times, verified=times.verified or t))
+            case _:
+                return
+
+    def _get_times(self, injection: str) -> InjectionTimes:
+        return self._times.get(injection, InjectionTimes())
+
+    def _set_times(self, injection: str, times: InjectionTimes) -> None:
+        self._times[injection] = times
+        self._inputs = ()
+
+    def update(
+        self,
+        injections: Sequence[Injection],
+        diagnosed: Sequence[DiagnosedIncident],
+        run: DiagnosisRun | None,
+        cluster: Cluster,
+    ) -> None:
+        """Rebuild the records that can still change. This is cheap while the inputs are the same."""
+        samples = (cluster.workload.intervals[-1:], cluster.reads.rounds[-1:], cluster.application)
+        settled_count = sum(cluster.t - each.incident.opened >= SETTLE_S for each in diagnosed)
+        inputs = (injections, diagnosed, run, samples, settled_count)
+        if inputs == self._inputs:
+            return
+        self._inputs = inputs
+        previous = {record.key: record for record in self.records}
+        faults = list(self._list_faults(injections))
+        closed = _find_closed(self.records, faults, diagnosed, cluster.t)
+        closed_incidents = {each.incident.id for r in closed.values() for each in (*r.incidents, *r.side_effects)}
+        records = _attribute_incidents(
+            [fault for fault in faults if fault.first.id not in closed],
+            [each for each in diagnosed if each.incident.id not in closed_incidents],
+            previous,
+        )
+        if records:
+            series = build_throughput_series(cluster, [each.incident for each in diagnosed])
+            unfelt = {each.incident.id for each in diagnosed if each.is_felt_elsewhere}
+            assignment = ImpactAssignment(records, cluster, series, unfelt)
+            for number, record in enumerate(records):
+                records[number] = _complete_record(record, previous.get(record.key), assignment, run, cluster)
+        updated = tuple(sorted((*closed.values(), *records), key=lambda record: record.began))
+        if updated != self.records:
+            self.records = updated
+
+    def _list_faults(self, injections: Sequence[Injection]) -> Iterator[InjectedFault]:
+        """Yield the requests of which an injection has been called, oldest first."""
+        for request in group_by_request(injections):
+            times = {injection.id: self._get_times(injection.id) for injection in request}
+            dated = [_date_injection(injection, times[injection.id]) for injection in request]
+            dated.sort(key=lambda injection: math.inf if injection.called is None else injection.called)
+            if dated[0].called is not None:
+                yield InjectedFault(tuple(dated), times)
+
+
+def _date_injection(injection: Injection, times: InjectionTimes) -> Injection:
+    return injection if times.external_began is None else replace(injection, called=times.external_began)
+
+
+def _complete_record(
+    record: FaultRecord,
+    before: FaultRecord | None,
+    assignment: ImpactAssignment,
+    run: DiagnosisRun | None,
+    cluster: Cluster,
+) -> FaultRecord:
+    """Return the record with its client impact, its remaining milestones, and the diagnoses that use them."""
+    record = assignment.add_impact(record, before)
+    record = add_healthy_time(add_diagnosis_time(record, before, run, cluster.t))
+    if before is not None and not record.running and _has_same_facts(record, before):
+        return before  # the cluster's present state says nothing about a fault that has ended
+    return reword_diagnoses(record, cluster)
+
+
+def _has_same_facts(record: FaultRecord, other: FaultRecord) -> bool:
+    """Return whether two records differ at most in their diagnoses."""
+
+    def list_incidents(of: FaultRecord) -> list[Incident]:
+        return [each.incident for each in (*of.incidents, *of.side_effects)]
+
+    without_diagnoses = replace(record, incidents=other.incidents, side_effects=other.side_effects)
+    return without_diagnoses == other and list_incidents(record) == list_incidents(other)
+
+
+def _find_closed(
+    records: Sequence[FaultRecord], faults: Sequence[InjectedFault], diagnosed: Sequence[DiagnosedIncident], now: float
+) -> dict[str, FaultRecord]:
+    """Return the records that no longer change, by their keys."""
+    open_ids = {each.incident.id for each in diagnosed if each.incident.ended is None}
+    fault_by_key = {fault.first.id: fault for fault in faults}
+    closed = dict[str, FaultRecord]()
+    for record in records:
+        fault = fault_by_key.get(record.key)
+        incidents = [each.incident for each in (*record.incidents, *record.side_effects)]
+        is_open = record.running or any(each.ended is None or each.id in open_ids for each in incidents)
+        is_live = fault is not None and any(injection.state.live for injection in fault.injections)
+        is_forgotten = bool(record.injections) and fault is None
+        changed_at = max([record.ended or record.began, *(each.ended or 0.0 for each in incidents)])
+        if is_forgotten or not (is_open or is_live or now - changed_at < CLOSE_AFTER_S):
+            closed[record.key] = record
+    return closed
+
+
+def _attribute_incidents(
+    faults: Sequence[InjectedFault], diagnosed: Sequence[DiagnosedIncident], previous: Mapping[str, FaultRecord]
+) -> list[FaultRecord]:
+    """Return a record for each fault, and one for each confirmed incident that belongs to none."""
+    own = [list_own_incidents(fault, faults, diagnosed) for fault in faults]
+    records = list[FaultRecord]()
+    for number, fault in enumerate(faults):
+        before = previous.get(fault.first.id)
+        later = zip(faults[number + 1 :], own[number + 1 :], strict=True)
+        taken_over = {
+            each.incident.id
+            for other, incidents in later
+            if fault.ended is not None and fault.ended <= other.began
+            for each in incidents
+        }
+        incidents = _keep_shown_incidents(own[number], before, diagnosed, taken_over)
+        record = build_injected_record(fault, incidents)
+        is_running = record.is_active or any(
+            each.incident.ended is None and each.incident.id not in taken_over for each in incidents
+        )
+        records.append(replace(record, running=is_running))
+    owned = {each.incident.id for incidents in own for each in incidents}
+    for each in diagnosed:
+        incident = each.incident
+        # A consistency violation is not a server failure; the check that found it reports it.
+        if incident.id in owned or not incident.sure or incident.component == CHECKED_COMPONENT:
+            continue
+        causes = [number for number, fault in enumerate(faults) if is_side_effect(each, fault, own[number])]
+        if not causes and is_response(incident):
+            causes = [n for n, record in enumerate(records) if n >= len(faults) and _is_on(record, incident.components)]
+        if causes:
+            cause = records[causes[-1]]
+            side_effect = RecordedIncident(incident, each.diagnosis)
+            records[causes[-1]] = replace(cause, side_effects=(*cause.side_effects, side_effect))
+        else:
+            records.append(build_observed_record(each))
+    return records
+
+
+def _is_on(record: FaultRecord, components: Sequence[str]) -> bool:
+    return any(name in components for each in record.incidents for name in each.incident.components)
+
+
+def _keep_shown_incidents(
+    own: Sequence[DiagnosedIncident],
+    before: FaultRecord | None,
+    diagnosed: Sequence[DiagnosedIncident],
+    taken_over: set[str],
+) -> list[DiagnosedIncident]:
+    """Return a fault's incidents so that nothing the screen has shown is withdrawn.
+
+    An incident that ended unconfirmed remains a detection. One that the next fault has taken over keeps the state that
+    it had until then.
+    """
+    shown = {} if before is None else {each.incident.id: each for each in before.incidents}
+    flickers = [each for each in diagnosed if each.incident.flicker and each.incident.id in shown]
+    incidents = list[DiagnosedIncident]()
+    for each in (*own, *flickers):
+        if each.incident.id not in taken_over:
+            incidents.append(each)
+        elif (kept := shown.get(each.incident.id)) is not None:
+            incidents.append(DiagnosedIncident(kept.incident, kept.diagnosis))
+    return incidents

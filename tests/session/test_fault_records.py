@@ -1,0 +1,408 @@
+"""Test the fault records, and the timeline that shows them."""
+
+from __future__ import annotations
+
+import pytest
+
+from console.diagnose.pipeline import DiagnosedIncident
+from console.model.cluster import Cluster, SourceHealth
+from console.model.diagnosis import Diagnosis, DiagnosisRun, DiagnosisStatus, Hypothesis
+from console.model.fault import Injection, InjectionState, Target
+from console.model.fault_outcome import build_outcome
+from console.model.incident import Finding, Incident, Vantage
+from console.model.observation import CONSOLE, Observation
+from console.model.session_events import FaultRemoved, Injected, RevertBegun
+from console.model.view import View
+from console.model.vocabulary import FaultWord, Symptom
+from console.session.game_master import hide_injection
+from console.session.records.rendering import apply_records
+from console.session.records.tracker import FaultTracker
+from console.session.timeline import MAX_EVENTS, Timeline
+from console.util.structs import replace
+from tests.ui import fakes
+
+
+def update(tracker: FaultTracker, *facts, now: float = 100.0) -> None:
+    tracker.update(*facts, Cluster(t=now))
+
+
+def build_injection(t: float = 10.0, service: str = "tikv1", id_: str = "x1") -> Injection:
+    target = Target(service, "c", "n", "s")
+    return Injection(id_, "lab", "kill", (target,), state=InjectionState.VERIFIED, called=t, returned=t + 0.4)
+
+
+def build_diagnosis(fault: str, component: str, confidence: float = 0.95) -> Diagnosis:
+    return Diagnosis(fault, component, confidence, "", (Hypothesis(fault, component, confidence),), "")
+
+
+KILL = build_diagnosis("kill", "tikv1")
+
+
+def build_incident(
+    began: float, component: str = "tikv1", over: float | None = None, id_: str = "i1", **seen: float
+) -> DiagnosedIncident:
+    findings = tuple(Finding(Vantage(v), Symptom.REFUSED, component, began, t, "text") for v, t in seen.items())
+    incident = Incident(id_, began, began, findings, (component,), over, cause_ended=over)
+    return DiagnosedIncident(incident, build_diagnosis("kill", component))
+
+
+def replace_findings(diagnosed: DiagnosedIncident, *findings: Finding) -> DiagnosedIncident:
+    return replace(diagnosed, incident=replace(diagnosed.incident, findings=findings))
+
+
+def build_foreign_injection() -> Injection:
+    """Build an injection as the journal has it: without a time on this session's clock."""
+    return replace(build_injection(), called=None, returned=None)
+
+
+def test_lanes_measure_from_before_the_call() -> None:
+    tracker = FaultTracker()
+    update(tracker, [build_injection()], [build_incident(10.1, docker=10.2, probe=10.5)], None)
+    record = tracker.records[-1]
+    assert (record.began, record.running) == (10.0, True)
+    assert dict(record.lanes) == {"docker": 10.2, "probe": 10.5, "pd": None, "workload": None}
+
+
+def test_incident_of_another_component_or_time_is_ignored() -> None:
+    tracker = FaultTracker()
+    update(
+        tracker,
+        [build_injection()],
+        [build_incident(3.0, docker=3.0), build_incident(11.0, "tikv2", id_="i2", docker=11.0)],
+        None,
+    )
+    assert all(at is None for _, at in tracker.latest_injected.lanes)
+
+
+def test_revert_and_recovery_are_timed_separately() -> None:
+    tracker = FaultTracker()
+    update(tracker, [build_injection()], [build_incident(10.1, docker=10.2)], None)
+    tracker.take(FaultRemoved(30.0, build_injection()))
+    run = DiagnosisRun("i1", "a model", DiagnosisStatus.DONE, 11.0, first_text=11.2, finished=13.0, diagnosis=KILL)
+    update(tracker, [build_injection()], [build_incident(10.1, over=41.0, docker=10.2)], run)
+    record = tracker.records[-1]
+    assert (record.first_token, record.diagnosed, record.reverted, record.healthy) == (11.2, 13.0, 30.0, 41.0)
+    assert not record.running
+
+
+def test_repeated_diagnosis_keeps_the_first_time() -> None:
+    tracker, seen = FaultTracker(), [build_incident(10.1, docker=10.2)]
+    update(
+        tracker,
+        [build_injection()],
+        seen,
+        DiagnosisRun("i1", "a model", DiagnosisStatus.DONE, 11.0, first_text=11.2, finished=13.0, diagnosis=KILL),
+    )
+    update(
+        tracker,
+        [build_injection()],
+        seen,
+        DiagnosisRun("i1", "a model", DiagnosisStatus.DONE, 27.0, first_text=27.2, finished=28.0, diagnosis=KILL),
+    )
+    assert (tracker.records[-1].first_token, tracker.records[-1].diagnosed) == (11.2, 13.0)
+
+
+def test_a_diagnosis_from_before_the_injection_is_not_timed() -> None:
+    """The first fault's incident goes on when the second fault begins, and so does its diagnosis."""
+    tracker, seen = FaultTracker(), [build_incident(10.1, docker=10.2)]
+    first = DiagnosisRun("i1", "a model", DiagnosisStatus.DONE, 11.0, first_text=11.2, finished=13.0, diagnosis=KILL)
+    update(tracker, [build_injection()], seen, first)
+    update(tracker, [build_injection(), build_injection(20.0, id_="x2")], [build_incident(10.1, docker=20.2)], first)
+    assert (tracker.records[-1].began, tracker.records[-1].first_token, tracker.records[-1].diagnosed) == (
+        20.0,
+        None,
+        None,
+    )
+
+
+def test_second_fault_on_the_same_component_is_timed_by_its_own_findings() -> None:
+    """Both faults belong to one incident, which had not ended when the second one began."""
+    both = build_incident(10.1, docker=10.2, probe=10.5, pd=25.0)
+    docker, probe, pd = both.incident.findings
+    probe = replace(probe, cleared=30.0, again=41.5, times=2)
+    exited = Finding(Vantage.DOCKER, Symptom.EXITED, "tikv1", 40.1, 40.2, "text")
+    tracker = FaultTracker()
+    update(tracker, [build_injection()], [both], None)
+    both = replace_findings(both, docker, probe, pd, exited)
+    update(tracker, [build_injection(), build_injection(40.0, id_="x2")], [both], None)
+    assert dict(tracker.records[-1].lanes) == {"docker": 40.2, "probe": 41.5, "pd": None, "workload": None}
+
+
+def test_findings_of_the_revert_do_not_time_the_fault() -> None:
+    tracker = FaultTracker()
+    update(tracker, [build_injection()], [build_incident(10.1, probe=10.5)], None)
+    tracker.take(FaultRemoved(14.0, build_injection()))
+    update(tracker, [build_injection()], [build_incident(10.1, probe=10.5, docker=14.2, workload=15.0)], None)
+    assert {lane for lane, at in tracker.records[-1].lanes if at is not None} == {"probe"}
+
+
+def test_external_fault_is_timed_from_its_onset() -> None:
+    tracker = FaultTracker()
+    update(tracker, [], [build_incident(7.5, docker=8.0)], None)
+    assert tracker.records[-1].began == 7.5
+    assert tracker.records[-1].injections == ()
+
+
+def test_a_newer_injection_takes_the_record() -> None:
+    tracker = FaultTracker()
+    update(tracker, [build_injection()], [], None)
+    update(tracker, [build_injection(), build_injection(50.0, "tikv2", "x2")], [], None)
+    assert tracker.records[-1].began == 50.0
+
+
+@pytest.mark.parametrize("is_seen_first", [False, True])
+def test_a_fault_of_another_process_is_timed_from_its_injection(is_seen_first: bool) -> None:
+    """The cluster may show the fault before the journal is read."""
+    tracker, seen = FaultTracker(), [build_incident(10.1, docker=10.2)]
+    update(tracker, [], seen if is_seen_first else [], None)
+    tracker.take(Injected(10.0, 10.0, build_injection(), build_injection(), elsewhere=True))
+    update(tracker, [build_foreign_injection()], seen, None)
+    record = tracker.records[-1]
+    assert (record.title, record.began, record.before, dict(record.lanes)["docker"]) == (
+        "kill tikv1",
+        10.0,
+        False,
+        10.2,
+    )
+
+
+def test_a_fault_from_before_the_session_is_marked() -> None:
+    tracker = FaultTracker()
+    tracker.take(Injected(0.0, 0.0, build_injection(), build_injection(), elsewhere=True))
+    update(tracker, [build_foreign_injection()], [build_incident(0.0, docker=0.3)], None)
+    assert (tracker.records[-1].title, tracker.records[-1].before, tracker.records[-1].incident) == (
+        "kill tikv1",
+        True,
+        "i1",
+    )
+
+
+@pytest.mark.parametrize("was_detected", [True, False])
+def test_an_unannounced_incident_after_the_revert_takes_the_record(was_detected: bool) -> None:
+    tracker, first = FaultTracker(), [build_incident(10.1, over=25.0, docker=10.2)] * was_detected
+    update(tracker, [build_injection()], first, None)
+    tracker.take(FaultRemoved(20.0, build_injection()))
+    reverted = [replace(build_injection(), state=InjectionState.REVERTED)]
+    seen = [*first, build_incident(60.0, id_="i2", docker=60.3)]
+    for finished in (61.0, 70.0):
+        update(
+            tracker,
+            reverted,
+            seen,
+            DiagnosisRun("i2", "a model", DiagnosisStatus.DONE, finished, finished=finished, diagnosis=KILL),
+        )
+    record = tracker.records[-1]
+    assert (record.title, record.began, record.running, record.reverted) == ("kill tikv1", 60.0, True, None)
+    assert (record.first_token, record.diagnosed) == (None, 61.0)
+    assert tracker.latest_injected.title == "kill tikv1"
+
+
+def test_the_snapshots_after_an_absence_get_no_record_of_their_own() -> None:
+    tracker = FaultTracker()
+    absence = build_incident(10.1, over=25.0, docker=10.2)
+    snapshots = Finding(
+        Vantage.PROBE, Symptom.SNAPSHOTS_NEEDED, "tikv1", 25.0, 27.0, "text", fault=FaultWord.LONG_ABSENCE
+    )
+    tracker.take(FaultRemoved(20.0, build_injection()))
+    reverted = [replace(build_injection(), state=InjectionState.REVERTED)]
+    update(tracker, reverted, [absence, replace_findings(build_incident(25.0, id_="i2"), snapshots)], None)
+    assert [record.title for record in tracker.records] == ["kill tikv1"]
+
+
+def test_a_confident_diagnosis_on_another_component_is_a_separate_failure() -> None:
+    tracker = FaultTracker()
+    seen = [build_incident(10.1, docker=10.2), build_incident(15.0, "tikv2", id_="i2", probe=15.5)]
+    update(tracker, [build_injection()], seen, None)
+    assert [(record.injection, record.incident) for record in tracker.records] == [("x1", "i1"), ("", "i2")]
+
+
+@pytest.mark.parametrize(("id_", "zero"), [("i1", 30.0), ("i2", 30.0)], ids=["same incident", "merged into another"])
+def test_the_record_follows_an_unannounced_incident_that_a_fact_takes_over(id_: str, zero: float) -> None:
+    tracker = FaultTracker()
+    update(tracker, [], [build_incident(30.5, "tikv0", workload=31.0)], None)
+    update(tracker, [], [build_incident(30.0, id_=id_, workload=31.0, docker=32.0)], None)
+    record = tracker.records[-1]
+    assert (record.title, record.began, record.running, dict(record.lanes)["docker"]) == (
+        "kill tikv1",
+        zero,
+        True,
+        32.0,
+    )
+
+
+def test_a_late_heartbeat_fills_the_lane_before_pd_has_noticed() -> None:
+    tracker, seen = FaultTracker(), build_incident(10.1, docker=10.2)
+    late = Finding(Vantage.PD, Symptom.HEARTBEAT_LATE, "tikv1", 10.0, 15.0, "text")
+    called = replace(late, symptom=Symptom.DISCONNECTED, seen=29.0)
+    for findings, noticed in (((late,), None), ((late, called), 29.0)):
+        update(tracker, [build_injection()], [replace_findings(seen, *findings)], None)
+        assert (dict(tracker.records[-1].lanes)["pd"], tracker.records[-1].pd_noticed) == (15.0, noticed)
+
+
+@pytest.mark.parametrize(("kind", "pd_sees"), [("kill", True), ("isolate-clients", False)])
+def test_the_kind_says_whether_pd_can_notice(kind: str, pd_sees: bool) -> None:
+    tracker = FaultTracker()
+    update(tracker, [replace(build_injection(), kind=kind)], [], None)
+    assert tracker.records[-1].pd_sees is pd_sees
+
+
+def build_view(injection: Injection, *diagnosed: DiagnosedIncident) -> View:
+    tracker = FaultTracker()
+    update(tracker, [injection], diagnosed, None)
+    return fakes.build_view(fault_records=tracker.records)
+
+
+def test_only_a_live_and_known_injection_is_offered_as_the_cause() -> None:
+    seen, injection = build_incident(10.1, docker=10.2), build_injection()
+    assert build_view(injection, seen).find_cause("i1") == injection
+    assert build_view(replace(injection, state=InjectionState.REVERTED), seen).find_cause("i1") is None
+    assert build_view(hide_injection(injection), seen).find_cause("i1") is None
+
+
+def test_an_injection_without_an_effect_is_not_the_cause_of_a_later_kill() -> None:
+    exited = Finding(Vantage.DOCKER, Symptom.EXITED, "tikv1", 40.0, 40.1, "text", fault=FaultWord.KILL)
+    view = build_view(replace(build_injection(), kind="duplicate"), replace_findings(build_incident(40.0), exited))
+    assert view.find_cause("i1") is None
+    assert [record.title for record in view.fault_records] == ["duplicate tikv1", "kill tikv1"]
+
+
+def build_vague(began: float, component: str | None, id_: str, **seen: float) -> DiagnosedIncident:
+    diagnosed = build_incident(began, component or "cluster", id_=id_, **seen)
+    incident = replace(diagnosed.incident, components=(component,) if component else ())
+    return DiagnosedIncident(incident, build_diagnosis("unknown", component or "cluster", 0.4))
+
+
+def test_one_fault_holds_all_its_incidents_and_a_known_cause_outranks_a_vague_one() -> None:
+    tracker, run = FaultTracker(), DiagnosisRun("i1", "rules", DiagnosisStatus.DONE, 13.0)
+    vague, named = build_vague(10.5, None, "i1", workload=12.6), build_incident(20.0, id_="i2", probe=23.6)
+    update(tracker, [build_injection()], [vague], run, now=14.0)
+    assert (tracker.records[0].detected, tracker.records[0].diagnosed) == (12.6, None)
+    update(tracker, [build_injection()], [vague, named], run, now=24.0)
+    (record,) = tracker.records
+    assert (record.detected, record.diagnosed, record.incident) == (12.6, 24.0, "i2")
+    view = fakes.build_view(diagnosis=run, verdicts={"i1": vague.diagnosis, "i2": named.diagnosis})
+    assert apply_records(view, tracker.records).diagnosis.diagnosis.fault == "kill"
+
+
+def test_a_slow_store_eviction_is_a_side_effect_of_the_earlier_fault_on_that_store() -> None:
+    tracker = FaultTracker()
+    hang = replace(build_injection(), kind="disk-hang", state=InjectionState.REVERTED)
+    held = Finding(Vantage.PD, Symptom.HELD_AS_SLOW, "tikv1", 55.0, 55.0, "text", fault=FaultWord.EVICTION)
+    seen = [
+        build_incident(10.1, over=35.0, probe=12.0),
+        build_incident(50.0, "tikv2", id_="i2", docker=50.1),
+        replace_findings(build_incident(55.0, id_="i3"), held),
+    ]
+    tracker.take(FaultRemoved(30.0, hang))
+    update(tracker, [hang, build_injection(50.0, "tikv2", "x2")], seen, None)
+    assert [build_outcome(record).side_effects for record in tracker.records] == [
+        ("slow-store eviction on tikv1",),
+        (),
+    ]
+    assert tracker.records[0].healthy is None
+
+
+def test_an_uncertain_symptom_on_another_component_is_a_side_effect() -> None:
+    seen = (build_incident(10.1, docker=10.2), build_vague(15.0, "tikv2", "i2", probe=16.0))
+    (record,) = build_view(build_injection(), *seen).fault_records
+    assert build_outcome(record).side_effects == ("degradation on tikv2",)
+
+
+def test_a_slow_revert_is_dated_when_it_took_effect() -> None:
+    tracker = FaultTracker()
+    tracker.take(RevertBegun(30.0, [build_injection()], ""))
+    tracker.take(FaultRemoved(38.0, build_injection()))
+    update(tracker, [build_injection()], [build_incident(10.1, over=31.0, docker=10.2)], None)
+    assert (tracker.records[0].reverted, tracker.records[0].healthy) == (31.0, 31.0)
+
+
+def test_a_fault_is_not_healthy_before_its_revert() -> None:
+    tracker = FaultTracker()
+    tracker.take(RevertBegun(49.0, [build_injection()], ""))
+    tracker.take(FaultRemoved(49.6, build_injection()))
+    update(tracker, [build_injection()], [build_incident(10.1, over=39.9, docker=10.2)], None)
+    assert (tracker.records[0].reverted, tracker.records[0].healthy) == (49.6, 49.6)
+
+
+def list_lines(injections: list[Injection], *diagnosed: DiagnosedIncident) -> list[tuple[float, str]]:
+    tracker, timeline = FaultTracker(), Timeline()
+    update(tracker, injections, diagnosed, None)
+    timeline.set_records(tracker.records)
+    return [(event.t, event.text) for event in timeline.events]
+
+
+def test_events_are_sorted_by_time() -> None:
+    timeline = Timeline()
+    for t, text in ((1.0, "a"), (3.0, "c"), (2.0, "b")):
+        timeline.add_event(t, "x", text)
+    assert [e.text for e in timeline.events] == ["a", "b", "c"]
+
+
+def test_the_timeline_is_bounded_and_clean() -> None:
+    timeline = Timeline()
+    for n in range(MAX_EVENTS + 50):
+        timeline.add_event(float(n), "x", "\x1b[31m[bold]text[/bold]\n")
+    assert len(timeline.events) == MAX_EVENTS
+    assert timeline.events[0].text == "[bold]text[/bold] "
+    timeline.add_event(0.0, "x", "late")
+    assert len(timeline.events) == MAX_EVENTS
+
+
+def test_two_causes_have_a_record_each() -> None:
+    tracker = FaultTracker()
+    injections = [replace(build_injection(), kind="latency"), build_injection(20.0, "pd2", "x2")]
+    update(
+        tracker,
+        injections,
+        [build_incident(10.1, probe=11.5), build_incident(20.0, "pd2", id_="i2", docker=20.1)],
+        None,
+    )
+    assert [(t.title, t.incident, t.detected) for t in tracker.records] == [
+        ("latency tikv1", "i1", 11.5),
+        ("kill pd2", "i2", 20.1),
+    ]
+
+
+def test_a_death_beside_an_injected_fault_has_its_own_record() -> None:
+    tracker = FaultTracker()
+    exited = Finding(Vantage.DOCKER, Symptom.EXITED, "tikv2", 15.0, 15.1, "text", fault=FaultWord.CRASH)
+    crashed = replace_findings(build_incident(15.0, "tikv2", id_="i2"), exited)
+    update(tracker, [build_injection()], [build_incident(10.1, docker=10.2), crashed], None)
+    assert [record.title for record in tracker.records] == ["kill tikv1", "kill tikv2"]
+
+
+def test_the_timeline_and_the_record_mean_the_same_by_pd_noticed() -> None:
+    late = Finding(Vantage.PD, Symptom.HEARTBEAT_LATE, "tikv1", 10.0, 15.0, "no heartbeat")
+    called = replace(late, symptom=Symptom.DISCONNECTED, seen=29.0, text="Disconnected")
+    assert list_lines([], replace_findings(build_incident(10.1), late, called)) == [
+        (15, "no heartbeat"),
+        (29, "PD noticed: Disconnected"),
+    ]
+
+
+def test_no_recovery_is_reported_while_the_fault_lasts() -> None:
+    lines = list_lines([build_injection()], build_incident(10.1, over=20.0, docker=10.2))
+    assert lines[-1] == (20.0, "no symptoms on tikv1; fault still active")
+
+
+@pytest.mark.parametrize(
+    ("failure", "words"),
+    [
+        ("pd1: ConnectError All connection attempts failed", "pd1: connection refused"),
+        ("pd0: 500 [PD:apiutil:ErrRedirect]redirect failed", "pd0: PD leader unreachable"),
+        ("the certificate has expired", "the certificate has expired"),
+    ],
+)
+def test_the_timeline_says_a_failure_in_plain_words(failure: str, words: str) -> None:
+    timeline = Timeline()
+    cluster = Cluster(sources={"pd": SourceHealth("pd", ok=False, error=failure)})
+    timeline.observe(Observation(1.0, CONSOLE, "source/pd", {}), cluster)
+    assert timeline.events[-1].text == f"source pd unavailable: {words}"
+
+
+def test_the_timeline_names_pd_once() -> None:
+    text = "PD reports tikv1 as Disconnected"
+    called = Finding(Vantage.PD, Symptom.DISCONNECTED, "tikv1", 10.0, 29.0, text)
+    late = replace(called, symptom=Symptom.HEARTBEAT_LATE, seen=15.0, text="no heartbeat")
+    lines = list_lines([], replace_findings(build_incident(10.1), late, called))
+    assert lines == [(15, "no heartbeat"), (29, text)]
