@@ -7,7 +7,6 @@ path.
 from __future__ import annotations
 
 import io
-import math
 import re
 from collections.abc import Sequence
 from datetime import UTC, datetime
@@ -38,7 +37,8 @@ from .formatting import format_seconds
 from .panes.check_line import draw_check_legend, draw_check_line
 from .styled_text import EMPTY_LINE, Line, count_cells, get_plain_text, line, pad, wrap
 from .themes import CARD_BACKGROUND, CARD_STYLES
-from .widgets.chart import AXIS_WIDTH, draw_chart, fit_time_axis
+from .widgets.chart import AXIS_WIDTH, draw_chart
+from .widgets.time_axis import fit_time_axis
 
 CARD_COLUMNS = 100
 CHART_ROWS = 9
@@ -239,7 +239,7 @@ class ClosingCard:
         series = build_cluster_status(view).series
         if not series.intervals:
             return []
-        axis = fit_time_axis(series.intervals, series.intervals[-1].t, columns - AXIS_WIDTH, math.inf)
+        axis = fit_time_axis(series.intervals, view.marks, columns - AXIS_WIDTH)
         subject = "available regions (read probes)" if series.is_by_reads else "throughput (ops/s)"
         if view.cluster.workload.by_stores and not series.is_by_reads:
             subject = "requests/s (server metrics)"

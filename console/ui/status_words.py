@@ -43,7 +43,7 @@ class LoadState(StrEnum):
     SQL = "from TiDB metrics"
 
 
-UNIT_BY_STATE = {LoadState.FLOWS: "ops/s", LoadState.SERVED: "requests/s", LoadState.SQL: "statements/s"}
+UNIT_BY_STATE = {LoadState.FLOWS: "ops/s", LoadState.SERVED: "req/s", LoadState.SQL: "statements/s"}
 
 
 def find_last_interval(view: View) -> Interval | None:
@@ -65,7 +65,7 @@ def find_load_state(view: View) -> LoadState:
     if work.by_stores and last is not None:
         if work.by_sql:
             return LoadState.SQL
-        return LoadState.SERVED if last.count else LoadState.IDLE
+        return LoadState.SERVED if last.count or _has_lost_requests(view) else LoadState.IDLE
     if work.finished:
         return LoadState.DONE
     if view.load_on is False and not (work.by_check or work.by_application):
@@ -79,6 +79,12 @@ def find_load_state(view: View) -> LoadState:
     if quiet is not None and quiet > max(3.0, 2.5 * last.seconds):
         return LoadState.SILENT
     return LoadState.ZERO if last.count == 0 else LoadState.FLOWS
+
+
+def _has_lost_requests(view: View) -> bool:
+    """Return whether a rate of zero may be an outage, not an idle cluster: there was load, and there is a fault."""
+    has_fault = bool(view.active) or any(incident.ended is None for incident in view.incidents)
+    return has_fault and any(interval.count for interval in view.cluster.workload.intervals)
 
 
 def is_reverting(view: View) -> bool:

@@ -25,6 +25,7 @@ _CHAOS_STYLES = {
     "c-on-chip": "#0f1114", "c-chip-quiet": "#2a2f36", "c-cursor": "#272c33", "c-cursor-blur": "#1c1f23",
     "c-kill": "#d9222b", "c-on-kill": "#ffffff", "c-kill-idle": "#8c97a8", "c-kill-idle-back": "#2a2f36",
     "c-field": "#2f353d", "c-alarm": "#a31520", "c-on-alarm": "#ffffff", "c-overlay": "#171a1e",
+    "c-fill": "#2f6473",
     "s-chip": "bold", "s-dim": "none", "s-cursor": "none", "s-kill": "bold", "s-kill-idle": "none",
     "s-title-focus": "bold", "s-field": "none", "s-alarm": "bold", "s-cursor-blur": "none",
     "s-badge": "bold", "s-badge-quiet": "none", "s-chip-quiet": "bold",
@@ -36,6 +37,7 @@ _PROJECTOR_STYLES = {
     "c-on-chip": "#ffffff", "c-chip-quiet": "#dcdcdc", "c-cursor": "#ffe9a8", "c-cursor-blur": "#ededed",
     "c-kill": "#c40014", "c-on-kill": "#ffffff", "c-kill-idle": "#000000", "c-kill-idle-back": "#dcdcdc",
     "c-field": "#ffe9a8", "c-alarm": "#b80012", "c-on-alarm": "#ffffff", "c-overlay": "#ffffff",
+    "c-fill": "#8fa9e6",
     "s-chip": "bold", "s-dim": "none", "s-cursor": "bold", "s-kill": "bold", "s-kill-idle": "bold",
     "s-title-focus": "bold reverse", "s-field": "bold", "s-alarm": "bold", "s-cursor-blur": "none",
     "s-badge": "bold", "s-badge-quiet": "bold", "s-chip-quiet": "bold",
@@ -54,7 +56,7 @@ _ANSI_STYLES = {
     "c-chip-quiet": "ansi_default", "c-cursor": "ansi_default", "c-cursor-blur": "ansi_default",
     "c-kill": "ansi_red", "c-on-kill": "ansi_bright_white", "c-kill-idle": "ansi_default",
     "c-kill-idle-back": "ansi_default", "c-field": "ansi_default", "c-alarm": "ansi_red",
-    "c-on-alarm": "ansi_bright_white", "c-overlay": "ansi_default",
+    "c-on-alarm": "ansi_bright_white", "c-overlay": "ansi_default", "c-fill": "ansi_cyan",
     "s-chip": "bold", "s-dim": "dim", "s-cursor": "reverse", "s-kill": "bold", "s-kill-idle": "bold",
     "s-title-focus": "bold reverse", "s-field": "reverse", "s-alarm": "bold", "s-cursor-blur": "bold",
     "s-badge": "bold reverse", "s-badge-quiet": "bold", "s-chip-quiet": "bold",
@@ -71,10 +73,11 @@ _MONO_STYLES = {
 # The colours of the closing card, which is drawn without a screen, by the names of the text styles.
 CARD_BACKGROUND = (15, 17, 20)
 CARD_STYLES = {
-    **{name: _CHAOS_STYLES[f"c-{name}"] for name in ("dim", "faint", "warn", "act", "info", "area")},
+    **{name: _CHAOS_STYLES[f"c-{name}"] for name in ("dim", "faint", "ok", "warn", "act", "info", "area")},
     "t": _CHAOS_STYLES["c-text"],
     "strong": f"bold {_CHAOS_STYLES['c-strong']}",
-    "area-peak": f"reverse {_CHAOS_STYLES['c-area']}",
+    "area-fill": _CHAOS_STYLES["c-fill"],
+    "curve": f"bold {_CHAOS_STYLES['c-accent']}",
     "area-zero": _CHAOS_STYLES["c-zero"],
     "chip-bad": f"bold {_CHAOS_STYLES['c-on-kill']} on {_CHAOS_STYLES['c-kill']}",
     "alarm": f"bold {_CHAOS_STYLES['c-on-alarm']} on {_CHAOS_STYLES['c-alarm']}",

@@ -1,4 +1,4 @@
-"""Test the chart: its scale is the usual rate, its time fills it, and a loss is red with its length on it."""
+"""Test the chart: a curve with headroom in a fixed window, red losses, and marks in time order."""
 
 from __future__ import annotations
 
@@ -12,9 +12,13 @@ from console.model.cluster import Cluster, Interval, Workload
 from console.model.consistency import CELLS_PER_TICK, CheckState, CheckTick
 from console.model.incident import Incident
 from console.model.throughput_series import build_throughput_series
-from console.ui.panes.check_line import draw_check_line
+from console.model.view import ChartMark
+from console.ui.panes.check_line import draw_check_legend, draw_check_line
 from console.ui.styled_text import get_plain_text, measure_width
-from console.ui.widgets.chart import AXIS_WIDTH, TimeAxis, draw_chart, draw_latencies, fill_columns, fit_time_axis
+from console.ui.terminal.plain_characters import make_plain
+from console.ui.widgets.chart import AXIS_WIDTH, draw_chart, draw_latencies, fill_columns
+from console.ui.widgets.chart_marks import MAX_SHIFT_COLUMNS, draw_mark
+from console.ui.widgets.time_axis import TimeAxis, fit_time_axis, scroll_time_axis
 
 WIDTH = 100
 
@@ -26,34 +30,54 @@ def build_intervals(values: list[float], start: int = 0) -> tuple[Interval, ...]
 def draw_lines(intervals, *, now=None, width=WIDTH, rows=8, marks=(), incidents=(), by_stores=False):
     now = intervals[-1].t if now is None else now
     series = build_throughput_series(Cluster(t=now, workload=Workload(intervals, by_stores=by_stores)), incidents)
-    return draw_chart(series, marks, fit_time_axis(intervals, now, width), rows)
+    return draw_chart(series, marks, scroll_time_axis(intervals, marks, now, width), rows)
 
 
 def draw_rows(values: list[float], **options) -> list[str]:
     return [get_plain_text(row) for row in draw_lines(build_intervals(values), **options)]
 
 
-def test_a_steady_load_fills_the_chart_from_its_first_seconds() -> None:
-    _, *area, axis = draw_rows([2_950.0, 3_050.0] * 2)
-    assert area[0].startswith("  3k ┤")
-    assert {row[AXIS_WIDTH:] for row in area} == {"█" * WIDTH}
-    assert axis.startswith("   0 └00:00")
+@pytest.mark.parametrize("rows", [4, 5, 8, 11, 20])
+def test_a_steady_load_is_a_flat_line_with_headroom(rows: int) -> None:
+    *area, _ = draw_rows([2_950.0, 3_050.0] * 50, rows=rows)
+    baseline = area.index("  3k ┤" + "─" * WIDTH)
+    assert {row[AXIS_WIDTH:] for row in area[:baseline]} == {" " * WIDTH}
+    assert {row[AXIS_WIDTH:] for row in area[baseline + 1 :]} == {"·" * WIDTH}
+
+
+@pytest.mark.parametrize("seconds", [45, 100, 117, 130])
+def test_the_window_scrolls_without_rescaling(seconds: int) -> None:
+    *area, axis = draw_rows([3_000.0] * 32 + [0.0] * 8 + [3_000.0] * (seconds - 40))
+    assert area[2].count("░") == 8
+    assert area[2].index("░") == axis.index("┴00:30") + 2
+    assert axis.index("┴01:00") - axis.index("┴00:30") == 30
+
+
+def test_a_summary_shows_the_whole_session() -> None:
+    axis = fit_time_axis(build_intervals([3_000.0] * 600), ((603.0, ChartMark.RECOVERED),), WIDTH)
+    assert (axis.began, axis.ended) == (0, 603)
 
 
 def test_a_stall_is_filled_and_has_its_length_on_it() -> None:
-    _, *area, _ = draw_rows([3_000.0] * 50 + [0.0] * 20 + [3_000.0] * 30)
-    assert area[0][AXIS_WIDTH:] == "█" * 50 + "░" * 20 + "█" * 30
+    _, _, *area, _ = draw_rows([3_000.0] * 50 + [0.0] * 20 + [3_000.0] * 30)
+    assert area[0][AXIS_WIDTH:] == "─" * 49 + "╮" + "░" * 20 + "╭" + "─" * 29
     assert sum("░ stalled 20s ░" in row for row in area) == 1
 
 
-def test_a_catch_up_is_cut_off_at_the_top() -> None:
-    _, *area, _ = draw_rows([3_000.0] * 70 + [0.0] * 20 + [10_000.0] * 10)
-    assert area[0] == "  3k ┤" + "█" * 70 + "░" * 20 + "↑catch-up↑"
+def test_a_catch_up_is_clipped_at_the_top() -> None:
+    _, headroom, *_ = draw_rows([3_000.0] * 70 + [0.0] * 20 + [10_000.0] * 10)
+    assert headroom[AXIS_WIDTH:] == " " * 90 + "↑catch-up↑"
+
+
+def test_every_glyph_has_an_ascii_form() -> None:
+    values = [3_000.0] * 50 + [0.0, 0.0, 3_000.0, 1_000.0, 3_000.0, 5.0, 9_000.0] + [3_000.0] * 9
+    marks = [(10.0 + n, mark) for n, mark in enumerate(ChartMark)]
+    assert "?" not in make_plain("".join(draw_rows(values, marks=marks)))
 
 
 def test_a_long_fault_does_not_become_the_baseline_rate() -> None:
     incident = Incident("i1", 30.0, 31.0, ())
-    _, *area, _ = draw_rows([3_000.0] * 30 + [1_500.0] * 300, incidents=(incident,))
+    _, _, *area, _ = draw_rows([3_000.0] * 30 + [1_500.0] * 300, incidents=(incident,))
     assert area[0].startswith("  3k ┤░░░")
     assert any("slowed 5min" in row for row in area)
 
@@ -64,7 +88,7 @@ def test_a_rate_that_wavers_without_an_incident_is_no_loss() -> None:
 
 def test_a_new_load_has_its_own_baseline_rate() -> None:
     intervals = (*build_intervals([3_000.0] * 60), *build_intervals([200.0] * 10, start=80))
-    _, *area, axis = (get_plain_text(row) for row in draw_lines(intervals))
+    _, _, *area, axis = (get_plain_text(row) for row in draw_lines(intervals))
     assert area[0].startswith(" 200 ┤")
     assert "░" not in "".join(area)
     assert "╌" in axis, "no data is not zero"
@@ -75,23 +99,52 @@ def test_store_counters_show_no_loss() -> None:
 
 
 def test_two_operations_in_a_second_are_not_drawn_as_nothing() -> None:
-    assert draw_rows([10_000.0] * 70 + [2.0] * 30)[-2].endswith("▄")
+    assert draw_rows([10_000.0] * 70 + [2.0] * 30)[-2].endswith("▁")
 
 
 def test_marks_stand_above_the_area_and_cut_no_gap_into_it() -> None:
     words, *area, _ = draw_rows([10_000.0] * 100, marks=((60.1, "fault"), (60.3, "detected"), (90.0, "reverted")))
     assert "fault ◆▲ detected" in words
     assert "reverted" in words
-    assert {row[AXIS_WIDTH:] for row in area} == {"█" * WIDTH}
+    assert area == draw_rows([10_000.0] * 100)[1:-1]
 
 
-def test_in_a_low_chart_the_marks_stand_on_the_axis() -> None:
-    assert "◆▲" in draw_rows([10_000.0] * 100, rows=4, marks=((60.1, "fault"), (60.3, "detected")))[-1]
+def test_a_low_chart_has_its_marks_in_the_headroom() -> None:
+    assert "fault ◆▲ detected" in draw_rows([10_000.0] * 100, rows=4, marks=((60.1, "fault"), (60.3, "detected")))[0]
+
+
+def test_a_recovery_is_marked_only_if_the_view_has_the_mark() -> None:
+    values = [3_000.0] * 30 + [0.0] * 20 + [3_000.0] * 50
+    assert "recovered" not in "".join(draw_rows(values))
+    marks = ((40.0, ChartMark.CLUSTER_RECOVERED), (70.0, ChartMark.RECOVERED))
+    words = draw_rows(values, marks=marks)[0][AXIS_WIDTH:]
+    assert (words.index("■ cluster recovered"), words.index("✓ recovered")) == (40, 70)
+
+
+def test_a_crowded_label_moves_below_its_glyph() -> None:
+    marks = ((50.0, ChartMark.RECOVERED), (50.0, ChartMark.REVERTED), (45.0, ChartMark.DETECTED))
+    first, second, *_ = draw_rows([3_000.0] * 100, marks=marks)
+    assert "detected ▲    ●✓ recovered" in first
+    assert second.index("╰ reverted") == first.index("●")
+
+
+@pytest.mark.thorough
+@given(st.lists(st.floats(0, 100), min_size=len(ChartMark), max_size=len(ChartMark), unique=True))
+def test_marks_keep_their_order_and_labels_touch_their_glyphs(times: list[float]) -> None:
+    marks = sorted(zip(times, ChartMark, strict=True))
+    first, second, *_ = (row[AXIS_WIDTH:] for row in draw_rows([3_000.0] * 100, marks=marks))
+    columns = [first.index(draw_mark(mark)[0]) for _, mark in marks]
+    assert columns == sorted(columns)
+    for (t, mark), column in zip(marks, columns, strict=True):
+        assert abs(column - min(int(t), WIDTH - 1)) <= MAX_SHIFT_COLUMNS
+        for row in (first, second):
+            for label in re.finditer(rf"(?<!cluster ){mark.label}", row):
+                assert column in (label.start() - 2, label.end() + 1)
 
 
 def test_a_second_line_stands_at_its_own_height_while_its_points_hold() -> None:
     intervals = build_intervals([100.0] * 100)
-    lines = draw_latencies(intervals, [(50.0, 4.0), (55.0, 8.0)], fit_time_axis(intervals, 100, WIDTH), 12)
+    lines = draw_latencies(intervals, [(50.0, 4.0), (55.0, 8.0)], fit_time_axis(intervals, (), WIDTH), 12)
     shown = [get_plain_text(row) for row in lines]
     low, high = (next(n for n, row in enumerate(shown) if row[AXIS_WIDTH + at] == "━") for at in (52, 60))
     assert high < low
@@ -115,7 +168,7 @@ def test_every_line_has_the_width_asked_for(values, now, width, rows, marks) -> 
 @given(st.lists(st.floats(1, 1e6), min_size=1, max_size=100), st.integers(1, 80))
 def test_a_column_stays_within_what_it_covers(values: list[float], columns: int) -> None:
     intervals = build_intervals(values)
-    for value in fill_columns(intervals, fit_time_axis(intervals, len(values), columns)):
+    for value in fill_columns(intervals, fit_time_axis(intervals, (), columns)):
         assert min(values) * 0.999 <= value <= max(values) * 1.001
 
 
@@ -131,3 +184,11 @@ def test_the_data_line_shows_the_worst_result_of_the_clients(cells: str, glyph: 
     tick = CheckTick(0.0, 1.0, tuple(cell * CELLS_PER_TICK for cell in cells))
     drawn = draw_check_line(CheckState("a", ticks=(tick,)), TimeAxis(0.0, 1.0, 1))
     assert get_plain_text(drawn)[AXIS_WIDTH:] == glyph
+
+
+@pytest.mark.parametrize(("lanes", "drawn"), [("xww", " ▪▪"), ("xwx", " ▪x")])
+def test_the_data_line_leaves_out_the_warm_up(lanes: str, drawn: str) -> None:
+    ticks = tuple(CheckTick(n, n + 1.0, (cell * CELLS_PER_TICK,)) for n, cell in enumerate(lanes))
+    check = CheckState("a", ticks=ticks, not_done=4, recorded=(0.0, 3.0))
+    assert get_plain_text(draw_check_line(check, TimeAxis(0.0, 3.0, 3)))[AXIS_WIDTH:] == drawn
+    assert bool(draw_check_legend(check)) == ("x" in drawn)

@@ -100,9 +100,21 @@ async def test_silent_zero_and_no_load_are_distinguished(view: View, state: Load
 
 
 @pytest.mark.thorough
-async def test_p99_says_that_it_is_since_the_start() -> None:
+async def test_the_chart_title_has_one_current_latency() -> None:
     for size in ((99, 24), (120, 40), (200, 60)):
-        assert "p99 since start 3.1ms" in await read_pane(fakes.build_view(), "#throughput", size)
+        title = (await read_pane(fakes.build_view(), "#throughput", size)).splitlines()[0]
+        assert len(re.findall(r"\dms", title)) == title.count("mean latency") == 1
+
+
+async def test_requests_that_stop_under_a_fault_are_a_rate_of_zero() -> None:
+    def stop_requests(view: View) -> View:
+        *earlier, last = view.cluster.workload.intervals
+        intervals = (*earlier, replace(last, count=0, ops=0.0))
+        workload = replace(view.cluster.workload, intervals=intervals, by_stores=True)
+        return replace(view, cluster=replace(view.cluster, workload=workload))
+
+    assert " 0 req/s" in await read_pane(stop_requests(fakes.build_detected()), "#throughput")
+    assert find_load_state(stop_requests(fakes.build_view())) is LoadState.IDLE
 
 
 @pytest.mark.thorough

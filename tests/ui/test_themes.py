@@ -119,7 +119,7 @@ DECORATIVE_STYLES = (
     "frame",
     "frame-focus",
     "area",
-    "area-peak",
+    "area-fill",
     "area-zero",
     "cursor",
     "cursor-blur",

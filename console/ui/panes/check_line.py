@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from itertools import dropwhile
 
 from console.model import consistency
 from console.model.consistency import CheckState, Verdict, format_counts
 from console.ui.styled_text import EMPTY_LINE, Line, Span, line, merge_spans
-from console.ui.widgets.chart import AXIS_WIDTH, TimeAxis
+from console.ui.widgets.chart import AXIS_WIDTH
+from console.ui.widgets.time_axis import TimeAxis
+from console.util.structs import replace
 
 # The glyph, the style and the word of each cell that is not plainly done, the worst first.
 LOOK_BY_CELL = {
@@ -18,12 +21,22 @@ LOOK_BY_CELL = {
     consistency.IDLE_CELL: (" ", "t", ""),
 }
 DONE_LOOK = ("▪", "area", "done")
+# The check splits its own regions, so its first requests fail on outdated routes even in a healthy cluster.
+WARM_UP_S = 1.0
 
 
 def draw_check_line(check: CheckState, axis: TimeAxis) -> Line:
     """Return the lanes of the check's clients as one line."""
-    columns = zip(*check.draw_lanes(axis.began, axis.step_s, axis.columns), strict=True)
+    columns = zip(*_skip_warm_up(check).draw_lanes(axis.began, axis.step_s, axis.columns), strict=True)
     return (("data".ljust(AXIS_WIDTH), "dim"), *merge_spans(map(_merge_cells, columns)))
+
+
+def _skip_warm_up(check: CheckState) -> CheckState:
+    """Return the check without its first ticks. The evidence of a violation is kept."""
+    if check.recorded is None:
+        return check
+    warm_at = check.recorded[0] + WARM_UP_S
+    return replace(check, ticks=tuple(dropwhile(lambda tick: tick.began < warm_at, check.ticks)))
 
 
 def _merge_cells(column: Sequence[str]) -> Span:
@@ -53,4 +66,6 @@ def describe_check(check: CheckState) -> list[Line]:
 def draw_check_legend(check: CheckState) -> Line:
     """Return the meaning of the cell that a stranger would take for lost data; empty while the line has none."""
     glyph, style, word = LOOK_BY_CELL[consistency.FAILED_CELL]
-    return line((glyph, style), (f" request {word}", "dim")) if check.not_done else EMPTY_LINE
+    lanes = (lane for tick in _skip_warm_up(check).ticks for lane in tick.lanes)
+    has_failure = bool(check.not_done) and any(consistency.FAILED_CELL in lane for lane in lanes)
+    return line((glyph, style), (f" request {word}", "dim")) if has_failure else EMPTY_LINE

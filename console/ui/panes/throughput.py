@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 from collections import Counter, deque
 
 from console.model.application_stats import is_serving
@@ -33,15 +32,14 @@ from console.ui.status_words import (
 from console.ui.styled_text import EMPTY_LINE, Line, clean_text, join_parts, line
 from console.ui.widgets.chart import (
     AXIS_WIDTH,
-    CHART_REACH_S,
     draw_chart,
     draw_latencies,
     draw_throughput_line,
-    fit_time_axis,
     is_catching_up,
     read_mean_ms,
 )
 from console.ui.widgets.listing import Row
+from console.ui.widgets.time_axis import MIN_WINDOW_S, scroll_time_axis
 from console.util.formatting import format_duration, pluralize
 from console.util.structs import replace
 
@@ -49,6 +47,7 @@ from .base import Pane
 from .check_line import describe_check, draw_check_line
 
 PRESENT_ERRORS_S = 10.0  # for so long after its last line, a burst of the client's errors is shown
+MAX_CATCH_UP_S = 120.0  # after a loss; a later peak has another cause
 MIN_TWO_CHART_ROWS = 20  # rows from which latency gets its own chart
 MIN_CHART_COLUMNS = 20
 TITLE_WIDTH = 18  # of the pane's name in its frame
@@ -101,16 +100,16 @@ class Throughput(Pane):
         check = view.cluster.consistency
         rows = self.body_height if check is None else self.body_height - 1
         latency_rows = rows // 3 if rows >= MIN_TWO_CHART_ROWS else 0
-        axis = fit_time_axis(
-            series.intervals, view.now, columns - AXIS_WIDTH, math.inf if latency_rows else CHART_REACH_S
-        )
+        history_s = view.now - series.intervals[0].t
+        window_s = max(MIN_WINDOW_S, history_s) if latency_rows else MIN_WINDOW_S  # Full screen shows all history.
+        axis = scroll_time_axis(series.intervals, view.marks, view.now, columns - AXIS_WIDTH, window_s)
         lines = draw_chart(series, view.marks, axis, rows - latency_rows)
         if check is not None:
             lines.append(draw_check_line(check, axis))
         if latency_rows:
             points = self._p99.list_until(view.cluster)
             legend = (("  ━", "info"), (" store p99", "dim")) if points else ()
-            lines.append(line(("latency (ms): ", "dim"), ("▆", "area"), (" mean", "dim"), *legend))
+            lines.append(line(("latency (ms): ", "dim"), ("─", "curve"), (" mean", "dim"), *legend))
             lines += draw_latencies(series.intervals, points, axis, latency_rows - 1)
         return [Row(each) for each in lines]
 
@@ -135,8 +134,8 @@ class Throughput(Pane):
             source_label = _LABEL_BY_COUNTER.get(self.view.cluster.workload.counted_by, "")
         rate = self._build_rate(last, UNIT_BY_STATE.get(state, "ops/s"))
         failed = line((f"{format_count(last.errors)} failed", "bad")) if last.errors else EMPTY_LINE
-        latencies = self._list_latencies(last) if last.count else []  # those of no request would look healthy
-        return [rate, line((source_label, "dim")), failed, *latencies]
+        latency = self._build_latency(last) if last.count else EMPTY_LINE  # Without requests it would look healthy.
+        return [rate, line((source_label, "dim")), failed, latency]
 
     def _build_rate(self, last: Interval, unit: str) -> Line:
         """Return the last rate, beside the usual one where it is far from that."""
@@ -152,23 +151,26 @@ class Throughput(Pane):
         if is_catching_up(last.ops, baseline_ops):
             word = (
                 "catching up"
-                if status.series.losses and status.series.losses[-1].ended > last.t - CHART_REACH_S
+                if status.series.losses and status.series.losses[-1].ended > last.t - MAX_CATCH_UP_S
                 else "now"
             )
             return line(f"{word} at {rate} {unit}", (f", baseline {baseline_rate}", "dim"))
         return line((rate, "strong"), f" {unit}")
 
-    def _list_latencies(self, last: Interval) -> list[Line]:
-        """Return the mean of the interval, the stores' present 99th percentile, and that of go-ycsb since its start."""
+    def _build_latency(self, last: Interval) -> Line:
+        """Return one current latency: the mean that clients measure, or else the p99 that the stores report.
+
+        The percentiles of go-ycsb are cumulative since its start, so they would hide a fault.
+        """
         cluster = self.view.cluster
         mean_ms = read_mean_ms(last)
-        parts = [] if mean_ms is None else [line(("mean ", "dim"), format_milliseconds(mean_ms))]
-        if (stores_ms := measure_stores_p99_ms(cluster)) is not None:
-            steady_ms = self._steady(("p99",), stores_ms, cluster.t, LATENCY_NOISE)
-            parts.append(line(("store p99 ", "dim"), format_milliseconds(steady_ms)))
-        if cluster.workload.counted_by == "client" and last.p99_us is not None:
-            parts.append(line(("p99 since start ", "dim"), format_milliseconds(last.p99_us / 1000)))
-        return parts
+        if mean_ms is not None:
+            return line(("mean latency ", "dim"), format_milliseconds(mean_ms))
+        stores_ms = measure_stores_p99_ms(cluster)
+        if stores_ms is None:
+            return EMPTY_LINE
+        steady_ms = self._steady(("p99",), stores_ms, cluster.t, LATENCY_NOISE)
+        return line(("store p99 ", "dim"), format_milliseconds(steady_ms))
 
     def _list_read_figures(self, latest: ReadRound) -> list[Line]:
         share = f"{latest.serving_percent:.0f}% of {pluralize(latest.regions, 'region')} available"
@@ -220,10 +222,11 @@ class Throughput(Pane):
             return [line(("last failed probe: ", "dim"), (clean_text(cluster.application.error), "warn"))]
         if find_shown_round(cluster) is not None:
             last = self._read_last_interval()
-            if last is None or not last.count or not load.by_stores:
+            state = find_load_state(self.view)
+            if last is None or not (state is LoadState.SERVED or (state is LoadState.SQL and last.count)):
                 return [self._build_load_hint()]
-            counter, unit = ("TiDB reports", "statements/s") if load.by_sql else ("stores report", "requests/s")
-            return [line((f"{counter} ", "dim"), format_count(last.ops), (f" {unit}", "dim"))]
+            counter = "TiDB reports" if load.by_sql else "stores report"
+            return [line((f"{counter} ", "dim"), format_count(last.ops), (f" {UNIT_BY_STATE[state]}", "dim"))]
         if load.by_stores and cluster.reads.pause_reason:
             return [line((f"read probes off: {cluster.reads.pause_reason}", "dim"))]
         counts = Counter[str]()

@@ -27,7 +27,7 @@ from console.ui.styled_text import (
 )
 
 from .board import Board
-from .chart import MARK_GLYPHS, MARK_STYLES
+from .chart_marks import draw_mark
 
 NOTICE_GLYPHS = {"good": "●", "warn": "▲", "bad": "✖", "info": "▸"}
 MAX_CAPTION_ROWS = 3
@@ -134,12 +134,7 @@ def build_check_bar(check: CheckState, columns: int) -> list[Line]:
 
 def build_chapter_bar(chapter: Chapter, columns: int, now: float = 0.0) -> list[Line]:
     """Return the chapter, as `3/7 Fault`, with its caption: beside it in up to two lines, otherwise under it."""
-    goes_on = f" {chapter.following.lower()} " if chapter.following and columns >= 100 else " next "
-    if chapter.passes:
-        goes_on = " skip "
-    elif chapter.number == chapter.total:
-        goes_on = " finish "
-    tail = line(("space", "key"), (goes_on, "dim")) if chapter.waiting else _build_countdown(chapter, now)
+    tail = _build_chapter_hint(chapter, columns, now)
     head = line((f" {chapter.number}/{chapter.total} {chapter.title} ", "chip-act"), " ")
     beside = wrap(chapter.caption, columns - measure_width(head) - measure_width(tail) - 4)
     if len(beside) <= 2:
@@ -154,10 +149,21 @@ def build_chapter_bar(chapter: Chapter, columns: int, now: float = 0.0) -> list[
     return [join_ends(head, tail, columns), *(line(" ", (row, "strong")) for row in rows)]
 
 
-def _build_countdown(chapter: Chapter, now: float) -> Line:
-    if chapter.until is None:
-        return EMPTY_LINE
-    return line(("space", "key"), (f" skip, {max(0.0, chapter.until - now):.0f}s left ", "dim"))
+def _build_chapter_hint(chapter: Chapter, columns: int, now: float) -> Line:
+    """Return what Space does now, such as `Space: next`; empty if it does nothing."""
+    if not chapter.waiting:
+        if chapter.until is None:
+            return EMPTY_LINE
+        action = f"skip ({max(0.0, chapter.until - now):.0f}s left)"
+    elif chapter.passes:
+        action = "skip"
+    elif chapter.number == chapter.total:
+        action = "finish"
+    elif chapter.following and columns >= WIDE_SCREEN[0]:
+        action = f"next ({chapter.following})"
+    else:
+        action = "next"
+    return line(("Space", "key"), (f": {action} ", "dim"))
 
 
 def build_playback_bar(playback: Playback, columns: int) -> list[Line]:
@@ -177,7 +183,7 @@ def build_playback_bar(playback: Playback, columns: int) -> list[Line]:
     track: list[Span] = [("━", "accent") if n < at else ("─", "faint") for n in range(room)]
     for t, label in playback.marks:
         n = min(room - 1, max(0, int(t / duration_s * (room - 1))))
-        track[n] = (MARK_GLYPHS.get(label, "·"), MARK_STYLES.get(label, "info"))
+        track[n] = draw_mark(label)
     track[at] = ("█", "strong")
     return [line(*head, *track, *tail)]
 
@@ -188,9 +194,7 @@ def _build_playback_status(playback: Playback) -> Line:
         return line((f" loaded {int(100 * playback.evaluated / playback.duration):2}%", "info"))
     passed = [label for t, label in playback.marks if t <= playback.position]
     return (
-        line((f" {ChartMark.find_label(passed[-1]):<10}"[:11], MARK_STYLES.get(passed[-1], "info")))
-        if passed
-        else line(" " * 11)
+        line((f" {ChartMark.find_label(passed[-1]):<10}"[:11], draw_mark(passed[-1])[1])) if passed else line(" " * 11)
     )
 
 

@@ -1,62 +1,40 @@
-"""Draw the throughput as a chart of text. Its scale is the usual rate, and what is missing of that is red."""
+"""Draw throughput and latency as line charts. Throughput is scaled to its baseline, and what is lost of that is red."""
 
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from itertools import groupby
-
-from msgspec import Struct
 
 from console.model.client_stats import MIN_NORMAL_SHARE
 from console.model.cluster import Interval
 from console.model.throughput_series import Loss, ThroughputSeries
-from console.model.view import ChartMark
-from console.ui.formatting import format_axis_number, format_clock, round_to_two_digits
+from console.ui.formatting import format_axis_number, round_to_two_digits
 from console.ui.styled_text import Line, Span, merge_spans
 from console.util.formatting import format_duration
 
+from .chart_marks import BLANK_CELL, draw_annotations
+from .time_axis import Marks, TimeAxis, draw_ticks, scroll_time_axis
+
 BLOCK_GLYPHS = " ▁▂▃▄▅▆▇█"
-MARK_STYLES = {"fault": "act", "detected": "warn", "reverted": "info", "recovered": "info"}
-MARK_GLYPHS = {"fault": "◆", "detected": "▲", "reverted": "●", "recovered": "●"}
+FILL_CELL: Span = ("·", "area-fill")
+FLOOR_CELL: Span = ("▁", "curve")  # a value that rounds to the zero line
 LOSS_CELL: Span = ("░", "area-zero")
-CATCH_UP_CELL: Span = ("↑", "area-peak")
+CATCH_UP_CELL: Span = ("↑", "curve")
 CATCH_UP_LABEL = "catch-up"
 LABEL_STYLE = "chip-bad"
-_BLANK: Span = (" ", "t")
-MIN_WORD_ROWS = 6  # in a lower chart the marks stand on the axis, without their words
+MIN_MARK_ROW_ROWS = 6  # a lower chart has no row for the marks, and draws them in its headroom
+BASELINE_HEIGHT_SHARE = 0.8  # the rest is headroom
 AXIS_WIDTH = 6  # cells of the scale at the left, including its line
-CHART_REACH_S = 120.0
 SPARKLINE_STEP_S = 2
-POINT_LIFETIME_S = 12.0  # a point is drawn until the next one, but at most for so long
+POINT_LIFETIME_S = 12.0  # a point is drawn until the next one, but no longer than this
+# The glyphs of the curve, by the sides of a cell that they connect: left, right, up and down.
+_GLYPH_BY_SIDES = {
+    "lr": "─", "ud": "│", "ld": "╮", "rd": "╭", "lu": "╯", "ru": "╰", "d": "╷", "lud": "┤", "rud": "├", "lru": "┴",
+}  # fmt: skip
 IntervalMeasure = Callable[[Interval], float | None]
 Points = Sequence[tuple[float, float]]  # time and value, oldest first
-Marks = Sequence[tuple[float, str]]  # time, and a key of `MARK_GLYPHS` or the number of a fault
-
-
-class TimeAxis(Struct, frozen=True):
-    """The time that so many columns show."""
-
-    began: float
-    ended: float
-    columns: int
-
-    @property
-    def step_s(self) -> float:
-        """The seconds of a column."""
-        return (self.ended - self.began) / self.columns
-
-    def find_column(self, t: float) -> int:
-        """Return the column of a time. One that is newer than the data is in the last; an older one is below zero."""
-        return min(self.columns - 1, math.floor((t - self.began) / self.step_s))
-
-
-def fit_time_axis(intervals: Sequence[Interval], now: float, columns: int, reach_s: float = CHART_REACH_S) -> TimeAxis:
-    """Return an axis that the intervals fill, however few they are. It goes on to `now` once they have stopped."""
-    last = intervals[-1]
-    ended_at = max(last.t, now - 2 * last.seconds)
-    began = max(intervals[0].t - intervals[0].seconds, ended_at - reach_s)
-    return TimeAxis(min(began, ended_at - 1), ended_at, columns)
+Levels = Sequence[int | None]  # rows above the zero line for each column; None where data is missing
 
 
 def draw_sparkline(values: Sequence[float | None]) -> str:
@@ -80,9 +58,9 @@ def draw_sparkline(values: Sequence[float | None]) -> str:
 
 def draw_throughput_line(series: ThroughputSeries, now: float, columns: int) -> Line:
     """Draw the last throughput in one row, from zero to the usual rate; a loss has another glyph and colour."""
-    axis = fit_time_axis(series.intervals, now, columns, columns * SPARKLINE_STEP_S)
+    axis = scroll_time_axis(series.intervals, (), now, columns, columns * SPARKLINE_STEP_S)
     values = fill_columns(series.intervals, axis)
-    top = _choose_top(series, values)
+    top = _choose_reference(series, values)
     lost_columns = {column for loss in series.losses for column in _find_columns(loss, axis)}
     cells: list[Span] = []
     for column, value in enumerate(values):
@@ -137,44 +115,46 @@ def is_catching_up(ops: float, baseline_ops: float | None) -> bool:
 
 
 def draw_chart(series: ThroughputSeries, marks: Marks, axis: TimeAxis, rows: int) -> list[Line]:
-    """Draw `rows` lines: the words of the marks where there is room, the area, and the time axis."""
-    stems = _place_marks(marks, axis)
-    has_words = rows >= MIN_WORD_ROWS
-    height = rows - (2 if has_words else 1)
+    """Draw `rows` lines: the marks, the curve with headroom above its baseline, and the time axis."""
+    has_mark_row = rows >= MIN_MARK_ROW_ROWS
+    height = rows - (2 if has_mark_row else 1)
     if height < 1:
         return []
     values = fill_columns(series.intervals, axis)
-    top = _choose_top(series, values)
-    canvas = _draw_area(values, top, height)
+    reference = _choose_reference(series, values)
+    baseline_level = max(1, min(height - 1, round(BASELINE_HEIGHT_SHARE * height)))
+    levels = _find_levels(values, reference / baseline_level, height)
+    canvas = _draw_curve_with_losses(series, values, levels, axis, baseline_level=baseline_level, height=height)
     for column, value in enumerate(values):
-        if value is not None and is_catching_up(value, series.baseline_ops):
+        if value is not None and levels[column] == height and is_catching_up(value, series.baseline_ops):
             canvas[0][column] = CATCH_UP_CELL
-    for loss in series.losses:
-        _fill_loss(canvas, _find_columns(loss, axis))
-    for loss in reversed(series.losses):  # where room is short, the latest loss has its label
-        _label_loss(canvas, loss, _find_columns(loss, axis), is_present=loss is series.present_loss)
-    canvas[0] = _label_catch_ups(canvas[0])
-    lines = [((" " * AXIS_WIDTH, "t"), *merge_spans(_draw_mark_words(stems, axis.columns)))] if has_words else []
+    if has_mark_row:
+        canvas.insert(0, [BLANK_CELL] * axis.columns)
+    for y, mark_row in enumerate(draw_annotations(marks, axis, has_second_row=has_mark_row)):
+        canvas[y] = _label_catch_ups(_overlay_row(canvas[y], mark_row))
     unit = "%" if series.is_by_reads else ""
-    lines += _add_scale(canvas, format_axis_number(top) + unit)
-    return [*lines, _draw_axis(axis, values, () if has_words else stems)]
+    scale = {baseline_level: format_axis_number(reference) + unit}
+    if baseline_level % 2 == 0:
+        scale[baseline_level // 2] = format_axis_number(reference / 2) + unit
+    return _add_axes(canvas, scale, draw_ticks(axis, values))
 
 
 def draw_latencies(intervals: Sequence[Interval], points: Points, axis: TimeAxis, rows: int) -> list[Line]:
-    """Draw the mean latency as an area, and the points as a line over it."""
+    """Draw the mean latency as a curve, and the points as a heavy line over it."""
+    height = rows - 1
     values = fill_columns(intervals, axis, read_mean_ms)
-    levels = _find_point_levels(points, axis)
-    highest = max((value for value in (*values, *levels) if value is not None), default=0.0)
+    point_values = _hold_points(points, axis, intervals[-1].t)
+    highest = max((value for value in (*values, *point_values) if value is not None), default=0.0)
     top = _round_up_scale(highest)
-    canvas = _draw_area(values, top, rows - 1)
-    for column, level in enumerate(levels):
+    canvas = _draw_curve(_find_levels(values, top / height, height), height)
+    for column, level in enumerate(_find_levels(point_values, top / height, height)):
         if level is not None:
-            canvas[max(0, len(canvas) - 1 - int(level / top * len(canvas)))][column] = ("━", "info")
-    return [*_add_scale(canvas, format_axis_number(top)), _draw_axis(axis, values, ())]
+            canvas[height - max(1, level)][column] = ("━", "info")
+    return _add_axes(canvas, {height: format_axis_number(top)}, draw_ticks(axis, values))
 
 
-def _choose_top(series: ThroughputSeries, values: Sequence[float | None]) -> float:
-    """Return the rate at the top of the scale: the usual one, or the highest while none is known."""
+def _choose_reference(series: ThroughputSeries, values: Sequence[float | None]) -> float:
+    """Return the rate that sets the scale: the baseline, or the highest rate while there is none."""
     highest = max((value for value in values if value is not None), default=0.0)
     return round_to_two_digits(series.baseline_ops or highest) or 1.0
 
@@ -185,20 +165,67 @@ def _round_up_scale(value: float) -> float:
     return next(step * base for step in (1, 2, 5, 10) if step * base >= value)
 
 
-def _find_point_levels(points: Points, axis: TimeAxis) -> list[float | None]:
+def _hold_points(points: Points, axis: TimeAxis, until: float) -> list[float | None]:
     """Return a value for each column: that of the latest point, as long as it is valid."""
-    levels: list[float | None] = [None] * axis.columns
+    values: list[float | None] = [None] * axis.columns
     for t, value in points:
-        for column in range(max(0, axis.find_column(t)), axis.find_column(t + POINT_LIFETIME_S) + 1):
-            levels[column] = value
-    return levels
+        for column in range(max(0, axis.find_column(t)), axis.find_column(min(until, t + POINT_LIFETIME_S)) + 1):
+            values[column] = value
+    return values
 
 
-def _draw_area(values: Sequence[float | None], top: float, height: int) -> list[list[Span]]:
-    """Return the cells of the filled area, top row first. In halves of a cell, a steady rate stands still."""
-    halves = [max(1, round(2 * height * value / top)) if value else 0 for value in values]
-    cells = (_BLANK, ("▄", "area"), ("█", "area"))
-    return [[cells[max(0, min(2, level - 2 * y))] for level in halves] for y in reversed(range(height))]
+def _find_levels(values: Sequence[float | None], value_per_row: float, height: int) -> list[int | None]:
+    """Round values to rows, so that a steady rate is a flat line that needs no repaint."""
+    return [None if value is None else min(height, round(value / value_per_row)) for value in values]
+
+
+def _draw_curve(levels: Levels, height: int) -> list[list[Span]]:
+    """Return the cells of a line over a faint fill, top row first.
+
+    A step is drawn in the higher of its two columns, which leaves the full width of a dip to its red area.
+    """
+    canvas = [[BLANK_CELL] * len(levels) for _ in range(height)]
+    for column, (before, level, after) in enumerate(zip((None, *levels), levels, (*levels[1:], None), strict=False)):
+        if level is None:
+            continue
+        if level == 0:
+            canvas[-1][column] = FLOOR_CELL
+        left = level if before is None else min(level, before)
+        right = level if after is None else min(level, after)
+        lowest = min(left, right)
+        for y in range(1, level + 1):
+            if y < lowest:
+                canvas[height - y][column] = FILL_CELL
+            else:
+                sides = "l" * (y == left) + "r" * (y == right) + "u" * (y < level) + "d" * (y > lowest)
+                canvas[height - y][column] = (_GLYPH_BY_SIDES[sides], "curve")
+    return canvas
+
+
+def _draw_curve_with_losses(
+    series: ThroughputSeries,
+    values: Sequence[float | None],
+    levels: Levels,
+    axis: TimeAxis,
+    *,
+    baseline_level: int,
+    height: int,
+) -> list[list[Span]]:
+    """Return the cells of the curve, with a red area between it and the baseline during each loss."""
+    lost_columns = {column for loss in series.losses for column in _find_columns(loss, axis)}
+    shown_levels = [  # Rounding must not hide a small loss.
+        min(level, baseline_level - 1) if level is not None and column in lost_columns else level
+        for column, level in enumerate(levels)
+    ]
+    canvas = _draw_curve(shown_levels, height)
+    below_baseline = canvas[height - baseline_level :]
+    for row in below_baseline:
+        for column in lost_columns:
+            if row[column] == BLANK_CELL or (row[column] == FLOOR_CELL and not values[column]):
+                row[column] = LOSS_CELL
+    for loss in reversed(series.losses):  # Where room is short, the latest loss keeps its label.
+        _label_loss(below_baseline, loss, _find_columns(loss, axis), is_present=loss is series.present_loss)
+    return canvas
 
 
 def _find_columns(loss: Loss, axis: TimeAxis) -> range:
@@ -208,12 +235,12 @@ def _find_columns(loss: Loss, axis: TimeAxis) -> range:
     return range(max(0, first), last + 1)
 
 
-def _fill_loss(canvas: list[list[Span]], columns: range) -> None:
-    for column in columns:
-        canvas[0][column] = LOSS_CELL
-        for row in canvas:
-            if row[column] == _BLANK:
-                row[column] = LOSS_CELL
+def _overlay_row(row: Sequence[Span], mark_row: Sequence[Span]) -> list[Span]:
+    """Return a row with annotations over it, and a blank cell on each side of them."""
+    covered_columns = {
+        column + offset for column, cell in enumerate(mark_row) if cell != BLANK_CELL for offset in (-1, 0, 1)
+    }
+    return [mark_row[column] if column in covered_columns else cell for column, cell in enumerate(row)]
 
 
 def _label_catch_ups(top_row: Sequence[Span]) -> list[Span]:
@@ -238,7 +265,9 @@ def _label_loss(canvas: list[list[Span]], loss: Loss, columns: range, *, is_pres
     stalled_s = stall.present_s if is_present and stall.present_s else stall.longest_s
     seconds = format_duration(stalled_s if is_stall else loss.ended - loss.began)
     text = f" {'stalled' if is_stall else 'slowed'} {seconds} "
-    if len(seconds) < len(columns) < len(text):
+    if len(text.strip()) <= len(columns) < len(text):
+        text = text.strip().center(len(columns))
+    elif len(seconds) < len(columns) < len(text):
         text = seconds.center(min(len(columns), len(seconds) + 2))
     depth = max(sum(row[column] == LOSS_CELL for row in canvas) for column in columns)
     middle = max(0, depth - 1) // 2
@@ -256,53 +285,10 @@ def _label_loss(canvas: list[list[Span]], loss: Loss, columns: range, *, is_pres
                 return
 
 
-def _place_marks(marks: Marks, axis: TimeAxis) -> list[tuple[int, str]]:
-    """Return column and label of the visible marks. Those of the same moment stand side by side, in their order."""
-    stems = list[tuple[int, str]]()
-    limit = axis.columns
-    for t, label in sorted((mark for mark in marks if axis.began <= mark[0]), reverse=True):
-        limit = min(limit - 1, axis.find_column(t))
-        if limit >= 0:
-            stems.insert(0, (limit, label))
-    return stems
-
-
-def _draw_mark_words(stems: Sequence[tuple[int, str]], width: int) -> list[Span]:
-    """Return a row with a glyph for every mark, and its word beside it where there is room."""
-    row = [_BLANK] * width
-    for column, label in stems:
-        row[column] = _draw_mark(label)
-    for column, mark in stems:
-        label = ChartMark.find_label(mark)
-        starts = (column + 1,) if label.isdecimal() else (column + 2, column - 1 - len(label))
-        for left in starts:
-            beside = [n for n in range(left - 1, left + len(label) + 1) if 0 <= n < width and n != column]
-            if left >= 0 and left + len(label) <= width and all(row[n] == _BLANK for n in beside):
-                row[left : left + len(label)] = [(character, row[column][1]) for character in label]
-                break
-    return row
-
-
-def _draw_mark(label: str) -> Span:
-    if label.isdecimal():
-        label = ChartMark.FAULT
-    return (MARK_GLYPHS.get(label, "·"), MARK_STYLES.get(label, "info"))
-
-
-def _add_scale(canvas: Sequence[Sequence[Span]], top: str) -> list[Line]:
-    """Return the rows with the scale at their left."""
-    first: Line = ((top.rjust(AXIS_WIDTH - 2), "dim"), (" ┤", "faint"))
-    other_line: Line = ((" " * (AXIS_WIDTH - 1) + "│", "faint"),)
-    return [(other_line if y else first) + merge_spans(row) for y, row in enumerate(canvas)]
-
-
-def _draw_axis(axis: TimeAxis, values: Sequence[float | None], stems: Sequence[tuple[int, str]]) -> Line:
-    """Return the zero line with the time at its left end. It is dotted where data are missing."""
-    row: list[Span] = [("╌" if value is None else "─", "faint") for value in values]
-    for column, label in stems:
-        row[column] = _draw_mark(label)
-    began = format_clock(axis.began)
-    for left, text in ((0, began), (axis.columns - len("now"), "now")):
-        if not any(left <= column < left + len(text) for column, _ in stems):
-            row[left : left + len(text)] = [(character, "dim") for character in text]
-    return (("0".rjust(AXIS_WIDTH - 2), "dim"), (" └", "faint"), *merge_spans(row))
+def _add_axes(canvas: Sequence[Sequence[Span]], scale: Mapping[int, str], ticks: Sequence[Span]) -> list[Line]:
+    """Return the rows with the scale, given as labels by level, at their left and the time axis below them."""
+    lines = list[Line]()
+    for level, row in zip(range(len(canvas), 0, -1), canvas, strict=True):
+        label = scale.get(level, "")
+        lines.append(((label.rjust(AXIS_WIDTH - 2), "dim"), (" ┤" if label else " │", "faint"), *merge_spans(row)))
+    return [*lines, (("0".rjust(AXIS_WIDTH - 2), "dim"), (" └", "faint"), *merge_spans(ticks))]

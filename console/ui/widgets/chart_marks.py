@@ -1,0 +1,88 @@
+"""Annotate a chart with events. Each has a glyph at its time, and a label that touches only that glyph."""
+
+from __future__ import annotations
+
+from console.model.view import ChartMark
+from console.ui.styled_text import Span
+
+from .time_axis import Marks, TimeAxis
+
+BLANK_CELL: Span = (" ", "t")
+# Simultaneous marks are drawn in this order.
+_CELL_BY_MARK: dict[str, Span] = {
+    ChartMark.FAULT: ("◆", "act"),
+    ChartMark.DETECTED: ("▲", "warn"),
+    ChartMark.REVERTED: ("●", "info"),
+    ChartMark.CLUSTER_RECOVERED: ("■", "ok"),
+    ChartMark.RECOVERED: ("✓", "ok"),
+}
+_RANK_BY_MARK = {mark: rank for rank, mark in enumerate(_CELL_BY_MARK)}
+MAX_SHIFT_COLUMNS = len(_CELL_BY_MARK) - 1  # enough for all marks of one fault to stand side by side
+LABEL_MARGIN_COLUMNS = 2  # to everything but the label's own glyph, which is one column away
+
+
+def draw_mark(mark: str) -> Span:
+    """Return the glyph of a mark, in its style."""
+    return _CELL_BY_MARK.get(ChartMark.FAULT if mark.isdecimal() else mark, ("·", "info"))
+
+
+def draw_annotations(marks: Marks, axis: TimeAxis, *, has_second_row: bool) -> list[list[Span]]:
+    """Return a row with the glyphs. A label goes beside its glyph, or else below it in the second row.
+
+    A label without room is omitted, because anywhere else it would point to the wrong time.
+    """
+    rows = [[BLANK_CELL] * axis.columns for _ in range(2 if has_second_row else 1)]
+    placed_marks = _place_marks(marks, axis)
+    for column, mark in placed_marks:
+        rows[0][column] = draw_mark(mark)
+    for column, mark in placed_marks:
+        label = ChartMark.find_label(mark)
+        glyph, style = draw_mark(mark)
+        gap = "" if mark.isdecimal() else " "
+        forms = [(rows[0], f"{glyph}{gap}{label}", f"{label}{gap}{glyph}")]
+        forms += [(row, f"╰ {label}", f"{label} ╯") for row in rows[1:]]
+        for row, rightward, leftward in forms:
+            if _try_label(row, column, (rightward, style), column):
+                break
+            if _try_label(row, column, (leftward, style), column + 1 - len(leftward)):
+                break
+    return rows
+
+
+def _try_label(row: list[Span], column: int, label: Span, start: int) -> bool:
+    """Write a label that starts or ends in the column of its mark, and return whether there was room."""
+    text, style = label
+    stop = start + len(text)
+    if start < 0 or stop > len(row):
+        return False
+    if start == column:
+        needed_cells = row[column + 1 : stop + LABEL_MARGIN_COLUMNS]
+    else:
+        needed_cells = row[max(0, start - LABEL_MARGIN_COLUMNS) : column]
+    is_anchor_free = row[column] in (BLANK_CELL, (text[column - start], style))
+    if not is_anchor_free or any(cell != BLANK_CELL for cell in needed_cells):
+        return False
+    # Unlike a blank cell, a styled space is not free for another label.
+    row[start:stop] = [(character, style) for character in text]
+    return True
+
+
+def _place_marks(marks: Marks, axis: TimeAxis) -> list[tuple[int, str]]:
+    """Return the column of each visible mark, in time order. Marks that share a column stand side by side."""
+    visible_marks = [(t, mark) for t, mark in marks if axis.began <= t <= axis.ended]
+    visible_marks.sort(key=lambda each: (each[0], _RANK_BY_MARK.get(each[1], 0)))
+    columns = list[int]()
+    kept_marks = list[tuple[float, str]]()
+    for t, mark in visible_marks:
+        column = max(axis.find_column(t), columns[-1] + 1 if columns else 0)
+        if column - axis.find_column(t) <= MAX_SHIFT_COLUMNS:
+            columns.append(column)
+            kept_marks.append((t, mark))
+    # Marks that were pushed over the right edge push their predecessors back.
+    placed_marks = list[tuple[int, str]]()
+    limit = axis.columns - 1
+    for column, (t, mark) in zip(reversed(columns), reversed(kept_marks), strict=True):
+        if limit >= max(0, axis.find_column(t) - MAX_SHIFT_COLUMNS):
+            placed_marks.append((min(column, limit), mark))
+            limit = min(column, limit) - 1
+    return placed_marks[::-1]

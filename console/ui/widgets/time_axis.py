@@ -1,0 +1,72 @@
+"""The time axis of a chart: a fixed scrolling window or a whole session, with clock ticks."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+
+from msgspec import Struct
+
+from console.model.cluster import Interval
+from console.ui.formatting import format_clock
+from console.ui.styled_text import Span
+
+MIN_WINDOW_S = 60.0
+MIN_TICK_COLUMNS = 14  # from one tick to the next
+_ROUND_DURATIONS_S = (1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1800)
+_HOUR_S = 3600
+Marks = Sequence[tuple[float, str]]  # time, and a `ChartMark` or the number of a fault
+
+
+class TimeAxis(Struct, frozen=True):
+    """A time range, divided into columns."""
+
+    began: float
+    ended: float
+    columns: int
+
+    @property
+    def step_s(self) -> float:
+        """The seconds per column."""
+        return (self.ended - self.began) / self.columns
+
+    def find_column(self, t: float) -> int:
+        """Return the column of a time. A time after the range is in the last column; an earlier one is negative."""
+        return min(self.columns - 1, math.floor((t - self.began) / self.step_s))
+
+
+def scroll_time_axis(
+    intervals: Sequence[Interval], marks: Marks, now: float, columns: int, min_window_s: float = MIN_WINDOW_S
+) -> TimeAxis:
+    """Return a window of constant scale that fills from the start of the session, and then scrolls.
+
+    It moves by whole columns, so the curve keeps its shape. It follows `now` once the intervals have stopped.
+    """
+    last = intervals[-1]
+    newest = max(last.t, now - 2 * last.seconds, *(t for t, _ in marks))
+    step_s = _round_up_duration(min_window_s / columns)
+    first_column = max(0, math.ceil(newest / step_s) - columns)
+    return TimeAxis(first_column * step_s, (first_column + columns) * step_s, columns)
+
+
+def fit_time_axis(intervals: Sequence[Interval], marks: Marks, columns: int) -> TimeAxis:
+    """Return the axis from the first interval to the last interval or mark."""
+    began = intervals[0].t - intervals[0].seconds
+    return TimeAxis(began, max(began + 1, intervals[-1].t, *(t for t, _ in marks)), columns)
+
+
+def draw_ticks(axis: TimeAxis, values: Sequence[float | None]) -> list[Span]:
+    """Return the cells of the zero line, with the session clock at round times. It is dashed where data is missing."""
+    row: list[Span] = [("╌" if value is None else "─", "faint") for value in values]
+    period_s = _round_up_duration(MIN_TICK_COLUMNS * axis.step_s)
+    for number in range(math.ceil(max(0.0, axis.began) / period_s), math.ceil(axis.ended / period_s)):
+        column = axis.find_column(number * period_s)
+        tick = f"┴{format_clock(number * period_s)}"
+        if column + len(tick) <= axis.columns:
+            row[column : column + len(tick)] = [(character, "dim") for character in tick]
+    return row
+
+
+def _round_up_duration(seconds: float) -> int:
+    whole_hours_s = _HOUR_S * math.ceil(seconds / _HOUR_S)
+    return next((duration for duration in _ROUND_DURATIONS_S if duration >= seconds), whole_hours_s)
