@@ -102,7 +102,7 @@ async def test_six_stores_are_all_shown(size) -> None:
 @pytest.mark.parametrize("stores", [4, 5, 6])
 async def test_up_to_six_stores_are_boxes_with_all_their_links(stores) -> None:
     inside = read_inside(await read_map(await play_to_end(f"partition tikv{stores - 1}", 3, stores=stores)))
-    assert all(re.search(f"[─━] tikv{n}◆? [─━]", inside) for n in range(stores))
+    assert all(re.search(f"[─━═] tikv{n}◆? [─━═]", inside) for n in range(stores))
     assert inside.count("✖") == 4
 
 
@@ -127,9 +127,28 @@ async def test_a_large_pane_is_filled_with_a_tile_for_each_region(size, keys) ->
 async def test_many_stores_are_grouped_by_the_zones_that_pd_knows() -> None:
     view = await play_to_end("kill tikv4", 3, stores=10, zones=3)
     inside = read_inside(await read_map(view))
-    assert all(word in inside for word in ("─ zone-a", "━ zone-b◆", "─ zone-c", "1 down", "tikv4"))
+    assert all(word in inside for word in ("═ zone-a", "─ zone-b", "─ zone-c", "1 down", "tikv4◆"))
     zone_by_id = {store.pd.id: store.pd.zone for store in view.cluster.stores.values()}
     assert {len({zone_by_id[n] for n in region.voters}) for region in view.cluster.region_list.regions} == {3}
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("size", [(80, 24), (120, 40), (160, 48)])
+async def test_a_zone_names_its_stores_and_marks_only_the_failed_one(size) -> None:
+    inside = read_inside(await read_map(await play_to_end("pause tikv4", 5, stores=12, zones=3), size))
+    healthy_stores = re.findall(r"tikv(\d+) +\d(?:★| leaders)", inside)
+    assert sorted(map(int, healthy_stores)) == [n for n in range(12) if n != 4]
+    assert "‖ tikv4◆" in inside
+    assert "paused" in inside
+    assert not {"×", "┏", "…"} & set(inside)
+
+
+@pytest.mark.thorough
+async def test_a_zone_that_is_down_has_its_links_marked() -> None:
+    view = await play_to_end("kill zone:zone-d", 5, stores=7, zones=4)
+    inside = read_inside(await read_map(view))
+    assert "━ zone-d ━" in inside
+    assert inside.count("×") == 4
 
 
 @pytest.mark.thorough
@@ -184,6 +203,23 @@ async def test_the_keys_select_on_the_map_and_v_shows_the_table() -> None:
         assert "PD STATE" in d.read_text("#topology")
         await d.press("v", "f")
         assert d.overlay.target == "tikv1"
+
+
+async def test_the_selected_box_has_a_double_border_and_its_hint_outlasts_a_stale_source() -> None:
+    view = fakes.build_view()
+    sources = {name: replace(source, ok=False, last_ok=view.now - 9) for name, source in view.cluster.sources.items()}
+    async with open_app(view=replace(view, cluster=replace(view.cluster, sources=sources))) as d:
+        await d.press("j")
+        text = d.read_text("#topology")
+        assert re.findall("╔═+ (.*?) ═+╗", text) == ["tikv1"]
+        assert re.search(r"▸ tikv1 · \S+ stale 9s", text)
+
+
+async def test_a_demo_highlights_no_box_until_the_presenter_selects_one() -> None:
+    async with open_app(view=replace(fakes.build_demo(), is_presented=True)) as d:
+        assert "╔" not in d.read_text("#topology")
+        await d.press("j")
+        assert "╔" in d.read_text("#topology")
 
 
 async def test_a_click_selects_a_box() -> None:

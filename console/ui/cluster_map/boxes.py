@@ -22,10 +22,12 @@ from msgspec import Struct
 
 from console.model.health.component_status import Links, LinkState
 from console.ui.styled_text import Line, Span, clip, get_plain_text, measure_width, wrap
+from console.util.structs import replace
 
 from .canvas import INJECTED_MARK, LINE_STYLE, Canvas
 from .cell_grid import CELL_SIZES, draw_cells, fit_grid
 from .nodes import APPLICATION_TITLE, EMPTY_CELL, MapContent, Node, find_worse_link, join_labels
+from .store_list import draw_store_list
 
 MIN_BOX_WIDTH = 12  # the longest word of a status between two walls
 MAX_BOX_WIDTH = 48
@@ -34,7 +36,8 @@ MIN_GAP = 1  # for the mark of a link
 GOOD_GAP = 3
 MAX_GAP = 9
 FRAME_ROWS = 2
-MIN_BOX_ROWS = 4  # its frame, regions and status
+MIN_INNER_ROWS = 2  # regions and status
+MIN_BOX_ROWS = FRAME_ROWS + MIN_INNER_ROWS
 # The rows beside the boxes, for one and for two rows of them: PD, the clients, and their buses.
 OTHER_ROWS = (4, 6)
 MAX_PLAIN_REGION_ROWS = 4  # of cells without any space between them
@@ -44,7 +47,8 @@ RAIL_COLUMNS = 2  # for the links of the second row to PD
 RING_TITLE = " store links "
 RAIL_TITLE = " to PD "
 _PLAIN_WALLS = "╭╮╰╯─│┤├┬"
-_HEAVY_WALLS = "┏┓┗┛━┃┨┠┯"  # of a store that is unhealthy, so that it stands out without colour too
+_HEAVY_WALLS = "┏┓┗┛━┃┨┠┯"  # of a store that is unhealthy, so that it stands out without color too
+_DOUBLE_WALLS = "╔╗╚╝═║╢╟╤"  # of the selected box
 
 
 class BoxPlan(Struct, frozen=True):
@@ -92,21 +96,24 @@ def _plan_tiers(content: MapContent, columns: int, rows: int, tiers: int) -> Box
     width = max(MIN_BOX_WIDTH, min(MAX_BOX_WIDTH, (room + GOOD_GAP) // in_row - GOOD_GAP))
     gap = min(MAX_GAP, (room - in_row * width) // max(1, in_row - 1))
     cells = max(1, *(len(node.cells) for node in content.nodes))
-    # The spare rows go to the parts in the order of their worth.
-    ring_rows = min(1, spare) if tiers == 1 and in_row > 2 else 0
-    has_frame = content.application is not None and tiers == 1 and spare - ring_rows >= FRAME_ROWS
+    list_lengths = (len(node.listed_stores) for node in content.nodes)
+    listed = max((length for length in list_lengths if length <= MIN_INNER_ROWS + spare // tiers), default=0)
+    # The spare rows go to the parts in the order of their worth, the names of stores first.
+    unlisted_rows = spare - tiers * max(0, listed - MIN_INNER_ROWS)
+    ring_rows = min(1, unlisted_rows) if tiers == 1 and in_row > 2 else 0
+    has_frame = content.application is not None and tiers == 1 and unlisted_rows - ring_rows >= FRAME_ROWS
     frame_rows = FRAME_ROWS if has_frame else 0
     rows_per_tier = (spare - ring_rows - frame_rows) // tiers
     inner_width = width - 2
     grid = fit_grid(cells, inner_width, rows_per_tier)  # which leaves a row for the detail
-    is_spaced = grid is not None and grid.size is not CELL_SIZES[-1]
-    region_rows = (
-        grid.rows
-        if grid and is_spaced
-        else min(MAX_PLAIN_REGION_ROWS, math.ceil(cells / inner_width), 1 + rows_per_tier)
-    )
-    if grid and is_spaced and width > MIN_BOX_WIDTH:
-        width -= (inner_width - grid.columns) % 2  # so that the cells stand in the middle
+    if listed:
+        region_rows = 2 * listed - 1 if 2 * listed <= rows_per_tier else min(listed, 1 + rows_per_tier)
+    elif grid is not None and grid.size is not CELL_SIZES[-1]:
+        region_rows = grid.rows
+        if width > MIN_BOX_WIDTH:
+            width -= (inner_width - grid.columns) % 2  # so that the cells stand in the middle
+    else:
+        region_rows = min(MAX_PLAIN_REGION_ROWS, math.ceil(cells / inner_width), 1 + rows_per_tier)
     detail_rows = min(1, rows_per_tier - (region_rows - 1))
     rows_per_tier -= region_rows - 1 + detail_rows
     stem_rows = min(MAX_STEM_ROWS, rows_per_tier // 2)
@@ -286,6 +293,8 @@ def _mark_peer_link(canvas: Canvas, content: MapContent, left: Node, right: Node
 def _draw_box(canvas: Canvas, node: Node, left: int, top: int, plan: BoxPlan, *, is_last: bool) -> None:
     is_unhealthy = node.component_status is not None and not node.component_status.is_over
     walls = _HEAVY_WALLS if is_unhealthy else _PLAIN_WALLS
+    if node.is_selected:
+        walls = _DOUBLE_WALLS
     top_left, top_right, bottom_left, bottom_right, edge, wall, to_left, to_right, to_below = tuple(walls)
     inner_width = plan.width - 2
     name = node.stores[0]
@@ -299,15 +308,36 @@ def _draw_box(canvas: Canvas, node: Node, left: int, top: int, plan: BoxPlan, *,
         canvas.write(left, top + 1, (to_left, node.tone))
     if not is_last or plan.has_ring:
         canvas.write(left + plan.width - 1, top + 1, (to_right, node.tone))
-    title = ((" ", "t"), *node.build_title(inner_width - 2), (" ", "t"))
+    columns = range(left + 1, left + 1 + inner_width)
+    rows = range(top + 1, bottom)
+    is_listed = 0 < len(node.listed_stores) <= len(rows)
+    # In a list, the row of the store has the selection and the injection mark.
+    titled_node = replace(node, is_selected=False, is_injected=False) if is_listed else node
+    title = ((" ", "t"), *titled_node.build_title(inner_width - 2), (" ", "t"))
     canvas.write(left + (plan.width - measure_width(title)) // 2, top, *title)
-    words = _list_words(node, plan)
-    region_rows = plan.box_rows - FRAME_ROWS - len(words)
+    if is_listed:
+        _draw_listed_stores(canvas, node, columns, rows)
+    else:
+        _draw_cells_and_status(canvas, node, _list_words(node, plan), columns, rows)
+
+
+def _draw_listed_stores(canvas: Canvas, node: Node, columns: range, rows: range) -> None:
+    """Draw the stores of a group with its status under them. Without a free row, a problem goes on the frame."""
+    text, style = node.status
+    text = clip(text, len(columns))
+    has_status_row = len(rows) > len(node.listed_stores)
+    draw_store_list(canvas, node.listed_stores, columns, rows[:-1] if has_status_row else rows)
+    if has_status_row or style != "dim":
+        y = rows[-1] if has_status_row else rows.stop
+        canvas.write(columns.start + (len(columns) - len(text)) // 2, y, (text, style))
+
+
+def _draw_cells_and_status(canvas: Canvas, node: Node, words: Sequence[Span], columns: range, rows: range) -> None:
+    region_rows = rows[: len(rows) - len(words)]
     if region_rows:
-        cells = node.fit_cells(inner_width * region_rows)
-        draw_cells(canvas, cells, range(left + 1, left + 1 + inner_width), range(top + 1, top + 1 + region_rows))
-    for y, (text, style) in enumerate(words, top + 1 + region_rows):
-        canvas.write(left + 1, y, (clip(text, inner_width).center(inner_width), style))
+        draw_cells(canvas, node.fit_cells(len(columns) * len(region_rows)), columns, region_rows)
+    for y, (text, style) in enumerate(words, rows.start + len(region_rows)):
+        canvas.write(columns.start, y, (clip(text, len(columns)).center(len(columns)), style))
 
 
 def _list_words(node: Node, plan: BoxPlan) -> list[Span]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from collections import Counter
 from collections.abc import Mapping, Sequence
 
 from msgspec import Struct
@@ -32,6 +33,7 @@ from .canvas import INJECTED_MARK
 
 APPLICATION_TITLE = " application "
 MAX_SINGLE_STORES = 6  # more are grouped by zone or by host
+MAX_LISTED_STORES = 32  # of a group; no box has rows for more
 MAX_COUNTED_WORD = 8  # characters of a status that leave room for a count in the narrowest box
 _MAX_COUNTED_CELLS = 120  # more than a box can show
 LEADER_CELL: Span = ("★", "accent")
@@ -41,7 +43,16 @@ HOT_CELL: Span = ("!", "warn")  # of the leader
 FOLLOWER_CELL: Span = ("·", "dim")
 EMPTY_CELL: Span = (" ", "t")
 UNKNOWN_GLYPH: Span = ("○", "dim")
-_WELL_GLYPH: Span = ("●", "dim")
+WELL_GLYPH: Span = ("●", "dim")
+
+
+class ListedStore(Struct, frozen=True):
+    """One store in the box of its group."""
+
+    name: str
+    glyph: Span
+    title: Line
+    statuses: tuple[Line, ...]  # its status or its leader count, the longest form first
 
 
 class Node(Struct, frozen=True):
@@ -52,14 +63,17 @@ class Node(Struct, frozen=True):
     cells: tuple[Span, ...]  # one for each region, or in a group for each store, the most telling first
     status: Span  # its status, or how much it leads
     detail: Span
-    component_status: ComponentStatus | None = None  # the worst of its stores
+    component_status: ComponentStatus | None = None  # of a group, only if all its stores are unhealthy
     is_injected: bool = False
     is_selected: bool = False
+    listed_stores: tuple[ListedStore, ...] = ()  # of a group; they replace its cells where they fit
 
     @property
     def tone(self) -> str:
         """The style of its frame."""
-        return "dim" if self.component_status is None else choose_status_tone(self.component_status)
+        if self.component_status is not None:
+            return choose_status_tone(self.component_status)
+        return "key" if self.is_selected else "dim"
 
     def get_link_state(self, link: Links) -> LinkState:
         """Return the state of one of its links."""
@@ -166,6 +180,7 @@ class MapReader:
         region_list = view.cluster.region_list
         has_list = region_list.is_whole and is_list_current(view.cluster) and not self._status.is_unknown
         self._regions = evaluate_shown_regions(view) if has_list else None
+        self._leader_counts = Counter(health.leader for health in self._regions or ())
         causes = (cause for cause in self._status.causes if not cause.is_over)
         self._shows_heat = any(cause.diagnosis.fault == FaultWord.HOT_KEYS for cause in causes)
 
@@ -196,7 +211,7 @@ class MapReader:
         elif self._status.is_unknown or (health is not None and health.condition is Condition.UNKNOWN):
             glyph = UNKNOWN_GLYPH
         else:
-            glyph = LEADER_CELL if is_leader else _WELL_GLYPH
+            glyph = LEADER_CELL if is_leader else WELL_GLYPH
         word = () if component_status is None else (" ", _name_status(component_status))
         mark = INJECTED_MARK if name in self._injected else ""
         text = line(glyph, " ", (name, "selected" if name == self._selected else "t"), mark, *word)
@@ -238,8 +253,7 @@ class MapReader:
             status = ("unknown", "dim")
             detail = ("", "dim")
         else:
-            leaders = pd.leaders if self._regions is None else sum(each.leader == name for each in self._regions)
-            status = (_describe_leaders(leaders), "dim")
+            status = (_describe_leaders(self._count_leaders(name)), "dim")
             detail = ("" if pd.state in ("Up", None) else f"PD: {pd.state}", "dim")
             if HOT_CELL in cells:
                 detail = ("hot region", HOT_CELL[1])
@@ -254,6 +268,26 @@ class MapReader:
             is_injected=is_injected,
             is_selected=name == self._selected,
         )
+
+    def _count_leaders(self, name: str) -> int | None:
+        store = self._cluster.stores.get(name)
+        if self._status.is_unknown or store is None or store.pd is None:
+            return None
+        return store.pd.leaders if self._regions is None else self._leader_counts[name]
+
+    def _build_listed_store(self, name: str) -> ListedStore:
+        component_status = self._status.unhealthy_components.get(name)
+        mark = INJECTED_MARK if name in self._injected else ""
+        style = "t" if component_status is None else choose_status_tone(component_status)
+        title = line((name, "selected" if name == self._selected else style), mark)
+        if component_status is not None:
+            status = line(_name_status(component_status))
+            return ListedStore(name, choose_status_glyph(component_status), title, (status,))
+        leaders = self._count_leaders(name)
+        if leaders is None:
+            return ListedStore(name, UNKNOWN_GLYPH, title, ())
+        counts = (line((_describe_leaders(leaders), "dim")), line((str(leaders), "dim"), LEADER_CELL))
+        return ListedStore(name, WELL_GLYPH, title, counts)
 
     def _list_region_cells(self, name: str) -> tuple[Span, ...]:
         """Return a cell for each region. A region has the same place in every store, so its leader is seen to move."""
@@ -285,7 +319,7 @@ class MapReader:
             (name for name in names if name in unhealthy_components),
             key=lambda name: _rank_status(unhealthy_components[name]),
         )
-        well_glyph = UNKNOWN_GLYPH if self._status.is_unknown else _WELL_GLYPH
+        well_glyph = UNKNOWN_GLYPH if self._status.is_unknown else WELL_GLYPH
         cells = (
             *(choose_status_glyph(unhealthy_components[name]) for name in unhealthy),
             *[well_glyph] * (len(names) - len(unhealthy)),
@@ -305,9 +339,11 @@ class MapReader:
             cells=cells,
             status=status,
             detail=detail,
-            component_status=worst,
+            # The frame and links stand for every store, so they show only what the least affected one has.
+            component_status=unhealthy_components[unhealthy[-1]] if len(unhealthy) == len(names) else None,
             is_injected=is_injected,
             is_selected=self._selected in names,
+            listed_stores=tuple(map(self._build_listed_store, names)) if len(names) <= MAX_LISTED_STORES else (),
         )
 
     def _describe_application(self) -> Span | None:

@@ -71,11 +71,13 @@ def draw_stack(canvas: Canvas, content: MapContent, rows: int) -> None:
 
 def _draw_box(canvas: Canvas, node: Node, left: int, y: int, width: int, title_width: int) -> None:
     inner_width = width - 2
-    canvas.write(left, y, (f"[{' ' * inner_width}]", node.tone), name=node.stores[0])
+    bracket_style = "selected" if node.is_selected else node.tone
+    brackets = (("[", bracket_style), (" " * inner_width, "t"), ("]", bracket_style))
+    canvas.write(left, y, *brackets, name=node.stores[0])
     canvas.write(left + 1, y, *node.build_title(title_width))
     status_width = min(STATUS_WIDTH, inner_width - title_width - MIN_CELLS - 2)
     cells_width = inner_width - title_width - status_width - 2
     canvas.write(left + 2 + title_width, y, *node.fit_cells(cells_width))
     text, style = node.status
-    words = f"{text} {node.detail[0]}" if node.detail[0] and node.component_status is not None else text
+    words = f"{text} {node.detail[0]}" if node.detail[0] and style != "dim" else text
     canvas.write(left + 1 + inner_width - status_width, y, (clip(words, status_width), style))

@@ -20,7 +20,7 @@ from console.ui.cluster_map.nodes import (
     MapReader,
 )
 from console.ui.cluster_map.stack import LABEL_ROWS, draw_stack
-from console.ui.styled_text import EMPTY_LINE, Line, join_parts, line
+from console.ui.styled_text import EMPTY_LINE, Line, join_parts, line, measure_width
 from console.ui.vantage_words import choose_status_glyph
 from console.ui.widgets.listing import Row
 from console.util.formatting import pluralize
@@ -28,6 +28,8 @@ from console.util.formatting import pluralize
 from .topology_table import TopologyTable
 
 _TARGET_ROLES = (Role.PD, Role.STORE, *PLAIN_ROLES, Role.LOAD)  # in the order of the table's rows
+TITLE_MARGIN = 4  # cells of the frame between the title and the status
+SEPARATOR_WIDTH = 3
 BODY_OFFSET = (2, 1)  # of the first cell of the body from the corner of the frame
 
 
@@ -37,6 +39,7 @@ class Topology(TopologyTable):
     def __init__(self, *, id: str | None = None) -> None:  # noqa: A002  (Textual's name)
         super().__init__(id=id)
         self.wants_table = False
+        self._has_user_selected = False
         self._content: MapContent | None = None  # of the map that is shown
         self._canvas = Canvas(0, 0)
         self._drawn_map: tuple[MapContent, int, int, list[Row]] | None = None  # content, size, and the rows for them
@@ -64,7 +67,9 @@ class Topology(TopologyTable):
             self._content = None
             return super().build_rows(columns)
         rows = self.body_height
-        self._content = MapReader(self.view, self.cursor).read_content(max(1, rows - LABEL_ROWS))
+        # The default selection would draw an audience's attention to a store that the demo is not about.
+        is_hidden = self.view.is_presented and self.view.drill is None and not self._has_user_selected
+        self._content = MapReader(self.view, "" if is_hidden else self.cursor).read_content(max(1, rows - LABEL_ROWS))
         if self._drawn_map is None or self._drawn_map[:3] != (self._content, columns, rows):
             self._drawn_map = (self._content, columns, rows, self._draw_map(self._content, columns, rows))
         return self._drawn_map[3]
@@ -79,6 +84,7 @@ class Topology(TopologyTable):
         return [Row(row) for row in self._canvas.to_lines()]
 
     def move_cursor(self, rows: int) -> None:
+        self._has_user_selected |= rows != 0
         names = self.list_keys()
         if self._content is None or self.cursor not in names:
             super().move_cursor(rows)
@@ -104,6 +110,7 @@ class Topology(TopologyTable):
     def on_click(self, event: events.Click) -> None:
         """Select the component under the mouse; a double click chooses it."""
         name = self._canvas.find_name(event.x - BODY_OFFSET[0], event.y - BODY_OFFSET[1])
+        self._has_user_selected |= bool(name)
         if self._content is not None and self.select_row(name) and event.chain > 1:
             self.action_choose()
 
@@ -112,7 +119,11 @@ class Topology(TopologyTable):
     def build_status(self) -> Line:
         selected = line(("▸ ", "accent"), (self.cursor, "t")) if self._content is not None and self.cursor else ()
         switch = line(("v", "key"), (" map" if self.shows_table else " table", "dim"))
-        return super().build_status() or join_parts([selected, switch], self.body_width)
+        room = self.body_width - measure_width(self.build_heading()) - TITLE_MARGIN
+        staleness = self.build_staleness()
+        if measure_width(selected) + measure_width(staleness) + SEPARATOR_WIDTH > room:
+            staleness = staleness[:1]  # without its reason
+        return join_parts([selected, staleness, switch], room)
 
     def build_footer(self) -> Line:
         """Return what the map cannot draw, then the legend of what it draws now."""
@@ -131,8 +142,10 @@ class Topology(TopologyTable):
             legend.append((HOT_CELL, "hot region"))
         if any(node.is_injected for node in content.nodes):
             legend.append((INJECTED_MARK, "injected"))
-        if any(len(node.stores) == 1 and node.cells for node in content.nodes):
+        if any(node.title in node.stores and node.cells for node in content.nodes):
             legend += [(LEADER_CELL, "leader"), (FOLLOWER_CELL, "follower")]
+        elif any(node.listed_stores for node in content.nodes):
+            legend.append((LEADER_CELL, "leader"))
         parts += [line(glyph, (f" {word}", "dim")) for glyph, word in legend]
         return join_parts(parts, self.body_width - 2, ("  ", "t"))
 

@@ -1,0 +1,40 @@
+"""The stores inside the box of a zone or host, one per row: name, and status or leader count."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from console.ui.styled_text import Line, cut, line, measure_width, pad
+
+from .canvas import Canvas
+from .nodes import WELL_GLYPH, ListedStore
+
+MAX_ROW_WIDTH = 24
+MIN_PADDED_WIDTH = 14  # a narrower box has no room for a margin
+MIN_GLYPH_WIDTH = 12  # in a narrower row, only an unhealthy store has a glyph
+
+
+def draw_store_list(canvas: Canvas, stores: Sequence[ListedStore], columns: range, rows: range) -> None:
+    """Draw the stores in an area with at least one row for each."""
+    width = min(MAX_ROW_WIDTH, len(columns) - 2) if len(columns) >= MIN_PADDED_WIDTH else len(columns)
+    left = columns.start + (len(columns) - width) // 2
+    pitch = 2 if len(rows) >= 2 * len(stores) else 1
+    title_width = max(measure_width(store.title) for store in stores)
+    for y, store in zip(rows[::pitch], stores, strict=False):
+        canvas.write(left, y, *_fit_row(store, title_width, width), name=store.name)
+
+
+def _fit_row(store: ListedStore, title_width: int, width: int) -> Line:
+    """Return the most complete row that fits. An unhealthy store keeps its glyph, a healthy one its leader count."""
+    heads = [line(store.glyph, " ", *pad(store.title, title_width))]
+    if store.glyph != WELL_GLYPH:
+        heads.append(line(store.glyph, " ", *store.title))
+    elif width < MIN_GLYPH_WIDTH:
+        heads = [store.title]
+    else:
+        heads.append(store.title)
+    for head in heads:
+        for status in store.statuses:
+            if measure_width(head) + measure_width(status) < width:
+                return (*pad(head, width - measure_width(status)), *status)
+    return cut(heads[-1], width)
