@@ -235,9 +235,10 @@ def _check_blast_radius(situation: GuardInput) -> str | None:
     after = len(faulted_ids | {t.id for t in at_once})
     if after > situation.limit:
         already = f" ({len(faulted_ids)} already faulted)" if faulted_ids else ""
-        return (
-            f"{pluralize(after, 'target')} would have a fault{already}; the limit is {situation.limit} (`safety.limit`)"
-        )
+        remedy = f"raise `safety.limit` to {after} in the config file"
+        if len(at_once) <= situation.limit:
+            remedy = f"revert a fault, or {remedy}"
+        return f"{pluralize(after, 'target')} would have a fault{already}; the limit is {situation.limit}: {remedy}"
     return None
 
 

@@ -7,7 +7,7 @@
     hottest-store             the store that gets most requests, by PD's count
     store-of-region:7         the store that leads region 7; stores-of-region:7 selects all that hold a peer of it
     host:b, host:any          every instance on that host, or on one chosen at random, that the fault can target
-    zone:a, zone:any          the same for the zone of the host, which only Kubernetes tells
+    zone:a, zone:any          the same for a zone: that of the Kubernetes node, or else the `zone` label
     zone=a                    every instance with that label that the fault can target
     n-1, n-2                  one or two stores, chosen at random (PD members, if the fault cannot target stores)
     40%                       that share of them, rounded down, at least one
@@ -53,7 +53,7 @@ from .pd_queries import RegionHolders
 MIN_ID_LENGTH = 12
 _REASON_WITHOUT_PLACES = {
     "host": "this cluster runs on a single Docker engine with no host name",
-    "zone": "host zones are unknown for this cluster",
+    "zone": "zones are unknown for this cluster: no node or store has a zone label",
 }
 Instances = Sequence[InstanceFacts]
 
@@ -111,7 +111,7 @@ def select_targets(
     if NAMES_PATTERN.fullmatch(text):
         return _select_names(text, ordered_instances, fitting_instances)
     if match := PLACE_PATTERN.fullmatch(text):
-        return _select_place(match["kind"], match["place"], fitting_instances, rng)
+        return _select_place(match["kind"], match["place"], fitting_instances, cluster, rng)
     if match := LABEL_PATTERN.fullmatch(text):
         return [c for c in fitting_instances if c.labels.get(match["key"]) == match["value"]]
     chosen_at_random = _choose_at_random(text, [c for c in fitting_instances if c.running and not c.paused], rng)
@@ -155,9 +155,18 @@ def _select_names(text: str, instances: Instances, fitting_instances: Instances)
     return sorted(selected.values(), key=lambda c: natural_sort_key(c.service))
 
 
-def _select_place(kind: str, place: str, candidates: Instances, rng: random.Random) -> list[InstanceFacts]:
+def _find_zone(instance: InstanceFacts, cluster: Cluster) -> str:
+    """Return the zone of the instance's node, or else its `zone` label in PD or on the platform."""
+    store = cluster.stores.get(instance.service)
+    pd_zone = store.pd.zone if store is not None and store.pd is not None else ""
+    return instance.zone or pd_zone or instance.labels.get("zone", "")
+
+
+def _select_place(
+    kind: str, place: str, candidates: Instances, cluster: Cluster, rng: random.Random
+) -> list[InstanceFacts]:
     """Return the instances on a host or in a zone."""
-    place_by_id = {c.id: c.zone if kind == "zone" else c.host for c in candidates}
+    place_by_id = {c.id: _find_zone(c, cluster) if kind == "zone" else c.host for c in candidates}
     places = sorted({p for p in place_by_id.values() if p})
     if not places:
         raise SelectorError(f"{kind}:{place}: {_REASON_WITHOUT_PLACES[kind]}")

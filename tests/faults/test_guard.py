@@ -332,4 +332,5 @@ def test_the_majority_holds_above_a_background_fault_too() -> None:
 )
 def test_blast_radius_refusal_gives_the_total(targets: tuple[str, ...], live: object, already: str) -> None:
     refusal = find_refusal(build_situation(targets=targets, live=live))
-    assert refusal.reason == f"2 targets would have a fault{already}; the limit is 1 (`safety.limit`)"
+    remedy = f"{'revert a fault, or ' if live else ''}raise `safety.limit` to 2 in the config file"
+    assert refusal.reason == f"2 targets would have a fault{already}; the limit is 1: {remedy}"

@@ -36,7 +36,7 @@ async def test_narrower_limit_applies(
     assert (refusal is None) is (most is None), refusal
     if most is not None and refusal is not None:
         assert refusal.code == "BLAST_RADIUS"
-        assert refusal.reason.endswith(f"the limit is {most} (`safety.limit`)")
+        assert f"the limit is {most}: raise `safety.limit`" in refusal.reason
 
 
 @pytest.mark.thorough

@@ -45,6 +45,7 @@ def choose_targets(selector: str, fits: tuple[Role, ...] = STORE_KINDS, seed: in
         ("tikv2, tikv0", ["tikv0", "tikv2"]),
         ("tikv?,ycsb", ["tikv0", "tikv1", "tikv2", "ycsb"]),
         ("zone=a", ["tikv0"]),
+        ("zone:a", ["tikv0"]),
         ("zone=c", []),
         ("all", ["tikv0", "tikv1", "tikv2"]),
         ("all-pd", []),
@@ -155,7 +156,7 @@ def test_zone_selector_chooses_its_components() -> None:
     with pytest.raises(SelectorError, match="no such zone"):
         choose_targets("zone:c", boxes=boxes)
     with pytest.raises(SelectorError, match="zones are unknown"):
-        choose_targets("zone:a")
+        choose_targets("zone:a", boxes=[replace(c, labels={}) for c in ALL_CONTAINERS])
 
 
 def choose_sides(selector: str) -> tuple[list[str], list[str]]:

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import pytest
 
+from console.faults.guard import MAX_DURATION_S, MIN_DURATION_S
 from console.model.component import Role
 from console.model.fault import Refusal
 from console.model.fault_catalogue import FAULTS
 from console.ui.overlays.command import CommandPrompt
 from console.ui.overlays.inject import KindPicker, TargetPicker, can_inject, list_targets
-from console.ui.overlays.preview import PreviewForm, choose_step
+from console.ui.overlays.preview import DURATION_PARAM, PreviewForm, choose_step
 from console.ui.screens.base import ConsoleScreen
 from console.ui.screens.details import DetailsScreen
 from console.util.structs import replace
@@ -381,3 +382,7 @@ async def test_the_form_closes_as_soon_as_the_injection_is_accepted(monkeypatch:
         assert d.app.current.overlay.injecting
         await d.show(replace(d.app.view, injections=(fakes.build_injection(),)))
         assert d.app.current.overlay is None
+
+
+def test_the_preview_allows_the_same_durations_as_the_guard() -> None:
+    assert (DURATION_PARAM.low, DURATION_PARAM.high) == (MIN_DURATION_S, MAX_DURATION_S)

@@ -17,7 +17,7 @@ from console.util.private_text import hide_private
 from .base import Overlay
 
 LABEL_WIDTH = 14
-DURATION_PARAM = Param("duration", default=300.0, low=5.0, high=600.0, unit="s", help="time until automatic revert")
+DURATION_PARAM = Param("duration", default=300.0, low=1.0, high=600.0, unit="s", help="time until automatic revert")
 PREVIEW_DELAY_S = 0.15  # so that typing "120" requests one preview, not three
 
 
