@@ -31,6 +31,7 @@ from console.cli.result_output import send_run_report
 from console.model.application import SIMULATED_SCHEME
 from console.model.exit_codes import ExitCode
 from console.model.fault import Outcome
+from console.model.theme_names import THEME_NAMES
 from console.settings import get_state_dir
 from console.util.safe_output import clean_line
 from console.util.structs import replace
@@ -128,6 +129,7 @@ NOTES_INDENT = 9  # cells, of the lines that continue a note
 @click.option("--notes", is_flag=True, help="Show presenter notes for a demo running in another terminal.")
 @click.option("--auto", is_flag=True, help="Advance automatically.")
 @click.option("--plain", is_flag=True, help="Print plain text instead of opening the UI.")
+@click.option("--theme", type=click.Choice(THEME_NAMES), help="Initial color theme.")
 @click.option(
     "--target",
     default="",
@@ -160,6 +162,7 @@ def demo(
     notes: bool,
     auto: bool,
     plain: bool,
+    theme: str | None,
     target: str,
     timeout: float,
     tape: Path | None,
@@ -174,7 +177,7 @@ def demo(
 
     \b
     Examples:
-      chaos-console demo                                press space to advance
+      chaos-console demo                                press Space to advance
       chaos-console demo store-pause --auto             advance automatically
       chaos-console demo ./mine.toml                    run a custom script
       chaos-console demo --record demo.cast --seed 1    save for `asciinema play`
@@ -199,9 +202,8 @@ def demo(
             raise CommandError(
                 "asciicasts are recorded in virtual time, which does not support a real app", ExitCode.USAGE
             )
-        return _record_tape(
-            tape, script, cluster_args, application, target=target, timeout=timeout, size=size, version=version
-        )
+        form = build_tape_format(tape, size, version, theme)
+        return _record_tape(tape, script, cluster_args, application, target=target, timeout=timeout, form=form)
     on_screen = not plain and sys.stdin.isatty() and sys.stderr.isatty()
     if not on_screen and not auto:
         raise CommandError("without a terminal, the demo requires --auto or --record FILE.cast", ExitCode.USAGE)
@@ -222,7 +224,7 @@ def demo(
         return PlayOptions(say, auto=auto or not on_screen, target=target, detect_s=timeout)
 
     return (
-        _play_on_screen(options, script, build_play_options)
+        _play_on_screen(options, script, build_play_options, theme)
         if on_screen
         else run_async(_play_in_lines(options, script, build_play_options))
     )
@@ -328,7 +330,7 @@ def _report_unsaved(error: Exception) -> None:
 # -- the screen ------------------------------------------------------------------------------------------------------
 
 
-def _play_on_screen(options: Any, script: Script, way: Any) -> int:
+def _play_on_screen(options: Any, script: Script, way: Any, theme: str | None) -> int:
     code = [0]
 
     async def connect() -> SessionApi:
@@ -354,7 +356,7 @@ def _play_on_screen(options: Any, script: Script, way: Any) -> int:
         await asyncio.sleep(0)
         return session
 
-    exit_code = show_console(connect, options.settings, theme=None, no_mouse=False, read_only=False)
+    exit_code = show_console(connect, options.settings, theme=theme, no_mouse=False, read_only=False)
     return exit_code or code[0]
 
 
@@ -392,8 +394,7 @@ def _record_tape(
     *,
     target: str,
     timeout: float,
-    size: str,
-    version: str,
+    form: TapeFormat,
 ) -> int:
     from console.demo.tape.recording import record_demo
 
@@ -407,7 +408,6 @@ def _record_tape(
         raise CommandError(
             f"{reason}; for a live session, convert its recording: `replay FILE --record`", ExitCode.USAGE
         )
-    form = build_tape_format(path, size, version)
     played_demo = _play_without_waiting(script, cluster_args, application, target=target, timeout=timeout)
     if played_demo.code != ExitCode.OK:
         raise CommandError(f"demo failed; no asciicast written: {_describe_failure(played_demo)}", played_demo.code)

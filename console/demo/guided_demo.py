@@ -208,7 +208,7 @@ class GuidedDemo:
             self._stage.print_line(f"{names} is not running; on Docker, start it with `{command}`")
             return False
         else:
-            self._stage.show_caption(f"{names} is not running. Press space to start it.")
+            self._stage.show_caption(f"{names} is not running. Press Space to start it.")
             await self._stage.wait_for_presenter(part, next_step=f"starts {names}")
             await start_instances(self._session, stopped_instances)
         return True

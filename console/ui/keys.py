@@ -68,6 +68,11 @@ class Key(Struct, frozen=True):
     opens_screen: bool = False  # its action only opens the screen that has its id as its name
 
     @property
+    def works_in_replay(self) -> bool:
+        """False if the action needs a live cluster."""
+        return not self.fault and self.id not in _LIVE_ACTIONS
+
+    @property
     def action(self) -> str:
         """The name of the Textual action."""
         if self.opens_screen:
@@ -86,6 +91,8 @@ class Key(Struct, frozen=True):
         return self.key_text.split("/")[0] if self.keys != "slash" else "/"
 
 
+# These actions stay enabled in read-only mode, unlike those marked `fault`, but have nothing to act on in a replay.
+_LIVE_ACTIONS = frozenset({"kill", "undo", "revert", "check", "experiments", "reads", "detach", "decide"})
 _KEY_NAMES = {
     "question_mark": "?", "colon": ":", "slash": "/", "escape": "esc", "up": "↑", "down": "↓", "left": "←",
     "right": "→", "left_square_bracket": "[", "right_square_bracket": "]", "pageup": "pgup", "pagedown": "pgdn",
@@ -243,6 +250,7 @@ KEY_TABLE: tuple[Key, ...] = (
     Key("seek", "", "seek", "jump to a time in the recording", _W.REPLAY, verb="seek", usage="SECONDS"),
     Key("speed", "", "speed", "set the playback speed multiplier", _W.REPLAY, verb="speed", usage="FACTOR"),
     Key("next", "space", "next", "next chapter", _W.DEMO, show=99, verb="next"),
+    Key("advance", "pagedown,right", "next", "next chapter, for presentation clickers", _W.DEMO, priority=True),
     Key("previous", "backspace", "back", "previous chapter; reverts faults first", _W.DEMO,
         show=97, verb="previous"),
     Key("answer", "", "answer", "submit your diagnosis in a drill or demo", _W.DEMO, verb="answer",

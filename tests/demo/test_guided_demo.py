@@ -389,7 +389,7 @@ async def test_the_caption_says_that_space_starts_a_stopped_store(monkeypatch: p
     monkeypatch.setattr(GuidedDemo, "_is_healthy", lambda _: start.called)
     stage = DemoSession()
     await play_demo(stage, auto=False)
-    assert "tikv1 is not running. Press space to start it." in stage.captions
+    assert "tikv1 is not running. Press Space to start it." in stage.captions
 
 
 async def test_an_automatic_demo_names_the_command_for_a_stopped_store(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -33,6 +33,7 @@ from console.ui.screens.search import FoundList
 from console.ui.screens.timeline import EventList
 from console.ui.widgets.listing import Listing
 
+from . import fakes
 from .driving import open_app
 
 OWNERS = {
@@ -99,10 +100,21 @@ async def test_the_first_page_of_the_help_fits_a_small_screen_and_names_the_seco
     async with open_app(size=(80, 24)) as d:
         await d.press("question_mark")
         text = d.read_text("#help")
-        assert {row.split()[1] for row in text.splitlines()[1:-1]} >= {"ctrl+r", "f", "x", "d", "y", "r", "C", "q"}
+        assert set(text.split()) >= {"j/k", "ctrl+r", "f", "x", "d", "y", "r", "C", "q"}
+        assert text.index("Navigate") < text.index("j/k") < text.index("Faults") < text.index(" f ")
         assert "tab all keys and commands" in text
         await d.press("pagedown")
         assert d.read_text("#help") == text
+
+
+async def test_help_in_a_replay_leaves_out_keys_that_need_a_cluster() -> None:
+    async with open_app(view=fakes.build_replay(), size=(160, 100)) as d:
+        await d.press("question_mark")
+        first_page = d.read_text("#help")
+        await d.press("tab")
+        for text in (first_page, d.read_text("#help")):
+            assert "play or pause the replay" in text
+            assert not set(text.split()) & {"f", "x", "C", "y", "ctrl+r"}
 
 
 async def test_help_shows_every_key_of_the_place_and_every_command() -> None:

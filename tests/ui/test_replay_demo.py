@@ -98,9 +98,29 @@ async def test_unavailable_command_is_named_in_the_notice() -> None:
 async def test_space_goes_to_the_next_chapter_in_every_pane() -> None:
     async with open_app(view=fakes.build_demo()) as d:
         assert "4/7 Detection" in d.read_text("Bars")
-        assert "space next" in d.read_text("Bars")
+        assert "Space: next" in d.read_text("Bars")
         await d.press("space", "5", "space")
         assert len(d.session.list_calls("next_chapter")) == 2
+
+
+async def test_a_clicker_advances_a_demo_and_its_back_button_does_no_harm() -> None:
+    async with open_app(view=fakes.build_demo()) as d:
+        await d.press("pageup", "left")
+        assert not d.session.calls
+        await d.press("pagedown", "right")
+        assert len(d.session.list_calls("next_chapter")) == 2
+        await d.press("colon", "right", "pagedown")
+        assert len(d.session.list_calls("next_chapter")) == 2, "a dialog keeps these keys"
+
+
+@pytest.mark.thorough
+async def test_clicker_keys_neither_buy_a_hint_nor_skip_a_tutorial_task() -> None:
+    demo = fakes.build_demo()
+    drill = replace(demo, drill=fakes.build_drilling().drill)
+    for view in (drill, replace(demo, chapter=replace(demo.chapter, passes=True))):
+        async with open_app(view=view) as d:
+            await d.press("pagedown", "right")
+            assert not d.session.list_calls("next_chapter")
 
 
 async def test_a_demo_ends_on_its_card_although_space_came_before_the_frame() -> None:

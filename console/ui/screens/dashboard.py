@@ -157,6 +157,8 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
         In a drill the key for the next chapter buys a hint, and says so.
         """
         needs_by_action = dict(zip(("undo", "evidence", "card"), _list_what_keys_need(self.view), strict=True))
+        if self.view.playback is not None:
+            needs_by_action |= {"check": self.view.cluster.consistency is not None, "experiments": False}
         keys = [(key, works) for key, works in super().footer_keys() if needs_by_action.get(key.id, True)]
         if self.view.drill is None or self.overlay is not None:
             return keys

@@ -1,8 +1,10 @@
-"""The help screen, from the table of keys: the main keys of the calling screen, then all keys and commands."""
+"""The help screen, generated from the key table: common keys by task, then all keys and commands."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
+from itertools import groupby
+from typing import NamedTuple
 
 from textual.app import ComposeResult
 
@@ -14,6 +16,44 @@ from .base import ConsoleScreen
 
 KEY_WIDTH = 14
 MIN_TWO_COLUMN_WIDTH = 100
+MIN_TASK_COLUMN_WIDTH = 60  # a narrower page has no room for the names of the tasks
+# The actions of each task, in display order. Keys that are specific to one screen come first, under its name.
+_ACTIONS_BY_TASK = {
+    "Navigate": ("down", "unfold", "choose", "next-pane", "other-list", "zoom", "table", "filter", "back"),
+    "Faults": ("inject", "undo", "kill", "load", "check", "experiments"),
+    "Diagnose": ("diagnose", "evidence", "decide", "copy", "hold", "regions", "incidents", "timeline"),
+    "Reports": ("card", "reports"),
+    "General": ("command", "quit-soft"),
+}
+_TASK_BY_ACTION = {action: task for task, actions in _ACTIONS_BY_TASK.items() for action in actions}
+_SHARED_PLACES = (
+    Where.APP, Where.SCREEN, Where.OVER, Where.PAIR, Where.LIST, Where.DASHBOARD, Where.TOPOLOGY, Where.FAULTS,
+    Where.DIAGNOSIS,
+)  # fmt: skip
+
+
+class HelpKeys(NamedTuple):
+    """The keys that the help screen offers."""
+
+    keymap: Mapping[str, str]
+    is_replay: bool = False
+
+    def list_bound(self, where: Where) -> list[Key]:
+        """Return the working keys of a place, with the user's keymap applied."""
+        return [apply_keymap(key, self.keymap) for key in list_keys(where) if key.keys and self.is_working(key)]
+
+    def is_working(self, key: Key) -> bool:
+        """Return whether an action works in this session."""
+        return key.works_in_replay or not self.is_replay
+
+
+class _Entry(NamedTuple):
+    """One key on the page of common keys."""
+
+    task: str
+    key: Key
+    key_text: str
+    help: str
 
 
 def build_section(title: str, entries: list[tuple[str, str, str]], columns: int) -> list[Line]:
@@ -26,45 +66,84 @@ def build_section(title: str, entries: list[tuple[str, str, str]], columns: int)
     return [*out, EMPTY_LINE]
 
 
-def _list_key_help(where: Where, keymap: Mapping[str, str]) -> list[tuple[str, str, str]]:
-    bound_keys = [apply_keymap(k, keymap) for k in list_keys(where) if k.keys]
+def _list_key_help(where: Where, keys: HelpKeys) -> list[tuple[str, str, str]]:
+    bound_keys = keys.list_bound(where)
     panes = [k.keys for k in bound_keys if k.id.startswith("pane(")]
     lines = [(k.key_text, k.help, "key") for k in bound_keys if not k.id.startswith("pane(")]
     return ([(f"{panes[0]} to {panes[-1]}", "go to pane by number", "key")] if panes else []) + lines
 
 
-def _list_command_help(columns: int) -> list[tuple[str, str, str]]:
+def _list_command_help(keys: HelpKeys, columns: int) -> list[tuple[str, str, str]]:
     def format_usage(key: Key) -> str:
         return f"{key.verb} {key.usage}".strip()
 
-    return [(format_usage(k) if columns > 60 else k.verb, k.help, "info") for k in list_command_keys()]
+    commands = filter(keys.is_working, list_command_keys())
+    return [(format_usage(k) if columns > 60 else k.verb, k.help, "info") for k in commands]
 
 
-def build_main_page(places: tuple[Where, ...], keymap: Mapping[str, str], columns: int, rows: int) -> list[Line]:
-    """Return the kill switch, then as many keys of these places as fit, in the order of their weight in the footer."""
+def build_main_page(places: tuple[Where, ...], keys: HelpKeys, columns: int, rows: int) -> list[Line]:
+    """Return the common keys of these places, grouped by task. The least important ones are dropped until they fit."""
+    entries = _list_common_entries(places, keys)
+    spaced_lines = _draw_tasks(entries, columns, gap=[EMPTY_LINE])
+    if len(spaced_lines) <= rows:
+        return spaced_lines
+    while len(lines := _draw_tasks(entries, columns, gap=[])) > rows and len(entries) > 1:
+        entries.pop()
+    return lines
+
+
+def _list_common_entries(places: tuple[Where, ...], keys: HelpKeys) -> list[_Entry]:
+    """Return the kill switch, the selection keys, and then the footer keys by their weight."""
+    kill_keys = [key for key in keys.list_bound(Where.APP) if key.id == "kill"]
     keys_by_text: dict[str, Key] = {}
-    for where in places:  # the most specific place has a key
-        for key in (apply_keymap(each, keymap) for each in list_keys(where) if each.show and each.keys):
-            keys_by_text.setdefault(key.first_key, key)
-    kill = next(apply_keymap(key, keymap) for key in list_keys(Where.APP) if key.id == "kill")
-    ranked_keys = sorted((key for key in keys_by_text.values() if key.id != "help"), key=lambda key: -key.show)
-    lead = max(len(key.first_key) for key in (kill, *ranked_keys)) + 2
+    for where in places:  # The most specific place owns a key.
+        for key in keys.list_bound(where):
+            if key.show and key.id != "help":
+                keys_by_text.setdefault(key.first_key, key)
+    ranked_keys = sorted(keys_by_text.values(), key=lambda key: -key.show)
+    entries = [_Entry(_find_task(key), key, key.first_key, key.help) for key in (*kill_keys, *ranked_keys)]
+    list_keys_by_id = {key.id: key for key in keys.list_bound(Where.LIST)}
+    down = list_keys_by_id["down"]
+    key_text = "/".join(key.key_text.split("/")[-1] for key in (down, list_keys_by_id["up"]))
+    entries.insert(len(kill_keys), _Entry(_find_task(down), down, key_text, "select the next or previous item"))
+    return entries
+
+
+def _find_task(key: Key) -> str:
+    return _TASK_BY_ACTION.get(key.id, "General") if key.where in _SHARED_PLACES else key.where.value
+
+
+def _draw_tasks(entries: Sequence[_Entry], columns: int, gap: Sequence[Line]) -> list[Line]:
+    """Return a row for each entry, with the name of its task beside the first one."""
+    actions = list(_TASK_BY_ACTION)
+
+    def rank(entry: _Entry) -> tuple[int, str]:
+        if entry.task not in _ACTIONS_BY_TASK:
+            return -1, entry.task
+        return actions.index(entry.key.id) if entry.key.id in actions else len(actions), entry.task
+
+    task_width = max(len(entry.task) for entry in entries) + 2 if columns >= MIN_TASK_COLUMN_WIDTH else 0
+    key_width = max(len(entry.key_text) for entry in entries) + 2
     lines = list[Line]()
-    for key in (kill, *ranked_keys):
-        parts = wrap(key.help, columns - lead)
-        if len(lines) + len(parts) > rows:
-            break
-        lines += [line(*pad(line(("" if n else key.first_key, "key")), lead), part) for n, part in enumerate(parts)]
+    for task, group in groupby(sorted(entries, key=rank), lambda entry: entry.task):
+        lines += gap if lines else ()
+        heading = task if task_width else ""
+        for entry in group:
+            key_text = entry.key_text
+            for text in wrap(entry.help, columns - task_width - key_width):
+                lines.append(line((heading.ljust(task_width), "strong"), (key_text.ljust(key_width), "key"), text))
+                heading = ""
+                key_text = ""
     return lines
 
 
 class HelpList(Listing):
     """The text of the help screen."""
 
-    def __init__(self, places: tuple[Where, ...], keymap: Mapping[str, str]) -> None:
+    def __init__(self, places: tuple[Where, ...], keys: HelpKeys) -> None:
         super().__init__(id="help")
         self.key_places = places
-        self.keymap = keymap
+        self.keys = keys
         self.shows_all = False
 
     def build_heading(self) -> Line:
@@ -76,13 +155,14 @@ class HelpList(Listing):
 
     def build_rows(self, columns: int) -> list[Row]:
         if not self.shows_all:
-            return [Row(row) for row in build_main_page(self.key_places, self.keymap, columns, self.body_height)]
+            return [Row(row) for row in build_main_page(self.key_places, self.keys, columns, self.body_height)]
         order = [Where.APP, *(w for w in self.key_places if w is not Where.OVER)]
-        other_scopes = [w for w in (Where.LIST, Where.DIALOG, Where.REPLAY, Where.DEMO) if w not in order]
+        playing_places = (Where.REPLAY,) if self.keys.is_replay else (Where.REPLAY, Where.DEMO)
+        other_scopes = [w for w in (Where.LIST, Where.DIALOG, *playing_places) if w not in order]
         half = columns if columns < MIN_TWO_COLUMN_WIDTH else (columns - 4) // 2
-        blocks = [build_section(w.value, _list_key_help(w, self.keymap), half) for w in order]
-        blocks.append(build_section("Command line", _list_command_help(half), half))
-        blocks += [build_section(w.value, _list_key_help(w, self.keymap), half) for w in other_scopes]
+        blocks = [build_section(w.value, _list_key_help(w, self.keys), half) for w in order]
+        blocks.append(build_section("Command line", _list_command_help(self.keys, half), half))
+        blocks += [build_section(w.value, _list_key_help(w, self.keys), half) for w in other_scopes]
         if columns < MIN_TWO_COLUMN_WIDTH:
             return [Row(r) for block in blocks for r in block]
         return [Row(r) for r in arrange_in_columns(blocks, half)]
@@ -113,7 +193,7 @@ class HelpScreen(ConsoleScreen):
         self._places = places
 
     def compose_body(self) -> ComposeResult:
-        yield HelpList(self._places, self.console.keymap)
+        yield HelpList(self._places, HelpKeys(self.console.keymap, self.console.transport is not None))
 
     def action_other_page(self) -> None:
         page = self.query_one(HelpList)

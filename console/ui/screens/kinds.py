@@ -61,6 +61,8 @@ class PlayableScreen(ConsoleScreen):
             return self.console.transport is not None
         if action == "abort" and Where.OVER in self.list_places():
             return False  # `esc` goes back to the dashboard in a demo too
+        if action == "advance":
+            return self._is_guided_demo and self.overlay is None
         if action in ("next", "previous", "abort"):
             return self.console.demo is not None
         return super().check_action(action, parameters)
@@ -68,6 +70,15 @@ class PlayableScreen(ConsoleScreen):
     def action_next(self) -> None:
         if (demo := self.console.demo) is not None:
             demo.next_chapter()
+
+    @property
+    def _is_guided_demo(self) -> bool:
+        """False in a drill or a tutorial task, where Space costs points or skips work, and arrow keys navigate."""
+        chapter = self.view.chapter
+        return chapter is not None and not chapter.passes and self.view.drill is None
+
+    def action_advance(self) -> None:
+        self.action_next()
 
     def action_previous(self) -> None:
         if (demo := self.console.demo) is not None:

@@ -9,10 +9,13 @@ import subprocess
 import sys
 from dataclasses import replace
 from pathlib import Path
+from unittest import mock
 
 import pyte
 import pytest
+from click.testing import CliRunner
 
+from console.demo import commands
 from console.demo.script import load_scripts
 from console.demo.tape.recording import SizeError, TapeFormat, parse_size, record_demo, record_replay
 from console.demo.tape.virtual_session import play_demo
@@ -55,6 +58,12 @@ def test_demo_is_written_as_asciicast_v2(tmp_path: Path) -> None:
     screen = render_last_screen(path, (80, 24))
     assert " SIM " in screen
     assert "7/7 Result" in screen
+
+
+def test_demo_passes_its_theme_to_the_asciicast(tmp_path: Path) -> None:
+    with mock.patch.object(commands, "_record_tape", return_value=0) as record:
+        CliRunner().invoke(commands.demo, ["--theme", "projector", "--record", str(tmp_path / "x.cast")])
+    assert record.call_args.kwargs["form"].theme == "projector"
 
 
 @pytest.mark.thorough
