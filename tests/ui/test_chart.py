@@ -121,6 +121,11 @@ def test_a_recovery_is_marked_only_if_the_view_has_the_mark() -> None:
     assert (words.index("■ cluster recovered"), words.index("✓ recovered")) == (40, 70)
 
 
+def test_a_low_chart_shortens_the_label_of_the_cluster_recovery() -> None:
+    marks = ((5.0, ChartMark.CLUSTER_RECOVERED), (20.0, ChartMark.RECOVERED))
+    assert "■ cluster up   ✓ recovered" in draw_rows([3_000.0] * 100, rows=3, marks=marks)[0]
+
+
 def test_a_crowded_label_moves_below_its_glyph() -> None:
     marks = ((50.0, ChartMark.RECOVERED), (50.0, ChartMark.REVERTED), (45.0, ChartMark.DETECTED))
     first, second, *_ = draw_rows([3_000.0] * 100, marks=marks)

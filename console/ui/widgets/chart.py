@@ -273,7 +273,7 @@ def _label_loss(canvas: list[list[Span]], loss: Loss, columns: range, *, is_pres
     middle = max(0, depth - 1) // 2
     is_inside = len(text) <= len(columns)
     centred_start = columns.start + (len(columns) - len(text)) // 2
-    starts = (centred_start,) if is_inside else (columns.start - len(text), columns.stop)
+    starts = (centred_start,) if is_inside else (columns.stop, columns.start - len(text))
     for left in starts:
         if left < 0 or left + len(text) > len(canvas[0]):
             continue

@@ -16,6 +16,7 @@ _CELL_BY_MARK: dict[str, Span] = {
     ChartMark.CLUSTER_RECOVERED: ("■", "ok"),
     ChartMark.RECOVERED: ("✓", "ok"),
 }
+_SHORT_LABEL_BY_MARK: dict[str, str] = {ChartMark.CLUSTER_RECOVERED: "cluster up"}
 _RANK_BY_MARK = {mark: rank for rank, mark in enumerate(_CELL_BY_MARK)}
 MAX_SHIFT_COLUMNS = len(_CELL_BY_MARK) - 1  # enough for all marks of one fault to stand side by side
 LABEL_MARGIN_COLUMNS = 2  # to everything but the label's own glyph, which is one column away
@@ -41,6 +42,8 @@ def draw_annotations(marks: Marks, axis: TimeAxis, *, has_second_row: bool) -> l
         gap = "" if mark.isdecimal() else " "
         forms = [(rows[0], f"{glyph}{gap}{label}", f"{label}{gap}{glyph}")]
         forms += [(row, f"╰ {label}", f"{label} ╯") for row in rows[1:]]
+        if short_label := _SHORT_LABEL_BY_MARK.get(mark):
+            forms.append((rows[0], f"{glyph} {short_label}", f"{short_label} {glyph}"))
         for row, rightward, leftward in forms:
             if _try_label(row, column, (rightward, style), column):
                 break
