@@ -106,7 +106,8 @@ def check_frame(header: str, topology: str, throughput: str, timer: str, diagnos
         assert stalled_s is not None
         assert abs(stalled_s - told_s) <= 1
     if stalled_s is not None:
-        assert throughput.splitlines()[2].rstrip("│ ").endswith("░"), "the chart ends in its loss"
+        baseline_row = next(row for row in throughput.splitlines() if "┤" in row)
+        assert re.search("░[^─]*$", baseline_row), "the chart ends in its loss"
         assert "are unaffected" not in narrative
     if "HEALTHY" in header:
         assert not re.search("[✖‖×≈%▲┃]", read_body(topology))
