@@ -26,7 +26,7 @@ def describe_client_stats(stats: ClientStats, *, is_open: bool) -> str:
     reads = stats.reads
     has_reads_stall = reads is not None and reads.stall.has_happened
     if load is not None and load.is_by_client:
-        sentences = [_describe_client(load, is_open=is_open)]
+        sentences = [_describe_client(load, is_open=is_open, is_raw=stats.is_raw_only)]
         if reads is not None and has_reads_stall and not load.stall.has_happened:  # its keys lie in other regions
             sentences.append(_describe_read_stall(reads, is_open=is_open))
     elif load is not None and stats.longer_stall_s is not None:
@@ -40,14 +40,9 @@ def describe_client_stats(stats: ClientStats, *, is_open: bool) -> str:
         sentences.append(OTHERS_NOT_MEASURED)
     else:
         sentences = [_describe_counters(load, is_open=is_open), NOT_MEASURED]
-    if stats.timestamp_stall.has_happened and stats.stalled_s == 0 and not _is_application(load):
-        is_blocked = is_open and bool(stats.timestamp_stall.present_s)
-        sentences.insert(0, f"RawKV traffic needs no TSO, so it {'continues' if is_blocked else 'continued'}.")
+    if stats.is_raw_only:
+        sentences.insert(0, "RawKV requests do not need TSO.")
     return " ".join(filter(None, (_describe_timestamp_stall(stats.timestamp_stall, is_open=is_open), *sentences)))
-
-
-def _is_application(load: LoadStats | None) -> bool:
-    return load is not None and load.counted_by == "application"
 
 
 def _describe_timestamp_stall(stall: Stall, *, is_open: bool) -> str:
@@ -90,16 +85,18 @@ def _describe_counters(load: LoadStats | None, *, is_open: bool) -> str:
     rate = load.latest if is_open else load.lowest
     if rate >= MIN_NORMAL_SHARE * load.baseline_ops:
         return ""
-    counter, unit = ("TiDB", "statements/s") if load.counted_by == "tidb" else ("Store", "requests/s")
+    counter, unit = ("TiDB", "statements/s") if load.counted_by == "tidb" else ("Store", "req/s")
     verb = "has fallen" if is_open else "fell"
     return f"{counter} throughput {verb} from {_format_rate(load.baseline_ops)} to {_format_rate(rate)} {unit}."
 
 
-def _describe_client(load: LoadStats, *, is_open: bool) -> str:
+def _describe_client(load: LoadStats, *, is_open: bool, is_raw: bool) -> str:
     """Return what a client has counted itself; empty while that is too little to say anything."""
-    if _is_application(load):
+    if load.counted_by == "application":
         return _describe_application(load.stall, is_open=is_open)
-    subject = "Check clients" if load.counted_by == "check" else "Clients"
+    subject = "RawKV clients" if is_raw else "Clients"
+    if load.counted_by == "check":
+        subject = "Check clients"
     latest = _format_rate(load.latest)
     if is_open and load.stall.present_s:
         if not load.baseline_ops:

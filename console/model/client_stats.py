@@ -138,6 +138,12 @@ class ClientStats(Struct, frozen=True):
         """The time in which no transaction could begin, as far as that was measured."""
         return Stall() if self.reads is None else self.reads.timestamp_stall
 
+    @property
+    def is_raw_only(self) -> bool:
+        """Whether requests continued while TSO was unavailable, which only RawKV requests can."""
+        is_application = self.load is not None and self.load.counted_by == "application"
+        return self.timestamp_stall.has_happened and self.stalled_s == 0 and not is_application
+
     def summarize(self, *, is_final: bool = True, names_clients: bool = True) -> str:
         """Return the worst that was measured in a few words, which say whose requests those were.
 
@@ -147,6 +153,8 @@ class ClientStats(Struct, frozen=True):
         """
         stall = self.timestamp_stall
         subject = "clients " if names_clients or stall.has_happened else ""
+        if self.is_raw_only:
+            subject = "RawKV "
         requests = self._summarize_requests(subject, is_final=is_final)
         if not stall.has_happened:
             return requests

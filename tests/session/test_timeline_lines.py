@@ -38,5 +38,5 @@ def test_a_stall_that_goes_on_after_a_short_return_is_one_stall() -> None:
 def test_losing_the_pd_leader_is_one_event_and_explains_why_rawkv_continues() -> None:
     views = play("kill pd-leader", 20, "revert", 10)
     assert not [event.text for view in views for event in view.timeline if event.text.startswith("source ")]
-    assert "RawKV traffic needs no TSO, so it continues." in views[18].diagnosis.text
+    assert "RawKV requests do not need TSO. RawKV clients are unaffected" in views[18].diagnosis.text
     assert not any("is the current PD leader" in view.diagnosis.text for view in views[:22] if view.diagnosis)

@@ -81,9 +81,9 @@ class ImpactAssignment:
             cluster_recovered=self._find_cluster_recovery(impact),
             is_felt_elsewhere=bool(others) and not impact,
         )
-        # The header reports high latency sooner than a detector does.
-        is_lagging = record.is_active and stats.is_slowed
-        return replace(record, lanes=_merge_client_lane(record, previous, self._cluster.t if is_lagging else None))
+        # The header reports an impact sooner than a detector does.
+        is_felt = record.is_active and (stats.is_slowed or bool(impact))
+        return replace(record, lanes=_merge_client_lane(record, previous, self._cluster.t if is_felt else None))
 
     def _has_settled(self, previous: FaultRecord, end: float) -> bool:
         is_ongoing = any(period.is_ongoing for period in previous.impact)
@@ -124,14 +124,14 @@ def _clip(period: ImpactPeriod, record: FaultRecord) -> ImpactPeriod:
 
 
 def _merge_client_lane(
-    record: FaultRecord, previous: FaultRecord | None, lagging_at: float | None = None
+    record: FaultRecord, previous: FaultRecord | None, felt_at: float | None = None
 ) -> tuple[tuple[str, float | None], ...]:
     """Return the lanes with the earliest time at which the screen showed a client impact."""
     if record.detected is None:
         return record.lanes
     lanes = dict(record.lanes)
     shown_at = None if previous is None else dict(previous.lanes).get(Vantage.WORKLOAD)
-    times = (lanes[Vantage.WORKLOAD], shown_at, lagging_at)
+    times = (lanes[Vantage.WORKLOAD], shown_at, felt_at)
     lanes[Vantage.WORKLOAD] = min((t for t in times if t is not None), default=None)
     return tuple(lanes.items())
 

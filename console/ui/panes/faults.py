@@ -185,7 +185,9 @@ class Faults(Pane):
             return [*parts, self.build_footer()]
         if (last := next((record for record in reversed(view.fault_records) if record.injection), None)) is not None:
             outcome = build_outcome(last)
-            return [line(("last: ", "dim"), outcome.title), line(outcome.clients), self.build_status()]
+            title = line(("last: ", "dim"), outcome.title)
+            has_room = measure_width(title) + count_cells(f" · {outcome.clients}") <= self.summary_width
+            return [title, line(outcome.clients if has_room else _shorten(outcome.clients)), self.build_status()]
         return [line(("No active faults", "dim")), self.build_status()]
 
 
@@ -217,15 +219,18 @@ def _build_outcome_lines(outcome: FaultOutcome, title_width: int, columns: int) 
     """Return the result of a fault on one line, in brief words if necessary, or else wrapped under its title."""
     mark = ("· ", "dim") if outcome.is_injected else ("▲ ", "warn")
     words = f"{outcome.detection} · {outcome.clients}"
-    brief = words
-    for whole, short in _BRIEF_WORDS.items():
-        brief = brief.replace(whole, short)
     width = max(title_width, count_cells(outcome.title))
-    for text in (words, brief):
+    for text in (words, _shorten(words)):
         if INDENT + width + INDENT + count_cells(text) <= columns:
             return [line(mark, *pad(line(outcome.title), width), (" " * INDENT + text, "dim"))]
     first = line(mark, outcome.title, (" " * INDENT + outcome.detection, "dim"))
     return [first, *(line((" " * INDENT + row, "dim")) for row in wrap(outcome.clients, columns - INDENT))]
+
+
+def _shorten(words: str) -> str:
+    for whole, brief in _BRIEF_WORDS.items():
+        words = words.replace(whole, brief)
+    return words
 
 
 def _build_side_effect_lines(outcome: FaultOutcome) -> list[Line]:

@@ -10,7 +10,7 @@ from console.model.view import SIMULATED_SOURCE, TimelineEvent, View
 from console.ui.formatting import format_clock
 from console.ui.host import BLANK_VIEW
 from console.ui.status_words import TONE_GLYPHS
-from console.ui.styled_text import Line, clean_text, clip, line, pad
+from console.ui.styled_text import Line, clean_text, clip, line, measure_width, pad, wrap
 from console.ui.widgets.listing import Listing, Row, is_match
 
 SOURCE_WIDTH = 10
@@ -23,6 +23,16 @@ def build_event_line(event: TimelineEvent, *, with_source: bool = True) -> Line:
     text = {"info": "t", "good": "t"}.get(event.tone, tone)
     source = pad(line((clip(clean_text(event.source), SOURCE_WIDTH - 1), "dim")), SOURCE_WIDTH) if with_source else ()
     return line((f"{format_clock(event.t)} ", "dim"), (f"{glyph} ", tone), *source, (event.text, text))
+
+
+def _wrap_event(event_line: Line, columns: int) -> list[Line]:
+    """Return an event on one row, or on two if it is too long."""
+    *head, (text, style) = event_line
+    indent = measure_width(tuple(head))
+    if measure_width(event_line) <= columns:
+        return [event_line]
+    first, *rest = wrap(text, columns - indent)
+    return [(*head, (first, style)), line(" " * indent, (" ".join(rest), style))]
 
 
 def filter_events(events: tuple[TimelineEvent, ...], filter_text: str) -> list[TimelineEvent]:
@@ -66,8 +76,15 @@ class Strip(Listing, can_focus=False):
             build_event_line(event, with_source=self.size.width >= MIN_SOURCE_COLUMNS) for event in events[-count:]
         ] or [line((empty_text, "dim"))]
 
-    def build_rows(self, columns: int) -> list[Row]:  # noqa: ARG002
-        return [Row(each) for each in self._list_lines(self.body_height)]
+    def build_rows(self, columns: int) -> list[Row]:
+        """Return the newest events that fit completely, with long ones wrapped."""
+        rows = list[Line]()
+        for event_line in reversed(self._list_lines(self.body_height)):
+            wrapped = _wrap_event(event_line, columns)
+            if rows and len(rows) + len(wrapped) > self.body_height:
+                break
+            rows[:0] = wrapped
+        return [Row(each) for each in rows]
 
     def build_heading(self) -> Line:
         return line(("Timeline", "title"), (f" /{self.filter_text}" if self.filter_text else "", "accent"))

@@ -6,6 +6,8 @@ injection explains.
 
 from __future__ import annotations
 
+import sys
+from collections.abc import Sequence
 from itertools import zip_longest
 from typing import NamedTuple
 
@@ -16,7 +18,7 @@ from console.model.health.cluster_status import build_cluster_status
 from console.model.incident import Vantage
 from console.model.view import View
 from console.ui.formatting import format_seconds
-from console.ui.styled_text import EMPTY_LINE, Line, Span, clip, fit_words, join_parts, line, pad, wrap
+from console.ui.styled_text import EMPTY_LINE, Line, Span, clip, fit_words, join_parts, line, measure_width, pad, wrap
 from console.ui.widgets.large_digits import DIGIT_ROWS, draw_large_digits
 from console.ui.widgets.listing import Row
 from console.util.formatting import format_duration
@@ -90,6 +92,15 @@ def _build_lane(record: FaultRecord, name: str, t: float | None) -> Lane:
     return Lane(name, None if t is None else max(0.0, t - record.began))
 
 
+def _sort_lanes(lanes: Sequence[Lane]) -> list[Lane]:
+    return sorted(lanes, key=lambda lane: lane.seconds or 0.0)
+
+
+def _join_lanes(lanes: Sequence[Lane]) -> Line:
+    parts = (line((f"{lane.name} ", "dim"), format_seconds(lane.seconds or 0.0)) for lane in _sort_lanes(lanes))
+    return join_parts(parts, sys.maxsize)
+
+
 def compare_with_pd(record: FaultRecord) -> Span:
     """Return how the console's detection compares with PD's own notice."""
     detected_at = record.detected
@@ -151,7 +162,7 @@ class DetectionTimer(Pane):
         left_lines += [line((row, style)) for row in wrap(words, FIGURE_WIDTH - 2)]
         lanes = list_lanes(record, self.view)
         if len(lanes) + len(later_lanes := list_later_lanes(record)) <= height:
-            lanes += sorted(later_lanes, key=lambda lane: lane.seconds or 0.0)
+            lanes += _sort_lanes(later_lanes)
         right = [self._draw_lane(lane, record, columns - FIGURE_WIDTH) for lane in lanes]
         return [(*pad(a, FIGURE_WIDTH), *b) for a, b in zip_longest(left_lines, right, fillvalue=EMPTY_LINE)]
 
@@ -222,8 +233,10 @@ class DetectionTimer(Pane):
         later_lanes = list_later_lanes(records[0]) if len(records) == 1 else []
         if not later_lanes or len(later_lanes) + len(list_lanes(records[0], self.view)) <= self.body_height:
             return EMPTY_LINE
-        parts = (line((f"{lane.name} ", "dim"), format_seconds(lane.seconds or 0.0)) for lane in later_lanes)
-        return join_parts(parts, self.body_width - 2)
+        # The most important ones that fit are shown in the order in which they happened.
+        while later_lanes and measure_width(_join_lanes(later_lanes)) > self.body_width - 2:
+            later_lanes.pop()
+        return _join_lanes(later_lanes)
 
     def build_summary(self) -> list[Line]:
         records = list_shown_records(self.view) or [IDLE_RECORD]

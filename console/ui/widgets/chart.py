@@ -125,13 +125,17 @@ def draw_chart(series: ThroughputSeries, marks: Marks, axis: TimeAxis, rows: int
     baseline_level = max(1, min(height - 1, round(BASELINE_HEIGHT_SHARE * height)))
     levels = _find_levels(values, reference / baseline_level, height)
     canvas = _draw_curve_with_losses(series, values, levels, axis, baseline_level=baseline_level, height=height)
+    annotations = draw_annotations(marks, axis, has_second_row=has_mark_row)
+    covered_columns = _find_covered_columns(annotations[-1])
     for column, value in enumerate(values):
         if value is not None and levels[column] == height and is_catching_up(value, series.baseline_ops):
-            canvas[0][column] = CATCH_UP_CELL
+            is_under_label = column in covered_columns and height > 1
+            canvas[1 if is_under_label else 0][column] = CATCH_UP_CELL
     if has_mark_row:
         canvas.insert(0, [BLANK_CELL] * axis.columns)
-    for y, mark_row in enumerate(draw_annotations(marks, axis, has_second_row=has_mark_row)):
-        canvas[y] = _label_catch_ups(_overlay_row(canvas[y], mark_row))
+    for y, mark_row in enumerate(annotations):
+        canvas[y] = _overlay_row(canvas[y], mark_row)
+    canvas = [_label_catch_ups(row) for row in canvas]
     unit = "%" if series.is_by_reads else ""
     scale = {baseline_level: format_axis_number(reference) + unit}
     if baseline_level % 2 == 0:
@@ -235,18 +239,20 @@ def _find_columns(loss: Loss, axis: TimeAxis) -> range:
     return range(max(0, first), last + 1)
 
 
+def _find_covered_columns(mark_row: Sequence[Span]) -> set[int]:
+    return {column + offset for column, cell in enumerate(mark_row) if cell != BLANK_CELL for offset in (-1, 0, 1)}
+
+
 def _overlay_row(row: Sequence[Span], mark_row: Sequence[Span]) -> list[Span]:
     """Return a row with annotations over it, and a blank cell on each side of them."""
-    covered_columns = {
-        column + offset for column, cell in enumerate(mark_row) if cell != BLANK_CELL for offset in (-1, 0, 1)
-    }
+    covered_columns = _find_covered_columns(mark_row)
     return [mark_row[column] if column in covered_columns else cell for column, cell in enumerate(row)]
 
 
-def _label_catch_ups(top_row: Sequence[Span]) -> list[Span]:
-    """Return the top row of the chart with a word in each run of arrows that has room for it."""
+def _label_catch_ups(row: Sequence[Span]) -> list[Span]:
+    """Return a row of the chart with a word in each run of arrows that has room for it."""
     label_spans = list[Span]()
-    for cell, group in groupby(top_row):
+    for cell, group in groupby(row):
         width = len(list(group))
         if cell == CATCH_UP_CELL and width > len(CATCH_UP_LABEL):
             glyph, style = cell
