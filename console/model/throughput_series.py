@@ -4,20 +4,24 @@ from __future__ import annotations
 
 import math
 from collections.abc import Sequence
-from itertools import groupby
+from itertools import groupby, takewhile
 from statistics import median
 
 from msgspec import Struct
+
+from console.util.structs import replace
 
 from .application import PROBES_PER_S, ApplicationState
 from .application_stats import list_outages, measure_silence
 from .client_stats import (
     BASELINE_INTERVALS,
+    MAX_STALLED_SHARE,
     MIN_NORMAL_SHARE,
     MIN_RESUMED_SHARE,
     MIN_STALL_S,
     RECENT_INTERVALS,
     Stall,
+    build_client_stats,
     find_outages,
     find_read_outages,
     find_shown_round,
@@ -30,13 +34,19 @@ from .incident import Incident
 from .reads import ReadRound
 
 ALL_REGIONS_PERCENT = 100.0
+# Hysteresis, in shares of the baseline. During an incident, a slowdown begins at `MIN_NORMAL_SHARE`.
+MAX_UNEXPLAINED_SHARE = 0.5  # without an incident it begins only here, because throughput is noisy
+MIN_RECOVERED_SHARE = 0.8  # it ends above this
+MIN_HOLD_S = 3.5  # a change must last this long to count: four intervals of about a second
+# Detection confirms a slowdown within this time. A moderate drop that outlasts it unconfirmed is a change of load.
+MAX_UNEXPLAINED_S = 15.0
 
 
 class Loss(Struct, frozen=True):
     """A stretch of time in which clients got less than usual."""
 
     began: float
-    ended: float  # the end of its latest interval
+    ended: float  # the end of its latest low interval
     stall: Stall
 
 
@@ -46,7 +56,7 @@ class ThroughputSeries(Struct, frozen=True):
     intervals: Sequence[Interval] = ()
     baseline_ops: float | None = None  # None until enough was counted outside of incidents
     losses: tuple[Loss, ...] = ()
-    present_loss: Loss | None = None  # the last of the losses, if it still goes on
+    present_loss: Loss | None = None  # the last of the losses, until its end is confirmed
     is_by_reads: bool = False  # the rate of an interval is then the percentage of regions that served the console
 
 
@@ -64,13 +74,15 @@ def build_throughput_series(cluster: Cluster, incidents: Sequence[Incident]) -> 
     ]
     losses = list[Loss]()
     baseline_ops = None
+    present_loss = None
     for run in _split_into_runs(marked_intervals):
         calm = [interval.ops for interval, is_in_incident in run if not is_in_incident][-BASELINE_INTERVALS:]
         baseline_ops = median(calm) if len(calm) >= RECENT_INTERVALS else None
         if not cluster.workload.by_stores:
-            losses += _find_losses(run, baseline_ops or 0.0)
-    is_present = bool(losses) and losses[-1].ended == intervals[-1].t and _is_counting(cluster)
-    return ThroughputSeries(intervals, baseline_ops, tuple(losses), losses[-1] if is_present else None)
+            run_losses, is_open = _find_losses(run, baseline_ops or 0.0)
+            losses += run_losses
+            present_loss = run_losses[-1] if is_open and _is_counting(cluster) else None
+    return ThroughputSeries(intervals, baseline_ops, tuple(losses), present_loss)
 
 
 MarkedInterval = tuple[Interval, bool]  # with whether it lies in an incident
@@ -89,23 +101,85 @@ def _split_into_runs(marked_intervals: Sequence[MarkedInterval]) -> list[list[Ma
     return runs
 
 
-def _find_losses(run: Sequence[MarkedInterval], baseline_ops: float) -> list[Loss]:
-    """Return the losses of one run of a client. Without an incident only a deep fall counts: a rate may waver."""
+def _find_losses(run: Sequence[MarkedInterval], baseline_ops: float) -> tuple[list[Loss], bool]:
+    """Return the losses of one run of a client, and whether the last one is still open.
+
+    A loss opens once throughput has been low for longer than `MIN_STALL_S`. It closes after `MIN_HOLD_S`
+    above the higher exit threshold, so a rate that hovers around a threshold is one loss. A stall is not held open: it
+    closes with the first such interval.
+    """
     intervals = [interval for interval, _ in run]
     times_in_outage = {interval.t for outage in find_outages(intervals, baseline_ops) for interval in outage}
+    spans = list[range]()  # the indexes of each loss
+    is_open = False
+    start = 0  # the index at which the present loss began, or the next one may begin
+    normal_at = intervals[0].t  # when throughput was last normal
+    for index, (interval, is_in_incident) in enumerate(run):
+        if interval.ops > MIN_RECOVERED_SHARE * baseline_ops:
+            normal_at = interval.t
+        share = _choose_threshold(interval.t - normal_at, is_open=is_open, is_in_incident=is_in_incident)
+        if interval.ops <= share * baseline_ops or interval.t in times_in_outage:
+            if is_open:
+                spans[-1] = range(start, index + 1)
+            elif interval.t - intervals[start].t + intervals[start].seconds > MIN_STALL_S:
+                spans.append(range(start, index + 1))
+                is_open = True
+            continue
+        if is_open:
+            last_low_t = intervals[spans[-1][-1]].t
+            has_stalled = any(0 <= last_low_t - t < MIN_HOLD_S for t in times_in_outage)
+            is_open = not has_stalled and interval.t - last_low_t < MIN_HOLD_S
+        if not is_open:
+            start = index + 1
+    return [_build_loss(intervals, span, baseline_ops) for span in spans], is_open
 
-    def is_low(place: int) -> bool:
-        interval, is_in_incident = run[place]
-        share = MIN_NORMAL_SHARE if is_in_incident else MIN_RESUMED_SHARE
-        return interval.ops <= share * baseline_ops or interval.t in times_in_outage
 
-    losses = list[Loss]()
-    for places in (list(group) for is_loss, group in groupby(range(len(run)), is_low) if is_loss):
-        first = intervals[places[0]]
-        # The interval after the loss tells whether the client has resumed.
-        stall = measure_load_stall(intervals[places[0] : places[-1] + 2], baseline_ops)
-        losses.append(Loss(first.t - first.seconds, intervals[places[-1]].t, stall))
-    return [loss for loss in losses if loss.ended - loss.began > MIN_STALL_S]
+def _choose_threshold(low_for_s: float, *, is_open: bool, is_in_incident: bool) -> float:
+    """Return the share of the baseline at or below which an interval belongs to a loss."""
+    if not is_in_incident and low_for_s > MAX_UNEXPLAINED_S:
+        return MIN_RESUMED_SHARE
+    if is_open:
+        return MIN_RECOVERED_SHARE
+    return MIN_NORMAL_SHARE if is_in_incident else MAX_UNEXPLAINED_SHARE
+
+
+def _build_loss(intervals: Sequence[Interval], span: range, baseline_ops: float) -> Loss:
+    first = intervals[span[0]]
+    # The interval after the loss tells whether the client has resumed.
+    measured = intervals[span.start : span.stop + 1]
+    stall = measure_load_stall(measured, baseline_ops)
+    if stall.has_happened and span.stop == len(intervals):
+        stall = _extend_stall(stall, measured, baseline_ops)
+    return Loss(first.t - first.seconds, intervals[span[-1]].t, stall)
+
+
+def _extend_stall(stall: Stall, intervals: Sequence[Interval], baseline_ops: float) -> Stall:
+    """Keep a stall present through a brief trickle: during elections a few requests pass before clients resume."""
+    trickle = list(takewhile(lambda each: each.ops > MAX_STALLED_SHARE * baseline_ops, reversed(intervals)))
+    has_resumed = any(interval.ops >= MIN_RESUMED_SHARE * baseline_ops for interval in trickle)
+    trickle_s = sum(interval.seconds for interval in trickle)
+    if not 0 < trickle_s < MIN_HOLD_S or has_resumed:
+        return stall
+    before_trickle = measure_load_stall(intervals[: -len(trickle)], baseline_ops)
+    return replace(stall, present_s=before_trickle.present_s + trickle_s)
+
+
+def is_lagging(cluster: Cluster, series: ThroughputSeries, since: float) -> bool:
+    """Return whether clients have high latency, compared with the time before `since`.
+
+    The state changes only after the intervals of `MIN_HOLD_S` agree. The intervals of a loss do not count: the
+    requests that waited it out say nothing about the present.
+    """
+    stats = build_client_stats(cluster, since, None)
+    source = stats.reads if series.is_by_reads else stats.load
+    if source is None or (cluster.workload.by_stores and not series.is_by_reads):
+        return False
+    start = max(since, series.losses[-1].ended) if series.losses else since
+    newest_first = takewhile(lambda each: each.t > start, reversed(series.intervals))
+    for is_slow, streak in groupby(newest_first, lambda each: source.waits.is_slow((each.mean_us or 0) / 1000)):
+        if sum(interval.seconds for interval in streak) >= MIN_HOLD_S:
+            return is_slow
+    return False
 
 
 def _is_counting(cluster: Cluster) -> bool:

@@ -12,7 +12,7 @@ from msgspec import Struct
 
 from console.model.application import ApplicationState
 from console.model.application_stats import describe_lag, is_failing, measure_silence
-from console.model.client_stats import build_client_stats, measure_present_timestamp_stall
+from console.model.client_stats import measure_present_timestamp_stall
 from console.model.cluster import Cluster
 from console.model.component import SERVER_ROLES, Role
 from console.model.consistency import Verdict
@@ -20,7 +20,7 @@ from console.model.diagnosis import SEVERITIES, Diagnosis
 from console.model.fault import Injection
 from console.model.fault_catalogue import FAULTS
 from console.model.incident import Incident
-from console.model.throughput_series import ThroughputSeries, build_throughput_series
+from console.model.throughput_series import ThroughputSeries, build_throughput_series, is_lagging
 from console.model.view import View
 from console.model.vocabulary import FaultWord
 from console.util.formatting import format_duration
@@ -231,7 +231,7 @@ def _evaluate_clients(cluster: Cluster, series: ThroughputSeries, causes: Sequen
     began = min((cause.incident.began for cause in causes), default=None)
     if loss is not None:
         return build_state(Impact.SLOWED, StateValue.SLOWED, "slowed")
-    if began is not None and build_client_stats(cluster, began, None).is_slowed:
+    if began is not None and is_lagging(cluster, series, began):
         return build_state(Impact.SLOWED, StateValue.HIGH_LATENCY, "lagging")  # at the usual rate
     return None
 
