@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 
 import pytest
@@ -173,12 +174,12 @@ def test_the_header_shows_a_stall_in_place_of_the_counters() -> None:
             )
         )
 
-    assert "requests/s" in read_header_after(15)
+    assert re.search(r"\d\S* req/s", read_header_after(15))
     target = next(c for c in run.world.engine.containers.values() if c.service == "tikv1")
     ACT_BY_NAME["kill"](run.world, [target], 1.0)
     stalled = read_header_after(5)
     assert "READS STALLED FOR" in stalled
-    assert "requests/s" not in stalled
+    assert "— req/s" in stalled
 
 
 def test_one_late_scrape_does_not_hide_a_stall_from_the_counters() -> None:

@@ -353,7 +353,7 @@ async def test_unobserved_component_is_shown_as_unknown() -> None:
 
 @pytest.mark.thorough
 async def test_the_header_never_shows_the_load_of_a_silent_client() -> None:
-    assert "load silent" in await read_pane(fakes.build_silent_client(), "Header")
+    assert "no output" in await read_pane(fakes.build_silent_client(), "Header")
     assert "load off" in await read_pane(fakes.build_view(load_on=False), "Header")
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from enum import StrEnum
+from typing import NamedTuple
 
 from console.model.cluster import Cluster, Store
 from console.model.component import VOTING_ROLES, Role
@@ -33,6 +34,13 @@ class Level(StrEnum):
     ORANGE = "ORANGE"  # clients are served worse than usual, or there are several incidents
     RED = "RED"  # a majority is lost, or the consistency check has found a violation
     BLIND = "BLIND"  # the console cannot observe the cluster
+
+
+class UnknownReason(NamedTuple):
+    """Why the console cannot observe the cluster."""
+
+    text: str
+    brief: str  # for the header and pane frames
 
 
 STALLED_INTERVALS = 3  # intervals in a row without an operation
@@ -71,11 +79,7 @@ def list_open(incidents: Sequence[Incident]) -> list[Incident]:
 def find_reasons(cluster: Cluster, incidents: Sequence[Incident]) -> list[HealthProblem]:
     """Return the reasons why the level is not green, beside the open incidents themselves."""
     if is_unobservable(cluster):
-        errors = (s.error for s in cluster.sources.values() if not s.ok and s.error)
-        reason = describe_console_delay(cluster) or next(errors, "") or "no stores discovered"
-        if not is_console_delayed(cluster) and _is_majority_only_unheard(cluster):
-            reason = "probes to most stores time out, but PD still gets their heartbeats"
-        return [HealthProblem(UNKNOWN_STATE, "", f"cluster state unknown: {reason}")]
+        return [HealthProblem(UNKNOWN_STATE, "", f"cluster state unknown: {explain_unknown_state(cluster).text}")]
     named_components = {component for i in list_open(incidents) for component in i.components}
     lost_majority = find_lost_majority(cluster)
     reasons = list[HealthProblem]()
@@ -89,6 +93,17 @@ def find_reasons(cluster: Cluster, incidents: Sequence[Incident]) -> list[Health
         if h.name not in named_components
     ]
     return reasons + find_health_problems(cluster)
+
+
+def explain_unknown_state(cluster: Cluster) -> UnknownReason:
+    """Return why the console cannot observe the cluster."""
+    if is_console_delayed(cluster):
+        return UnknownReason(describe_console_delay(cluster), "host overloaded")
+    if _is_majority_only_unheard(cluster):
+        return UnknownReason("probes to most stores time out, but PD still gets their heartbeats", "probes time out")
+    if error := next((s.error for s in cluster.sources.values() if not s.ok and s.error), ""):
+        return UnknownReason(error, "sources failing")
+    return UnknownReason("no stores discovered", "no stores")
 
 
 def list_reasons(cluster: Cluster, incidents: Sequence[Incident]) -> list[str]:

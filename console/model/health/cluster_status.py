@@ -26,7 +26,7 @@ from console.model.vocabulary import FaultWord
 from console.util.formatting import format_duration
 from console.util.structs import replace
 
-from .cluster_level import Level, find_lost_majority
+from .cluster_level import Level, explain_unknown_state, find_lost_majority
 from .component_health import evaluate_components, is_unable_to_lead
 from .component_status import (
     DEAD,
@@ -69,6 +69,7 @@ class State(Struct, frozen=True):
     summary: str  # such as `a store lost` or `clients stalled for 9 s`
     brief: str = ""  # in place of a summary that is a whole sentence, where that has no room
     effect: str = ""  # without the subject, for a place that already names the clients or the application
+    details: tuple[str, ...] = ()  # alternative wordings of a reason or qualification, longest first
 
 
 class OpenCause(Struct, frozen=True):
@@ -121,7 +122,7 @@ def build_cluster_status(view: View) -> ClusterStatus:
     unhealthy_components = {} if is_unknown else _find_unhealthy_components(view.cluster, causes)
     series = build_throughput_series(view.cluster, view.incidents)
     client_state = None if is_unknown else _evaluate_clients(view.cluster, series, causes)
-    transaction_state = None if is_unknown else _evaluate_transactions(view.cluster)
+    transaction_state = None if is_unknown else _evaluate_transactions(view.cluster, client_state)
     state = _evaluate_state(view, causes, unhealthy_components, client_state, transaction_state)
     lost_components = frozenset(
         name
@@ -254,12 +255,16 @@ def _evaluate_application(cluster: Cluster, application: ApplicationState) -> St
     return None
 
 
-def _evaluate_transactions(cluster: Cluster) -> State | None:
+def _evaluate_transactions(cluster: Cluster, client_state: State | None) -> State | None:
     stalled_s = measure_present_timestamp_stall(cluster)
     if not stalled_s:
         return None
     value = StateValue.TRANSACTIONS_BLOCKED.fill_impact(stalled_s)
-    return State(Impact.STALLED, value, f"transactions blocked {format_duration(stalled_s)}")
+    # Read probes are RawKV requests, so they measure this even without a workload.
+    reads = cluster.reads.find_present_round(cluster.t)
+    is_raw_served = client_state is None and reads is not None and bool(reads.served) and not reads.is_stall
+    details = ("RawKV unaffected", "RawKV OK") if is_raw_served else ()
+    return State(Impact.STALLED, value, f"transactions blocked {format_duration(stalled_s)}", details=details)
 
 
 def _evaluate_state(
@@ -274,7 +279,7 @@ def _evaluate_state(
     if check is not None and check.analysis.verdict is Verdict.VIOLATED:
         return State(Impact.VIOLATED, StateValue.VIOLATED, "consistency violated")
     if view.level is Level.BLIND:
-        return State(Impact.UNKNOWN, StateValue.UNKNOWN, "state unknown")
+        return State(Impact.UNKNOWN, StateValue.UNKNOWN, "state unknown", details=explain_unknown_state(view.cluster))
     if client_state is not None and client_state.impact is Impact.STALLED:
         return client_state
     if find_lost_majority(view.cluster) is not None:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
+from functools import reduce
+from itertools import dropwhile
 from typing import NamedTuple
 
 from textual import events
@@ -16,14 +18,23 @@ from console.ui.formatting import format_age, format_clock, round_to_two_digits,
 from console.ui.host import BLANK_VIEW
 from console.ui.status_words import (
     IMPACT_TONES,
-    UNIT_BY_STATE,
     LoadState,
     choose_console_word,
     find_last_interval,
     find_load_state,
     has_active_faults,
 )
-from console.ui.styled_text import Line, clean_text, clip, count_cells, line, measure_width, pad
+from console.ui.styled_text import (
+    EMPTY_LINE,
+    Line,
+    clean_text,
+    clip,
+    count_cells,
+    get_plain_text,
+    line,
+    measure_width,
+    pad,
+)
 
 from .board import Board
 
@@ -45,8 +56,10 @@ class PartForm(NamedTuple):
 
     weight: int
     text: Line
-    room: int | None = None  # the cells kept for a text that changes, so that its neighbours stay; None: its width
+    room: int | None = None  # the cells kept for a text that changes, so that its neighbors stay; None: its width
     is_right: bool = False  # it stands beside the kill switch
+    # Only for the state, which gets all free cells: the wordings to try, longest first. `text` is the last resort.
+    wordings: tuple[Line, ...] = ()
 
 
 Part = tuple[PartForm, ...]  # the forms of one part, the longest first; after the last one the part is left out
@@ -62,15 +75,14 @@ def build_header_parts(
     """
     word, style = choose_console_word(view, failed)
     injected_line = line((f"{len(view.begun)}/{view.limit}", "strong"), (" injected", "dim"))
+    wordings = _list_state_wordings(view, quiet) if connected else ()
     out: list[Part] = [
         (PartForm(20, line(("Chaos Console", "title"))),),
         (PartForm(92, line((clip(clean_text(view.project), MAX_PROJECT_WIDTH), "accent"))),),
         _build_mode(view) if connected else (PartForm(99, line((" OFFLINE ", "badge-quiet"))),),
         _build_chips(("READ-ONLY", 79), ("RO", 97), style="badge") if read_only or view.read_only else (),
         _build_detection(view) if connected else (),
-        (PartForm(98, _build_state(view) if connected and not view.starting else (), STATE_ROOM),),
-        (PartForm(96, line((clip(clean_text(view.journal), MAX_REASON_WIDTH), "bad")), room=0),),
-        (PartForm(95, line((f"no data {format_age(quiet)}" if quiet else "", "warn")), room=0),),
+        (PartForm(98, wordings[-1] if wordings else (), STATE_ROOM, wordings=wordings),),
         (PartForm(100, line((f" {word} " if word else "", style)), WORD_ROOM, is_right=True),),
         (PartForm(60, _build_load(view), LOAD_ROOM, is_right=True),),
         (PartForm(10, injected_line, is_right=True),) if connected else (),
@@ -92,14 +104,26 @@ def _build_mode(view: View) -> Part:
     return _build_chips((words, 78), (brief, 99), style=_MODE_STYLE[view.mode])
 
 
-def _build_state(view: View) -> Line:
-    """Return the state of the cluster. While somebody is to find the fault, only what clients and data suffer."""
+def _list_state_wordings(view: View, quiet: int) -> tuple[Line, ...]:
+    """Return the state of the cluster with a note, in ever shorter wordings.
+
+    While somebody is to find the fault, the state is only what clients and data suffer.
+    """
     state = build_cluster_status(view).state
-    if view.is_opinion_hidden and state.impact < Impact.SLOWED:
-        return ()
+    is_hidden = bool(view.starting) or (view.is_opinion_hidden and state.impact < Impact.SLOWED)
+    alerts = [line((f"no data {format_age(quiet)}", "warn"))] if quiet else []
+    alerts += [line((clip(clean_text(view.journal), MAX_REASON_WIDTH), "bad"))] if view.journal else []
+    if is_hidden:
+        return (*alerts, EMPTY_LINE)
     style = "chip-quiet" if state.impact is Impact.NONE else f"chip-{IMPACT_TONES[state.impact]}"
     words = _TIME_UNIT.sub(lambda unit: unit[0].lower(), (state.brief or state.summary).upper())
-    return line((f" {words} ", style))
+    short_words = reduce(lambda text, pair: text.replace(*pair), _ABBREVIATIONS, words)
+    chip = line((f" {words} ", style))
+    short_chip = line((f" {short_words} ", style))
+    notes = alerts or [line((clean_text(detail), "t")) for detail in state.details]
+    with_notes = [line(*each, " ", *note) for each in (chip, short_chip) for note in notes]
+    # Without new data the state may be outdated, so that warning outranks it.
+    return (*with_notes, alerts[0]) if quiet else (*with_notes, chip, short_chip)
 
 
 def _build_detection(view: View) -> Part:
@@ -108,47 +132,68 @@ def _build_detection(view: View) -> Part:
 
 
 _TIME_UNIT = re.compile(r"(?<=\d) ?(?:MS|S|MIN|M|H)(?![A-Z])")  # stays lowercase in an uppercase label
-_LOAD_OFF_WORDS = {LoadState.OFF: "load off", LoadState.DONE: "load off", LoadState.IDLE: "no load"}
+_ONE_DIGIT_DURATION = re.compile(r"(?<= )\ds\b")
+_ABBREVIATIONS = (("TRANSACTIONS", "TXNS"), ("STATE UNKNOWN", "UNKNOWN"), (" FOR ", " "))
+_UNITS = {LoadState.SERVED: "req/s", LoadState.IDLE: "req/s", LoadState.SQL: "QPS"}  # short enough for `LOAD_ROOM`
 
 
 def _build_load(view: View) -> Line:
     """Return the workload as a word or a number.
 
-    The servers' counters lag behind a stall, so they are left out then.
+    The servers' counters lag behind a stall, so their number is left out then.
     """
     status = build_cluster_status(view)
-    if status.series.is_by_reads and status.client_state is not None:
-        return ()
     last = find_last_interval(view)
     state = find_load_state(view)
     if view.cluster.application is not None and view.cluster.application.is_paused:
-        return line(("probes paused", "dim"))
+        return line(("probes off", "dim"))
     if state is LoadState.SILENT:
-        return line(("load silent", "warn"))
-    if last is None or state in (LoadState.OFF, LoadState.DONE, LoadState.IDLE):
-        return () if state not in _LOAD_OFF_WORDS else line((_LOAD_OFF_WORDS[state], "dim"))
-    unit = UNIT_BY_STATE.get(state, "ops/s")
-    return line((f"{shorten_number(round_to_two_digits(last.ops))} {unit}", "bad" if state is LoadState.ZERO else "t"))
+        return line(("no output", "warn"))
+    if state in (LoadState.OFF, LoadState.DONE):
+        return line(("load off", "dim"))
+    if last is None:
+        return ()
+    unit = _UNITS.get(state, "ops/s")
+    if status.series.is_by_reads and status.client_state is not None:
+        return line((f"— {unit}", "dim"))
+    style = {LoadState.ZERO: "bad", LoadState.IDLE: "dim"}.get(state, "t")
+    return line((f"{shorten_number(round_to_two_digits(last.ops))} {unit}", style))
 
 
 def compose_header(all_parts: list[Part], kill: str, columns: int) -> Line:
-    """Return as many parts as fit beside the kill switch, which always stays."""
+    """Return as many parts as fit beside the kill switch, which always stays.
+
+    From `MIN_STEADY_COLUMNS` on, only the width decides which parts are shown and where. The state adapts its wording
+    to the cells that are left.
+    """
     chip = next(words for least, words in _KILL_LABELS if columns >= least)
     gap = 2 if columns >= MIN_WIDE_COLUMNS else 1
     chip_start = columns - count_cells(chip)
     room = chip_start - (gap - 1)  # the chip's own padding is one cell of the gap
-    parts = all_parts
-    if columns >= MIN_STEADY_COLUMNS:  # what is shown then depends on the width, and not on the state
-        parts = _drop_lightest(parts, room, lambda form: _measure_kept_room(form, gap))
-    parts = _drop_lightest(parts, room, lambda form: measure_width(form.text) + gap if form.text else 0)
-    left_line = _join_forms([forms[0] for forms in parts if not forms[0].is_right], gap)
-    at_right = [forms[0] for forms in parts if forms[0].is_right]
-    right = _join_forms([_align_right(form) for form in at_right], gap)
-    if measure_width(left_line) + measure_width(right) > room:
-        right = _join_forms(at_right, gap)
+    is_steady = columns >= MIN_STEADY_COLUMNS
+    measure = _measure_kept_room if is_steady else _measure_text
+    forms = [part[0] for part in _drop_lightest(all_parts, room, lambda form: measure(form, gap))]
+    right = _join_forms([_align_right(form) if is_steady else form for form in forms if form.is_right], gap)
+    right = tuple(dropwhile(lambda span: span[0].isspace(), right))  # the state may use an empty field beside it
+    left = _join_forms([form for form in forms if not form.is_right and not form.wordings], gap)
     margin = (" ", "t")  # in place of the first gap
-    row = (*pad((margin, *left_line[1:]), room - measure_width(right)), *right)
+    left = (margin, *left[1:], (" " * gap, "t")) if left else (margin,)
+    free = room - measure_width(left) - measure_width(right) - 1
+    state = next((_choose_wording(form, free) for form in forms if form.wordings), ())
+    row = (*pad((*left, *state), room - measure_width(right)), *right)
     return (*pad(row, chip_start), (chip, kill))
+
+
+def _choose_wording(form: PartForm, cells: int) -> Line:
+    """Return the longest wording that fits. A one-digit duration counts as two, so the wording stays at 10s."""
+    for wording in form.wordings:
+        if count_cells(_ONE_DIGIT_DURATION.sub("00s", get_plain_text(wording))) <= cells:
+            return wording
+    return form.text
+
+
+def _measure_text(form: PartForm, gap: int) -> int:
+    return measure_width(form.text) + gap if form.text else 0
 
 
 def _measure_kept_room(form: PartForm, gap: int) -> int:
