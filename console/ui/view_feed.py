@@ -13,6 +13,8 @@ from console.model.view import View
 from console.util.own_process import BEAT_S, REST_BEAT_S, calculate_beat_delay
 from console.util.structs import replace
 
+from .last_known import LastKnownState, StaleView
+
 SILENCE_NOTICE_S = 3.0  # probes run twice a second, so a longer silence is worth a notice
 CALM_FRAME_PERIOD_S = 2.0  # between two frames while nothing happens
 IDLE_AFTER_S = 10.0  # without events or input
@@ -54,6 +56,7 @@ class ViewFeed:
         self._session = session
         self._version: int | None = None
         self._base: View | None = None
+        self._last_known = LastKnownState()
         self._last_view_at = 0.0  # session time of the newest view
         self._last_frame_at = -IDLE_FRAME_PERIOD_S  # session time of the newest frame
         self._drawn_second = 0
@@ -86,7 +89,7 @@ class ViewFeed:
             if not has_news and _find_clock_second(now) == self._drawn_second and not self._follows_input(now):
                 return None  # new figures are drawn with the clock, once a second, while something goes on
             before = self._base
-            self._base = self._session.view()
+            self._base = self._last_known.attach_to(self._session.view())
             self._version = version
             self._news = self._session.news
             self._last_view_at = now
@@ -115,7 +118,8 @@ class ViewFeed:
         if self._base is None or _find_clock_second(now) == self._drawn_second:
             return None
         self._drawn_second = _find_clock_second(now)
-        return Frame(_advance_time(self._base, now), 0, clock_only=True)
+        is_aging = isinstance(self._base, StaleView)  # the panes show the age of its state
+        return Frame(_advance_time(self._base, now), 0, clock_only=not is_aging)
 
     def _can_wait(self, now: float) -> bool:
         """Return whether new figures can wait, because nothing happens and the last frame is recent."""

@@ -4,12 +4,17 @@ from __future__ import annotations
 
 from textual.reactive import reactive
 
-from console.model.view import View
+from console.model.health.cluster_level import explain_unknown_state
+from console.model.view import ChapterFocus, View
+from console.ui.formatting import format_age
 from console.ui.host import BLANK_VIEW
+from console.ui.last_known import StaleView
 from console.ui.styled_text import EMPTY_LINE, Line, join_parts, line, pad, wrap
-from console.ui.widgets.listing import Listing, Row
+from console.ui.widgets.listing import Listing, Row, dim_line
 
 NAME_WIDTH = 16  # so that the summaries of collapsed panes are aligned
+# The IDs of the panes that describe the cluster. The others show the console's own faults, timers and client data.
+_CLUSTER_STATE_PANES = (ChapterFocus.TOPOLOGY, ChapterFocus.DIAGNOSIS)
 
 
 class Pane(Listing):
@@ -21,6 +26,7 @@ class Pane(Listing):
     view: reactive[View] = reactive(BLANK_VIEW, repaint=False, init=False)
 
     _drawn_height = 0  # rows of the pane when it was last drawn
+    _stale_note = EMPTY_LINE
 
     # for subclasses
 
@@ -46,6 +52,18 @@ class Pane(Listing):
             return line((f" {self.number} {self.title} ", "chip-act"), mark)
         return line((f"{self.number} {self.title}", "title-focus" if self.has_focus else "title"), mark)
 
+    def validate_view(self, view: View) -> View:
+        """Return the view to draw: the last known state, if this pane would otherwise be blank."""
+        if not isinstance(view, StaleView) or self.id not in _CLUSTER_STATE_PANES:
+            self._stale_note = EMPTY_LINE
+            return view
+        reason = explain_unknown_state(view.cluster).brief
+        self._stale_note = line((f"stale {format_age(view.age_s)}", "warn"), (f" · {reason}", "dim"))
+        return view.restore_known_state()
+
+    def build_stale_note(self) -> Line:
+        return self._stale_note
+
     def rebuild(self) -> None:
         if self.is_mounted and self.collapsed:
             self.paint(self.build_collapsed_lines())
@@ -57,7 +75,10 @@ class Pane(Listing):
 
     def build_collapsed_lines(self) -> list[Line]:
         """Return the collapsed pane: its name and its summary."""
-        return [(*self.build_collapsed_name(), *join_parts(self.build_summary(), self.summary_width))]
+        parts = self.build_summary()
+        if self._stale_note:
+            parts = [self._stale_note[:1], *map(dim_line, parts)]  # only the age, to leave room for the summary
+        return [(*self.build_collapsed_name(), *join_parts(parts, self.summary_width))]
 
     @property
     def summary_width(self) -> int:

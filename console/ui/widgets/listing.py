@@ -17,6 +17,8 @@ from console.ui.themes import BORDERS_BY_THEME, Border
 
 from .board import Board
 
+_STYLES_KEPT_WHEN_STALE = ("faint", "selected")
+
 
 def draw_frame(
     body: Sequence[Line],
@@ -73,6 +75,11 @@ def _fit_spans(spans: Line, room: int) -> Line:
             break
         out.append(item)
     return tuple(out)
+
+
+def dim_line(spans: Line) -> Line:
+    """Return a line without its status colors, so that stale data cannot be mistaken for the current state."""
+    return tuple((text, style if style in _STYLES_KEPT_WHEN_STALE else "dim") for text, style in spans)
 
 
 class Row(Struct, frozen=True):
@@ -176,6 +183,10 @@ class Listing(Board, can_focus=True):
         """Return the right end of the upper border."""
         return EMPTY_LINE
 
+    def build_stale_note(self) -> Line:
+        """Return the age of the rows if they are stale. They are then dimmed, and the note replaces the status."""
+        return EMPTY_LINE
+
     def build_footer(self) -> Line:
         """Return the right end of the lower border."""
         if not self.follows_end or self.follow:
@@ -229,7 +240,10 @@ class Listing(Board, can_focus=True):
         if at is not None and before is not None and before.cursor_row is not None and other_room and not self.follow:
             self._scroll_to_row(at, [n for n, r in enumerate(self._all_rows) if r.key])  # keep the selected row visible
         shown_lines = [r.drawn for r in self._all_rows[self.first_row : self.first_row + height]]
-        border = (self.build_heading(), self.build_status(), self.build_footer())
+        stale_note = self.build_stale_note()
+        if stale_note:
+            shown_lines = [dim_line(each) for each in shown_lines]
+        border = (self.build_heading(), stale_note or self.build_status(), self.build_footer())
         state = _DrawnState(
             shown=shown_lines,
             size=size,

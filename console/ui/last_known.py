@@ -1,0 +1,62 @@
+"""The last known cluster state, which panes show dimmed while the console cannot observe the cluster."""
+
+from __future__ import annotations
+
+from msgspec.structs import asdict
+
+from console.model.health.cluster_level import Level
+from console.model.view import View
+from console.util.structs import replace
+
+MAX_PLAYBACK_STEP_S = 5.0  # between two views of a replay at normal speed; a longer step is a seek
+
+
+class StaleView(View, frozen=True, kw_only=True):
+    """A view whose cluster state is unknown, with the last view in which it was known."""
+
+    known: View
+
+    @property
+    def age_s(self) -> float:
+        """The age of the last known state."""
+        return self.now - self.known.now
+
+    def restore_known_state(self) -> View:
+        """Return the last known observations, combined with what the console knows first-hand, such as its faults."""
+        live_fields = {name: getattr(self, name) for name in View.__struct_fields__}
+        return replace(
+            View(**live_fields),
+            now=self.known.now,  # at a later time, every source would count as silent
+            cluster=self.known.cluster,
+            level=self.known.level,
+            incidents=self.known.incidents,
+            verdicts=self.known.verdicts,
+            diagnosis=self.known.diagnosis,
+        )
+
+
+class LastKnownState:
+    """Remembers the last view with a known cluster state."""
+
+    def __init__(self) -> None:
+        self._known: View | None = None
+        self._previous: View | None = None
+
+    def attach_to(self, view: View) -> View:
+        """Return the view, as a `StaleView` if its cluster state is unknown and an earlier one was known."""
+        if self._previous is not None and not _is_continuous(self._previous, view):
+            self._known = None
+        self._previous = view
+        if view.level is not Level.BLIND:
+            self._known = view if view.cluster.stores and not view.starting else None
+            return view
+        return view if self._known is None else StaleView(**asdict(view), known=self._known)
+
+
+def _is_continuous(previous: View, view: View) -> bool:
+    """Return whether a view follows another with no seek in between, and hides no diagnosis that the other showed."""
+    if view.is_opinion_hidden and not previous.is_opinion_hidden:
+        return False
+    if view.playback is None:
+        return True
+    return 0 <= view.now - previous.now <= MAX_PLAYBACK_STEP_S * max(1.0, view.playback.speed)

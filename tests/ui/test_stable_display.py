@@ -1,0 +1,122 @@
+"""Test that the display is stable: the state does not flap, header fields stay put, and stale panes are not blank."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from itertools import groupby
+from pathlib import Path
+
+import pytest
+
+from console.model.health.cluster_level import Level
+from console.model.health.cluster_status import build_cluster_status
+from console.model.view import Playback, View
+from console.observe.record import read_record
+from console.ui.last_known import LastKnownState, StaleView
+from console.ui.panes.base import Pane
+from console.ui.styled_text import get_plain_text
+from console.ui.widgets.header import Header, build_header_parts, compose_header
+from console.util.structs import replace
+from tests.marks import parametrize_first_quick
+
+from . import fakes
+from .driving import open_app
+from .playing import play
+from .test_consistent_views import replay
+
+MAX_FLAP_S = 3  # a state this brief, between two equal ones, is a flap
+RECORDS = Path(__file__).parents[1] / "records"
+SIZES = ((80, 24), (120, 40), (160, 48))
+# `flapping` and `crash-loop` are left out, because those faults do come and go.
+STORE_FAULTS = (
+    *("kill", "stop", "pause", "restart", "partition", "isolate-pd", "isolate-peers", "isolate-clients", "one-way"),
+    *("loss", "latency", "reorder", "duplicate", "corrupt", "bandwidth", "cpu", "cpu-stress", "memory"),
+    *("disk-slow", "disk-hang", "disk-full", "eviction", "leader-transfer"),
+)
+OTHER_FAULTS = ("hot-keys load", "overload load", "client-paused load", "dns load", "kill pd-leader", "pause pd-leader")
+FAULTS = (*OTHER_FAULTS, *(f"{kind} tikv0" for kind in STORE_FAULTS))
+
+
+def read_header(view: View, columns: int) -> str:
+    parts = build_header_parts(view, connected=True, failed=False, quiet=0, read_only=False)
+    return get_plain_text(compose_header(parts, "kill", columns))
+
+
+def overload_host(view: View, seconds: float) -> View:
+    """Return the view some seconds later, with a console that lags too much to observe the cluster."""
+    now = view.now + seconds
+    observer = replace(view.cluster.observer, sick_until=now + 5, late_ms=1500.0)
+    cluster = replace(view.cluster, t=now, observer=observer)
+    return replace(view, now=now, wall=view.wall + seconds, cluster=cluster, level=Level.BLIND)
+
+
+@pytest.mark.thorough
+@parametrize_first_quick("seed", range(1, 2 * len(FAULTS) + 1), longest=range(9, 2 * len(FAULTS) + 1))
+def test_the_state_never_flaps(seed: int) -> None:
+    fault = FAULTS[(seed - 1) % len(FAULTS)]
+    views = play(fault, 30, "revert", 20, seed=seed)
+    summaries = (re.sub(r"\d+s", "", build_cluster_status(view).state.summary) for view in views)
+    runs = [(summary, len(list(run))) for summary, run in groupby(summaries)]
+    for (before, _), (_, seconds), (after, _) in zip(runs, runs[1:], runs[2:], strict=False):
+        assert before != after or seconds > MAX_FLAP_S, f"{fault}: {runs}"
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("columns", [columns for columns, _ in SIZES])
+def test_header_fields_keep_their_columns_in_every_state(columns: int) -> None:
+    views = play("kill pd-leader", 16, "revert", 20, "kill tikv0", 20)
+    views = [*views, overload_host(views[-1], 2), replace(views[-1], journal="the journal directory is read-only")]
+    fields = (r"Chaos Console", r"tikvlab", r"SIM\w*", r"ops/s", r" injected", r"\d\d:\d\d", r"ctrl\+r")
+    layouts = {
+        tuple(match and match.span() for field in fields for match in [re.search(field, read_header(view, columns))])
+        for view in views
+    }
+    assert len(layouts) == 1
+
+
+@pytest.mark.thorough
+def test_blocked_transactions_mention_rawkv_only_if_it_was_served() -> None:
+    view = play("kill pd-leader", 16, "revert", 20, "kill tikv0", 20)[19]
+    assert re.search(r"TXNS BLOCKED \ds +RawKV OK", read_header(view, 120))
+    assert re.search(r"TRANSACTIONS BLOCKED \ds +RawKV unaffected", read_header(view, 180))
+    reads = view.cluster.reads
+    unserved = replace(reads, rounds=(*reads.rounds[:-1], replace(reads.rounds[-1], served=())))
+    header = read_header(replace(view, cluster=replace(view.cluster, reads=unserved)), 180)
+    assert "TRANSACTIONS BLOCKED" in header
+    assert "RawKV" not in header
+
+
+@pytest.mark.thorough
+async def test_an_outage_in_the_store_counters_is_not_called_no_load() -> None:
+    record = await asyncio.to_thread(read_record, RECORDS / "tikv_bare_processes.jsonl.gz")
+    (view,) = await replay(record, (135,))
+    assert " 0 req/s" in read_header(view, 160)
+
+
+@pytest.mark.parametrize("size", SIZES)
+async def test_an_unknown_state_keeps_the_last_known_one_dimmed_with_its_age(size: tuple[int, int]) -> None:
+    known = fakes.build_explained()
+    async with open_app(view=known, size=size) as driver:
+        topology = driver.app.current.query_one("#topology", Pane)
+        body = topology.text_shown.splitlines()[1:-1]
+        await driver.show(overload_host(known, 4))
+        assert topology.text_shown.splitlines()[1:-1] == body
+        assert not {"ok", "bad", "warn"} & {style for row in topology.rows_shown[1:-1] for _, style in row}
+        assert "stale 4s" in topology.text_shown
+        assert "stale 4s" in driver.read_text("#diagnosis")
+        assert re.search("UNKNOWN +host overloaded", driver.read_text(Header))
+        assert "stale" not in driver.read_text("#faults")
+        assert driver.app.current.query_one("#faults", Pane).view.now == known.now + 4
+        assert build_cluster_status(driver.app.view).is_unknown
+        await driver.show(replace(known, now=known.now + 5))
+        assert "stale 4s" not in driver.screen_text
+
+
+def test_no_state_is_kept_before_one_is_known_or_across_a_seek() -> None:
+    playing = replace(fakes.build_view(), playback=Playback(position=0.0, duration=900.0, speed=1.0, playing=True))
+    assert not isinstance(LastKnownState().attach_to(overload_host(playing, 1)), StaleView)
+    for step_s, is_kept in ((1, True), (60, False), (-1, False)):
+        last_known = LastKnownState()
+        last_known.attach_to(playing)
+        assert isinstance(last_known.attach_to(overload_host(playing, step_s)), StaleView) is is_kept
