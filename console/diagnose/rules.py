@@ -14,6 +14,7 @@ from console.detect.symptoms import SYMPTOMS, EvidenceStrength
 from console.model.cluster import Cluster
 from console.model.component import natural_sort_key
 from console.model.diagnosis import Hypothesis
+from console.model.health.cluster_level import is_host_busy
 from console.model.health.component_health import list_components
 from console.model.incident import Incident
 from console.model.vocabulary import FaultWord, Symptom
@@ -49,6 +50,13 @@ HOST_COMPONENT = "host"  # the component of a busy host
 REASSURING_CLUES = frozenset(
     (Clue.ANSWERING, Clue.HEARTBEATS_FRESH, Clue.LEADERS_STAYED, Clue.CLIENTS_FINE, Clue.RUNNING)
 )
+# A process that waits for a CPU shows all of these. The kernel's RTT and retransmission counts are not among them.
+_DELAY_SYMPTOMS = (
+    *(Symptom.DELAYED, Symptom.SLOW, Symptom.PATCHY, Symptom.READS_SLOW, Symptom.CLIENT_DEADLINE),
+    *(Symptom.PEERS_SLOW, Symptom.NETWORK_SCORE, Symptom.SLOW_SCORE),
+    *(Symptom.CPU_WAITS, Symptom.COMMIT_WAITS, Symptom.DISK_WAITS),
+)
+MAX_CONTENTION_MS = 1000.0  # a longer delay is not small, even on an overloaded host; scores and percentages are lower
 _THIN_LINK_FAULTS = (FaultWord.LOSS, FaultWord.BANDWIDTH)  # both leave a low and nearly constant rate
 _LOSS_FAULTS = (
     FaultWord.KILL,
@@ -82,19 +90,29 @@ def calculate_log_odds(p: float) -> float:
 FITTED_LINE = Platt(1.21, -0.40)
 
 
-def calibrate_confidence(probability: float, incident: Incident, *, is_settled: bool) -> float:
+def calibrate_confidence(probability: float, incident: Incident, *, is_settled: bool, may_be_contention: bool) -> float:
     """Return the confidence of an explanation with this share of the evidence.
 
     Args:
         is_settled: False means that its name may still change, so it is not sure yet.
+        may_be_contention: The host may cause the symptoms. It slows every source at once, so they count as one.
     """
     strong = [f for f in incident.findings if f.alone and not f.is_aftermath]
     is_conclusive = any(SYMPTOMS[f.symptom].timing.needs_s == 0 for f in strong)
     vantages = len(_LIMIT_BY_VANTAGES) if is_conclusive else len({f.vantage for f in strong})
+    if may_be_contention:
+        vantages = min(vantages, 1)
     limit = _LIMIT_BY_VANTAGES[min(vantages, len(_LIMIT_BY_VANTAGES) - 1)] if incident.sure else MAX_UNSURE_CONFIDENCE
     return round(
         FITTED_LINE(min(probability, MAX_PROBABILITY)) * (limit if is_settled else min(limit, MAX_UNSETTLED)), 3
     )
+
+
+def _may_be_contention(incident: Incident, cluster: Cluster, component: str) -> bool:
+    """Return whether nothing but small delays on an overloaded host points to a component."""
+    findings = [f for f in list_findings(incident, component) if f.alone and f.component == component]
+    are_small_delays = all(f.symptom in _DELAY_SYMPTOMS and (f.value or 0.0) < MAX_CONTENTION_MS for f in findings)
+    return is_host_busy(cluster) and bool(findings) and are_small_delays
 
 
 class ScoredSignature(Struct, frozen=True):
@@ -142,7 +160,12 @@ def _explain_components(
         Hypothesis(
             fault=s.signature.fault,
             component=HOST_COMPONENT if s.signature.fault is FaultWord.BUSY_HOST else s.evidence.component,
-            confidence=calibrate_confidence(weight / sum(weights), incident, is_settled=not is_open_to_change),
+            confidence=calibrate_confidence(
+                weight / sum(weights),
+                incident,
+                is_settled=not is_open_to_change,
+                may_be_contention=_may_be_contention(incident, cluster, s.evidence.component),
+            ),
             supporting=s.supporting,
             against=s.against,
             test=s.signature.adapt_to(s.evidence.clues, cluster.traits).confirm,

@@ -11,6 +11,7 @@ from console.diagnose.evidence import Evidence
 from console.diagnose.pipeline import DiagnosisPipeline
 from console.diagnose.rules import REASSURING_CLUES, rank_hypotheses, score_signature
 from console.diagnose.signatures import Signature, load_signatures
+from console.model.cluster import Cluster, Observer
 from console.model.component import Role
 from console.model.health.cluster_level import Level, evaluate_level
 from console.model.incident import Finding, Incident, Vantage
@@ -200,3 +201,26 @@ def test_a_component_without_a_fact_is_explained_beside_one_that_has_one() -> No
     incident = Incident("i1", 1.0, 1.0, (death, refusal), ("tikv0", "tikv1"))
     hypotheses = rank_hypotheses(incident, start_pipeline().cluster)
     assert {"tikv0", "tikv1"} <= {hypothesis.component for hypothesis in hypotheses}
+
+
+@pytest.mark.parametrize(
+    ("pressure", "symptom", "value", "is_capped"),
+    [
+        (90.0, Symptom.SLOW, 120.0, True),
+        (0.0, Symptom.SLOW, 120.0, False),
+        (90.0, Symptom.SLOW, 3000.0, False),
+        (90.0, Symptom.RESENDS, None, False),
+    ],
+)
+def test_small_delays_on_an_overloaded_host_count_as_one_source(
+    pressure: float, symptom: Symptom, value: float | None, is_capped: bool
+) -> None:
+    findings = (
+        Finding(Vantage.PROBE, symptom, "tikv1", 10.0, 11.0, "", value=value),
+        Finding(Vantage.PROBE, Symptom.LONG_TAIL, "tikv1", 10.0, 11.0, "", alone=False),
+        Finding(Vantage.PD, Symptom.NETWORK_SCORE, "tikv1", 10.0, 12.0, ""),
+    )
+    cluster = Cluster(t=40.0, observer=Observer(pressure=pressure))
+    best = rank_hypotheses(Incident("i1", 10.0, 11.0, findings, ("tikv1",)), cluster)[0]
+    assert best.fault is FaultWord.LOSS
+    assert (best.confidence <= 0.8) is is_capped
