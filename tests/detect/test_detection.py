@@ -309,3 +309,15 @@ def test_record_of_an_idle_console_has_no_late_heartbeats() -> None:
     assert feed_all(detection, thin_observations(0, 120)) == ()
     stream.stopped_beats["tikv1"] = 120.0
     assert "no heartbeat from tikv1" in get_only(feed_all(detection, thin_observations(120, 150))).findings[0].text
+
+
+@pytest.mark.thorough
+def test_leaders_that_pd_moved_before_a_failure_are_not_counted(well: tuple[Detection, Stream]) -> None:
+    detection, stream = well
+    stream.leaders = {"tikv0": 3, "tikv1": 5, "tikv2": 4}
+    feed_all(detection, stream.run(30, 34))
+    stream.broken[("tikv0", "status")] = REFUSED_ANSWER
+    feed_all(detection, stream.run(34, 44))
+    stream.leaders = {"tikv0": 0, "tikv1": 8, "tikv2": 4}
+    incident = get_only(feed_all(detection, stream.run(44, 48)))
+    assert [f.value for f in incident.findings if f.symptom is Symptom.LEADERS_LEFT] == [3]

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Mapping
 
 from console.detect.ledger import Detector, Ledger
-from console.detect.symptoms import Signal
+from console.detect.symptoms import SYMPTOMS, Kind, Signal
 from console.model.cluster import Cluster, PdStore
 from console.model.component import natural_sort_key
 from console.model.health.component_health import MAX_BUSY_HEARTBEAT_AGE_S
@@ -60,13 +61,21 @@ class PdStoreDetector(Detector):
                 continue
             # Leaders may leave over several answers, so they are counted from before the first one left.
             left_at, before = self._leader_departures.get(name, (-LEAVING_S, {}))
-            before = before if t - left_at < LEAVING_S else self._leaders
+            is_same_cause = t - left_at < LEAVING_S and left_at >= _find_failure_onset(name, ledger)
+            before = before if is_same_cause else self._leaders
             self._leader_departures[name] = t, before
             if not count:
                 successors = sorted((n for n in leaders if leaders[n] > before.get(n, 0)), key=natural_sort_key)
                 detail = join_words(successors) if 0 < len(successors) <= MAX_NAMED_SUCCESSORS else "other stores"
                 ledger.report(Symptom.LEADERS_LEFT, name, t, value=before[name], other=detail)
         self._leaders = leaders
+
+
+def _find_failure_onset(name: str, ledger: Ledger) -> float:
+    """Return when a store went down or lost its peers, or minus infinity. Earlier leaders left for another reason."""
+    findings = (f for f in ledger.active.values() if f.component == name and f.alone)
+    onsets = (f.onset for f in findings if SYMPTOMS[f.symptom].shows in (Kind.OUTAGE, Kind.PEER_LINK))
+    return min(onsets, default=-math.inf)
 
 
 def _evaluate_heartbeats(name: str, pd: PdStore, is_late: bool, are_all_late: bool, ledger: Ledger) -> None:
