@@ -59,11 +59,10 @@ def list_impact_periods(cluster: Cluster, series: ThroughputSeries) -> list[Impa
 
 
 def _list_stalls(stall: Stall, impact_type: ImpactType, subject: str) -> list[ImpactPeriod]:
-    return [
-        ImpactPeriod(impact_type, subject, *period, is_ongoing=bool(stall.present_s) and period == stall.periods[-1])
-        for period in stall.periods
-        if period.seconds > MIN_STALL_S
-    ]
+    stalls = [ImpactPeriod(impact_type, subject, *period) for period in stall.periods]
+    if stalls and stall.present_s:
+        stalls[-1] = replace(stalls[-1], ended=stalls[-1].began + stall.present_s, is_ongoing=True)
+    return [each for each in stalls if each.seconds > MIN_STALL_S]
 
 
 def _list_slowdowns(

@@ -12,20 +12,20 @@ from msgspec import Struct
 
 from console.model.application import ApplicationState
 from console.model.application_stats import describe_lag, is_failing, measure_silence
-from console.model.client_stats import build_client_stats, measure_present_timestamp_stall
+from console.model.client_stats import measure_present_timestamp_stall
 from console.model.cluster import Cluster
 from console.model.component import SERVER_ROLES, Role
 from console.model.consistency import Verdict
 from console.model.diagnosis import SEVERITIES, Diagnosis
 from console.model.fault_catalogue import FAULTS
 from console.model.incident import Incident
-from console.model.throughput_series import ThroughputSeries, build_throughput_series
+from console.model.throughput_series import ThroughputSeries, build_throughput_series, is_lagging
 from console.model.view import View
 from console.model.vocabulary import FaultWord
 from console.util.formatting import format_duration
 from console.util.structs import replace
 
-from .cluster_level import Level, find_lost_majority
+from .cluster_level import Level, explain_unknown_state, find_lost_majority
 from .component_health import evaluate_components, is_unable_to_lead
 from .component_status import (
     DEAD,
@@ -68,6 +68,7 @@ class State(Struct, frozen=True):
     summary: str  # such as `a store lost` or `clients stalled for 9 s`
     brief: str = ""  # in place of a summary that is a whole sentence, where that has no room
     effect: str = ""  # without the subject, for a place that already names the clients or the application
+    details: tuple[str, ...] = ()  # alternative wordings of a reason or qualification, longest first
 
 
 class OpenCause(Struct, frozen=True):
@@ -119,7 +120,7 @@ def build_cluster_status(view: View) -> ClusterStatus:
     unhealthy_components = {} if is_unknown else _find_unhealthy_components(view.cluster, causes)
     series = build_throughput_series(view.cluster, view.incidents)
     client_state = None if is_unknown else _evaluate_clients(view.cluster, series, causes)
-    transaction_state = None if is_unknown else _evaluate_transactions(view.cluster)
+    transaction_state = None if is_unknown else _evaluate_transactions(view.cluster, client_state)
     state = _evaluate_state(view, causes, unhealthy_components, client_state, transaction_state)
     lost_components = frozenset(
         name
@@ -215,7 +216,7 @@ def _evaluate_clients(cluster: Cluster, series: ThroughputSeries, causes: Sequen
     began = min((cause.incident.began for cause in causes), default=None)
     if loss is not None:
         return build_state(Impact.SLOWED, StateValue.SLOWED, "slowed")
-    if began is not None and build_client_stats(cluster, began, None).is_slowed:
+    if began is not None and is_lagging(cluster, series, began):
         return build_state(Impact.SLOWED, StateValue.HIGH_LATENCY, "lagging")  # at the usual rate
     return None
 
@@ -238,12 +239,16 @@ def _evaluate_application(cluster: Cluster, application: ApplicationState) -> St
     return None
 
 
-def _evaluate_transactions(cluster: Cluster) -> State | None:
+def _evaluate_transactions(cluster: Cluster, client_state: State | None) -> State | None:
     stalled_s = measure_present_timestamp_stall(cluster)
     if not stalled_s:
         return None
     value = StateValue.TRANSACTIONS_BLOCKED.fill_impact(stalled_s)
-    return State(Impact.STALLED, value, f"transactions blocked {format_duration(stalled_s)}")
+    # Read probes are RawKV requests, so they measure this even without a workload.
+    reads = cluster.reads.find_present_round(cluster.t)
+    is_raw_served = client_state is None and reads is not None and bool(reads.served) and not reads.is_stall
+    details = ("RawKV unaffected", "RawKV OK") if is_raw_served else ()
+    return State(Impact.STALLED, value, f"transactions blocked {format_duration(stalled_s)}", details=details)
 
 
 def _evaluate_state(
@@ -258,7 +263,7 @@ def _evaluate_state(
     if check is not None and check.analysis.verdict is Verdict.VIOLATED:
         return State(Impact.VIOLATED, StateValue.VIOLATED, "consistency violated")
     if view.level is Level.BLIND:
-        return State(Impact.UNKNOWN, StateValue.UNKNOWN, "state unknown")
+        return State(Impact.UNKNOWN, StateValue.UNKNOWN, "state unknown", details=explain_unknown_state(view.cluster))
     if client_state is not None and client_state.impact is Impact.STALLED:
         return client_state
     if find_lost_majority(view.cluster) is not None:

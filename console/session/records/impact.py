@@ -14,7 +14,7 @@ from console.model.cluster import Cluster
 from console.model.fault_catalogue import FAULTS
 from console.model.fault_record import FaultRecord, RecordedIncident
 from console.model.incident import Incident, Vantage
-from console.model.throughput_series import ThroughputSeries
+from console.model.throughput_series import ThroughputSeries, is_lagging
 from console.util.structs import replace
 
 from .attribution import ONSET_TOLERANCE_S
@@ -82,7 +82,7 @@ class ImpactAssignment:
             is_felt_elsewhere=bool(others) and not impact,
         )
         # The header reports an impact sooner than a detector does.
-        is_felt = record.is_active and (stats.is_slowed or bool(impact))
+        is_felt = record.is_active and (bool(impact) or is_lagging(self._cluster, self._series, record.began))
         return replace(record, lanes=_merge_client_lane(record, previous, self._cluster.t if is_felt else None))
 
     def _has_settled(self, previous: FaultRecord, end: float) -> bool:
