@@ -48,7 +48,8 @@ def list_impact_periods(cluster: Cluster, series: ThroughputSeries) -> list[Impa
     if cluster.application is not None and cluster.workload.by_application:
         subject = APP_SUBJECT
         is_last_loss_ongoing |= is_failing(cluster.application)
-    periods = _list_stalls(measure_timestamp_stall(cluster.reads.rounds), ImpactType.TSO_STALL, "transactions")
+    tso_rounds = [result for result in cluster.reads.rounds if result.timestamp_waited_s is not None]
+    periods = _list_stalls(measure_timestamp_stall(tso_rounds), ImpactType.TSO_STALL, "transactions")
     for loss in series.losses:
         stalls = _list_stalls(loss.stall, ImpactType.STALL, subject)
         if subject != APP_SUBJECT and loss.ended < series.intervals[-1].t:  # the client was restarted during the stall

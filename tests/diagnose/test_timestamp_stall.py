@@ -8,11 +8,12 @@ import math
 import pytest
 
 from console.diagnose.client_words import describe_client_stats
+from console.model.client_impact import ImpactType, list_impact_periods
 from console.model.client_stats import build_client_stats, measure_present_stall, measure_present_timestamp_stall
 from console.model.health.cluster_status import build_cluster_status
 from console.model.observation import Observation, is_urgent
 from console.model.reads import READER
-from console.session.timeline import Timeline
+from console.model.throughput_series import build_throughput_series
 from console.ui.closing_card import ClosingCard
 from tests.ui.playing import play
 from tests.ui.test_map import read_map
@@ -31,7 +32,7 @@ def test_a_present_stall_is_told_apart_from_the_reads() -> None:
     assert stats.summarize(is_final=False) == "transactions blocked for 6s or more, read probes did not stall"
     words = describe_client_stats(stats, is_open=True)
     assert words.startswith("TSO is unavailable")
-    assert "transactions have been blocked for 6s. Read probes are succeeding." in words
+    assert "transactions have been blocked for 6s. RawKV requests do not need TSO. Read probes are succeeding." in words
 
 
 def test_past_stalls_of_timestamps_and_reads_have_their_own_lengths() -> None:
@@ -63,12 +64,10 @@ def test_only_a_wait_for_a_timestamp_is_urgent() -> None:
     assert [is_urgent(obs) for obs in rounds] == [False, True]
 
 
-def test_the_timeline_does_not_end_a_stall_that_is_no_longer_measured() -> None:
-    rounds = build_rounds(8, range(5, 9)) | {9: {}}
-    timeline = Timeline()
-    for t in rounds:
-        timeline.observe(Observation(t, READER, "round", {}), fold_rounds({n: rounds[n] for n in range(1, t + 1)}))
-    assert [event.text for event in timeline.events] == ["transactions blocked"]
+def test_a_stall_that_is_no_longer_measured_has_not_ended() -> None:
+    cluster = fold_rounds(build_rounds(8, range(5, 9)) | {9: {}})
+    (period,) = list_impact_periods(cluster, build_throughput_series(cluster, ()))
+    assert (period.type, period.is_ongoing) == (ImpactType.TSO_STALL, True)
 
 
 @pytest.mark.thorough
