@@ -116,7 +116,7 @@ class Fusion:
         for episode in sorted(self._recent, key=_rank_episode):
             name = episode.finding.component
             matched_rule, new_cause = _choose_cause(episode, (*by_component[name], *self._causes[-MAX_RIVALS:]), t)
-            if new_cause is None and _can_be_root(episode):
+            if new_cause is None and _can_be_root(episode, t):
                 matched_rule = MatchRule.OWN
                 new_cause = Cause(episode)
                 self._causes.append(new_cause)
@@ -270,14 +270,16 @@ def _rank_episode(episode: Episode) -> _EpisodeRank:
     )
 
 
-def _can_be_root(episode: Episode) -> bool:
+def _can_be_root(episode: Episode, t: float) -> bool:
     """Return whether an episode may open an incident.
 
     Slowness may outlast a cause for reasons of its own, such as leaders that have not spread again. A stall has no
-    such reason.
+    such reason, so it opens an incident once it has outlasted its cause by more than signals differ in their timing.
     """
-    is_slowness = episode.strength is EvidenceStrength.SPREAD and episode.finding.symptom not in STALL_SYMPTOMS
-    return episode.finding.alone and not (episode.is_rest and is_slowness)
+    finding = episode.finding
+    if not episode.is_rest or episode.strength is not EvidenceStrength.SPREAD:
+        return finding.alone
+    return finding.symptom in STALL_SYMPTOMS and min(episode.end, t) - finding.onset > MOMENT_S
 
 
 def _choose_cause(episode: Episode, causes: Iterable[Cause], t: float) -> tuple[MatchRule, Cause | None]:
@@ -294,9 +296,11 @@ def _rank_cause(cause: Cause, episode: Episode, rule: MatchRule) -> _CauseRank:
     root = cause.root
     later_s = root.finding.onset - episode.finding.onset
     is_apart = abs(later_s) > root.row.timing.slack_s
+    # A cause that is known only from client symptoms has no better claim to the next one than a known cause has.
+    is_vague = not cause.components and root.strength is EvidenceStrength.SPREAD
     return _CauseRank(
         is_later=later_s > MOMENT_S and not episode.is_rest,
-        ruling=rule,
+        ruling=max(rule, MatchRule.EFFECT) if is_vague else rule,
         is_elsewhere=episode.finding.component not in cause.components,
         is_apart=is_apart,
         is_of_pd=not is_apart and root.role is Role.PD,

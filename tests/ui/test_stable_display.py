@@ -120,3 +120,15 @@ def test_no_state_is_kept_before_one_is_known_or_across_a_seek() -> None:
         last_known = LastKnownState()
         last_known.attach_to(playing)
         assert isinstance(last_known.attach_to(overload_host(playing, step_s)), StaleView) is is_kept
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(("active_s", "pause_s"), [(9, 4), (18, 3)])
+def test_an_unexplained_stall_does_not_take_over_the_next_fault(active_s: int, pause_s: int) -> None:
+    views = play("isolate-clients tikv0", active_s, "revert", pause_s, "crash-loop tikv1", 20, seed=5)
+    assert len(views[-1].incidents) == 2
+    for view in views[-15:]:
+        (incident,) = (each for each in view.incidents if each.ended is None)
+        assert view.verdicts[incident.id].fault == "crash-loop"
+        assert view.diagnosis is not None
+        assert view.diagnosis.incident == incident.id
