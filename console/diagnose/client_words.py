@@ -12,6 +12,7 @@ from console.model.client_stats import (
     ReadStats,
     Stall,
     Waits,
+    round_rate,
 )
 from console.util.formatting import format_duration, pluralize
 
@@ -97,7 +98,7 @@ def _describe_client(load: LoadStats, *, is_open: bool, is_raw: bool) -> str:
     subject = "RawKV clients" if is_raw else "Clients"
     if load.counted_by == "check":
         subject = "Check clients"
-    latest = _format_rate(load.latest)
+    latest = _format_rate(round_rate(load.latest, load.baseline_ops))
     if is_open and load.stall.present_s:
         if not load.baseline_ops:
             return f"{subject} are stalled."
@@ -129,7 +130,7 @@ def _describe_loss(load: LoadStats, baseline_ops: float, *, is_open: bool) -> st
     """Return the worst that the clients felt, and while the incident is open what they get now, as a predicate."""
     of_baseline = f"ops/s (baseline {_format_rate(baseline_ops)})"
     lowest = _format_rate(load.lowest)
-    latest = _format_rate(load.latest)
+    latest = _format_rate(round_rate(load.latest, load.baseline_ops))
     stall_text = f"stalled for {_format_stall(load.stall)}" if load.stall.has_happened else ""
     if not is_open:
         return stall_text or f"dropped to {lowest} {of_baseline}"

@@ -15,7 +15,7 @@ from console.util.structs import replace
 MAX_INJECTIONS = 60  # the newest ones; live injections are kept in addition
 MAX_JOURNAL_ROWS = 30
 
-# It gets the injection before the change (None if it was unknown), after it, and its revert if it has ended.
+# It gets the injection before the change (None if it was unknown), after it, and its revert if one has begun.
 ElsewhereListener = Callable[[Injection | None, Injection, RevertSteps | None], None]
 
 
@@ -108,7 +108,8 @@ class Registry:
             elif before is not None and before.state is not injection.state:
                 after = replace(injection, called=before.called, returned=before.returned)
                 self.put(after)
-                revert = await self.journal.find_revert_steps(after.id) if after.state.undone else None
+                is_reverted = after.state.undone or after.state is InjectionState.REVERTING
+                revert = await self.journal.find_revert_steps(after.id) if is_reverted else None
                 self.elsewhere(before, after, revert)
 
     async def add_live(self) -> None:

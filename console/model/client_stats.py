@@ -29,6 +29,7 @@ from .reads import ReadRound
 MAX_STALLED_SHARE = 0.02  # of the usual throughput
 MIN_RESUMED_SHARE = 0.3  # of the usual throughput
 MIN_NORMAL_SHARE = 0.75  # of the usual throughput; below it clients feel something
+MAX_NOISE_SHARE = 0.1  # of the usual throughput
 # Clients feel a request that takes so many times as long as usual, and also so much longer.
 MIN_SLOWDOWN = 2.5
 MIN_DELAY_MS = 2.0
@@ -181,6 +182,12 @@ class ClientStats(Struct, frozen=True):
         if reads is not None and reads.is_whole:
             return f"read probes {reads.waits.summarize() or 'did not stall'}"
         return f"{subject}not measured"
+
+
+def round_rate(ops: float, baseline_ops: float | None) -> float:
+    """Return a rate as every pane shows it: with two digits, and steady while it is within noise of the baseline."""
+    is_noise = baseline_ops is not None and abs(ops - baseline_ops) <= MAX_NOISE_SHARE * baseline_ops
+    return float(f"{baseline_ops if is_noise else ops:.2g}")
 
 
 def build_client_stats(cluster: Cluster, began: float, ended_at: float | None) -> ClientStats:

@@ -56,7 +56,7 @@ from .verdict import score_diagnosis
 REVERTING_STATE = InjectionState.REVERTING
 # The text and the reason of a revert that has to be repeated
 _DUE_WORDING = {
-    InjectionState.REVERTING: ("has no verified revert yet; retrying", "an earlier revert did not finish"),
+    InjectionState.REVERTING: ("has no verified revert yet; checking it", "an earlier revert did not finish"),
     InjectionState.WATCHED: ("took effect after its revert; reverting it again", "the injection was delayed"),
 }
 FRESH_DATA_TIMEOUT_S = 20.0  # a busy machine delays answers, which is no reason to refuse a fault
@@ -211,11 +211,15 @@ class Operations:
         now = self._now()
         if before is None and after.state.live:
             self._emit(Injected(now, self._to_session_time(after.began_wall), after, after, elsewhere=True))
-        elif before is not None and after.state.undone and not before.state.undone:
-            began = now if revert is None else self._to_session_time(revert.began_wall)
-            verified = now if revert is None else self._to_session_time(revert.ended_wall)
+            return
+        if before is None or before.state.undone or not (after.state.undone or after.state is REVERTING_STATE):
+            return
+        began = now if revert is None else self._to_session_time(revert.began_wall)
+        if before.state is not REVERTING_STATE:
             reason = revert.reason if revert is not None else ""
             self._emit(RevertBegun(began, [after], reason or "by another process", "external"))
+        if after.state.undone:
+            verified = now if revert is None else self._to_session_time(revert.ended_wall)
             self._emit(FaultRemoved(began, after, verified=verified))
 
     def _to_session_time(self, wall: float) -> float:

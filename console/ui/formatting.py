@@ -30,7 +30,6 @@ ROUND_TRIP_NOISE = FigureNoise(2.0, 2.0)
 CPU_NOISE = FigureNoise(4.0, 1.5)
 MEMORY_NOISE = FigureNoise(1 << 20, 1.1)
 FLOW_NOISE = FigureNoise(2048.0, 1.5)  # bytes/s
-OPS_NOISE = FigureNoise(5.0, 1.12, median_of=1)
 LATENCY_NOISE = FigureNoise(0.3, 1.5, median_of=3)
 
 

@@ -311,6 +311,7 @@ def test_an_uncertain_symptom_on_another_component_is_a_side_effect() -> None:
 def test_a_slow_revert_is_dated_when_it_took_effect() -> None:
     tracker = FaultTracker()
     tracker.take(RevertBegun(30.0, [build_injection()], ""))
+    tracker.take(RevertBegun(34.0, [build_injection()], "this console joins the revert of another process"))
     tracker.take(FaultRemoved(38.0, build_injection()))
     update(tracker, [build_injection()], [build_incident(10.1, over=31.0, docker=10.2)], None)
     assert (tracker.records[0].reverted, tracker.records[0].healthy) == (31.0, 31.0)

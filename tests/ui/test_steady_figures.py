@@ -1,6 +1,7 @@
 """Test that a figure on the screen ignores its own noise and shows a real change at once."""
 
-from console.ui.formatting import OPS_NOISE, ROUND_TRIP_NOISE, SteadyFigures
+from console.model.client_stats import round_rate
+from console.ui.formatting import ROUND_TRIP_NOISE, SteadyFigures
 
 
 def show_figures(values: list[float], noise: object = ROUND_TRIP_NOISE) -> list[float]:
@@ -17,7 +18,7 @@ def test_a_slow_link_is_shown_after_some_answers() -> None:
 
 
 def test_a_fall_of_throughput_is_shown_at_once() -> None:
-    assert show_figures([3300, 3420, 3180, 1500], OPS_NOISE) == [3300, 3300, 3300, 1500]
+    assert [round_rate(ops, 3300) for ops in (3300, 3420, 3180, 1500)] == [3300, 3300, 3300, 1500]
 
 
 def test_the_same_measurement_counts_once_and_a_rewound_record_begins_anew() -> None:

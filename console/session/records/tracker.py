@@ -47,13 +47,13 @@ class FaultTracker:
         return next((r for r in self.records if any(each.id == injection for each in r.injections)), None)
 
     def take(self, event: SessionEvent) -> None:
-        """Note the times of injections and reverts. A repeated revert of a removed fault changes nothing."""
+        """Note the times of injections and reverts. A repeated revert, by any process, does not change them."""
         match event:
             case Injected() if event.elsewhere:
                 self._set_times(event.injection.id, InjectionTimes(external_began=event.began))
             case RevertBegun():
                 for injection in event.injections:
-                    if (times := self._get_times(injection.id)).removed is None:
+                    if (times := self._get_times(injection.id)).revert_began is None:
                         self._set_times(injection.id, replace(times, revert_began=event.t))
             case FaultRemoved() if (times := self._get_times(event.injection.id)).removed is None:
                 self._set_times(event.injection.id, replace(times, removed=event.t, verified=event.verified))

@@ -23,7 +23,7 @@ from console.ui.styled_text import (
     pad,
     wrap,
 )
-from console.ui.widgets.bars import build_disarmed_bar
+from console.ui.widgets.bars import DISARMED_BAR_WIDTH, build_disarmed_bar
 from console.ui.widgets.listing import Row, is_match
 from console.util.formatting import format_duration
 
@@ -116,7 +116,9 @@ class Faults(Pane):
         view = self.view
         rows = [row for each in list_shown_injections(view) for row in self._build_active(*each, columns)]
         if view.disarmed:
-            rows = [*map(Row, build_disarmed_bar(view.disarmed, columns)), *rows]
+            is_long = count_cells(view.disarmed) > columns - DISARMED_BAR_WIDTH
+            reason = [line((text, "warn")) for text in wrap(view.disarmed, columns)] if is_long else []
+            rows = [*map(Row, (*build_disarmed_bar("" if is_long else view.disarmed, columns), *reason)), *rows]
         if not rows:
             empty_text = "No active faults" if view.cluster.instances else "No faults from this console"
             rows = [Row(line((f"○ {empty_text}", "dim")))]

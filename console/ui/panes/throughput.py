@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter, deque
 
 from console.model.application_stats import is_serving
-from console.model.client_stats import find_shown_round
+from console.model.client_stats import find_shown_round, round_rate
 from console.model.cluster import Cluster, Interval
 from console.model.experiment import ERROR_CLASSES, FAILED_AT_ONCE, OTHER_ERROR, TIMED_OUT
 from console.model.health.cluster_status import build_cluster_status
@@ -13,7 +13,6 @@ from console.model.measures import measure_stores_p99_ms
 from console.model.reads import ReadRound
 from console.ui.formatting import (
     LATENCY_NOISE,
-    OPS_NOISE,
     SteadyFigures,
     format_age,
     format_count,
@@ -185,10 +184,11 @@ class Throughput(Pane):
         last = find_last_interval(self.view)
         if last is None or not last.count:
             return last
-        ops = self._steady(("ops",), last.ops, last.t, OPS_NOISE)
+        series = build_cluster_status(self.view).series
+        ops = round_rate(last.ops, None if series.is_by_reads else series.baseline_ops)
         mean_ms = read_mean_ms(last)
         mean_us = None if mean_ms is None else 1000 * self._steady(("mean",), mean_ms, last.t, LATENCY_NOISE)
-        return replace(last, ops=round_to_two_digits(ops), mean_us=mean_us)
+        return replace(last, ops=ops, mean_us=mean_us)
 
     def _build_load_hint(self) -> Line:
         """Return the state of the load, with the key that starts it. Without a generator that is the console's own."""

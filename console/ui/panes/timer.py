@@ -109,8 +109,8 @@ def compare_with_pd(record: FaultRecord) -> Span:
     if detected_at is None:
         return ("not detected yet" if record.running else "not detected", "dim")
     if record.pd_noticed is not None:
-        lead_s = record.pd_noticed - detected_at
-        if lead_s < SAME_TIME_S:
+        lead_s = round(record.pd_noticed - record.began, 1) - round(detected_at - record.began, 1)  # as the lanes show
+        if record.pd_noticed - detected_at < SAME_TIME_S or not lead_s:
             return ("PD noticed first", "dim")
         return (f"{format_seconds(lead_s)} before PD noticed", "accent")
     if not record.pd_sees:

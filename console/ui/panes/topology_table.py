@@ -8,6 +8,7 @@ from functools import lru_cache, partial
 from console.model.cluster import Cluster, Instance, Member, Probe, Store, name_vantage
 from console.model.component import PLAIN_ROLES, Role, natural_sort_key
 from console.model.failure_words import describe_failure
+from console.model.health.cluster_status import build_cluster_status
 from console.model.health.component_health import list_components
 from console.model.health.health_problems import find_health_problems
 from console.model.observation import Reach
@@ -406,7 +407,10 @@ class TopologyTable(Pane):
         if stale_source is None:
             return EMPTY_LINE
         source, seconds = stale_source
-        reason = f" {describe_failure(source.error)}" if source.error else ""
+        cluster = self.view.cluster
+        if source.name in cluster.members and cluster.leader in build_cluster_status(self.view).lost:
+            return line((f"PD data stale {format_age(seconds)}", "warn"))  # no member can respond without a leader
+        reason = f" {describe_failure(source.error).removeprefix(f'{source.name}: ')}" if source.error else ""
         return line((f"{source.name} stale {format_age(seconds)}", "warn"), (reason, "dim"))
 
     def build_summary(self) -> list[Line]:

@@ -91,10 +91,15 @@ class Footer(Board):
         self.paint([line(*glyph, *fit_words(text, self.size.width - measure_width(glyph), f"notice-{tone}"))])
 
 
+_DISARMED_HEAD = " DISARMED  "
+_DISARMED_TAIL = "  A re-arm "
+DISARMED_BAR_WIDTH = len(_DISARMED_HEAD + _DISARMED_TAIL)  # without the reason
+
+
 def build_disarmed_bar(reason: str, columns: int) -> list[Line]:
     """Return a bar over the whole width with the reason why nothing can be injected."""
-    tail = line(("  A re-arm ", "alarm"))
-    head = line((" DISARMED  ", "alarm"))
+    tail = line((_DISARMED_TAIL, "alarm"))
+    head = line((_DISARMED_HEAD, "alarm"))
     room = columns - measure_width(tail)
     return [(*pad((*head, *fit_words(reason, room - measure_width(head), "alarm")), room, "alarm"), *tail)]
 

@@ -12,9 +12,10 @@ from textual import events
 from textual.message import Message
 from textual.reactive import reactive
 
+from console.model.client_stats import round_rate
 from console.model.health.cluster_status import Impact, build_cluster_status
 from console.model.view import Mode, View
-from console.ui.formatting import format_age, format_clock, round_to_two_digits, shorten_number
+from console.ui.formatting import format_age, format_clock, shorten_number
 from console.ui.host import BLANK_VIEW
 from console.ui.status_words import (
     IMPACT_TONES,
@@ -157,7 +158,8 @@ def _build_load(view: View) -> Line:
     if status.series.is_by_reads and status.client_state is not None:
         return line((f"— {unit}", "dim"))
     style = {LoadState.ZERO: "bad", LoadState.IDLE: "dim"}.get(state, "t")
-    return line((f"{shorten_number(round_to_two_digits(last.ops))} {unit}", style))
+    ops = round_rate(last.ops, None if status.series.is_by_reads else status.series.baseline_ops)
+    return line((f"{shorten_number(ops)} {unit}", style))
 
 
 def compose_header(all_parts: list[Part], kill: str, columns: int) -> Line:
