@@ -5,9 +5,8 @@ from __future__ import annotations
 from msgspec import Struct
 
 from .fault_record import FaultRecord, RecordedIncident
-from .vocabulary import Symptom
+from .vocabulary import FaultWord, Symptom
 
-NOT_NAMED = "undiagnosed"
 NOT_INJECTED = "not injected here"
 REVERTED_FIRST = "reverted before PD noticed"
 OVER_FIRST = "ended before PD noticed"  # of a fault that ends by itself
@@ -25,7 +24,7 @@ class FaultOutcome(Struct, frozen=True):
     is_injected: bool
     is_in_force: bool
     began_before_session: bool
-    is_unnamed: bool = False  # something was detected, but the diagnosis does not name the fault
+    diagnosis_note: str = ""  # `undiagnosed` or `misdiagnosed`, if the diagnosis does not name the detected fault
     client_effect: str = ""  # `clients` without the subject
     side_effects: tuple[str, ...] = ()
 
@@ -39,7 +38,7 @@ class FaultOutcome(Struct, frozen=True):
         if self.detected_s is None:
             return "not detected"
         detection_text = f"detected in {self.detected_s:.1f}s"
-        return f"{detection_text}, {NOT_NAMED}" if self.is_unnamed else detection_text
+        return f"{detection_text}, {self.diagnosis_note}" if self.diagnosis_note else detection_text
 
 
 def build_outcome(record: FaultRecord) -> FaultOutcome:
@@ -54,9 +53,16 @@ def build_outcome(record: FaultRecord) -> FaultOutcome:
         is_injected=bool(record.injections),
         is_in_force=record.is_active,
         began_before_session=record.before,
-        is_unnamed=record.is_unnamed and record.detected is not None and not record.before,
+        diagnosis_note=_describe_diagnosis(record),
         side_effects=tuple(dict.fromkeys(map(name_side_effect, record.side_effects))),
     )
+
+
+def _describe_diagnosis(record: FaultRecord) -> str:
+    if not record.is_unnamed or record.diagnosis is None or record.detected is None or record.before:
+        return ""
+    is_wrong = record.diagnosis.fault != FaultWord.UNKNOWN and not record.incidents[0].incident.flicker
+    return "misdiagnosed" if is_wrong else "undiagnosed"
 
 
 def name_side_effect(side_effect: RecordedIncident) -> str:

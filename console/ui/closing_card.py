@@ -23,7 +23,7 @@ from console.model.cluster import Cluster
 from console.model.component import SERVER_ROLES, Role
 from console.model.consistency import CheckState, format_analysis
 from console.model.crash import EndReason
-from console.model.fault_outcome import NOT_NAMED, OVER_FIRST, REVERTED_FIRST, FaultOutcome, build_outcome
+from console.model.fault_outcome import OVER_FIRST, REVERTED_FIRST, FaultOutcome, build_outcome
 from console.model.fault_record import FaultRecord
 from console.model.health.cluster_status import build_cluster_status
 from console.model.health.component_health import list_components
@@ -261,7 +261,7 @@ class ClosingCard:
 def _describe_detection(outcome: FaultOutcome) -> str:
     if outcome.detected_s is not None:
         detection_text = format_seconds(outcome.detected_s)
-        return f"{detection_text}, {NOT_NAMED}" if outcome.is_unnamed else detection_text
+        return f"{detection_text}, {outcome.diagnosis_note}" if outcome.diagnosis_note else detection_text
     if outcome.began_before_session:
         return "—"
     return "not yet" if outcome.is_in_force else "undetected"

@@ -92,7 +92,7 @@ def test_a_fault_that_was_seen_and_not_named_says_both() -> None:
     injection = replace(fakes.build_injection(), kind="disk-hang", called=ENDED)
     tracker.update([injection], pipeline.diagnosed, None, pipeline.cluster)
     row = ClosingCard(replace(fakes.build_view(), fault_records=tracker.records)).format_text().splitlines()[3]
-    assert "s, undiagnosed" in row
+    assert "s, misdiagnosed" in row
 
 
 def test_a_session_in_which_nothing_happened_leaves_no_card() -> None:

@@ -54,7 +54,7 @@ def check_order(record: FaultRecord, view: View) -> None:
     if record.diagnosed is not None:
         assert record.detected is not None
         assert record.diagnosis.fault != "unknown", "diagnosed requires a cause"
-        assert "undiagnosed" not in build_outcome(record).detection
+        assert not build_outcome(record).diagnosis_note
     assert record.healthy is None or not record.is_active
 
 

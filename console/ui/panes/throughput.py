@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections import Counter, deque
+from statistics import median
 
 from console.model.application_stats import is_serving
-from console.model.client_stats import find_shown_round, round_rate
+from console.model.client_stats import RECENT_INTERVALS, find_shown_round, round_rate
 from console.model.cluster import Cluster, Interval
 from console.model.experiment import ERROR_CLASSES, FAILED_AT_ONCE, OTHER_ERROR, TIMED_OUT
 from console.model.health.cluster_status import build_cluster_status
@@ -184,10 +185,14 @@ class Throughput(Pane):
         last = find_last_interval(self.view)
         if last is None or not last.count:
             return last
-        series = build_cluster_status(self.view).series
+        status = build_cluster_status(self.view)
+        series = status.series
         ops = round_rate(last.ops, None if series.is_by_reads else series.baseline_ops)
         mean_ms = read_mean_ms(last)
         mean_us = None if mean_ms is None else 1000 * self._steady(("mean",), mean_ms, last.t, LATENCY_NOISE)
+        if mean_us is not None and status.client_state is not None:  # the diagnosis quotes this figure
+            recent = self.view.cluster.workload.intervals[-RECENT_INTERVALS:]
+            mean_us = median(each.mean_us for each in recent if each.mean_us is not None)
         return replace(last, ops=ops, mean_us=mean_us)
 
     def _build_load_hint(self) -> Line:
