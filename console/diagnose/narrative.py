@@ -41,6 +41,7 @@ _DESCRIBED_APART = (
 )
 # These come and go, so what a signal sees at one moment may be wrong at the next.
 _RECURRING_FAULTS = (FaultWord.CRASH_LOOP, FaultWord.FLAPPING)
+_CONNECTION_ERRORS = (Symptom.CLIENT_REFUSED, Symptom.CLIENT_RESET, Symptom.CLIENT_TIMED_OUT)
 _COUNTED_SYMPTOMS = (Symptom.EXITED, Symptom.SILENT, Symptom.UNREACHABLE)
 
 
@@ -257,7 +258,10 @@ def _describe_clients(incident: Incident, stats: ClientStats, now: float) -> str
     is_open = incident.ended is None
     if is_open and now - incident.began < MOMENT_S and (stats.load is None or not stats.load.is_by_client):
         return ""  # no stall can have been measured yet
-    return describe_client_stats(stats, is_open=is_open)
+    has_errors = any(f.symptom in _CONNECTION_ERRORS and not f.is_left_over for f in incident.findings)
+    is_felt = bool(stats.stalled_s) or any(f.symptom in CLIENT_SYMPTOMS for f in incident.findings)
+    errors = "The client logged connection errors." if has_errors and not is_felt and not is_open else ""
+    return " ".join(filter(None, (describe_client_stats(stats, is_open=is_open), errors)))
 
 
 def _describe_response(

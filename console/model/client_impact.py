@@ -69,11 +69,11 @@ def _list_stalls(stall: Stall, impact_type: ImpactType, subject: str) -> list[Im
 def _list_slowdowns(
     loss: Loss, stalls: Sequence[ImpactPeriod], subject: str, *, is_ongoing: bool
 ) -> Iterator[ImpactPeriod]:
-    """Yield the parts of a loss that lie outside its stalls. A short part is only the edge of a stall."""
-    min_seconds = RECENT_INTERVALS if stalls or loss.stall.present_s else 0.0
+    """Yield the parts of a loss that lie outside its stalls. A short part before a stall is only its onset."""
     edges = [loss.began, *(t for stall in stalls for t in (stall.began, stall.ended)), loss.ended]
     for part in map(Period, edges[::2], edges[1::2]):
-        if part.seconds > min_seconds:
+        is_before_stall = part.ended < loss.ended or bool(loss.stall.present_s)
+        if part.seconds > (RECENT_INTERVALS if is_before_stall else 0.0):
             yield ImpactPeriod(ImpactType.SLOWDOWN, subject, *part, is_ongoing=is_ongoing and part.ended == loss.ended)
 
 

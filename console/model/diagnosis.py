@@ -148,7 +148,7 @@ class DiagnosisScore(Struct, frozen=True):
         """Return the injected fault, and whether the diagnosis has named it."""
         fault = f"{self.kind}{format_answer_word(self.kind)} on {self.component}"
         if not self.is_kind_correct:
-            return f"{fault}; the diagnosis missed this fault"
+            return f"{fault}; not diagnosed correctly"
         if not self.is_component_correct:
             return f"{fault}; diagnosed on the wrong component"
         return f"{fault}, as diagnosed"

@@ -45,7 +45,7 @@ def test_every_kind_can_be_diagnosed_correctly(kind: str) -> None:
             "type ✓ (shows as loss) component ✓",
             "corrupt (shows as loss) on tikv1, as diagnosed",
         ),
-        (build_diagnosis("loss"), "kill", "type ✗ component ✓", "kill on tikv1; the diagnosis missed this fault"),
+        (build_diagnosis("loss"), "kill", "type ✗ component ✓", "kill on tikv1; not diagnosed correctly"),
     ],
 )
 def test_a_score_has_marks_for_reports_and_words_for_the_screen(diagnosis, kind, marks, words) -> None:

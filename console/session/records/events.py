@@ -13,7 +13,9 @@ from console.model.fault_record import FaultRecord
 from console.model.incident import Finding, Vantage
 from console.model.view import TimelineEvent
 from console.model.vocabulary import FaultWord, Symptom
-from console.util.formatting import format_duration
+from console.util.formatting import format_duration, join_words
+
+from .injected_fault import MAX_NAMED_TARGETS
 
 FINDING_SOURCE = "detected"
 SAME_EVENT_S = 1.0  # a platform event this close to the detection is the detection
@@ -89,15 +91,17 @@ def _list_impact_events(period: ImpactPeriod, impact: Sequence[ImpactPeriod]) ->
     else:
         start, tone = ("blocked" if period.type is ImpactType.TSO_STALL else "stalled"), "bad"
         end = f"{'recovered' if is_app else 'resumed'} after {format_duration(period.seconds)}"
-    yield TimelineEvent(period.began, source, f"{period.subject} {start}", tone)
-    has_turned_into_stall = period.type is ImpactType.SLOWDOWN and any(each.began == period.ended for each in impact)
-    if not period.is_ongoing and not has_turned_into_stall:
+    # Where a slowdown adjoins a stall, the stall's own line marks the change.
+    stalls = [each for each in impact if each.type is ImpactType.STALL and period.type is ImpactType.SLOWDOWN]
+    if all(stall.ended != period.began for stall in stalls):
+        yield TimelineEvent(period.began, source, f"{period.subject} {start}", tone)
+    if not period.is_ongoing and all(stall.began != period.ended for stall in stalls):
         yield TimelineEvent(period.ended, source, f"{period.subject} {end}", "good")
 
 
 def _list_end_events(record: FaultRecord) -> Iterator[TimelineEvent]:
     names = sorted({name for each in record.incidents for name in each.incident.components})
-    subject = ",".join(names) or "cluster"
+    subject = f"{len(names)} servers" if len(names) > MAX_NAMED_TARGETS else join_words(names or ["cluster"])
     ends = [each.incident.ended for each in record.incidents]
     is_reverting = any(each.state is InjectionState.REVERTING for each in record.injections)
     is_lasting = record.kind not in FAULTS or not FAULTS[record.kind].momentary

@@ -80,7 +80,7 @@ class FaultTracker:
         """Rebuild the records that can still change. This is cheap while the inputs are the same."""
         samples = (cluster.workload.intervals[-1:], cluster.reads.rounds[-1:], cluster.application)
         settled_count = sum(cluster.t - each.incident.opened >= SETTLE_S for each in diagnosed)
-        inputs = (injections, diagnosed, run, samples, settled_count)
+        inputs = (injections, diagnosed, run, samples, cluster.region_list, settled_count)
         if inputs == self._inputs:
             return
         self._inputs = inputs

@@ -26,13 +26,13 @@ def build_event_line(event: TimelineEvent, *, with_source: bool = True) -> Line:
 
 
 def _wrap_event(event_line: Line, columns: int) -> list[Line]:
-    """Return an event on one row, or on two if it is too long."""
+    """Return an event on as many rows as it needs."""
     *head, (text, style) = event_line
     indent = measure_width(tuple(head))
     if measure_width(event_line) <= columns:
         return [event_line]
     first, *rest = wrap(text, columns - indent)
-    return [(*head, (first, style)), line(" " * indent, (" ".join(rest), style))]
+    return [(*head, (first, style)), *(line(" " * indent, (row, style)) for row in rest)]
 
 
 def filter_events(events: tuple[TimelineEvent, ...], filter_text: str) -> list[TimelineEvent]:
