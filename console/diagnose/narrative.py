@@ -260,7 +260,11 @@ def _describe_clients(incident: Incident, stats: ClientStats, now: float) -> str
         return ""  # no stall can have been measured yet
     has_errors = any(f.symptom in _CONNECTION_ERRORS and not f.is_left_over for f in incident.findings)
     is_felt = bool(stats.stalled_s) or any(f.symptom in CLIENT_SYMPTOMS for f in incident.findings)
-    errors = "The client logged connection errors." if has_errors and not is_felt and not is_open else ""
+    errors = (
+        "The client logged connection errors, but throughput held."
+        if has_errors and not is_felt and not is_open
+        else ""
+    )
     return " ".join(filter(None, (describe_client_stats(stats, is_open=is_open), errors)))
 
 

@@ -53,6 +53,7 @@ class FaultRecord(Struct, frozen=True):
     pd_sees: bool = True  # False for a fault type that PD cannot notice
     is_unnamed: bool = False  # the diagnosis is unknown, or is not the injected fault
     is_felt_elsewhere: bool = False  # the client impact during it belongs to another fault
+    is_lagging: bool = False  # clients have high latency now, even if their throughput is at its baseline
     is_external: bool = False  # another process injected it
 
     @property
@@ -93,7 +94,7 @@ class FaultRecord(Struct, frozen=True):
     @property
     def clients_recovered(self) -> float | None:
         """The end of the client impact; None while it lasts, or if there was none."""
-        if any(period.is_ongoing for period in self.impact):
+        if self.is_lagging or any(period.is_ongoing for period in self.impact):
             return None
         return max((period.ended for period in self.impact), default=None)
 

@@ -87,7 +87,7 @@ def _list_impact_events(period: ImpactPeriod, impact: Sequence[ImpactPeriod]) ->
     source = "app" if is_app else "clients"
     if period.type is ImpactType.SLOWDOWN:
         start, tone = ("partly failing" if is_app else "slowed"), "warn"
-        end = "back to baseline"
+        end = "back to baseline" if is_app else "back to baseline throughput"
     else:
         start, tone = ("blocked" if period.type is ImpactType.TSO_STALL else "stalled"), "bad"
         end = f"{'recovered' if is_app else 'resumed'} after {format_duration(period.seconds)}"

@@ -80,9 +80,10 @@ class ImpactAssignment:
             impact=tuple(impact),
             cluster_recovered=self._find_cluster_recovery(impact),
             is_felt_elsewhere=bool(others) and not impact,
+            is_lagging=end == math.inf and is_lagging(self._cluster, self._series, record.began),
         )
         # The header reports an impact sooner than a detector does.
-        is_felt = record.is_active and (bool(impact) or is_lagging(self._cluster, self._series, record.began))
+        is_felt = record.is_active and (bool(impact) or record.is_lagging)
         return replace(record, lanes=_merge_client_lane(record, previous, self._cluster.t if is_felt else None))
 
     def _has_settled(self, previous: FaultRecord, end: float) -> bool:

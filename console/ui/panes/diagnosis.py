@@ -258,7 +258,8 @@ class DiagnosisView(Pane):
         if run.score is not None:
             label = line(("injected", "head"))
             rows += [EMPTY_LINE, *_wrap_paragraph(run.score.describe_outcome(), columns, "accent", label, LABEL_WIDTH)]
-        return [Row(r) for r in rows]
+        filled_rows = [row for row in rows if row]
+        return [Row(r) for r in (filled_rows if len(filled_rows) <= self.body_height < len(rows) else rows)]
 
     def _build_no_diagnosis(self, columns: int) -> list[Line]:
         if self.view.is_opinion_hidden:
