@@ -1,0 +1,94 @@
+"""The election and lease settings of a cluster, which decide how long it takes to replace a lost leader."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from msgspec import Struct
+
+from .cluster import Cluster
+
+# The figures of a store's metrics, named like the labels of `tikv_config_raftstore` (docs/facts/tikv.md 2.2).
+RAFT_FIGURES = (
+    "raft_base_tick_interval",
+    "raft_heartbeat_ticks",
+    "raft_election_timeout_ticks",
+    "raft_min_election_timeout_ticks",
+    "raft_max_election_timeout_ticks",
+    "raft_store_max_leader_lease",
+)
+PD_ELECTION_PART = "election"  # the key of `Cluster.config` with `{tick_s, election_s, lease_s}`
+
+
+class RaftSettings(Struct, frozen=True):
+    """The Raft timing of one store. The defaults are TiKV's."""
+
+    tick_s: float = 1.0
+    heartbeat_ticks: int = 2
+    election_ticks: int = 10
+    min_election_ticks: int = 10
+    max_election_ticks: int = 20
+    lease_s: float = 9.0
+
+    @property
+    def heartbeat_s(self) -> float:
+        """The time between a leader's heartbeats."""
+        return self.tick_s * self.heartbeat_ticks
+
+    @property
+    def min_election_s(self) -> float:
+        """The shortest time that a follower waits after the last heartbeat before it starts an election."""
+        return self.tick_s * self.min_election_ticks
+
+    @property
+    def max_election_s(self) -> float:
+        """The longest such time. Each follower draws its own."""
+        return self.tick_s * self.max_election_ticks
+
+
+class PdSettings(Struct, frozen=True):
+    """The election timing of PD. The defaults are those of PD 8.5."""
+
+    tick_s: float = 0.5
+    election_s: float = 3.0
+    lease_s: float = 5.0
+
+    @property
+    def min_failover_s(self) -> float:
+        """The shortest time to replace a lost leader that also led etcd.
+
+        etcd elects a leader after one to two election intervals. That leader extends every lease by one more interval,
+        and a new PD leader is elected when the old one's lease expires.
+        """
+        return 2 * self.election_s + self.lease_s
+
+    @property
+    def max_failover_s(self) -> float:
+        """The longest such time, unless a vote is split."""
+        return 3 * self.election_s + self.lease_s
+
+
+def read_raft_settings(cluster: Cluster) -> dict[str, RaftSettings]:
+    """Return the settings of each store whose metrics report them."""
+    settings = dict[str, RaftSettings]()
+    for name, store in cluster.stores.items():
+        values = {} if store.metrics is None else store.metrics.values
+        tick_s, heartbeat, election, shortest, longest, lease_s = (values.get(each, 0.0) for each in RAFT_FIGURES)
+        if min(tick_s, heartbeat, election, shortest, longest, lease_s) > 0:
+            settings[name] = RaftSettings(tick_s, int(heartbeat), int(election), int(shortest), int(longest), lease_s)
+    return settings
+
+
+def find_slowest(settings: Mapping[str, RaftSettings]) -> RaftSettings | None:
+    """Return the settings with the longest election, or None if none were read."""
+    return max(settings.values(), key=lambda each: each.max_election_s, default=None)
+
+
+def read_pd_settings(cluster: Cluster) -> PdSettings | None:
+    """Return the settings of the PD leader, or None if they were not read."""
+    part = cluster.config.get(PD_ELECTION_PART)
+    if not isinstance(part, Mapping):
+        return None
+    values = [part.get(name) for name in PdSettings.__struct_fields__]
+    seconds = [float(value) for value in values if isinstance(value, int | float) and value > 0]
+    return PdSettings(*seconds) if len(seconds) == len(values) else None
