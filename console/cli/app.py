@@ -42,7 +42,7 @@ from .common import (
 from .option_groups import ClusterArgs, group_options
 from .result_output import collect_results, result_options
 from .run_harness import require_harness
-from .scratch import build_request, open_own_lab, place_options
+from .scratch import LabArgs, lab_options, open_own_lab
 
 _FAULT_NAMES = [fault.name for fault in APPLICATION_FAULTS]
 
@@ -51,9 +51,6 @@ class _TestArgs(Struct, frozen=True, kw_only=True):
     """The options specific to `app test`."""
 
     only: Sequence[str]
-    programs: str | None
-    in_docker: bool
-    version: str
     as_json: bool
 
 
@@ -67,14 +64,18 @@ def app() -> None:
 @click.option(
     "--only", multiple=True, metavar="FAULT[,FAULT]", help=f"Run only these faults: {', '.join(_FAULT_NAMES)}."
 )
-@place_options
-@click.option("--version", metavar="V", default="", help="PD and TiKV version for the scratch lab.")
+@lab_options
 @click.option("--json", "as_json", is_flag=True, help="Print only the result, as one JSON object.")
 @result_options
 @cluster_options
 @group_options("args", _TestArgs)
 def test_application(
-    junit: Path | None, html: Path | None, args: _TestArgs, cluster_args: ClusterArgs, application_args: ApplicationArgs
+    junit: Path | None,
+    html: Path | None,
+    args: _TestArgs,
+    lab_args: LabArgs,
+    cluster_args: ClusterArgs,
+    application_args: ApplicationArgs,
 ) -> int:
     """Inject faults that commonly break clients, and check that your app and its data survive each.
 
@@ -97,12 +98,15 @@ def test_application(
       chaos-console app test --tiup lab --check './order.sh' --only store-kill
     """
     return collect_results(
-        "app test", junit, html, lambda results: _test_and_print(results, args, cluster_args, application_args)
+        "app test",
+        junit,
+        html,
+        lambda results: _test_and_print(results, args, lab_args, cluster_args, application_args),
     )
 
 
 def _test_and_print(
-    results: Results, args: _TestArgs, cluster_args: ClusterArgs, application_args: ApplicationArgs
+    results: Results, args: _TestArgs, lab_args: LabArgs, cluster_args: ClusterArgs, application_args: ApplicationArgs
 ) -> int:
     faults = _choose_faults(args.only)
     options = add_application(build_options(cluster_args, own=True), application_args, is_required=True)
@@ -110,7 +114,7 @@ def _test_and_print(
         raise CommandError("--pd is observe-only; a test requires a platform that can inject faults", ExitCode.USAGE)
     if options.read_only:
         raise CommandError("READ_ONLY: cannot inject faults in read-only mode", ExitCode.REFUSED)
-    lab = _request_lab(options, args.programs, args.version, in_docker=args.in_docker)
+    lab = _request_lab(options, lab_args)
     result = run_async(_run_test(options, lab, faults, results, is_chosen=bool(args.only)))
     if args.as_json:
         emit_json(to_data(result))
@@ -127,13 +131,13 @@ def _choose_faults(only: Sequence[str]) -> list[ApplicationFault]:
     return [fault for fault in APPLICATION_FAULTS if fault.name in names or not names]
 
 
-def _request_lab(options: Options, programs: str | None, version: str, *, in_docker: bool) -> ScratchRequest | None:
+def _request_lab(options: Options, lab_args: LabArgs) -> ScratchRequest | None:
     """Return the scratch lab to start; None for a cluster that is named, or the lab of `up --scratch`.
 
     Raises CommandError.
     """
     assert options.application is not None
-    is_wanted = programs is not None or in_docker or bool(version)
+    is_wanted = lab_args.is_given
     is_named = options.sim is not None or bool(options.project or options.wanted_address)
     if is_wanted and (options.sim is not None or options.project or options.address):
         raise CommandError("cannot specify a cluster: the test starts its own scratch lab", ExitCode.USAGE)
@@ -142,7 +146,7 @@ def _request_lab(options: Options, programs: str | None, version: str, *, in_doc
     if not options.application.command:
         remedy = "specify its cluster (--live, --project, --local, --tiup, --kube), or pass its command after `--`"
         raise CommandError(f"a running app cannot use a new scratch lab: {remedy}", ExitCode.USAGE)
-    return build_request(ScratchSpec(version=version), programs, in_docker=in_docker)
+    return lab_args.build_request(ScratchSpec())
 
 
 async def _run_test(

@@ -66,7 +66,8 @@ from .option_groups import ClusterArgs, group_options
 from .rehearse import rehearse
 from .result_output import collect_results, result_options, send_run_report
 from .run_harness import require_harness
-from .scratch import open_own_lab, place_options, request_own_lab
+from .scratch import LabArgs, lab_options, open_own_lab, request_own_lab
+from .tune import tune
 from .verify import verify
 
 
@@ -79,9 +80,6 @@ class _RunArgs(Struct, frozen=True, kw_only=True):
     no_canary: bool
     consistency: bool
     is_raw: bool
-    programs: str | None
-    in_docker: bool
-    version: str
     as_json: bool
     read_only: bool
 
@@ -177,8 +175,7 @@ def read_clean_text(path: Path) -> str:
 )
 @click.option("--consistency", is_flag=True, help="Check for lost writes and stale reads during the run.")
 @raw_option
-@place_options
-@click.option("--version", metavar="V", default="", help="Run in a scratch lab with this PD and TiKV version.")
+@lab_options
 @click.option("--json", "as_json", is_flag=True, help="Print a JSON list with the journal of each run.")
 @result_options
 @runtime_options
@@ -188,6 +185,7 @@ def run_named_experiment(
     junit: Path | None,
     html: Path | None,
     args: _RunArgs,
+    lab_args: LabArgs,
     runtime_args: RuntimeArgs,
     cluster_args: ClusterArgs,
     application_args: ApplicationArgs,
@@ -203,7 +201,13 @@ def run_named_experiment(
         junit,
         html,
         lambda results: _run_and_print(
-            results, name, args, runtime_args=runtime_args, cluster_args=cluster_args, application_args=application_args
+            results,
+            name,
+            args,
+            lab_args=lab_args,
+            runtime_args=runtime_args,
+            cluster_args=cluster_args,
+            application_args=application_args,
         ),
     )
 
@@ -213,6 +217,7 @@ def _run_and_print(
     name: str,
     args: _RunArgs,
     *,
+    lab_args: LabArgs,
     runtime_args: RuntimeArgs,
     cluster_args: ClusterArgs,
     application_args: ApplicationArgs,
@@ -234,7 +239,7 @@ def _run_and_print(
         raise CommandError(
             "--pd is observe-only; an experiment requires a platform that can inject faults", ExitCode.USAGE
         )
-    own_lab = request_own_lab(chosen_experiment, options, args.programs, args.version, in_docker=args.in_docker)
+    own_lab = request_own_lab(chosen_experiment, options, lab_args)
     # Nobody else uses a lab of its own, so there the file alone limits the targets.
     default_limit = options.settings.safety.limit if own_lab is None else chosen_experiment.max_targets
     options.settings.safety.limit = args.limit or default_limit
@@ -478,6 +483,7 @@ def _write_output(text: str, out: str | None) -> None:
 
 experiment.add_command(runs)
 experiment.add_command(compare)
+experiment.add_command(tune)
 experiment.add_command(rehearse)
 experiment.add_command(explore)
 experiment.add_command(campaign)

@@ -8,6 +8,7 @@ from collections.abc import AsyncIterator, Iterator, Sequence
 from pathlib import Path
 
 import click
+from msgspec import Struct
 
 from console.boundary import caps
 from console.boundary.text_file import read_file
@@ -18,7 +19,7 @@ from console.faults.scratch.record import ScratchRecord, check_records, find_run
 from console.model.exit_codes import ExitCode
 from console.model.experiment import Experiment
 from console.model.platform import DEFAULT_PLATFORM, PlatformError
-from console.model.scratch import CONFIG_OPTIONS, ScratchSpec, ScratchSpecError, convert_config
+from console.model.scratch import CONFIG_OPTIONS, SETTING_FORM, ScratchSpec, ScratchSpecError, convert_config
 from console.session import scratch_labs
 from console.session.options import Options
 from console.settings import get_state_dir
@@ -28,22 +29,73 @@ from console.util.formatting import pluralize
 from console.util.safe_output import clean_line
 from console.util.structs import replace
 
-from .common import CommandError, F
+from .common import CommandError
+from .option_groups import Callback, group_options
 
 PROCESS_PLATFORM = "processes"
 MAX_KEY_LIST_LENGTH = 4000
 
 
-def place_options(command: F) -> F:
-    """Add the options that say where a scratch lab runs."""
-    command = click.option("--docker", "in_docker", is_flag=True, help="Run the scratch lab in Docker.")(command)
-    return click.option(
+class LabArgs(Struct, frozen=True, kw_only=True):
+    """The options that describe a scratch lab, as given on the command line."""
+
+    programs: str | None = None
+    in_docker: bool = False
+    version: str = ""
+    settings: tuple[str, ...] = ()
+    store_files: tuple[str, ...] = ()
+    member_files: tuple[str, ...] = ()
+
+    @property
+    def is_given(self) -> bool:
+        """Whether any of the options was given."""
+        return self != LabArgs()
+
+    def build_request(self, spec: ScratchSpec) -> ScratchRequest:
+        """Return a lab like `spec`. Config files override its settings, and `--set` overrides both.
+
+        Raises CommandError.
+        """
+        if self.programs is not None and self.in_docker:
+            raise CommandError("--programs and --docker are mutually exclusive", ExitCode.USAGE)
+        settings = list(spec.settings)
+        for kind, files in (("tikv", self.store_files), ("pd", self.member_files)):
+            for file in files:
+                settings += read_config_file(Path(file), kind)
+        spec = replace(spec, version=self.version or spec.version, settings=(*settings, *self.settings))
+        if self.programs is not None:
+            return build_request(spec, like=ScratchRequest(spec, PROCESS_PLATFORM, self.programs))
+        return build_request(spec, like=ScratchRequest(spec, DEFAULT_PLATFORM if self.in_docker else ""))
+
+
+_LAB_OPTIONS = (
+    click.option("--version", metavar="V", default="", help="PD and TiKV version of the scratch lab."),
+    click.option(
+        "--set",
+        "settings",
+        multiple=True,
+        metavar=SETTING_FORM,
+        help="Scratch lab config value for all stores or SERVER.",
+    ),
+    click.option("--config", "store_files", multiple=True, metavar="FILE", help="A tikv.toml for the scratch lab."),
+    click.option("--pd-config", "member_files", multiple=True, metavar="FILE", help="A pd.toml for the scratch lab."),
+    click.option(
         "--programs",
         metavar="[DIR]",
         is_flag=False,
         flag_value="",
         help="Run the scratch lab as bare processes, using pd-server and tikv-server from DIR or TiUP.",
-    )(command)
+    ),
+    click.option("--docker", "in_docker", is_flag=True, help="Run the scratch lab in Docker."),
+)
+
+
+def lab_options(command: Callback) -> Callback:
+    """Add the options that describe a scratch lab. The command receives them as `lab_args`."""
+    command = group_options("lab_args", LabArgs)(command)
+    for option in reversed(_LAB_OPTIONS):
+        command = option(command)
+    return command
 
 
 def read_config_file(path: Path, kind: str) -> list[str]:
@@ -68,45 +120,48 @@ def _print_left_out(file: str, keys: Sequence[str], reason: str) -> None:
         click.echo(f"{file}: skipped because {reason}: {clean_line(', '.join(keys), MAX_KEY_LIST_LENGTH)}", err=True)
 
 
-def build_request(spec: ScratchSpec, programs: str | None, *, in_docker: bool) -> ScratchRequest:
-    """Return the lab that the options ask for. Raises CommandError."""
-    if programs is not None and in_docker:
-        raise CommandError("--programs and --docker are mutually exclusive", ExitCode.USAGE)
+def build_request(spec: ScratchSpec, *, like: ScratchRequest) -> ScratchRequest:
+    """Return a request for this lab on the same platform as another. Raises CommandError if the lab is invalid."""
     try:
         spec.check()
     except ScratchSpecError as error:
         raise CommandError(str(error), ExitCode.USAGE) from error
-    if programs is not None:
-        return ScratchRequest(spec, PROCESS_PLATFORM, programs)
-    return ScratchRequest(spec, DEFAULT_PLATFORM if in_docker else "")
+    return replace(like, spec=spec)
 
 
-def request_own_lab(
-    experiment: Experiment, options: Options, programs: str | None, version: str, *, in_docker: bool
-) -> ScratchRequest | None:
-    """Return the scratch lab that a run starts for itself; None if it uses a cluster that is there.
+def request_own_lab(experiment: Experiment, options: Options, lab_args: LabArgs) -> ScratchRequest | None:
+    """Return the scratch lab that a run starts for itself; None if it uses an existing cluster.
 
     Raises CommandError.
     """
-    if experiment.lab is None and programs is None and not in_docker and not version:
+    if experiment.lab is None and not lab_args.is_given:
         return None
     if options.sim or options.project or options.address:
         raise CommandError("cannot specify a cluster: the run starts its own scratch lab", ExitCode.USAGE)
     if options.read_only:
         raise CommandError("READ_ONLY: cannot start a scratch lab in read-only mode", ExitCode.REFUSED)
-    spec = experiment.lab or ScratchSpec()
-    return build_request(replace(spec, version=version or spec.version), programs, in_docker=in_docker)
+    return lab_args.build_request(experiment.lab or ScratchSpec())
 
 
 @contextlib.asynccontextmanager
-async def open_own_lab(request: ScratchRequest, options: Options) -> AsyncIterator[Options]:
-    """Start a scratch lab for a block, and yield the options of a session on it. Raises CommandError."""
+async def open_own_lab(
+    request: ScratchRequest, options: Options, *, purpose: str = "run", is_quiet: bool = False
+) -> AsyncIterator[Options]:
+    """Start a scratch lab for a block, and yield the options of a session on it. Raises CommandError.
+
+    Args:
+        purpose: Names the lab in an error.
+        is_quiet: Omit the steps of its startup and removal.
+    """
     request = replace(request, needs_host_access=options.application is not None)
-    with report_failure("the run's scratch lab failed"):
-        async with scratch_labs.run_temporary_lab(request, build_progress_printer(err=True)) as record:
-            click.echo(f"the scratch lab {describe_lab(record)} is ready", err=True)
+    print_step = (lambda _: None) if is_quiet else build_progress_printer(err=True)
+    with report_failure(f"the {purpose}'s scratch lab failed"):
+        async with scratch_labs.run_temporary_lab(request, print_step) as record:
+            if not is_quiet:
+                click.echo(f"the scratch lab {describe_lab(record)} is ready", err=True)
             yield replace(options, address=record.address, project=record.name)
-    click.echo(f"removed scratch lab {record.name} and its data", err=True)
+    if not is_quiet:
+        click.echo(f"removed scratch lab {record.name} and its data", err=True)
 
 
 @contextlib.contextmanager

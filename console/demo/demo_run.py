@@ -19,6 +19,7 @@ from console.experiments.outage import describe_outage, summarize_outage
 from console.experiments.runs.experiment import create_run_id, write_run_files
 from console.faults.revert_procedure import find_worst_outcome
 from console.model.client_stats import measure_read_stall
+from console.model.election_advice import ElectionSettings
 from console.model.experiment import CriterionVerdict, Experiment, Run, RunMark, Sample, Status
 from console.model.fault import Revert
 from console.model.fault_record import FaultRecord
@@ -174,7 +175,7 @@ async def store_demo_run(db: Database, session: Session, home: Path, demo: DemoR
         detection_s=detection_s,
         seen=detection_times,
         explained=diagnosis.score.format_marks() if diagnosis is not None and diagnosis.score is not None else "",
-        advice=tuple(advise_on_outage(samples)),
+        advice=tuple(advise_on_outage(samples, ElectionSettings.read(view.cluster))),
         recovery_s=recovery_s,
         outage_s=outage_s,
         outage=outage,

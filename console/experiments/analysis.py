@@ -10,13 +10,14 @@ from msgspec import Struct
 from console.model.application import NOT_VERIFIED
 from console.model.consistency import Verdict
 from console.model.correct_diagnosis import format_answer_word
+from console.model.election_advice import ElectionSettings
 from console.model.experiment import CriterionVerdict, Experiment, GateResult, Run, Status
 from console.model.refusal_code import RefusalCode
 from console.util.formatting import compact_units
 
 from . import criteria
 from .gates import RunEnding, evaluate_all_gates, find_blast_radius
-from .hardening import list_advice
+from .hardening import advise_on_tso_stall, list_advice
 from .outage import describe_outage, summarize_outage
 from .run_conditions import describe_blindness
 from .run_state import RunState
@@ -53,6 +54,8 @@ class RunSetting(Struct, frozen=True):
     rerun_command: str = ""  # the command that repeats the run on a cluster of the same kind
     how: str = ""  # seed, speed and version, for comparisons
     record: str = ""
+    elections: ElectionSettings = ElectionSettings()
+    tso_stall_s: float | None = None  # the longest time since the first injection in which transactions were blocked
 
 
 def evaluate_run(state: RunState, setting: RunSetting) -> Run:
@@ -65,6 +68,7 @@ def evaluate_run(state: RunState, setting: RunSetting) -> Run:
     gates = evaluate_all_gates(state, verdicts, ending)
     status, why = _evaluate_status(state, verdicts, gates)
     outage_s, outage = summarize_outage(state.fault_samples)
+    pd_advice = advise_on_tso_stall(setting.tso_stall_s, setting.elections)
     return Run(
         id=setting.id,
         experiment=experiment,
@@ -88,8 +92,9 @@ def evaluate_run(state: RunState, setting: RunSetting) -> Run:
         recovery_s=recovery,
         outage_s=outage_s,
         outage=outage,
+        tso_stall_s=setting.tso_stall_s,
         unexpected=_list_surprises(state, unintended_components),
-        advice=list_advice(state, verdicts, unintended_components),
+        advice=(*list_advice(state, verdicts, unintended_components, setting.elections), *pd_advice),
         reverts=tuple(f"{r.kind} on {r.component}: {r.outcome.value}, {r.detail}" for r in state.reverts),
         steady_before=state.steady_before,
         steady_after=state.steady_after,

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from console.model.election_advice import ElectionSettings, format_range, recommend_for_pd, recommend_for_stores
 from console.model.experiment import ERROR_CLASSES, TIMED_OUT, CriterionVerdict, Sample
 
 from .application_advice import advise_on_data
@@ -12,9 +13,8 @@ from .run_state import RunState
 
 _ADVICE_BY_METRIC = {
     "throughput": "balance leaders before the fault: fewer leaders per store shorten the stall",
-    "throughput_min": "a full outage lasts one election: lower raftstore.raft-base-tick-interval with care",
     "throughput_after": "look for leaders that did not move back: `pd-ctl scheduler show`, balance-leader-scheduler",
-    "errors": "retry idempotent operations, with a backoff longer than the election timeout (10s by default)",
+    "errors": "retry idempotent operations, with a backoff longer than the election timeout",
     "latency": "set client timeouts: an unresponsive peer costs a full timeout, while a dead one fails fast",
     "latency_late": "evict leaders from slow stores: evict-slow-store-scheduler does this automatically",
     "steps_latency": "keep the load below the step where latency rose, or add a store before it is reached",
@@ -34,30 +34,31 @@ _ADVICE_BY_METRIC = {
     "members": "five PD members tolerate two failures; three tolerate one",
     "affected": "separate the failure domains: non-target components also failed",
     "violations": "use leader reads where stale values matter; if the check already did, report its history to TiKV",
-    "write_gap": "writes to a range stall until a leader is elected: lower raftstore.raft-base-tick-interval with care",
     "level": "add a dedicated rule to alert at the right level",
 }
 
-MAX_ELECTION_S = 20.0  # docs/facts/tikv.md 2.2: drawn from 10 to 20 s since the last heartbeat
-_NO_ELECTION = (
-    "the full outage outlasted any election (20s): a region is unavailable without quorum; add replicas or spread "
-    "them over more failure domains"
-)
+_ELECTION_METRICS = ("throughput_min", "write_gap")
+CLIENT_RETRY_S = 2.0  # what a client's backoff and the sampling add to an election
+_TUNE_HINT = "To measure gain and cost first, run `chaos-console experiment tune` with this experiment"
 
 
 def list_advice(
-    state: RunState, verdicts: Sequence[CriterionVerdict], unintended_components: Sequence[str]
+    state: RunState,
+    verdicts: Sequence[CriterionVerdict],
+    unintended_components: Sequence[str],
+    elections: ElectionSettings,
 ) -> tuple[str, ...]:
     """Return recommendations; empty if everything held."""
     recommendations = _advise_on_crashes(state) or _advise_on_stop(state)
     if state.failed_verification is not None:
         recommendations.append(advise_on_data(state.failed_verification).removesuffix("."))
-    by_metric = _get_advice_table(find_outage(state.fault_samples))
+    stall_advice = _advise_on_stall(find_outage(state.fault_samples), elections)
+    by_metric = _ADVICE_BY_METRIC | dict.fromkeys(_ELECTION_METRICS, stall_advice)
     failed_metrics = [verdict.criterion.split()[0] for verdict in verdicts if verdict.passed is False]
     recommendations += [by_metric[metric] for metric in failed_metrics if metric in by_metric]
     if state.deviated:
         recommendations.append(f"investigate why the hypothesis failed after the method: {state.deviated}")
-    recommendations += _advise_on_run_outage(state, recommendations)
+    recommendations += _advise_on_run_outage(state, recommendations, elections)
     if find_outage(state.fault_samples) and any(ERROR_CLASSES[c.error] == TIMED_OUT for c in state.effects.connections):
         recommendations.append(_ADVICE_BY_METRIC["latency"])
     if unintended_components and _ADVICE_BY_METRIC["affected"] not in recommendations:
@@ -69,23 +70,47 @@ def list_advice(
     return tuple(dict.fromkeys(recommendations))
 
 
-def advise_on_outage(samples: Sequence[Sample]) -> list[str]:
+def advise_on_outage(samples: Sequence[Sample], elections: ElectionSettings) -> list[str]:
     """Return what shortens the outage that these samples show, or an empty list."""
     outage = find_outage(samples)
     if outage is None:
         return []
-    return [_get_advice_table(outage)["throughput_min" if outage.none_s >= MIN_OUTAGE_S else "throughput"]]
+    return [_advise_on_stall(outage, elections) if outage.none_s >= MIN_OUTAGE_S else _ADVICE_BY_METRIC["throughput"]]
 
 
-def _get_advice_table(outage: RunOutage | None) -> dict[str, str]:
-    """Return the advice by metric. An outage longer than any election has a cause of its own, and so its own advice."""
-    longer = outage is not None and outage.none_s > MAX_ELECTION_S
-    return {**_ADVICE_BY_METRIC, "throughput_min": _NO_ELECTION} if longer else _ADVICE_BY_METRIC
+def _advise_on_stall(outage: RunOutage | None, elections: ElectionSettings) -> str:
+    """Return advice on a stall. Settings are recommended only if the current ones account for it."""
+    store = elections.slowest_store
+    if store is None:
+        return "a stall after a store failure lasts one election; `chaos-console experiment tune` tests shorter ones"
+    timeout = format_range(store.min_election_s, store.max_election_s)
+    if outage is not None and outage.longest_gap_s > store.max_election_s + CLIENT_RETRY_S:
+        return (
+            f"the stall outlasted the election timeout ({timeout}), so shorter elections would not end it: check that "
+            "each region keeps a quorum that clients can reach"
+        )
+    if outage is not None and outage.longest_s < store.min_election_s - store.heartbeat_s - CLIENT_RETRY_S:
+        return (
+            f"the stall was shorter than the election timeout ({timeout}): check the client's retry and backoff times"
+        )
+    recommendation = recommend_for_stores(elections)
+    if recommendation is None:
+        return f"elections are already short ({timeout}): have clients retry for longer than that"
+    return f"{recommendation.describe()}. {_TUNE_HINT}"
 
 
-def _advise_on_run_outage(state: RunState, given_advice: Sequence[str]) -> list[str]:
+def advise_on_tso_stall(stall_s: float | None, elections: ElectionSettings) -> list[str]:
+    """Return settings that shorten the time in which transactions were blocked, if a PD failover accounts for it."""
+    pd = elections.pd
+    recommendation = recommend_for_pd(elections)
+    if pd is None or recommendation is None or not pd.lease_s <= (stall_s or 0.0) <= pd.max_failover_s + CLIENT_RETRY_S:
+        return []
+    return [f"{recommendation.describe()}. {_TUNE_HINT}"]
+
+
+def _advise_on_run_outage(state: RunState, given_advice: Sequence[str], elections: ElectionSettings) -> list[str]:
     """Return advice on an outage, unless a criterion has already led to it."""
-    recommendations = advise_on_outage(state.fault_samples)
+    recommendations = advise_on_outage(state.fault_samples, elections)
     if not recommendations:
         return []
     has_criterion = any(c.split()[0].startswith("throughput") for c in state.experiment.criteria)

@@ -393,6 +393,7 @@ class Run(Struct, frozen=True):
     manual_steps: tuple[str, ...] = ()  # of the rollback plan, which a person still has to do
     outage_s: float | None = None  # the longest time without any operation; None: not measured
     outage: str = ""  # the sentence that stands beside the verdict, such as "Nothing was served for 10 s"
+    tso_stall_s: float | None = None  # the longest time in which transactions were blocked; None: not measured
     check: CheckState | None = None  # the consistency check, with its verdict on the time of the fault
     crashes: tuple[Crash, ...] = ()  # of servers; any of them rejects the run
     versions: Mapping[str, str] = field(default_factory=lambda: EMPTY_MAPPING)  # of the servers, by component

@@ -62,6 +62,7 @@ class RunFacts(TypedDict, total=False):
     why: str
     outage: str  # the sentence about the longest one
     outage_s: float | None
+    tso_stall_s: float | None  # the longest time in which transactions were blocked
     criteria: list[CriterionFacts]
     gates: list[GateFacts]
     behaviour: list[BehaviourFacts]

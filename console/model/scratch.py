@@ -208,7 +208,7 @@ def parse_setting(text: str) -> ServerSetting:
     match = _SETTING_PATTERN.fullmatch(text)
     if match is None or len(text) > MAX_SETTING_LENGTH or not (text.isascii() and text.isprintable()):
         example = "tikv0:raftstore.raft-log-gc-count-limit=100"
-        hint = "; `up --config` takes a file" if text.endswith(".toml") else ""
+        hint = "; --config takes a file" if text.endswith(".toml") else ""
         raise ScratchSpecError(
             f"invalid setting {clean_line(text, 80)!r}: expected {SETTING_FORM}, such as {example}{hint}"
         )

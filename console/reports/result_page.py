@@ -11,6 +11,7 @@ from xml.etree.ElementTree import Element, SubElement, tostring
 from console.model.consistency import EVIDENCE_CELL, FAILED_CELL, UNKNOWN_CELL
 from console.model.exit_codes import ExitCode
 from console.model.experiment import shorten_status
+from console.model.listed_rows import ComparisonRow
 from console.model.run_behaviour import format_number
 from console.model.run_facts import PHASES
 from console.model.run_values import MeasureKey, RunEvent
@@ -23,9 +24,11 @@ from .markup import build_element as tag
 from .results import Results, RunCheck, list_criteria, list_mandatory_gates
 from .run_plot import LEVEL_COLOURS, draw_chart
 from .run_report import LANES_LEGEND
+from .tuning_report import TuningReport
 
 _TONES: dict[int, str] = {ExitCode.OK: "good", ExitCode.CHECK_FAILED: "warn"}
 _CHECK_BADGES = {True: ("PASS", "good"), False: ("FAIL", "bad"), None: ("NOT CHECKED", "warn")}
+_BADGES_BY_BETTER: dict[bool | None, str] = {True: "better", False: "worse"}
 _TONE_BY_CELL = {FAILED_CELL: "warn", UNKNOWN_CELL: "warn", EVIDENCE_CELL: "bad", "#": "fault"}
 _CONTENT_POLICY = OwnText("default-src 'none'; style-src 'unsafe-inline'")
 
@@ -42,7 +45,8 @@ def build_page(results: Results) -> str:
         tag("title", f"{results.title} · Chaos Console"),
     )
     SubElement(head, "style").text = files(__package__).joinpath("result_page.css").read_text(encoding="utf-8")
-    body = tag("body", None if is_single else _build_overview(results), *articles)
+    overview = _build_overview(results) if results.tuning is None else _build_tuning(results.title, results.tuning)
+    body = tag("body", None if is_single else overview, *articles)
     return f"<!doctype html>\n{tostring(tag('html', head, body, lang='en'), encoding='unicode', method='html')}\n"
 
 
@@ -76,6 +80,30 @@ def _build_overview(results: Results) -> Element:
         ),
         _build_section("Runs", _build_table((), rows, "runs")),
         _build_section("Budget", _build_table(("part", "spent", "% of limit"), budget, "figures")),
+    )
+
+
+def _build_tuning(title: str, report: TuningReport) -> Element:
+    def build_rows(rows: Sequence[ComparisonRow]) -> Element | None:
+        cells = [(row.name, row.first, row.second, _BADGES_BY_BETTER.get(row.better, "")) for row in rows]
+        return _build_table(("median (range)", "baseline", "candidate", ""), cells, "figures")
+
+    charts = (
+        _build_section(f"Throughput: {side.name}, median run", draw_chart(side.median_run.facts))
+        for side in (report.baseline, report.candidate)
+    )
+    snippet = tag("pre", report.snippet) if report.snippet else None
+    reason = f"{report.reason[:1].upper()}{report.reason[1:]}."
+    return tag(
+        "article",
+        tag("p", "Chaos Console", class_="origin"),
+        tag("h1", title),
+        tag("p", f"Candidate: {', '.join(report.candidate.settings)}", class_="hypothesis"),
+        _build_verdict(_TONES.get(report.verdict.exit_code, "bad"), report.verdict.label.capitalize(), "", reason),
+        _build_section("Result", build_rows(report.rows)),
+        _build_section("Cost", build_rows(report.cost_rows)),
+        *charts,
+        _build_section("Config", snippet, tag("p", " ".join(report.rollout))),
     )
 
 

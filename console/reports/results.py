@@ -16,6 +16,7 @@ from console.storage.runs import StoredRun
 from .campaign_report import CampaignRecord, choose_exit_code, get_exit_code
 from .markup import OwnText
 from .markup import build_element as tag
+from .tuning_report import TuningReport
 
 
 class RunCheck(Struct, frozen=True):
@@ -36,6 +37,7 @@ class Results(Struct):
     runs: list[tuple[str, StoredRun]] = field(default_factory=list)
     left_out: list[tuple[str, str]] = field(default_factory=list)
     campaign: CampaignRecord | None = None
+    tuning: TuningReport | None = None
     problem: str = ""  # why the command did not come to its end, with `problem_code` as its exit code
     problem_code: int = ExitCode.NOT_RUN
     _names: Counter[str] = field(default_factory=Counter)

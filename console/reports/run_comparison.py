@@ -33,7 +33,7 @@ _MORE_IS_BETTER: dict[str, bool] = {
 Series = Sequence[StoredRun]
 
 
-class _Figure(Struct, frozen=True):
+class Figure(Struct, frozen=True):
     """A number that every run may have."""
 
     name: str
@@ -43,10 +43,13 @@ class _Figure(Struct, frozen=True):
     is_headline: bool = False
 
 
+OUTAGE_FIGURE = Figure("longest outage", lambda run: run.outage_s, "s", more_is_better=False, is_headline=True)
+TSO_STALL_FIGURE = Figure("transactions blocked", lambda run: run.facts.get("tso_stall_s"), "s", more_is_better=False)
+
+
 def compare_runs(first: Series, second: Series) -> Comparison:
     """Compare everything that both series have. The difference is the second minus the first."""
     sides = (first, second)
-    is_noise_known = min(map(len, sides)) >= MIN_RUNS
     texts = partial(_compare_texts, first, second)
     rows = [
         texts("experiment", lambda run: run.experiment),
@@ -54,7 +57,7 @@ def compare_runs(first: Series, second: Series) -> Comparison:
         ComparisonRow("runs", str(len(first)), str(len(second))),
         _compare_outcomes("status", sides, lambda run: shorten_status(run.status), shorten_status(Status.CONFIRMED)),
         _compare_outcomes("rollback", sides, lambda run: run.rollback, Outcome.COMPLETE),
-        *(_compare_figure(figure, sides, is_noise_known=is_noise_known) for figure in _list_figures(first[0])),
+        *(_compare_figure(figure, sides) for figure in _list_figures(first[0])),
         *_compare_criteria(sides),
         ComparisonRow("began", format_utc(first[0].began_wall), format_utc(second[0].began_wall), is_detail=True),
         texts("cluster", lambda run: f"{run.mode} {run.project}", is_headline=False),
@@ -62,7 +65,7 @@ def compare_runs(first: Series, second: Series) -> Comparison:
         texts("meant", lambda run: ", ".join(run.facts.get("intended") or ()), is_headline=False),
         texts("deviated", lambda run: ", ".join(run.facts.get("deviated") or ()), is_headline=False),
     ]
-    obstacle = _find_obstacle(first, second)
+    obstacle = find_obstacle(first, second)
     return Comparison(
         build_entry(first[0]),
         build_entry(second[0]),
@@ -74,9 +77,18 @@ def compare_runs(first: Series, second: Series) -> Comparison:
 
 
 def is_beyond_noise(first: Sequence[float], second: Sequence[float], resolution: float) -> bool:
-    """Return whether two sets of values are further apart than each is wide, and than they can be measured."""
-    gap = max(min(second) - max(first), min(first) - max(second))
-    return gap > max(max(first) - min(first), max(second) - min(second), resolution)
+    """Return whether two sets of values are further apart than each is wide, and than they can be measured.
+
+    The spread of a timeout grows with its length, so positive values are also compared by their ratios: 10 to 18s and
+    2 to 4s differ, although the gap is smaller than the first range.
+    """
+    low, high = sorted((first, second), key=min)
+    gap = min(high) - max(low)
+    if gap <= resolution:
+        return False
+    if gap > max(max(low) - min(low), max(high) - min(high)):
+        return True
+    return min(low) > 0 and min(high) / max(low) > max(max(low) / min(low), max(high) / min(high))
 
 
 def build_entry(run: StoredRun) -> ReportEntry:
@@ -107,7 +119,7 @@ def to_markdown(comparison: Comparison, *, with_details: bool = False) -> str:
     return "\n".join([*head, *table, *rows]) + "\n"
 
 
-def _find_obstacle(first: Series, second: Series) -> str:
+def find_obstacle(first: Series, second: Series) -> str:
     """Return why the figures of the two series cannot be evaluated; empty if they can."""
     runs = [*first, *second]
     if len({run.experiment for run in runs}) > 1:
@@ -173,12 +185,13 @@ def _format_counts(counts: Counter[str]) -> str:
     return ", ".join(f"{count} {word}" for word, count in counts.most_common())
 
 
-def _list_figures(run: StoredRun) -> list[_Figure]:
+def _list_figures(run: StoredRun) -> list[Figure]:
     figures = [
-        _Figure("longest outage", lambda each: each.outage_s, "s", more_is_better=False, is_headline=True),
-        _Figure("time to recover", lambda each: each.recovery_s, "s", more_is_better=False, is_headline=True),
-        _Figure("time to detect", lambda each: each.detection_s, "s"),  # It is the console's merit, not the cluster's.
-        _Figure("throughput during the fault vs. baseline", _read_kept_share, "%", more_is_better=True),
+        OUTAGE_FIGURE,
+        TSO_STALL_FIGURE,
+        Figure("time to recover", lambda each: each.recovery_s, "s", more_is_better=False, is_headline=True),
+        Figure("time to detect", lambda each: each.detection_s, "s"),  # It is the console's merit, not the cluster's.
+        Figure("throughput during the fault vs. baseline", _read_kept_share, "%", more_is_better=True),
     ]
     for behaviour in run.facts.get("behaviour") or ():
         measure = str(behaviour.get("measure"))
@@ -189,7 +202,7 @@ def _list_figures(run: StoredRun) -> list[_Figure]:
             is_evaluated = phase == "fault" and measure != MeasureKey.THROUGHPUT
             read = partial(_read_behaviour, measure=measure, phase=phase)
             figures.append(
-                _Figure(f"{label} {phase}{unit}", read, "", _MORE_IS_BETTER.get(measure) if is_evaluated else None)
+                Figure(f"{label} {phase}{unit}", read, "", _MORE_IS_BETTER.get(measure) if is_evaluated else None)
             )
     return figures
 
@@ -208,21 +221,29 @@ def _read_kept_share(run: StoredRun) -> float | None:
     return 100 * under_fault / baseline if baseline and under_fault is not None else None
 
 
-def _compare_figure(figure: _Figure, sides: Sequence[Series], *, is_noise_known: bool) -> ComparisonRow:
+def _compare_figure(figure: Figure, sides: Sequence[Series]) -> ComparisonRow:
     one, two = ([value for value in map(figure.read, side) if value is not None] for side in sides)
-    cells = [_format_values(values, figure.unit) for values in (one, two)]
+    row = compare_values(figure.name, one, two, unit=figure.unit, more_is_better=figure.more_is_better)
+    return replace(row, is_detail=row.is_detail and not figure.is_headline)
+
+
+def compare_values(
+    name: str, one: Sequence[float], two: Sequence[float], *, unit: str, more_is_better: bool | None
+) -> ComparisonRow:
+    """Compare the values of two series. The row is a detail unless they differ beyond their noise."""
+    cells = [_format_values(values, unit) for values in (one, two)]
     if not one or not two:
-        return ComparisonRow(figure.name, cells[0], cells[1], is_detail=not figure.is_headline)
+        return ComparisonRow(name, cells[0], cells[1], is_detail=True)
     delta = statistics.median(two) - statistics.median(one)
-    difference = compact_units(f"{format_number(delta, signed=True)} {figure.unit}".strip()) if delta else ""
-    resolution = SAMPLE_PERIOD_S if figure.unit == "s" else NOISE_SHARE * max(map(abs, (*one, *two)))
-    is_measured = is_noise_known and min(len(one), len(two)) >= MIN_RUNS
+    difference = compact_units(f"{format_number(delta, signed=True)} {unit}".strip()) if delta else ""
+    resolution = SAMPLE_PERIOD_S if unit == "s" else NOISE_SHARE * max(map(abs, (*one, *two)))
+    is_measured = min(len(one), len(two)) >= MIN_RUNS
     if is_measured and is_beyond_noise(one, two, resolution):
-        better = None if figure.more_is_better is None else (delta > 0) is figure.more_is_better
-        return ComparisonRow(figure.name, cells[0], cells[1], difference, better)
+        better = None if more_is_better is None else (delta > 0) is more_is_better
+        return ComparisonRow(name, cells[0], cells[1], difference, better)
     if is_measured and difference:
         difference = "within noise"
-    return ComparisonRow(figure.name, cells[0], cells[1], difference, is_detail=not figure.is_headline)
+    return ComparisonRow(name, cells[0], cells[1], difference, is_detail=True)
 
 
 def _format_values(values: Sequence[float], unit: str) -> str:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 from collections.abc import Sequence
-from itertools import pairwise
 from typing import Any
 
 import msgspec
@@ -308,14 +307,12 @@ def _build_behaviour(run: Run) -> list[str]:
 
 
 def _describe_gap(run: Run) -> list[str]:
-    """Return what a median hides: the lowest throughput and the time without any operation, if a client counted."""
+    """Return what a median hides: the lowest throughput, if a client counted."""
     fault = [s for s in run.samples if s.phase == "fault" and s.ops is not None]
     if not fault or not all(sample.is_by_client for sample in fault):
         return []
     lowest = min(s.ops for s in fault if s.ops is not None)
-    still = sum(b.t - a.t for a, b in pairwise(fault) if a.ops == 0)
-    gap = f", stalled for {still:.0f}s" if still else ""
-    return [f"Lowest throughput during the fault: {format_number(lowest)} ops/s{gap}.", ""]
+    return [f"Lowest throughput during the fault: {format_number(lowest)} ops/s.", ""]
 
 
 def _build_unexpected(run: Run) -> list[str]:

@@ -30,9 +30,11 @@ from console.faults.lab import Lab
 from console.faults.pd.admin import expect_cluster
 from console.faults.scratch.evidence import format_place, read_destroyed_logs
 from console.faults.scratch.record import ScratchRecord
+from console.model.client_stats import measure_timestamp_stall
 from console.model.cluster import Cluster
 from console.model.consistency import CheckRequest, CheckState
 from console.model.crash import Crash
+from console.model.election_advice import ElectionSettings
 from console.model.experiment import Experiment, HypothesisState, Run, Sample, Status, Step
 from console.model.fault import Injection, InjectionRequest, InjectionState, Outcome, Refusal, Revert
 from console.model.fault_catalogue import FAULTS
@@ -331,6 +333,8 @@ async def _run_and_store(
         rerun_command=_build_rerun_command(harness, experiment, _name_source(experiment), scratch),
         how=describe_conditions(harness),
         record=str(harness.record_path or ""),
+        elections=ElectionSettings.read(session.cluster),
+        tso_stall_s=None if state.began is None else _measure_tso_stall(session.cluster, state.began),
     )
     run = replace(evaluate_run(state, setting), versions=versions, repeats=repeats)
     journal = build_journal(run)
@@ -343,6 +347,11 @@ async def _run_and_store(
     if run.rollback is not Outcome.COMPLETE or run.status is Status.REJECTED:
         await escalate_run(harness.db, session.lookups.tickets.lab, folder, run)
     return run
+
+
+def _measure_tso_stall(cluster: Cluster, since: float) -> float | None:
+    rounds = [result for result in cluster.reads.rounds if result.t > since and result.timestamp_waited_s is not None]
+    return round(measure_timestamp_stall(rounds).longest_s, 1) if rounds else None
 
 
 async def store_run(db: Database, run: Run, folder: Path, journal: dict[str, Any]) -> None:
@@ -362,7 +371,8 @@ async def _archive_finding(harness: RunHarness, lab: Lab, run: Run, folder: Path
     if scratch is not None:  # Whoever gets the archive has no such lab, so its file describes one.
         document = add_lab(document, scratch.spec)
         scratch = replace(scratch, is_temporary=True)
-    command = _build_rerun_command(harness, run.experiment, EXPERIMENT_FILE, scratch)
+    archived = run.experiment if scratch is None else replace(run.experiment, lab=scratch.spec)
+    command = _build_rerun_command(harness, archived, EXPERIMENT_FILE, scratch)
     await asyncio.to_thread(write_archive, folder, run, document, command, evidence)
 
 
@@ -380,7 +390,8 @@ def _build_rerun_command(
     harness: RunHarness, experiment: Experiment, source: str, scratch: ScratchRecord | None
 ) -> str:
     """Return the command that repeats the run on a cluster of the same kind: a simulated run is never repeated live."""
-    words = ["chaos-console experiment run", shlex.quote(source), *list_cluster_options(harness, scratch)]
+    in_file = () if experiment.lab is None else experiment.lab.settings
+    words = ["chaos-console experiment run", shlex.quote(source), *list_cluster_options(harness, scratch, in_file)]
     words += list_runtime_options(experiment)
     if experiment.consistency:
         words.append("--consistency")
@@ -391,12 +402,19 @@ def _build_rerun_command(
     return " ".join([*words, *list_application_options(harness.session.application.settings)])
 
 
-def list_cluster_options(harness: RunHarness, scratch: ScratchRecord | None) -> list[str]:
-    """Return the options that choose a cluster of the same kind as the session's."""
+def list_cluster_options(harness: RunHarness, scratch: ScratchRecord | None, in_file: Sequence[str] = ()) -> list[str]:
+    """Return the options that choose a cluster of the same kind as the session's.
+
+    Args:
+        in_file: The scratch lab's first settings, which the experiment file provides.
+    """
     if harness.is_embedded:
         return ["--sim", *_build_seed_option(harness), f"--speed {harness.clock.speed:g}"]
+    if scratch is not None and scratch.is_temporary:
+        settings = scratch.spec.settings[len(in_file) :]
+        return [format_place(scratch), *(f"--set {shlex.quote(setting)}" for setting in settings)]
     if scratch is not None:
-        return [format_place(scratch) if scratch.is_temporary else "--live"]
+        return ["--live"]
     return ["--live", f"--project {shlex.quote(harness.project)}"]
 
 

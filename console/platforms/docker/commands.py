@@ -3,26 +3,20 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from pathlib import Path
 
 import click
-from msgspec import Struct
-from msgspec.structs import astuple
 
 from console.cli.common import CommandError, Seconds, T, run_async
-from console.cli.option_groups import group_options
 from console.cli.scratch import (
+    LabArgs,
     build_progress_printer,
-    build_request,
-    place_options,
-    read_config_file,
+    lab_options,
     remove_scratch_labs,
     start_kept_lab,
 )
-from console.faults.scratch.lifecycle import ScratchRequest
 from console.faults.scratch.record import NAME_PATTERN
 from console.model.exit_codes import ExitCode
-from console.model.scratch import DEFAULT_STORES, SETTING_FORM, ScratchSpec
+from console.model.scratch import DEFAULT_STORES, ScratchSpec
 from console.session.offline_revert import close_removed_lab, revert_labs
 from console.storage import StorageError
 from console.util.safe_output import clean_line
@@ -39,31 +33,16 @@ COMPOSE_PROFILES = ("observability", SQL_PROFILE)  # all of the shipped Compose 
 ENGINE_DEADLINE_S = 20.0  # nobody watches a cluster meanwhile, and a busy engine is none that is missing
 
 
-class _ScratchArgs(Struct, frozen=True, kw_only=True):
-    """The `up` options that require `--scratch`."""
-
-    stores: int | None
-    version: str
-    settings: tuple[str, ...]
-    store_files: tuple[str, ...]
-    member_files: tuple[str, ...]
-    programs: str | None
-    in_docker: bool
-
-
 @click.command()
 @click.option("--project", default="chaos-console", show_default=True, help="Compose project name.")
 @click.option("--profile", multiple=True, metavar="NAME", help="observability, or tidb (TiDB instead of go-ycsb).")
 @click.option("--timeout", type=Seconds(10, 1800), default=240.0, help="Seconds to wait without progress.")
 @click.option("--scratch", is_flag=True, help="Start a disposable lab, configured by the options below.")
 @click.option("--stores", type=int, metavar="N", help=f"Number of stores (default {DEFAULT_STORES}).")
-@click.option("--version", metavar="V", default="", help="PD and TiKV version.")
-@click.option("--set", "settings", multiple=True, metavar=SETTING_FORM, help="Config value for all stores or SERVER.")
-@click.option("--config", "store_files", multiple=True, metavar="FILE", help="A tikv.toml for all stores.")
-@click.option("--pd-config", "member_files", multiple=True, metavar="FILE", help="A pd.toml for all PD members.")
-@place_options
-@group_options("scratch_args", _ScratchArgs)
-def up(project: str, profile: tuple[str, ...], timeout: float, scratch: bool, scratch_args: _ScratchArgs) -> int:
+@lab_options
+def up(
+    project: str, profile: tuple[str, ...], timeout: float, scratch: bool, stores: int | None, lab_args: LabArgs
+) -> int:
     """Start the lab and wait until it is ready.
 
     \b
@@ -76,24 +55,12 @@ def up(project: str, profile: tuple[str, ...], timeout: float, scratch: bool, sc
     if scratch and (profile or project != DEFAULT_PROJECT):
         raise CommandError("--scratch cannot be combined with --profile or --project", ExitCode.USAGE)
     if scratch:
-        return run_async(start_kept_lab(_describe_scratch(scratch_args), timeout))
-    if scratch_args.programs is not None or scratch_args.stores is not None or any(astuple(scratch_args)):
+        request = lab_args.build_request(ScratchSpec(DEFAULT_STORES if stores is None else stores))
+        return run_async(start_kept_lab(request, timeout))
+    if stores is not None or lab_args.is_given:
         options = "--stores, --version, --set, --config, --pd-config, --programs and --docker"
         raise CommandError(f"{options} require --scratch", ExitCode.USAGE)
     return run_async(_start_lab(project, profile, timeout))
-
-
-def _describe_scratch(scratch_args: _ScratchArgs) -> ScratchRequest:
-    from_files = []
-    for kind, files in (("tikv", scratch_args.store_files), ("pd", scratch_args.member_files)):
-        for file in files:
-            from_files += read_config_file(Path(file), kind)
-    spec = ScratchSpec(
-        DEFAULT_STORES if scratch_args.stores is None else scratch_args.stores,
-        scratch_args.version,
-        (*from_files, *scratch_args.settings),
-    )
-    return build_request(spec, scratch_args.programs, in_docker=scratch_args.in_docker)
 
 
 async def _start_lab(project: str, profiles: tuple[str, ...], timeout_s: float) -> int:

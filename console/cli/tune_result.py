@@ -1,0 +1,60 @@
+"""Prints the result of `experiment tune` for a terminal."""
+
+from __future__ import annotations
+
+import shutil
+import textwrap
+from collections.abc import Sequence
+
+import click
+
+from console.model.listed_rows import ComparisonRow
+from console.reports.tuning_report import TuningReport, TuningSide
+
+from .common import print_table
+
+BARS = "_▁▂▃▄▅▆▇█"  # the first one means a stall
+LABEL_WIDTH = 11
+LEAD_S = 5.0  # of the baseline phase, before the fault
+MAX_COLUMNS = 100
+
+
+def print_report(report: TuningReport) -> None:
+    """Print the comparison, both throughput curves, the cost, the verdict and, for an improvement, the snippet."""
+    columns = min(MAX_COLUMNS, shutil.get_terminal_size().columns)
+    sides = (report.baseline, report.candidate)
+    click.echo()
+    _print_rows(report.rows, "median (range)")
+    click.echo(f"\nThroughput of the median run, 1s per column; the fault starts at {LEAD_S:g}s")
+    for side in sides:
+        click.echo(f"{side.name:<{LABEL_WIDTH}}{draw_throughput(side, columns - LABEL_WIDTH)}")
+    click.echo()
+    _print_rows(report.cost_rows, "cost")
+    click.echo()
+    click.echo(textwrap.fill(f"{report.verdict.label.capitalize()}: {report.reason}.", columns))
+    if report.snippet:
+        click.echo(f"\n{report.snippet}\n")
+        if report.rollout:
+            click.echo(textwrap.fill(" ".join(report.rollout), columns) + "\n")
+    click.echo(f"runs: chaos-console experiment compare {sides[0].runs[0].id} {sides[1].runs[0].id}")
+
+
+def _print_rows(rows: Sequence[ComparisonRow], title: str) -> None:
+    marks = {True: "better", False: "worse", None: ""}
+    print_table(
+        [(row.name, row.first, row.second, marks[row.better]) for row in rows], (title, "baseline", "candidate", "")
+    )
+
+
+def draw_throughput(side: TuningSide, columns: int) -> str:
+    """Return one bar for each second around the fault of the median run, scaled to that run's highest throughput."""
+    series = side.median_run.facts.get("series", {})
+    samples = list(zip(series.get("t", ()), series.get("ops", ()), series.get("phase", ()), strict=False))
+    start = next((t for t, _, phase in samples if phase == "fault"), 0.0) - LEAD_S
+    ops_by_second = {round(t - start): ops for t, ops, _ in samples if t >= start and ops is not None}
+    top = max(ops_by_second.values(), default=0.0) or 1.0
+    bars = list[str]()
+    for second in range(min(columns, max(ops_by_second, default=-1) + 1)):
+        ops = ops_by_second.get(second, ops_by_second.get(second - 1))  # samples drift against whole seconds
+        bars.append(" " if ops is None else BARS[round((len(BARS) - 1) * ops / top)])
+    return "".join(bars)

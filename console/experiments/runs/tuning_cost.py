@@ -1,0 +1,107 @@
+"""Measures what a lab's settings cost: idle CPU, and elections that a short pause causes."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Collection
+
+from console.faults.scratch.readiness import list_regions
+from console.model.cluster import Cluster
+from console.model.component import Role
+from console.model.election_advice import ElectionSettings
+from console.model.fault import InjectionRequest, Outcome, Refusal
+from console.model.health.cluster_level import Level
+from console.model.session_api import RefusedError
+from console.model.tuning import PauseResult
+from console.model.vocabulary import FaultWord
+
+from .harness import RunHarness
+
+SETTINGS_TIMEOUT_S = 30.0
+IDLE_SETTLE_S = 5.0  # a new lab is still splitting regions and moving leaders
+IDLE_S = 15.0
+PAUSES_S = (1.0, 3.0)
+MAX_PAUSE_S = 30.0  # the expiry of a pause, in case this process dies
+ELECTION_REPORT_S = 3.0  # a new leader reports to PD immediately; this also covers an election that is under way
+HEALTHY_TIMEOUT_S = 60.0
+
+
+async def read_settings(harness: RunHarness) -> ElectionSettings:
+    """Return the election settings once PD and all stores have reported them, or those known after the timeout."""
+    session = harness.session
+
+    def is_complete() -> bool:
+        settings = ElectionSettings.read(session.cluster)
+        return settings.pd is not None and len(settings.stores) == len(session.cluster.stores) > 0
+
+    await harness.wait_until(is_complete, SETTINGS_TIMEOUT_S)
+    return ElectionSettings.read(session.cluster)
+
+
+async def measure_idle_cpu(harness: RunHarness) -> float | None:
+    """Return the CPU usage of all servers without a workload, in percent of a core; None if it is not reported."""
+    await harness.clock.sleep(IDLE_SETTLE_S)
+    before = harness.session.cluster
+    await harness.clock.sleep(IDLE_S)
+    return calculate_cpu_percent(before, harness.session.cluster)
+
+
+def calculate_cpu_percent(before: Cluster, after: Cluster) -> float | None:
+    """Return the CPU usage of the PD members and stores between two states; None unless all of them reported it."""
+    total = 0.0
+    for name in (*after.members, *after.stores):
+        first, last = (each.instances[name].stats if name in each.instances else None for each in (before, after))
+        if first is None or last is None or last.at <= first.at or last.cpu_total_ns < first.cpu_total_ns:
+            return None
+        total += (last.cpu_total_ns - first.cpu_total_ns) / 1e9 / (last.at - first.at)
+    return 100 * total or None
+
+
+async def measure_pauses(
+    harness: RunHarness, roles: Collection[Role], report: Callable[[PauseResult], None]
+) -> tuple[PauseResult, ...]:
+    """Pause the busiest store or the PD leader briefly, and count the leaders that it loses.
+
+    A workload must be running, because hibernated regions hold no elections. Raises RefusedError and PlatformError.
+    """
+    results = list[PauseResult]()
+    for role in roles:
+        for seconds in PAUSES_S:
+            await harness.wait_until(lambda: harness.session.view().level is Level.GREEN, HEALTHY_TIMEOUT_S)
+            measure = _pause_pd_leader if role is Role.PD else _pause_store
+            results.append(await measure(harness, seconds))
+            report(results[-1])
+    return tuple(results)
+
+
+async def _pause_store(harness: RunHarness, seconds: float) -> PauseResult:
+    pd = harness.actor.lab.pd
+    names = {store.pd.id: name for name, store in harness.session.cluster.stores.items() if store.pd is not None}
+    regions = [region for region in await list_regions(pd) if region.leader in names]
+    if not regions:
+        raise RefusedError("PD lists no region leaders")
+    ((store, _),) = Counter(region.leader for region in regions).most_common(1)
+    led = {region.id for region in regions if region.leader == store}
+    await _pause(harness, names[store], seconds)
+    lost = sum(region.id in led and region.leader != store for region in await list_regions(pd))
+    return PauseResult(Role.STORE, seconds, len(led), lost)
+
+
+async def _pause_pd_leader(harness: RunHarness, seconds: float) -> PauseResult:
+    leader = harness.session.cluster.leader
+    if leader is None:
+        raise RefusedError("PD has no leader")
+    await _pause(harness, leader, seconds)
+    await harness.wait_until(lambda: harness.session.view().level is Level.GREEN, HEALTHY_TIMEOUT_S)
+    return PauseResult(Role.PD, seconds, 1, int(harness.session.cluster.leader != leader))
+
+
+async def _pause(harness: RunHarness, target: str, seconds: float) -> None:
+    request = InjectionRequest(FaultWord.PAUSE, target, duration_s=MAX_PAUSE_S)
+    cycle = await harness.run_fault(request, lambda _: harness.clock.sleep(seconds), "short pause finished")
+    if isinstance(cycle, Refusal):
+        raise RefusedError(f"failed to pause {target}: {cycle.reason}")
+    for revert in cycle.reverts:
+        if revert.outcome is not Outcome.COMPLETE:
+            raise RefusedError(f"failed to resume {target}: {revert.detail}")
+    await harness.clock.sleep(ELECTION_REPORT_S)
