@@ -10,6 +10,7 @@ from typing import Any
 from msgspec import Struct
 
 from console.model.cluster import SQL_SERVERS_KIND
+from console.model.election_settings import PD_ELECTION_PART
 from console.model.observation import Observation
 from console.tikv.address import PD_API, PD_PING
 from console.tikv.pd_client import BAD_ANSWER, DEADLINE_S, LOCAL_HEADERS, PdClient, PdResponse
@@ -18,6 +19,7 @@ from console.tikv.pd_responses import (
     build_temporary_limits_query,
     reduce_config,
     reduce_count,
+    reduce_election,
     reduce_etcd,
     reduce_evict_leader_config,
     reduce_health,
@@ -100,6 +102,9 @@ SLOW_POLLS = (
         absent={"stores": []},
     ),
 )
+# The whole configuration is a large page, and these settings change only with a restart.
+ELECTION_POLL = PdPoll(f"config/{PD_ELECTION_PART}", f"{PD_API}/config", reduce_election, absent={})
+ELECTION_POLL_FACTOR = 24  # it is sent once in so many rounds of `SLOW_POLLS`, and again after its member was away
 SQL_POLL = PdPoll(SQL_SERVERS_KIND, "/v3/kv/range", reduce_sql_servers, post=build_sql_servers_query())
 
 
@@ -188,6 +193,8 @@ class PdMemberProbe:
         response = await probe.get(url, PD_PING, self._clock.to_real_seconds(PING_DEADLINE_S), self._client.tls)
         self._pace.note_response(self.name, response)
         self._refused = response.get("error") == "ConnectError"
+        if "error" in response:
+            self._skips_left.pop(ELECTION_POLL.kind, None)
         response = self._denied.record_response(PD_PING, response)
         self._send("ping", await self._tls.explain(url, response))
 
@@ -213,7 +220,7 @@ class PdMemberProbe:
 
     async def _request_slow(self) -> None:
         """Send the polls that only the leader gets. Every member gets them while no leader is known."""
-        for poll in SLOW_POLLS:
+        for poll in (ELECTION_POLL, *SLOW_POLLS):
             if self._lead() not in (None, self.name):
                 return
             if self._skips_left.get(poll.kind):
@@ -258,6 +265,8 @@ class PdMemberProbe:
             and recorded_response["body"] >= LONG_LIST_ITEMS
         ):
             self._skips_left[poll.kind] = LONG_LIST_FACTOR - 1
+        if poll is ELECTION_POLL and response.status:
+            self._skips_left[poll.kind] = ELECTION_POLL_FACTOR - 1
         self._send(poll.kind, recorded_response)
         return "body" in recorded_response and recorded_response.get("status") == 200
 

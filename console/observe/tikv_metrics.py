@@ -16,6 +16,7 @@ from console.boundary import caps, http_body
 from console.boundary.http_client import HttpError
 from console.model.cluster import SQL_METRICS_KIND
 from console.model.component import Role
+from console.model.election_settings import RAFT_FIGURES
 from console.model.observation import NOT_ASKED, Observation
 from console.tikv.http_connections import HttpConnections
 from console.tikv.tls import NO_TLS, TlsAccess
@@ -102,15 +103,24 @@ _INTERNAL_REQUESTS = frozenset(
 _RESULT_SERIES = "tikv_storage_engine_async_request_total"
 _FAILED_SERIES = "tikv_grpc_msg_fail_total"
 _MESSAGE_SERIES = "tikv_raftstore_raft_sent_message_total"  # by type and status
+_CONFIG_SERIES = "tikv_config_raftstore"  # by name; `/config` hides the tick settings (docs/facts/tikv.md 2.2)
 _DISK_FULL = "err_disk_full"
 _FAILED_RESULTS = frozenset({"err_timeout", "err_undetermind", "err_other", "err_server_is_busy", _DISK_FULL})
 
 _REQUEST_METRIC = "tikv_grpc_msg_duration_seconds"  # half of a page: 200 types and priorities, nearly all at zero
 _BUCKET_SERIES = f"{_REQUEST_METRIC}_bucket"  # requests of all types, by their upper limit in seconds
 MAX_BUCKETS = 64
-_MAX_FIGURES = len(_PLAIN_SERIES) + len(_PEER_SERIES) * MAX_PEERS  # of one page, without its buckets
+_MAX_FIGURES = len(_PLAIN_SERIES) + len(RAFT_FIGURES) + len(_PEER_SERIES) * MAX_PEERS  # of a page, without buckets
 _NONZERO_VALUE = re.compile(r" (?!0\r?\n)[^\n]*")
-_ALL_SERIES = (*_PLAIN_SERIES, *_PEER_SERIES, _BUCKET_SERIES, _RESULT_SERIES, _FAILED_SERIES, _MESSAGE_SERIES)
+_ALL_SERIES = (
+    *_PLAIN_SERIES,
+    *_PEER_SERIES,
+    _BUCKET_SERIES,
+    _RESULT_SERIES,
+    _FAILED_SERIES,
+    _MESSAGE_SERIES,
+    _CONFIG_SERIES,
+)
 _METRICS = sorted({re.sub(r"_(sum|count|bucket)$", "", s) for s in _ALL_SERIES})
 
 
@@ -206,6 +216,9 @@ def _find_names(series: str, labels: str, known: int) -> tuple[str, ...]:
         if result == _DISK_FULL:
             return ("errors", "disk_full_errors")
         return ("errors",) if result in _FAILED_RESULTS else ()
+    if series == _CONFIG_SERIES:
+        setting = _read_label(labels, "name")
+        return (setting,) if setting in RAFT_FIGURES else ()
     if series == _FAILED_SERIES:
         return ("errors",)
     if series == _MESSAGE_SERIES:

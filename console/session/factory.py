@@ -199,7 +199,14 @@ async def _open_simulated(options: Options, why: str) -> Session:
     seed = options.seed if options.seed is not None else 1
     kube = options.address.startswith(KUBE_SCHEME)
     server = SimServer(
-        seed=seed, speed=options.speed, engine="27.5", kube=kube, stores=options.stores, zones=options.zones
+        seed=seed,
+        speed=options.speed,
+        engine="27.5",
+        kube=kube,
+        stores=options.stores,
+        zones=options.zones,
+        raft=options.simulated_raft,
+        pd=options.simulated_pd,
     )
     addresses = await asyncio.to_thread(server.start)
     address = addresses.kubeconfig or addresses.docker_host

@@ -7,6 +7,7 @@ from pathlib import Path
 
 from msgspec import Struct, field
 
+from console.model.election_settings import PdSettings, RaftSettings
 from console.model.platform import format_kube_address
 from console.settings import ApplicationSettings, Settings, get_state_dir
 
@@ -25,6 +26,8 @@ class Options(Struct, frozen=True):
     speed: float = 1.0
     stores: int = SIMULATED_STORES
     zones: int = 0  # of the simulated cluster
+    simulated_raft: RaftSettings = RaftSettings()
+    simulated_pd: PdSettings = PdSettings()
     blind: bool = False
     read_only: bool = False
     detached: bool = False  # injected faults outlive this process, and the watchdog reverts them

@@ -15,6 +15,8 @@ from console.boundary.shapes import read_list, read_mapping
 from console.model.health.health_problems import LEAVING_STATES, TOMBSTONE_STATE
 from console.util.finite_number import is_in_counter_range, parse_decimal, parse_int
 
+from .go_duration import parse_go_duration
+
 SQL_PREFIX = b"/topology/tidb/"
 _SQL_ADDRESS = re.compile(r"(([\w.:\[\]-]{1,200}):\d{1,5})/info", re.ASCII)
 _STATUS_PORT = re.compile(rb'"status_port": ?(\d{1,5})\b')
@@ -198,6 +200,22 @@ def reduce_operators(body: Any) -> list[str]:
 def reduce_config(body: Any) -> dict[str, Any]:
     """Return `/config/...` without nested values."""
     return {k: v for k, v in _require_mapping(body).items() if isinstance(v, (str, int, float, bool))}
+
+
+def reduce_election(body: Any) -> dict[str, float]:
+    """Reduce `/config` to `{tick_s, election_s, lease_s}`; empty if the page lacks one of them."""
+    config = _require_mapping(body)
+    tick, election, lease = (config.get(key) for key in ("tick-interval", "election-interval", "lease"))
+    if tick is None or election is None or lease is None:
+        return {}
+    seconds = {
+        "tick_s": parse_go_duration(str(tick)),
+        "election_s": parse_go_duration(str(election)),
+        "lease_s": parse_decimal(str(lease)),
+    }
+    if not all(map(is_in_counter_range, seconds.values())):
+        raise ResponseError("an election setting is out of range")
+    return seconds
 
 
 def reduce_schedule(body: Any) -> dict[str, Any]:

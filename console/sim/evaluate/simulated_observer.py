@@ -27,6 +27,7 @@ from console.sim.physics.world import World
 from console.sim.virtual_client import Outcome, VirtualClient
 from console.sim.wire.http import WireRequest
 from console.sim.wire.listener import PortState
+from console.sim.wire.pd.local import build_config
 from console.sim.wire.reachability import find_port_state
 from console.tikv.address import PD_PING
 from console.tikv.pd_client import DEADLINE_S, decode_answer
@@ -134,6 +135,7 @@ class SimObserver:
         self._client = VirtualClient(world)
         self._direct_client = VirtualClient(world, published=False)
         self._pd_leader: str | None = None
+        self._has_election_settings = False
         self._pace = FIXED_PACE if style == "recorder" else Pace(lambda: len(world.stores))
         self._repeated_actions = RepeatedActions(world, self._pace)
         self._noise = world.kernel.chance("observer")
@@ -238,6 +240,8 @@ class SimObserver:
             def handle_outcome(outcome: Outcome) -> None:
                 if poll.kind in ("ping", "direct"):
                     self._repeated_actions.note_response(member.name, outcome)
+                if leader_only and index == 0 and outcome.get("status") == 200:
+                    self._emit_election_settings(member, outcome["rtt_ms"])
                 self.emit(member.name, poll.kind, _reduce_response(poll, outcome))
                 if index + 1 < len(polls):
                     send_request(index + 1, began)
@@ -252,6 +256,13 @@ class SimObserver:
             )
 
         self._call_later(self._noise.uniform(0, period_s()), ask_first)
+
+    def _emit_election_settings(self, member: PdMember, rtt_ms: float) -> None:
+        """Emit PD's settings once. A request of their own would shift the random draws of every seed."""
+        if not self._has_election_settings:
+            self._has_election_settings = True
+            body = pd.ELECTION_POLL.reduce(build_config(self.world, member))
+            self.emit(member.name, pd.ELECTION_POLL.kind, {"status": 200, "body": body, "rtt_ms": rtt_ms})
 
     def _probe_repeatedly(self, node: StoreNode, kind: str, deadline: float, first_s: float) -> None:
         """Ask a store again and again: `status` at its published port, `direct` at its own address."""

@@ -11,6 +11,8 @@ from typing import Literal
 
 from msgspec import Struct
 
+from console.model.election_settings import PdSettings, RaftSettings
+
 from .event_queue import Action, SimTimeline, SimTimer
 from .noise import CpuShortage, RandomStreams
 
@@ -66,6 +68,8 @@ class ClusterSpec(Struct, frozen=True):
     host_memory: int = 24 * GIB
     balanced: bool = True  # False: every leader starts on the first store, as with one unsplit region
     bug: PlantedBug | None = None
+    raft: RaftSettings = RaftSettings()  # with which the stores start
+    pd: PdSettings = PdSettings()
 
     def __post_init__(self) -> None:
         """Refuse impossible sizes, and name the field."""
@@ -102,6 +106,7 @@ class SimKernel:
 
     def __init__(self, spec: ClusterSpec) -> None:
         self.spec = spec
+        self.raft_settings = spec.raft  # of all stores; a demo may change them
         self.timeline = SimTimeline()
         self.chance = RandomStreams(spec.seed)
         self.strain = CpuShortage(self.chance("strain"), spec.strain)

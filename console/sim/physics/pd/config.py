@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import copy
-import re
 from typing import Any
+
+from console.tikv import go_duration
 
 Json = dict[str, Any]
 
@@ -87,8 +88,6 @@ _PD_SERVER_DEFAULTS: Json = {
     "gc-tuner-threshold": 0.6,
     "block-safe-point-v1": "false",
 }
-_SECONDS_BY_UNIT = {"h": 3600.0, "m": 60.0, "s": 1.0, "ms": 0.001, "us": 1e-6, "µs": 1e-6, "ns": 1e-9}
-_DURATION_PART = re.compile(r"(\d+(?:\.\d+)?)(h|ms|us|µs|ns|m|s)")
 
 
 class ConfigError(ValueError):
@@ -97,10 +96,10 @@ class ConfigError(ValueError):
 
 def parse_go_duration(text: str) -> float:
     """Return the seconds of a Go duration like `30m0s`. Raises ConfigError."""
-    pieces = _DURATION_PART.findall(text)
-    if not pieces or "".join(n + u for n, u in pieces) != text:
-        raise ConfigError(f'time: invalid duration "{text}"')
-    return sum(float(n) * _SECONDS_BY_UNIT[u] for n, u in pieces)
+    try:
+        return go_duration.parse_go_duration(text)
+    except ValueError as error:
+        raise ConfigError(str(error)) from error
 
 
 def format_go_duration(seconds: float) -> str:

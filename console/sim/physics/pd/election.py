@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from console.model.election_settings import PdSettings
 from console.sim.physics.kernel.event_queue import SimTimer
 from console.sim.physics.kernel.kernel import SimKernel
 from console.sim.physics.network.fabric import ConnectionState, Fabric
@@ -13,6 +14,7 @@ from .member import CLIENT_PORT, PEER_PORT, PdMember
 # docs/facts/tikv.md 0.6, 1.4, 7.3: etcd elects 3.3 s (killed) to 3.9 s (frozen) after the loss; PD's lease is then
 # extended, so the leader API is back 10.7-12.9 s (killed) or 10.9-12.0 s (frozen) after it; 0.4-0.9 s on an orderly
 # stop, 0.5 s on resign.
+MEASURED_SETTINGS = PdSettings()  # other settings scale these times
 ETCD_KILLED_S = (3.2, 3.6)
 ETCD_FROZEN_S = (3.7, 4.0)
 ETCD_QUORUM_BACK_S = (1.5, 3.9)
@@ -38,6 +40,7 @@ class Elections:
         self.lost_at: float | None = None  # when the present PD leader was lost
         self.lost_while_frozen = False
         self.on_leader: list[Callable[[PdMember], None]] = []
+        self._step_down_s = STEP_DOWN_S * (kernel.spec.pd.lease_s / MEASURED_SETTINGS.lease_s)
         self._etcd_generation = 0
         self._etcd_timer: SimTimer | None = None
         self._lease_timer: SimTimer | None = None
@@ -75,6 +78,12 @@ class Elections:
     def _draw_delay(self, limits: tuple[float, float]) -> float:
         return self.kernel.chance("pd").uniform(*limits)
 
+    def _draw_etcd_delay(self, limits: tuple[float, float]) -> float:
+        return self._draw_delay(limits) * (self.kernel.spec.pd.election_s / MEASURED_SETTINGS.election_s)
+
+    def _draw_failover_delay(self, limits: tuple[float, float]) -> float:
+        return self._draw_delay(limits) * (self.kernel.spec.pd.min_failover_s / MEASURED_SETTINGS.min_failover_s)
+
     def _find_etcd_leader(self) -> PdMember | None:
         """Return etcd's leader if it still is the same process and reaches a majority, else None."""
         member = self.members.get(self.etcd_leader or "")
@@ -97,9 +106,9 @@ class Elections:
             self._etcd_timer = _cancel_timer(self._etcd_timer)
         elif self._etcd_timer is None and (old is not None or self.list_candidates()):
             if old is None:
-                wait = self._draw_delay(ETCD_QUORUM_BACK_S)
+                wait = self._draw_etcd_delay(ETCD_QUORUM_BACK_S)
             else:
-                wait = self._draw_delay(ETCD_FROZEN_S if old.container.alive else ETCD_KILLED_S)
+                wait = self._draw_etcd_delay(ETCD_FROZEN_S if old.container.alive else ETCD_KILLED_S)
             self._etcd_timer = self.kernel.call_later(wait, self._elect_etcd_leader)
 
     def _elect_etcd_leader(self) -> None:
@@ -129,10 +138,10 @@ class Elections:
         elif self.lost_at is None:
             self.lost_at = self.kernel.now
             self.lost_while_frozen = holder.container.alive
-            wait = self._draw_delay(LEASE_FROZEN_S if self.lost_while_frozen else LEASE_KILLED_S)
+            wait = self._draw_failover_delay(LEASE_FROZEN_S if self.lost_while_frozen else LEASE_KILLED_S)
             self._lease_timer = self.kernel.call_later(wait, self._elect_pd_leader)
             if holder.serving:
-                self.kernel.call_later(STEP_DOWN_S, lambda: self._step_down(holder))
+                self.kernel.call_later(self._step_down_s, lambda: self._step_down(holder))
 
     def _keep_or_resign(self, holder: PdMember) -> None:
         if self.lost_at is None:
@@ -223,7 +232,7 @@ class Elections:
                 )
         elif member.etcd_leader is not None and member.name not in self._loss_timers:
             self._loss_timers[member.name] = self.kernel.call_later(
-                self._draw_delay(ETCD_LOSS_NOTICED_S), lambda: self._forget_etcd_leader(member)
+                self._draw_etcd_delay(ETCD_LOSS_NOTICED_S), lambda: self._forget_etcd_leader(member)
             )
 
     def _refresh_view(self, member: PdMember) -> None:
@@ -240,7 +249,7 @@ class Elections:
         if member.serving and member.hung_since is None and not self.has_quorum(member):
             with self.kernel.change():
                 member.etcd_leader = None
-            self.kernel.call_later(STEP_DOWN_S, lambda: self._forget_pd_leader(member))
+            self.kernel.call_later(self._step_down_s, lambda: self._forget_pd_leader(member))
 
     def _forget_pd_leader(self, member: PdMember) -> None:
         """Forget the PD leader: a member without quorum finally answers null to `/leader` (docs/facts/tikv.md 5.2 row

@@ -12,10 +12,6 @@ from .numbers import STORE_PORT
 from .region import Region
 from .store import StoreNode
 
-# docs/facts/tikv.md 2.2: raft tick 1 s, heartbeat 2 ticks, election 10 ticks randomised to 10-20 s since the last
-# heartbeat, so 8-20 s after the fault; every region on its own (7.4).
-ELECTION_S = (10.0, 20.0)
-HEARTBEAT_S = 2.0
 # docs/facts/tikv.md 2.2: an idle region hibernates. Its followers wake when the leader's store becomes unreachable: at
 # once for a broken connection, after the raft connection's keepalive (10 s + 3 s) for a silent one.
 RAFT_KEEPALIVE_S = 13.0
@@ -120,7 +116,7 @@ class Raft:
             self.unhealthy.add(region.id)
             self._plan_election(region, self._draw_first_timeout(region))
         elif any(self.can_commit(region, s) for s in region.peers) and region.election is not None:
-            wait = self._draw_delay(ELECTION_S)
+            wait = self._draw_election_timeout()
             if self.kernel.now + wait < region.election.when:
                 self._plan_election(region, wait)
 
@@ -146,12 +142,17 @@ class Raft:
     def _draw_delay(self, limits: tuple[float, float]) -> float:
         return self.kernel.chance("raft").uniform(*limits)
 
+    def _draw_election_timeout(self) -> float:
+        """Draw a follower's wait since the last heartbeat. Every region draws its own (docs/facts/tikv.md 2.2, 7.4)."""
+        settings = self.kernel.raft_settings
+        return self._draw_delay((settings.min_election_s, settings.max_election_s))
+
     def _draw_first_timeout(self, region: Region) -> float:
         """Draw the seconds until the first follower that lost its leader calls an election."""
         followers = [s for s in region.peers if s != region.leader and self.is_up(s)]
-        draws = [self._draw_delay(ELECTION_S) for _ in followers] or [self._draw_delay(ELECTION_S)]
+        draws = [self._draw_election_timeout() for _ in followers] or [self._draw_election_timeout()]
         if region.is_awake(self.kernel.now):
-            return min(draws) - self._draw_delay((0.0, HEARTBEAT_S))
+            return min(draws) - self._draw_delay((0.0, self.kernel.raft_settings.heartbeat_s))
         old = self.stores.get(region.leader)
         silent = old is not None and old.container.alive
         return min(draws) + (RAFT_KEEPALIVE_S if silent else 0.0)
@@ -176,7 +177,7 @@ class Raft:
         if region.leader:
             self.leaders[region.leader] -= 1
             region.leader = 0
-        self._plan_election(region, self._draw_delay(ELECTION_S))
+        self._plan_election(region, self._draw_election_timeout())
 
     def _install_leader(self, region: Region, store: int) -> None:
         """Make the store the region's leader.

@@ -10,10 +10,9 @@ from msgspec import Struct, field
 
 from console.sim.physics.kernel.kernel import PlantedBug, SimKernel
 
-from .raft import HEARTBEAT_S, Raft
+from .raft import Raft
 from .region import Region
 
-LEASE_S = 9.0  # raft-store-max-leader-lease: a leader without followers answers reads for so long
 AWAKE_S = 20.0  # a region hibernates so long after its last request
 RETRY_S = 0.25  # between two attempts to commit
 SERVICE_S = 0.0002  # of a request inside a healthy store
@@ -94,7 +93,10 @@ class RawData:
             is_known = bool(region.leader) and self.raft.is_linked(store, region.leader)
             leader = (region.leader, region.peers[region.leader]) if is_known else None
             return reply(RawResponse(RegionError.NOT_LEADER, leader=leader))
-        if request.changes is None and (region.healthy or self.kernel.now < region.lost_at + LEASE_S):
+        # A leader without followers answers reads until its lease ends.
+        if request.changes is None and (
+            region.healthy or self.kernel.now < region.lost_at + self.kernel.raft_settings.lease_s
+        ):
             return reply(self._apply(region, request))
         if request.changes and any(request.changes.values()) and self.raft.stores[store].disk.full:
             return reply(RawResponse(RegionError.DISK_FULL))
@@ -214,7 +216,7 @@ class RawData:
         outdated_values = self._outdated_values[store]
         if self._catch_up(region, store) and store != region.leader and region.id in self._newest_writes:
             at, key, old = self._newest_writes[region.id]
-            outdated_values = {key: old} if self.kernel.now < at + HEARTBEAT_S else {}
+            outdated_values = {key: old} if self.kernel.now < at + self.kernel.raft_settings.heartbeat_s else {}
         return RawResponse(found=_select_range(self.committed, region, request, outdated_values))
 
     def _reads_as_deposed(self, region: Region, store: int) -> bool:

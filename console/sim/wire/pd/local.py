@@ -7,6 +7,7 @@ import json
 from collections.abc import Mapping
 from typing import Any
 
+from console.sim.physics.pd.config import format_go_duration
 from console.sim.physics.pd.member import PdMember
 from console.sim.physics.world import World
 from console.sim.wire.http import WireRequest, WireResponse, build_pretty_response
@@ -63,7 +64,9 @@ def build_config(world: World, member: PdMember) -> dict[str, Any]:
         "initial-cluster-state": "new",
         "initial-cluster-token": "pd-cluster",
         "join": "",
-        "lease": 5,
+        "lease": round(world.spec.pd.lease_s),
+        "tick-interval": format_go_duration(world.spec.pd.tick_s),
+        "election-interval": format_go_duration(world.spec.pd.election_s),
         "log": {"level": "info", "format": "text", "disable-timestamp": False, "file": {"filename": ""}},
         "tso-save-interval": "5s",
         "tso-update-physical-interval": "50ms",

@@ -4,6 +4,9 @@ from __future__ import annotations
 
 from functools import lru_cache
 
+from msgspec.structs import astuple
+
+from console.model.election_settings import RAFT_FIGURES
 from console.sim.physics.store.numbers import DurationHistogram
 from console.sim.physics.store.statistics import RTT_BOUNDS_S
 from console.sim.physics.store.store import StoreNode
@@ -49,11 +52,18 @@ def render_tikv_metrics(world: World, node: StoreNode) -> str:
     """Render the complete page of one store."""
     page = MetricsPage()
     _add_process(world, node, page)
+    _add_config(world, page)
     _add_raft(world, node, page)
     _add_requests(node, page)
     _add_network(world, node, page)
     _add_storage(node, page)
     return page.render()
+
+
+def _add_config(world: World, page: MetricsPage) -> None:
+    settings = zip(RAFT_FIGURES, astuple(world.kernel.raft_settings), strict=True)
+    rows = [({"name": name}, value) for name, value in settings]
+    page.add_family("tikv_config_raftstore", "gauge", "Config information of raftstore", rows)
 
 
 def _add_process(world: World, node: StoreNode, page: MetricsPage) -> None:
