@@ -14,8 +14,7 @@ from console.boundary import caps
 from console.boundary.shapes import read_list, read_mapping
 from console.model.health.health_problems import LEAVING_STATES, TOMBSTONE_STATE
 from console.util.finite_number import is_in_counter_range, parse_decimal, parse_int
-
-from .go_duration import parse_go_duration
+from console.util.go_duration import parse_go_duration
 
 SQL_PREFIX = b"/topology/tidb/"
 _SQL_ADDRESS = re.compile(r"(([\w.:\[\]-]{1,200}):\d{1,5})/info", re.ASCII)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import copy
 from typing import Any
 
-from console.tikv import go_duration
+from console.util import go_duration
 
 Json = dict[str, Any]
 
@@ -236,7 +236,7 @@ def _convert_value(old_value: Any, value: Any, name: str) -> Any:
         if str(value) in ("true", "false"):
             return str(value)
         raise ConfigError(f'strconv.ParseBool: parsing "{value}": invalid syntax')
-    if isinstance(old_value, str) and _DURATION_PART.match(old_value) and isinstance(value, str):
+    if isinstance(old_value, str) and go_duration.DURATION_PART.match(old_value) and isinstance(value, str):
         return format_go_duration(parse_go_duration(value))
     if isinstance(old_value, (int, float)):
         if isinstance(value, bool) or not isinstance(value, (int, float)):
