@@ -15,11 +15,14 @@ from console.experiments import library
 from console.experiments.analysis import RunSetting, evaluate_run
 from console.experiments.chaoslib_journal import build_journal
 from console.experiments.file_format import build_action
+from console.experiments.hardening import advise_on_outage
 from console.experiments.parser import ExperimentDocument, parse_document
 from console.experiments.protocol import Execution
 from console.experiments.run_state import RunInterruptedError, RunState
 from console.experiments.validation import check_experiment
 from console.model.cluster import Cluster, Interval, Member, PdStore, Probe, Regions, SourceHealth, Store, Workload
+from console.model.election_advice import ElectionSettings
+from console.model.election_settings import RaftSettings
 from console.model.experiment import Experiment, HypothesisState, Run, Runtime, Sample, Status, Step
 from console.model.fault import Injection, InjectionRequest, InjectionState, Outcome, Refusal, Revert, Target
 from console.model.incident import Finding, Incident, Vantage
@@ -370,13 +373,22 @@ async def test_outage_is_reported_with_its_cost() -> None:
     assert not (await run_experiment(FakeWorld(loss=0.3))).unexpected
 
 
-@pytest.mark.parametrize(("duration", "cause"), [(5, "lasts one election"), (40, "outlasted any election")])
-async def test_gap_longer_than_an_election_is_not_blamed_on_one(duration: int, cause: str) -> None:
-    run = await run_experiment(
-        FakeWorld(loss=1.0), build_experiment(success_criteria=["throughput_min >= 10%"], duration=duration)
-    )
-    assert [a for a in run.advice if "full outage" in a and cause in a]
-    assert len([a for a in run.advice if "full outage" in a]) == 1
+@pytest.mark.parametrize(
+    ("duration", "store", "advice"),
+    [
+        (14, RaftSettings(), "raft-base-tick-interval=200ms and raftstore.raft-store-max-leader-lease=1800ms"),
+        (40, RaftSettings(), "outlasted the election timeout (10–20s)"),
+        (3, RaftSettings(), "shorter than the election timeout"),
+        (14, RaftSettings(tick_s=0.2, lease_s=1.8), "outlasted the election timeout (2–4s)"),
+        (3, RaftSettings(tick_s=0.2, lease_s=1.8), "already short"),
+        (14, None, "`chaos-console experiment tune` tests shorter ones"),
+    ],
+)
+async def test_settings_are_recommended_only_for_a_stall_that_they_account_for(duration, store, advice) -> None:
+    run = await run_experiment(FakeWorld(loss=1.0), build_experiment(duration=duration))
+    (text,) = advise_on_outage(run.samples, ElectionSettings({"tikv0": store} if store else {}))
+    assert advice in text
+    assert ("=200ms" in text) == ("=200ms" in advice)
 
 
 async def test_missing_measure_fails_the_run_without_rejecting_it() -> None:

@@ -1,0 +1,84 @@
+"""Test `experiment tune` and the scratch lab options, with the simulator in place of each scratch lab."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+import pytest
+
+from console.cli import app, tune
+from console.cli import experiment as experiment_command
+from console.cli.common import CommandError
+from console.cli.main import run
+from console.faults.scratch.lifecycle import ScratchRequest
+from console.model.election_settings import RaftSettings
+from console.model.exit_codes import ExitCode
+from console.session.options import Options
+from console.util.structs import replace
+
+TICK = "raftstore.raft-base-tick-interval=200ms"
+LEASE = "raftstore.raft-store-max-leader-lease=1800ms"
+REFUSAL = "election timeout 2000 ms is less than lease 9000 ms"
+
+
+@pytest.fixture
+def labs(monkeypatch: pytest.MonkeyPatch) -> list[tuple[str, ...]]:
+    """Return the settings of each lab that is started. Like TiKV, a lab refuses a short tick without a short lease."""
+    started = list[tuple[str, ...]]()
+
+    @contextlib.asynccontextmanager
+    async def open_lab(request: ScratchRequest, options: Options, **_: object) -> AsyncIterator[Options]:
+        settings = request.spec.settings
+        started.append(settings)
+        if TICK in settings and LEASE not in settings:
+            raise CommandError(REFUSAL, ExitCode.NOT_RUN)
+        raft = RaftSettings(tick_s=0.2, lease_s=1.8) if TICK in settings else RaftSettings()
+        yield replace(options, sim=True, seed=len(started), speed=8.0, simulated_raft=raft)
+
+    for module in (tune, experiment_command, app):
+        monkeypatch.setattr(module, "open_own_lab", open_lab)
+    return started
+
+
+@pytest.mark.parametrize(
+    ("command", "program"),
+    [
+        (["experiment", "run", "domain-n-1"], []),
+        (["experiment", "tune", "domain-n-1"], []),
+        (["app", "test", "--url", "http://127.0.0.1:1/"], ["--", "true"]),
+    ],
+)
+def test_config_files_and_settings_reach_the_first_lab_and_a_refusal_ends_the_command(
+    labs: list[tuple[str, ...]], tmp_path: Path, capsys: pytest.CaptureFixture[str], command: list, program: list
+) -> None:
+    (tmp_path / "tikv.toml").write_text("[raftstore]\napply-pool-size = 3\n")
+    (tmp_path / "pd.toml").write_text("lease = 4\n")
+    files = ["--config", str(tmp_path / "tikv.toml"), "--pd-config", str(tmp_path / "pd.toml")]
+    assert run([*command, *files, "--set", TICK, *program]) == ExitCode.NOT_RUN
+    assert labs == [("tikv:raftstore.apply-pool-size=3", "pd:lease=4", TICK)]
+    assert REFUSAL in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("words", [["--set", "nonsense"], ["--set", "storage.data-dir=/x"], ["--repeat", "2"]])
+def test_bad_options_start_no_lab(labs: list[tuple[str, ...]], words: list[str]) -> None:
+    assert run(["experiment", "tune", "domain-n-1", *words]) == ExitCode.USAGE
+    assert labs == []
+
+
+@pytest.mark.thorough
+@pytest.mark.timeout(600)
+def test_the_recommendation_is_compared_with_the_baseline_in_alternating_runs(
+    labs: list[tuple[str, ...]], tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    code = run(["experiment", "tune", "domain-n-1", "--json", "--html", str(tmp_path / "tune.html")])
+    output = capsys.readouterr()
+    assert labs == [(), *[(TICK, LEASE), ()] * 3], output.err
+    result = json.loads(output.out)
+    assert (code, result["verdict"]) == (0, "improved"), output.err
+    assert [each["consistency"] for each in result["candidate"]["runs"]] == ["valid"] * 3
+    assert all(pause["lost"] == 0 for each in result["baseline"]["runs"] for pause in each["cost"]["pauses"])
+    assert "run 6 of 6: baseline, about 1min left" in output.err
+    assert "raft-store-max-leader-lease" in (tmp_path / "tune.html").read_text()

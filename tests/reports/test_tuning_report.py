@@ -1,0 +1,98 @@
+"""Test the verdict of `experiment tune`: only a real and safe improvement gets a config snippet."""
+
+from __future__ import annotations
+
+import tomllib
+from collections.abc import Awaitable, Callable, Sequence
+from pathlib import Path
+
+import pytest
+
+from console.experiments.chaoslib_journal import build_journal
+from console.model.component import Role
+from console.model.election_advice import ElectionSettings
+from console.model.election_settings import RaftSettings
+from console.model.experiment import Status
+from console.model.tuning import PauseResult, TuningCost
+from console.reports.result_page import build_page
+from console.reports.results import Results
+from console.reports.tuning_report import TuningSide, build_report, format_snippet
+from console.storage import runs
+from console.storage.database import open_database
+from console.util.structs import replace
+from tests.experiments.test_protocol import FakeWorld, run_experiment
+
+SETTINGS = ("raftstore.raft-base-tick-interval=200ms", "raftstore.raft-store-max-leader-lease=1800ms")
+TUNED = RaftSettings(tick_s=0.2, lease_s=1.8)
+SideBuilder = Callable[..., Awaitable[TuningSide]]
+
+
+@pytest.fixture
+def build_side(tmp_path: Path) -> SideBuilder:
+    async def build(
+        name: str, outages: Sequence[float], verdict: str = "valid", stores: tuple = (TUNED,), **fields: object
+    ) -> TuningSide:
+        run = replace(await run_experiment(FakeWorld(loss=0.2)), **fields)
+        stored = []
+        async with open_database(tmp_path) as db:
+            for number, seconds in enumerate(outages):
+                one = replace(run, id=f"{name}{number}", outage_s=seconds)
+                journal = build_journal(one)
+                journal["chaos-console"]["consistency"] = {"verdict": verdict}
+                await runs.add_run(db, one, "", journal)
+                stored.append(await runs.find_run(db, one.id))
+        settings = ElectionSettings({f"tikv{n}": each for n, each in enumerate(stores)})
+        cost = TuningCost(settings, 10.0, (PauseResult(Role.STORE, 3.0, 4, int(name == "candidate")),))
+        return TuningSide(name, SETTINGS, stored, [cost] * len(stored))
+
+    return build
+
+
+async def test_an_improvement_has_its_factor_cost_snippet_and_rollout(build_side: SideBuilder) -> None:
+    baseline = await build_side("baseline", [10.4, 10.5, 17.6], stores=(RaftSettings(),))
+    report = build_report(baseline, await build_side("candidate", [2.6, 3.5, 3.7]))
+    assert (report.verdict, report.speedup, report.verdict.exit_code) == ("improved", 3.0, 0)
+    assert tomllib.loads(report.snippet)["raftstore"]["raft-base-tick-interval"] == "200ms"
+    assert "lease to all stores first" in report.rollout[0]
+    assert (report.cost_rows[1].first, report.cost_rows[1].second) == ("0 of 12 leaders", "3 of 12 leaders")
+    page = build_page(Results("tune", tuning=report))
+    assert page.count("<polyline") == 2
+    assert "raft-store-max-leader-lease" in page
+
+
+@pytest.mark.parametrize(
+    ("outages", "changes", "verdict", "code"),
+    [
+        ([10.9, 12.0, 13.1], {}, "no-significant-difference", 1),
+        ([3.0, 3.5, 11.0], {}, "no-significant-difference", 1),
+        ([40.0, 44.0, 50.0], {}, "worse", 1),
+        ([3.0, 3.5, 3.7], {"status": Status.REJECTED}, "worse", 1),
+        ([3.0, 3.5, 3.7], {"verdict": "violated"}, "unsafe", 1),
+        ([3.0, 3.5, 3.7], {"stores": (TUNED, RaftSettings())}, "unsafe", 1),
+        ([3.0, 3.5, 3.7], {"verdict": "unknown"}, "inconclusive", 6),
+        ([3.0, 3.5, None], {}, "inconclusive", 6),
+        ([3.0, 3.5], {}, "inconclusive", 6),
+    ],
+)
+async def test_anything_else_gets_no_snippet(
+    build_side: SideBuilder, outages: list[float], changes: dict, verdict: str, code: int
+) -> None:
+    baseline = await build_side("baseline", [10.4, 12.5, 14.6])
+    report = build_report(baseline, await build_side("candidate", outages, **changes))
+    data = report.to_data()
+    assert (data["verdict"], report.verdict.exit_code, data["snippet"], data["rollout"]) == (verdict, code, None, [])
+
+
+async def test_a_shorter_tso_stall_is_an_improvement_although_rawkv_had_no_outage(build_side: SideBuilder) -> None:
+    baseline = await build_side("baseline", [0.0] * 3, tso_stall_s=12.0)
+    report = build_report(baseline, await build_side("candidate", [0.0] * 3, tso_stall_s=5.0))
+    assert report.reason == "transactions blocked fell from 12.0s to 5.0s, 2.4x shorter"
+
+
+def test_the_snippet_names_each_file_and_keeps_the_last_value_of_a_key() -> None:
+    snippet = format_snippet(["pd:lease=3", "raftstore.a=1", "pd:schedule.b=x", "pd:lease=2", "tikv0:c.d.e=true"])
+    assert snippet.split("\n\n") == [
+        '# pd.toml\nlease = 2\n[schedule]\nb = "x"',
+        "# tikv.toml\n[raftstore]\na = 1",
+        "# config file of tikv0\n[c.d]\ne = true",
+    ]
