@@ -30,7 +30,7 @@ from console.util.formatting import format_duration
 from console.util.safe_output import clean_line
 from console.util.structs import replace
 
-from .common import CommandError, build_options, emit_json, query_database, run_async, run_session
+from .common import CommandError, build_options, emit_json, run_async, run_session
 from .experiment_files import ask_for_approval, load_experiment
 from .option_groups import group_options
 from .result_output import collect_results
@@ -194,7 +194,7 @@ class _Tuner:
             _print_progress(f"  {run.status.value}: {run.outage or 'No client outage'}{blocked}")
             # The pauses come last, because they move the leaders that the experiment's fault must hit.
             pauses = await tuning_cost.measure_pauses(harness, roles, _print_pause)
-        stored_run = await query_database(lambda db: find_run(db, run.id))
+            stored_run = await find_run(harness.db, run.id)
         assert stored_run is not None, "a run that has ended is stored"
         return stored_run, TuningCost(settings, idle_cpu, pauses)
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shutil
+import statistics
 import textwrap
 from collections.abc import Sequence
 
@@ -47,14 +48,14 @@ def _print_rows(rows: Sequence[ComparisonRow], title: str) -> None:
 
 
 def draw_throughput(side: TuningSide, columns: int) -> str:
-    """Return one bar for each second around the fault of the median run, scaled to that run's highest throughput."""
+    """Return one bar for each second around the fault of the median run, scaled to that run's baseline phase."""
     series = side.median_run.facts.get("series", {})
     samples = list(zip(series.get("t", ()), series.get("ops", ()), series.get("phase", ()), strict=False))
     start = next((t for t, _, phase in samples if phase == "fault"), 0.0) - LEAD_S
     ops_by_second = {round(t - start): ops for t, ops, _ in samples if t >= start and ops is not None}
-    top = max(ops_by_second.values(), default=0.0) or 1.0
+    top = statistics.median([ops for _, ops, phase in samples if phase == "baseline" and ops] or [1.0])
     bars = list[str]()
     for second in range(min(columns, max(ops_by_second, default=-1) + 1)):
         ops = ops_by_second.get(second, ops_by_second.get(second - 1))  # samples drift against whole seconds
-        bars.append(" " if ops is None else BARS[round((len(BARS) - 1) * ops / top)])
+        bars.append(" " if ops is None else BARS[round((len(BARS) - 1) * min(1.0, ops / top))])
     return "".join(bars)

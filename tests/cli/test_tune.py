@@ -4,8 +4,11 @@ from __future__ import annotations
 
 import contextlib
 import json
+import re
 from collections.abc import AsyncIterator
+from contextlib import AbstractAsyncContextManager
 from pathlib import Path
+from unittest import mock
 
 import pytest
 
@@ -13,10 +16,14 @@ from console.cli import app, tune
 from console.cli import experiment as experiment_command
 from console.cli.common import CommandError
 from console.cli.main import run
+from console.demo.tape.virtual_session import open_virtual_session, run_in_virtual_time
+from console.experiments import chaoslib_runner
 from console.faults.scratch.lifecycle import ScratchRequest
 from console.model.election_settings import RaftSettings
 from console.model.exit_codes import ExitCode
+from console.session.live import Session
 from console.session.options import Options
+from console.sim.physics.kernel.kernel import ClusterSpec
 from console.util.structs import replace
 
 TICK = "raftstore.raft-base-tick-interval=200ms"
@@ -36,8 +43,18 @@ def labs(monkeypatch: pytest.MonkeyPatch) -> list[tuple[str, ...]]:
         if TICK in settings and LEASE not in settings:
             raise CommandError(REFUSAL, ExitCode.NOT_RUN)
         raft = RaftSettings(tick_s=0.2, lease_s=1.8) if TICK in settings else RaftSettings()
-        yield replace(options, sim=True, seed=len(started), speed=8.0, simulated_raft=raft)
+        yield replace(options, seed=len(started), simulated_raft=raft)
 
+    def open_session(options: Options, _reason: str) -> AbstractAsyncContextManager[Session]:
+        return open_virtual_session(options.seed, cluster=ClusterSpec(seed=options.seed, raft=options.simulated_raft))
+
+    # Virtual time cannot wait for the process that runs Chaos Toolkit's activities.
+    toolkit = mock.AsyncMock()
+    toolkit.list_complaints.return_value = toolkit.open.return_value = ()
+    toolkit.evaluate_hypothesis.return_value = None
+    monkeypatch.setattr(chaoslib_runner, "ToolkitProcess", lambda *_: toolkit)
+    monkeypatch.setattr(tune, "run_session", open_session)
+    monkeypatch.setattr(tune, "run_async", run_in_virtual_time)
     for module in (tune, experiment_command, app):
         monkeypatch.setattr(module, "open_own_lab", open_lab)
     return started
@@ -69,7 +86,6 @@ def test_bad_options_start_no_lab(labs: list[tuple[str, ...]], words: list[str])
 
 
 @pytest.mark.thorough
-@pytest.mark.timeout(600)
 def test_the_recommendation_is_compared_with_the_baseline_in_alternating_runs(
     labs: list[tuple[str, ...]], tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -80,5 +96,18 @@ def test_the_recommendation_is_compared_with_the_baseline_in_alternating_runs(
     assert (code, result["verdict"]) == (0, "improved"), output.err
     assert [each["consistency"] for each in result["candidate"]["runs"]] == ["valid"] * 3
     assert all(pause["lost"] == 0 for each in result["baseline"]["runs"] for pause in each["cost"]["pauses"])
-    assert "run 6 of 6: baseline, about 1min left" in output.err
+    assert "run 6 of 6: baseline, about " in output.err
     assert "raft-store-max-leader-lease" in (tmp_path / "tune.html").read_text()
+
+
+@pytest.mark.thorough
+@pytest.mark.longest
+def test_a_candidate_identical_to_the_baseline_is_no_improvement(
+    labs: list[tuple[str, ...]], capsys: pytest.CaptureFixture[str]
+) -> None:
+    code = run(["experiment", "tune", "domain-n-1", "--set", "raftstore.raft-base-tick-interval=1s"])
+    output = capsys.readouterr()
+    assert (code, len(labs)) == (1, 6), output.err
+    assert "No significant difference" in output.out
+    assert "[raftstore]" not in output.out
+    assert re.search(r"^baseline +[▇█]{3,}.*_{8,}", output.out, re.MULTILINE)
