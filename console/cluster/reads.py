@@ -7,6 +7,7 @@ import math
 import msgspec
 
 from console.model.cluster import Cluster
+from console.model.election_settings import find_slowest, read_raft_settings
 from console.model.observation import Observation
 from console.model.reads import MAX_SAMPLED_REGIONS, OwnReads, ReadRound
 from console.util.structs import replace
@@ -14,6 +15,7 @@ from console.util.structs import replace
 from .workload import MAX_INTERVALS
 
 MAX_ROUND_S = 600.0
+MAX_SHORT_ELECTION_ROUNDS = 5  # whole rounds are too coarse for an election that can end sooner
 
 
 def fold_round(cluster: Cluster, obs: Observation) -> Cluster:
@@ -24,7 +26,25 @@ def fold_round(cluster: Cluster, obs: Observation) -> Cluster:
         return cluster
     if not _is_possible(latest):
         return cluster
+    latest = _date_short_stall(cluster, latest)
     return replace(cluster, reads=OwnReads((*cluster.reads.rounds, latest)[-MAX_INTERVALS:]))
+
+
+def _date_short_stall(cluster: Cluster, latest: ReadRound) -> ReadRound:
+    """Return the round with its wait counted from the loss of the stalled leader, where elections are short.
+
+    A read begins up to a round after the loss, and is a stall only in its second round, so whole rounds can miss an
+    outage of 2.5s. An open read whose leader has stopped answering its status probes is not merely slow.
+    """
+    settings = find_slowest(read_raft_settings(cluster)) if latest.stalled else None
+    if settings is None or settings.min_election_s > MAX_SHORT_ELECTION_ROUNDS * latest.seconds:
+        return latest
+    leaders = (name for name, store in cluster.stores.items() if store.pd is not None and store.pd.id in latest.stalled)
+    loss_times = (cluster.get_port_probe(name).down_since for name in leaders)
+    waits = (latest.t - lost_at for lost_at in loss_times if lost_at is not None)
+    # A store that was lost longer ago has no leaders left, so it does not date this wait.
+    longest_s = settings.max_election_s + latest.seconds
+    return replace(latest, waited_s=max([latest.waited_s, *(wait_s for wait_s in waits if wait_s <= longest_s)]))
 
 
 def fold_pause(cluster: Cluster, obs: Observation) -> Cluster:

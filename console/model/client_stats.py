@@ -36,6 +36,7 @@ MIN_DELAY_MS = 2.0
 EDGE_INTERVALS = 2  # the stores are scraped in turn, so a sudden change shows over so many intervals
 MIN_STEADY_RATE = 10.0  # requests a second; fewer may leave an interval empty by chance
 MIN_STALL_S = 1.5  # a single empty interval is no stall
+MAX_SHORT_OUTAGE_INTERVALS = 2
 BASELINE_INTERVALS = 120
 MIN_BASELINE_INTERVALS = 8
 RECENT_INTERVALS = 3  # a figure is taken over so many, because a single second may be chance
@@ -371,11 +372,22 @@ def measure_load_stall(intervals: Sequence[Interval], baseline_ops: float) -> St
     outages = find_outages(intervals, baseline_ops)
     if not outages:
         return Stall()
-    lengths = [_sum_seconds(outage) for outage in outages]
+    lengths = [_sum_seconds(outage) + _measure_onset(outage, intervals, baseline_ops) for outage in outages]
     gaps = [_sum_seconds(run) for is_gap, run in groupby(intervals, lambda each: _is_gap(each, baseline_ops)) if is_gap]
     present_s = lengths[-1] if _is_gap(intervals[-1], baseline_ops) else 0.0
     periods = tuple(Period(each[-1].t - seconds, each[-1].t) for each, seconds in zip(outages, lengths, strict=True))
     return Stall(max(lengths), sum(lengths), present_s, max(gaps), periods)
+
+
+def _measure_onset(outage: Sequence[Interval], intervals: Sequence[Interval], baseline_ops: float) -> float:
+    """Return the seconds of a short, finished outage that lie in the interval before its first gap.
+
+    Whole intervals would miss up to half of such an outage. Its end cannot be refined, because clients catch up.
+    """
+    if len(outage) > MAX_SHORT_OUTAGE_INTERVALS or outage[-1] is intervals[-1] or not baseline_ops:
+        return 0.0
+    before = [interval for interval in intervals if interval.t < outage[0].t][-1:]
+    return _sum_missing_s((each for each in before if each.ops < MIN_NORMAL_SHARE * baseline_ops), baseline_ops)
 
 
 def measure_application_stall(application: ApplicationState, limits: Period) -> Stall:

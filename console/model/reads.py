@@ -24,7 +24,7 @@ class ReadRound(Struct, frozen=True, omit_defaults=True):
     regions: int  # in the sample
     served: tuple[ServedRead, ...] = ()
     stalled: tuple[int, ...] = ()  # for each region that no leader serves, the store that led it last
-    waited_s: float = 0.0  # for how long the oldest of those reads has been open, in whole rounds
+    waited_s: float = 0.0  # for how long the oldest of those reads has been open; see `cluster/reads.py`
     t: float = 0.0  # the end of the round; the fold takes it from the observation
     # For how long PD has given no timestamp, in whole rounds; 0 if it gave one in this round, None if not measured.
     timestamp_waited_s: float | None = None
