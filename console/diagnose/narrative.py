@@ -24,6 +24,7 @@ from console.util.formatting import format_duration, join_words, pluralize
 
 from .client_words import describe_client_stats
 from .commands import fill_commands, find_component
+from .election_words import explain_outage
 from .evidence import UNKNOWN_COMPONENT, list_findings, read_findings
 from .rules import is_stop_unsettled
 from .signatures import Signature, load_signatures
@@ -122,6 +123,7 @@ def diagnose(
         *_describe_reasons(best, names, incident, cluster.traits.noun, signature),
         # The speed of clients says nothing about wrong data.
         "" if fault == FaultWord.INCONSISTENCY else clients,
+        "" if is_felt_elsewhere else explain_outage(fault, names, incident, cluster, stats),
         *_describe_response(best, names, incident, cluster),
         _describe_rivals(best, rivals if fault == best.fault else hypotheses),
     )

@@ -137,6 +137,7 @@ def measure_run(state: RunState) -> tuple[float | None, float | None, tuple[Crit
         effects=state.effects,
         revert_began=state.revert_began,
         store_fault_s=_measure_store_fault(state),
+        raft=state.raft,
         check=state.evaluate_check(),
         application_lag_s=state.application_lag_s,
         verification=state.verification or NOT_VERIFIED,

@@ -12,6 +12,7 @@ from console.model.application_stats import (
     clip_periods,
     find_cluster_return,
     find_lag,
+    find_lease,
     is_serving,
     list_cluster_outages,
     list_outages,
@@ -176,11 +177,12 @@ def evaluate_trial(
     watched = Period(zero, cluster.t)
     cluster_outages = clip_periods(list_cluster_outages(cluster), watched)
     outages = clip_periods(list_outages(application), watched)
-    lags = {outage: find_lag(cluster_outages, outage) for outage in outages}
+    lease_s = find_lease(cluster)
+    lags = {outage: find_lag(cluster_outages, outage, lease_s) for outage in outages}
     lag_s = max((lag.seconds for lag in lags.values()), default=0.0)
     # The row tells of the longest outage, of the late ones if there are any.
     outage = max(outages, key=lambda each: (lags[each].seconds > application.within_s, each.seconds), default=None)
-    cluster_back = _find_matching_return(cluster_outages, outage)
+    cluster_back = _find_matching_return(cluster_outages, outage, lease_s)
     verdict, reason = _judge(fault, replace(cluster, application=application), injected, lag_s)
     if verdict in (Survival.SURVIVED, Survival.LATE, Survival.NOT_JUDGED):
         verdict, reason = _judge_error_rate(fault, cluster, injected, baseline.counts) or (verdict, reason)
@@ -210,14 +212,14 @@ def evaluate_trial(
     )
 
 
-def _find_matching_return(cluster_outages: Sequence[Period], outage: Period | None) -> float:
+def _find_matching_return(cluster_outages: Sequence[Period], outage: Period | None, lease_s: float) -> float:
     """Return the cluster's return that goes with an outage of the application; without one, after its longest outage.
 
     That is the last return before the application's lag, or before its own return. It is 0 if there was none.
     """
     if outage is None:
         return max(cluster_outages, key=lambda each: each.seconds, default=Period(0.0, 0.0)).ended
-    lag = find_lag(cluster_outages, outage)
+    lag = find_lag(cluster_outages, outage, lease_s)
     limit = lag.ended if lag.seconds > MIN_STALL_S and lag.began > outage.began else outage.ended
     return max((each.ended for each in cluster_outages if each.began < limit), default=0.0)
 

@@ -13,6 +13,7 @@ from console.model.application import NOT_VERIFIED, DataStatus, Verification
 from console.model.client_stats import measure_present_stall
 from console.model.cluster import BEST_COUNTERS, Cluster
 from console.model.consistency import CheckState, Verdict
+from console.model.election_settings import RaftSettings
 from console.model.experiment import CriterionVerdict, MeasuredLoad, RunEffects, Sample, SteadyStateLimits
 from console.model.health.region_health import MoveSeries, hash_placement
 from console.model.incident import Incident
@@ -29,7 +30,6 @@ _NO_CLIENT = "server-side metrics cannot show worst-case client impact; `y` star
 LAG_METRIC = "app_lag"
 VERIFY_METRIC = "verify_failures"
 _FAILURES_BY_DATA_STATUS = {DataStatus.PASSED: 0.0, DataStatus.FAILED: 1.0}
-MAX_ELECTION_S = 20.0  # from the loss of a leader until its successor reports to PD (docs/facts/tikv.md, 2.2)
 
 
 def take_sample(cluster: Cluster, t: float, phase: str, incidents: Sequence[Incident], level: str) -> Sample:
@@ -88,6 +88,7 @@ class RunMeasures(Struct, frozen=True):
     check: CheckState | None = None
     application_lag_s: float | None = None
     verification: Verification = NOT_VERIFIED
+    raft: RaftSettings | None = None  # of the store with the longest election; None if they were not read
 
 
 class CriterionMetric(Struct, frozen=True):
@@ -368,8 +369,9 @@ class Criterion(Struct, frozen=True):
         list_decisive = CRITERION_METRICS[self.metric].list_decisive
         if list_decisive is None or self.op in ("<", "<="):  # outdated leaders only make a coverage too high
             return ""
-        if measures.store_fault_s is not None and measures.store_fault_s < MAX_ELECTION_S:
-            return f"PD takes up to {MAX_ELECTION_S:g}s to detect lost leaders, and the fault was shorter"
+        election_s = (measures.raft or RaftSettings()).max_election_s  # a new leader reports to PD at once
+        if measures.store_fault_s is not None and measures.store_fault_s < election_s:
+            return f"PD takes up to {election_s:g}s to detect lost leaders, and the fault was shorter"
         for sample in list_decisive(measures):
             covered_percent = sample.coverage_percent
             outdated_percent = sample.outdated_percent

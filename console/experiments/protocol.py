@@ -12,6 +12,7 @@ from console.model import abort_conditions
 from console.model.application import Period
 from console.model.application_stats import measure_lag
 from console.model.consistency import CHECKED_COMPONENT, CheckState, format_counts
+from console.model.election_settings import find_slowest, read_raft_settings
 from console.model.experiment import Experiment, PlayedActivity, RunMark, Step
 from console.model.fault import InjectionRequest, Outcome, Refusal
 from console.model.measures import describe_load
@@ -190,6 +191,7 @@ class Execution:
         )
         self._ramp.add_metrics()
         if state.began is not None:
+            state.raft = find_slowest(read_raft_settings(cluster))
             state.incidents |= {i.id: i for i in incidents if i.ended is None or i.opened >= state.began}
             if cluster.workload.by_application and cluster.reads.find_present_round(cluster.t) is not None:
                 state.application_lag_s = measure_lag(cluster, Period(state.began, cluster.t))

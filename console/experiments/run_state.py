@@ -15,6 +15,7 @@ from console.model.cluster import ClientErrorBurst, Cluster, Store
 from console.model.component import Role
 from console.model.consistency import CheckState
 from console.model.crash import Crash
+from console.model.election_settings import RaftSettings
 from console.model.experiment import (
     ConnectionErrors,
     Experiment,
@@ -249,6 +250,7 @@ class RunState:
     unchecked: str = ""  # why no canary was written although the file leaves it open
     effect_watch: EffectWatch = field(default_factory=EffectWatch)
     check: CheckState | None = None  # the consistency check of this run
+    raft: RaftSettings | None = None  # of the store with the longest election; None if they were not read
     application_lag_s: float | None = None  # the longest so far; None unless both it and the cluster are measured
     verification: Verification | None = None  # of the app's data after the recovery; None without an app
     crashes: tuple[Crash, ...] = ()  # known at the end of the run

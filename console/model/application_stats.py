@@ -14,13 +14,14 @@ from console.util.formatting import format_duration
 
 from .application import ApplicationPhase, ApplicationState, Period
 from .cluster import Cluster
+from .election_settings import RaftSettings, read_raft_settings
 from .reads import ReadRound
 
 MIN_STALL_S = 2.0  # without a probe that passes; while one is open, the next follows after a second
 # So many failed probes are an outage although others pass between them, if each is sent so soon after the one before.
 MIN_FAILURES = 3
 MAX_FAILURE_GAP_S = 5.0
-LEASE_S = 10.0  # raft-store-max-leader-lease, and one round
+LEASE_MARGIN_S = 1.0  # one round of read probes
 MAX_ROUND_GAP = 3  # rounds; if more are missing, it is not known that the cluster served meanwhile
 
 
@@ -87,7 +88,12 @@ def find_cluster_return(cluster_outages: Iterable[Period], period: Period) -> fl
     return max((outage.ended for outage in clip_periods(cluster_outages, period)), default=period.began)
 
 
-def find_lag(cluster_outages: Iterable[Period], outage: Period) -> Period:
+def find_lease(cluster: Cluster) -> float:
+    """Return the longest leader lease of the stores in seconds, or TiKV's default if none could be read."""
+    return max((each.lease_s for each in read_raft_settings(cluster).values()), default=RaftSettings().lease_s)
+
+
+def find_lag(cluster_outages: Iterable[Period], outage: Period, lease_s: float) -> Period:
     """Return the longest part of an outage of the application in which the cluster served without a break.
 
     A leader that is cut off answers reads until its lease ends, while writes stall at once. So the time before the
@@ -96,7 +102,7 @@ def find_lag(cluster_outages: Iterable[Period], outage: Period) -> Period:
     edges = [t for each in clip_periods(cluster_outages, outage) for t in each]
     if not edges:
         return outage
-    times = [outage.began, max(outage.began, edges[0] - LEASE_S), *edges[1:], outage.ended]
+    times = [outage.began, max(outage.began, edges[0] - lease_s - LEASE_MARGIN_S), *edges[1:], outage.ended]
     return max(map(Period, times[::2], times[1::2]), key=lambda part: (part.seconds, part.began))
 
 
@@ -106,7 +112,8 @@ def measure_lag(cluster: Cluster, period: Period) -> float:
         return 0.0
     cluster_outages = list_cluster_outages(cluster)
     outages = clip_periods(list_outages(cluster.application), period)
-    return max((find_lag(cluster_outages, outage).seconds for outage in outages), default=0.0)
+    lease_s = find_lease(cluster)
+    return max((find_lag(cluster_outages, outage, lease_s).seconds for outage in outages), default=0.0)
 
 
 def describe_lag(cluster: Cluster) -> str:
@@ -117,7 +124,7 @@ def describe_lag(cluster: Cluster) -> str:
     stall = Period(application.t - stalled_s, application.t)
     cluster_outages = list_cluster_outages(cluster)
     served_s = stall.ended - find_cluster_return(cluster_outages, stall)
-    if served_s < MIN_STALL_S or find_lag(cluster_outages, stall).seconds <= application.within_s:
+    if served_s < MIN_STALL_S or find_lag(cluster_outages, stall, find_lease(cluster)).seconds <= application.within_s:
         return ""
     serves = "has recovered" if stalled_s - served_s > MIN_STALL_S else "is available"
     return f"the cluster {serves}, but the app is still down after {format_duration(stalled_s)}"

@@ -15,9 +15,11 @@ from statistics import median
 
 from console.diagnose.client_words import describe_client_stats
 from console.diagnose.commands import KnownComponent, find_component
+from console.diagnose.election_words import describe_pd_wait, describe_raft_wait, format_setting
 from console.model.client_stats import build_client_stats, find_shown_round
 from console.model.cluster import Cluster, Probe, name_vantage
 from console.model.component import natural_sort_key
+from console.model.election_settings import read_pd_settings, read_raft_settings
 from console.model.health.component_health import list_plain_servers
 from console.model.incident import Incident
 from console.model.observation import Reach
@@ -104,6 +106,7 @@ def build_bundle(
         end_text = "" if f.cleared is None else f", gone at {f.cleared - zero:+.1f}"
         lines.add_evidence(f"{f.seen - zero:+.1f} {name_vantage(f.vantage.value, cluster)}: {f.text}{end_text}")
     _add_topology(lines, cluster, zero)
+    _add_election_settings(lines, cluster)
     _add_load(lines, cluster, zero, baseline)
     _add_probes(lines, cluster, zero, baseline)
     _add_regions(lines, cluster)
@@ -198,6 +201,17 @@ def _add_topology(lines: _Lines, cluster: Cluster, zero: float) -> None:
     for name in sorted(cluster.members, key=natural_sort_key):
         instance = cluster.instances.get(name)
         lines.add_evidence(f"PD member {name}: container {instance.state if instance else 'unknown'}")
+
+
+def _add_election_settings(lines: _Lines, cluster: Cluster) -> None:
+    distinct = sorted(set(read_raft_settings(cluster).values()), key=lambda each: (each.max_election_s, each.lease_s))
+    facts = [f"{describe_raft_wait(each)} The leader lease is {format_setting(each.lease_s)}." for each in distinct]
+    if (pd := read_pd_settings(cluster)) is not None:
+        facts.append(describe_pd_wait(pd))
+    if facts:
+        lines.add_heading("ELECTION SETTINGS")
+    for fact in facts:
+        lines.add_evidence(fact)
 
 
 def _add_load(lines: _Lines, cluster: Cluster, zero: float, baseline: Mapping[str, float]) -> None:

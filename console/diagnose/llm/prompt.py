@@ -26,7 +26,7 @@ Rules of reading:
   Down after 30 minutes. After a change of PD leader every store reads Disconnected for some seconds: that is not a
   failure of stores.
 - A lost store stalls the clients only if it led regions that they use, and only until those have new leaders. That
-  takes an election timeout of 10 to 20 s, whether the store refuses or is silent.
+  takes an election timeout, whether the store refuses or is silent. ELECTION SETTINGS gives it, if it could be read.
 - A client that prints nothing is itself stopped; a client that prints the same count sees a stalled cluster.
 - A symptom that has not had time to appear is not evidence of absence.
 - One cause explains its consequences: name the cause, not each consequence.

@@ -1,0 +1,80 @@
+"""Explains the duration of an outage with the cluster's election settings. Unread settings explain nothing."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from console.model.client_stats import ClientStats, Stall
+from console.model.cluster import Cluster
+from console.model.election_settings import PdSettings, RaftSettings, read_pd_settings, read_raft_settings
+from console.model.health.cluster_level import find_lost_majority
+from console.model.incident import Incident
+from console.model.vocabulary import FaultWord, Symptom
+from console.util.formatting import format_duration
+
+MEASUREMENT_ERROR_S = 2.0  # an outage is sampled once per second, at both ends
+CLIENT_BACKOFF_S = 1.0  # until a client finds the new leader (docs/facts/tikv.md 2.2)
+_LEADER_LOSS_FAULTS = (FaultWord.KILL, FaultWord.CRASH, FaultWord.PAUSE, FaultWord.PARTITION, FaultWord.ISOLATE_PEERS)
+
+
+def describe_raft_wait(settings: RaftSettings) -> str:
+    """Return the sentence on how long a region has no leader."""
+    wait = _format_range(settings.min_election_s, settings.max_election_s)
+    ticks = f"{settings.min_election_ticks} ticks × {format_setting(settings.tick_s)}"
+    return f"Followers wait {wait} before electing a new leader ({ticks})."
+
+
+def describe_pd_wait(settings: PdSettings) -> str:
+    """Return the sentence on how long PD has no leader."""
+    wait = _format_range(settings.min_failover_s, settings.max_failover_s)
+    causes = f"{format_setting(settings.election_s)} election interval, {format_setting(settings.lease_s)} lease"
+    return f"PD takes {wait} to replace its leader ({causes})."
+
+
+def format_setting(seconds: float) -> str:
+    """Format a configured time without rounding it."""
+    return f"{seconds * 1000:g}ms" if seconds < 1 else f"{seconds:g}s"
+
+
+def _format_range(shortest_s: float, longest_s: float) -> str:
+    return f"{shortest_s:g}–{longest_s:g}s"
+
+
+def explain_outage(fault: str, names: Sequence[str], incident: Incident, cluster: Cluster, stats: ClientStats) -> str:
+    """Return what the election settings say about an incident's outage, or an empty string if no election ends it."""
+    if fault not in _LEADER_LOSS_FAULTS or len(names) != 1 or find_lost_majority(cluster) is not None:
+        return ""
+    if names[0] in cluster.stores:
+        return _explain_store_outage(names[0], incident, cluster, stats)
+    was_pd_leader = any(f.symptom is Symptom.LEADER_LOST and f.component == names[0] for f in incident.findings)
+    if not was_pd_leader or (pd := read_pd_settings(cluster)) is None:
+        return ""
+    return _compare(describe_pd_wait(pd), stats.timestamp_stall, incident, pd.min_failover_s, pd.max_failover_s)
+
+
+def _explain_store_outage(name: str, incident: Incident, cluster: Cluster, stats: ClientStats) -> str:
+    # The followers run the election, and the first one to time out starts it.
+    followers = [settings for store, settings in read_raft_settings(cluster).items() if store != name]
+    raft = min(followers, key=lambda settings: settings.max_election_s, default=None)
+    load = stats.load
+    source = load if load is not None and load.is_by_client and load.stall.has_happened else stats.reads
+    if raft is None or source is None:
+        return ""
+    shortest_s = raft.min_election_s - raft.heartbeat_s  # the wait counts from the last heartbeat
+    return _compare(describe_raft_wait(raft), source.stall, incident, shortest_s, raft.max_election_s)
+
+
+def _compare(wait: str, stall: Stall, incident: Incident, shortest_s: float, longest_s: float) -> str:
+    """Return the sentence `wait`, and once the stall has ended, whether that wait accounts for it."""
+    if not stall.has_happened or not stall.periods:
+        return ""
+    if stall.present_s:
+        return wait if incident.cause_ended is None else ""
+    outage = f"this {format_duration(stall.longest_s)} outage"
+    if stall.longest_s > longest_s + CLIENT_BACKOFF_S + MEASUREMENT_ERROR_S:
+        return f"{wait} That does not account for {outage}."
+    ended = max(stall.periods, key=lambda period: period.seconds).ended
+    has_cause_ended_first = incident.cause_ended is not None and incident.cause_ended <= ended + MEASUREMENT_ERROR_S
+    if has_cause_ended_first or stall.longest_s < shortest_s - MEASUREMENT_ERROR_S:
+        return ""
+    return f"{wait} That accounts for {outage}."

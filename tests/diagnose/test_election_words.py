@@ -1,0 +1,95 @@
+"""The diagnosis explains an outage with the election settings, and short outages are measured correctly."""
+
+import asyncio
+from typing import NamedTuple
+
+import pytest
+
+from console.demo.tape.virtual_session import get_world_lab, open_virtual_session, run_in_virtual_time
+from console.diagnose.llm.bundle import build_bundle
+from console.model.application_stats import find_lease, list_cluster_outages
+from console.model.election_settings import PdSettings, RaftSettings
+from console.model.fault import InjectionRequest
+from console.model.view import View
+from console.sim.physics.kernel.kernel import ClusterSpec
+
+pytestmark = pytest.mark.thorough
+
+TUNED = ClusterSpec(raft=RaftSettings(tick_s=0.2, lease_s=1.8), pd=PdSettings(0.1, 1.0, 2.0))
+STORE = "store-with-most-leaders"
+STEP_S = 0.05
+
+
+class Played(NamedTuple):
+    view: View
+    leaderless_s: float  # the simulator's truth
+    client_stall_s: float
+
+    @property
+    def narrative(self) -> str:
+        return " ".join(diagnosis.narrative for diagnosis in self.view.verdicts.values())
+
+
+def play(spec: ClusterSpec, kind: str, seconds: float, target: str = STORE, after_revert_s: float = 0.0) -> Played:
+    async def run() -> Played:
+        async with open_virtual_session(spec.seed, cluster=spec) as session:
+            await asyncio.sleep(14 + spec.seed * 0.37 % 1)  # each seed hits another phase of the probes
+            world = get_world_lab(session).world
+            await session.operations.inject(InjectionRequest(kind, target, {}))
+            leaderless_s = client_stall_s = 0.0
+            for _ in range(round(seconds / STEP_S)):
+                await asyncio.sleep(STEP_S)
+                leaderless_s += STEP_S * bool(world.raft.unhealthy)
+                client_stall_s += STEP_S * bool(world.workload.routes.lost_regions)
+            if after_revert_s:
+                await session.operations.revert_all("test", disarm=False)
+                await asyncio.sleep(after_revert_s)
+            return Played(session.view(), leaderless_s, client_stall_s)
+
+    return run_in_virtual_time(run())
+
+
+def test_default_settings_account_for_a_killed_store() -> None:
+    played = play(ClusterSpec(), "kill", 28)
+    wait = "Followers wait 10–20s before electing a new leader (10 ticks × 1s)."
+    assert f"{wait} That accounts for this " in played.narrative
+    assert wait in build_bundle(played.view.incidents[0], played.view.cluster).text
+
+
+def test_ongoing_stall_gets_no_comparison() -> None:
+    narrative = play(ClusterSpec(), "kill", 6).narrative
+    assert "Followers wait" in narrative
+    assert "account" not in narrative
+
+
+def test_client_that_waits_for_a_paused_store_outlasts_the_election() -> None:
+    assert "(10 ticks × 200ms). That does not account for this " in play(TUNED, "pause", 30).narrative
+
+
+def test_pd_settings_account_for_a_tso_outage() -> None:
+    narrative = play(TUNED, "kill", 12, "pd-leader").narrative
+    assert "PD takes 4–5s to replace its leader (1s election interval, 2s lease). That accounts for" in narrative
+
+
+@pytest.mark.parametrize(
+    ("spec", "kind", "seconds", "after_revert_s"),
+    [
+        (ClusterSpec(metrics=False), "kill", 28, 0),
+        (ClusterSpec(), "isolate-clients", 12, 0),
+        (ClusterSpec(), "pause", 8, 8),
+    ],
+    ids=["unread settings", "no election", "reverted first"],
+)
+def test_settings_are_not_cited(spec: ClusterSpec, kind: str, seconds: float, after_revert_s: float) -> None:
+    narrative = play(spec, kind, seconds, after_revert_s=after_revert_s).narrative
+    assert "stalled" in narrative
+    assert "Followers wait" not in narrative
+
+
+@pytest.mark.parametrize("seed", range(1, 7))
+def test_short_outage_is_measured(seed: int) -> None:
+    played = play(ClusterSpec(seed=seed, raft=TUNED.raft), "kill", 10)
+    cluster = played.view.cluster
+    assert find_lease(cluster) == TUNED.raft.lease_s
+    assert list_cluster_outages(cluster)[-1].seconds == pytest.approx(played.leaderless_s, abs=1.0)
+    assert played.view.latest_record.clients.stalled_s == pytest.approx(played.client_stall_s, abs=1.0)
