@@ -20,7 +20,7 @@ from console.util.structs import replace
 
 from .demo_run import DemoRun, store_demo_run
 from .guided_demo import GuidedDemo
-from .script import Script, find_script
+from .script import Script, ScriptError, find_script
 from .stage import DETECTION_TIMEOUT_S, PlayOptions
 from .stopped_instances import start_stopped_lab
 from .tape.virtual_session import PlayedDemo, play_demo
@@ -66,6 +66,8 @@ class ChaosDemo:
         print_line: Callable[[Chapter, str], None] | None = None,
     ) -> None:
         self._script = find_script(scenario)
+        if self._script.needs_simulator and not simulated:
+            raise ScriptError(self._script.describe_live_refusal())
         self._is_simulated = simulated
         self._project = project
         self._seed = seed

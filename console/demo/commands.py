@@ -191,6 +191,10 @@ def demo(
     if notes:
         return _follow_notes()
     script = _load_script(name or scenario or "store-kill")
+    if script.needs_simulator and not cluster_args.sim:
+        if cluster_args.names_cluster:
+            raise CommandError(script.describe_live_refusal(), ExitCode.USAGE)
+        cluster_args = replace(cluster_args, sim=True)
     options = _build_demo_options(script, cluster_args, application_args)
     is_real = options.application is not None and (
         not options.application.is_simulated or bool(options.application.verify)

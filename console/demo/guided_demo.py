@@ -12,6 +12,7 @@ from console.model.application_stats import describe_lag, find_cluster_return, i
 from console.model.cluster import name_vantage
 from console.model.component import SERVER_ROLES, Role
 from console.model.diagnosis import DiagnosisRun, format_confidence
+from console.model.election_settings import RaftSettings, find_slowest, read_raft_settings
 from console.model.exit_codes import ExitCode
 from console.model.fault import InjectionRequest, Outcome, Refusal, Revert
 from console.model.fault_outcome import build_outcome
@@ -33,6 +34,7 @@ from .demo_run import DemoEnd
 from .script import ChapterAct, Script, ScriptChapter
 from .stage import DemoAbortedError, DemoStage, PlayOptions, WentBackError
 from .stopped_instances import list_stopped_instances, start_instances
+from .tuning_chapters import TuningChapters
 
 if TYPE_CHECKING:
     from console.session.live import Session
@@ -42,7 +44,7 @@ HEALTH_TIMEOUT_S = 90.0  # until the demo gives up
 LOAD_TIMEOUT_S = 30.0
 LIST_TIMEOUT_S = 10.0
 LOSS_TIMEOUT_S = 3.0  # the engine may report a death later than PD answers
-ELECTION_TIMEOUT_S = 30.0  # an election takes up to 20 s (docs/facts/tikv.md 7.4)
+ELECTION_MARGIN_S = 10.0  # beyond the longest election, until PD lists the new leaders
 DIAGNOSIS_TIMEOUT_S = 60.0
 RECOVERY_TIMEOUT_S = 90.0
 PD_TIMEOUT_S = 600.0  # how long to wait for PD's report while the presenter talks
@@ -60,6 +62,7 @@ class GuidedDemo:
         self._stage = DemoStage(session, script, options)
         self._guess = AudienceGuess(session)
         self._check = ConsistencyChapters(session, self._stage, self._note_deviation)
+        self._tuning = TuningChapters(session, self._stage, self._note_deviation)
         self._injected_chapters: list[int] = []  # chapters whose faults are still injected
         self._has_load = True
         self._has_waited_for_clients = False  # they may never feel the fault, so a second chapter does not wait
@@ -156,6 +159,8 @@ class GuidedDemo:
             ChapterAct.VERDICT: self._check.show_verdict,
             ChapterAct.STALE_READS: self._check.show_stale_reads,
             ChapterAct.APPLICATION: self._show_application,
+            ChapterAct.OUTAGE: self._tuning.show_outage,
+            ChapterAct.TUNE: self._tuning.tune_stores,
             ChapterAct.REVERT: self._revert_fault,
             ChapterAct.REPORT: self._show_report,
         }
@@ -172,6 +177,8 @@ class GuidedDemo:
         return ExitCode.OK if all(r.outcome is Outcome.COMPLETE for r in self.reverts) else ExitCode.ROLLBACK
 
     async def _go_back(self) -> None:
+        if self._script.chapter[self._stage.number].does is ChapterAct.TUNE:
+            await self._tuning.restore_defaults()
         self._stage.open_previous()
         if any(n >= self._stage.number for n in self._injected_chapters):
             await self._revert_all("returning to the previous chapter")
@@ -270,7 +277,9 @@ class GuidedDemo:
         self._has_waited_for_clients = False
         # An audience that hears "random" expects a store: PD has three members, and losing one shows little.
         target = "random:store" if self._options.target == "random" else self._options.target or part.target
-        result = await self._session.operations.inject(InjectionRequest(part.kind, target, part.params))
+        result = await self._session.operations.inject(
+            InjectionRequest(part.kind, self._tuning.target or target, part.params)
+        )
         if isinstance(result, Refusal):
             if result.code == part.refused:
                 self._stage.show_caption(f"Refused by the guard: {result.reason}.")
@@ -331,7 +340,8 @@ class GuidedDemo:
             stage.print_line("PD returned no region list")
         elif await stage.wait_until(lambda: count_leaderless() > 0, LOSS_TIMEOUT_S):
             stage.print_line(f"{pluralize(count_leaderless(), 'region')} without a leader")
-            if await stage.wait_until(lambda: not count_leaderless(), ELECTION_TIMEOUT_S):
+            settings = find_slowest(read_raft_settings(session.cluster)) or RaftSettings()
+            if await stage.wait_until(lambda: not count_leaderless(), settings.max_election_s + ELECTION_MARGIN_S):
                 record = session.view().latest_record
                 after = f", {session.now() - record.began:.0f}s after the fault" if record is not None else ""
                 stage.show_caption(f"Elections complete: every region has a leader again{after}.")
@@ -493,10 +503,11 @@ class GuidedDemo:
     async def _show_report(self, part: ScriptChapter) -> None:
         await self._check.end_check()
         record = self._session.tracker.latest_injected
+        comparison = self._tuning.summarize()
         run = self._session.diagnoser.find_run(record.incident) if record is not None else None
         if record is not None:
             outcome = build_outcome(record)
-            self._stage.show_caption(captions.summarize_demo(outcome, self._session.consistency.state))
+            self._stage.show_caption(comparison or captions.summarize_demo(outcome, self._session.consistency.state))
             for milestone, seconds in captions.list_milestones(record):
                 name = name_vantage(milestone, self._session.view().cluster)
                 self._stage.print_line(f"{name:>12}  {'-' if seconds is None else f'{seconds - record.began:.1f}s'}")
@@ -507,6 +518,8 @@ class GuidedDemo:
         for deviation in (*self.deviations, *self.skipped):
             self._stage.print_line(f"deviation: {deviation}")
         self._stage.print_line(f"recording: {self._session.view().record_path or 'none'}")
+        if comparison:
+            self._stage.print_line(comparison)
         await self._stage.wait_for_presenter(part)
 
     # -- output -----------------------------------------------------------------------------------------------------

@@ -39,6 +39,8 @@ class ChapterAct(StrEnum):
     VERDICT = "verdict"
     STALE_READS = "stale-reads"
     APPLICATION = "application"  # whether it serves again once the cluster does
+    OUTAGE = "outage"  # how long the clients stall
+    TUNE = "tune"  # the simulated stores get shorter elections
     REVERT = "revert"
     REPORT = "report"
 
@@ -91,6 +93,13 @@ DEFAULTS_BY_ACT = {
     ChapterAct.APPLICATION: ActDefaults(
         ChapterFocus.THROUGHPUT, "Failover", "The cluster will recover automatically. Will the app?"
     ),
+    ChapterAct.OUTAGE: ActDefaults(ChapterFocus.THROUGHPUT, "Outage", "How long do the clients stall?"),
+    ChapterAct.TUNE: ActDefaults(
+        ChapterFocus.TOPOLOGY,
+        "Tuning",
+        "Set raft-base-tick-interval=200ms and raft-store-max-leader-lease=1800ms. "
+        "The cost: short pauses now trigger elections.",
+    ),
     ChapterAct.REVERT: ActDefaults(
         ChapterFocus.TOPOLOGY, "Revert", "The console reverts the fault and verifies that the cluster has recovered."
     ),
@@ -135,6 +144,18 @@ class Script(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     blast_radius: int = 1  # the number of targets that may have a fault at once
     application: SimulatedKind | None = None  # the simulated one that it shows, unless the user names another
     name: str = ""  # the name of its file
+
+    @property
+    def needs_simulator(self) -> bool:
+        """Whether it changes settings, which the console does only on its own simulated cluster."""
+        return any(part.does is ChapterAct.TUNE for part in self.chapter)
+
+    def describe_live_refusal(self) -> str:
+        """Return the error for a script that needs the simulator and was given another cluster."""
+        return (
+            f"demo {self.name} changes TiKV settings, so it requires a simulated cluster; run it with --sim, "
+            "or measure a real cluster with `chaos-console experiment tune domain-n-1`"
+        )
 
 
 def read_script(path: Path, name: str = "") -> Script:

@@ -229,6 +229,7 @@ async def _open_simulated(options: Options, why: str) -> Session:
     settings = remove_cluster_settings(options.settings)  # it has its own ports, without TLS
     session = await open_on_lab(replace(options, settings=settings), lab, Clock(options.speed), stop_server)
     session.resources.simulate_application = partial(SimulatedApplication, call_world)
+    session.resources.tune_simulator = lambda raft: call_world(lambda world: world.tune_stores(raft))
     if why:
         session.why_simulated = why
         session.emit(Noted(0.0, SIMULATED_SOURCE, f"using a simulated cluster: {why}", "warn"))

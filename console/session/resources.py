@@ -13,6 +13,7 @@ from console.diagnose.pipeline import DiagnosisPipeline
 from console.faults.actor import Actor
 from console.model.application import SimulatedKind
 from console.model.consistency import CheckState
+from console.model.election_settings import RaftSettings
 from console.model.own_load import OwnLoadState
 from console.model.view import ExperimentEntry, ExperimentRun, Mode
 from console.observe.clock import Clock
@@ -68,6 +69,7 @@ class SessionResources:
     start_recorder: Callable[[CheckConfig], RunningClient[CheckState]] = start_check_process
     start_load: Callable[[LoadConfig], RunningClient[OwnLoadState]] = start_load_process
     application: ApplicationSettings | None = None
+    tune_simulator: Callable[[RaftSettings], Awaitable[None]] | None = None  # in an embedded cluster
     simulate_application: Callable[[SimulatedKind], Application] | None = None  # in an embedded cluster
     closers: tuple[Callable[[], Awaitable[None]], ...] = ()
 

@@ -7,6 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from console.cli.common import CommandError
+from console.demo.commands import demo
 from console.demo.script import ChapterAct, ScriptError, load_scripts, read_script
 from console.demo.tape.virtual_session import play_demo
 from console.model.health.cluster_status import build_cluster_status
@@ -27,6 +29,7 @@ EXPECTED_LINES = {
     "refused": "refused, as expected (QUORUM)",
     "rolling-restart": "rolling-restart on tikv0",
     "game-master": "hidden on hidden",
+    "tuning": "Simulated stall: ",
     "app": "the cluster has recovered, but the app is still down after",
 }
 
@@ -149,3 +152,9 @@ def test_the_example_of_the_manual_is_played_to_its_end(tmp_path: Path) -> None:
     path.write_text(manual.partition("```toml\n")[2].partition("```")[0], encoding="utf-8")
     played = play_demo(read_script(path), seed=1)
     assert (played.code, played.demo.deviations) == (0, [])
+
+
+@pytest.mark.parametrize("option", [["--live"], ["--project", "lab"]])
+def test_tuning_demo_refuses_a_live_cluster(option: list[str]) -> None:
+    with pytest.raises(CommandError, match="requires a simulated cluster"):
+        demo.main(["tuning", "--auto", "--plain", *option], standalone_mode=False)

@@ -184,6 +184,7 @@ async def open_virtual_session(
                 start_recorder=partial(_start_recorder, lab, db),
                 start_load=partial(_start_load, lab, db),
                 application=application,
+                tune_simulator=lambda raft: _call_world(lab, lambda world: world.tune_stores(raft)),
                 simulate_application=partial(SimulatedApplication, partial(_call_world, lab)),
             )
         )

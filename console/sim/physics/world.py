@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 
+from console.model.election_settings import RaftSettings
 from console.model.ycsb_keys import find_split_keys
 from console.sim.physics.client.ycsb_process import LoadProcess
 from console.sim.physics.engine.containers import ContainerLimits, Image, Network, NetworkEndpoint, SimContainer
@@ -63,6 +64,10 @@ class World(Machine):
     def now(self) -> float:
         """Seconds since the world began."""
         return self.kernel.now
+
+    def tune_stores(self, settings: RaftSettings) -> None:
+        """Give all stores these settings, without the restart that real ones need."""
+        self.kernel.raft_settings = settings
 
     def advance(self, end_time: float) -> None:
         """Run the world until `end_time` (seconds since it began); a time in the past changes nothing."""

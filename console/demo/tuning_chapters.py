@@ -1,0 +1,102 @@
+"""The chapters that measure the same outage before and after the simulated stores are tuned."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from console.diagnose.election_words import describe_raft_wait
+from console.model.election_settings import RaftSettings, find_slowest, read_raft_settings
+from console.util.formatting import format_duration
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from console.session.live import Session
+
+    from .script import ScriptChapter
+    from .stage import DemoStage
+
+TUNED_RAFT = RaftSettings(tick_s=0.2, lease_s=1.8)
+OUTAGE_TIMEOUT_S = 60.0
+SETTLED_S = 4.0  # without a stall, because regions elect their leaders one after the other
+REBALANCE_TIMEOUT_S = 120.0
+NEXT_STEP = "Measure your own cluster: chaos-console experiment tune domain-n-1"
+
+
+class TuningChapters:
+    """Measures outages, tunes the simulator between them, and compares them."""
+
+    def __init__(self, session: Session, stage: DemoStage, note_deviation: Callable[[str], None]) -> None:
+        self._session = session
+        self._stage = stage
+        self._note_deviation = note_deviation
+        self._is_tuned = False
+        self._before_s: float | None = None
+        self._after_s: float | None = None
+        self._first_target = ""
+
+    @property
+    def target(self) -> str:
+        """The store to hit again after tuning, so that both outages are comparable; empty before."""
+        return self._first_target if self._is_tuned else ""
+
+    async def show_outage(self, part: ScriptChapter) -> None:
+        """Wait until the clients have stalled and resumed, and say for how long."""
+        if (settings := find_slowest(read_raft_settings(self._session.cluster))) is not None:
+            self._stage.show_caption(describe_raft_wait(settings))
+            self._stage.print_line(describe_raft_wait(settings))
+        await self._stage.wait_until(lambda: self._measure_stall() is not None, OUTAGE_TIMEOUT_S, skips=False)
+        stalled_s = self._measure_stall()
+        if self._is_tuned:
+            self._after_s = stalled_s
+        else:
+            self._before_s = stalled_s
+            self._first_target = next((injection.component for injection in self._session.view().active), "")
+        if stalled_s is None:
+            self._stage.show_caption("No complete stall was measured.")
+            self._note_deviation(f"no complete stall was measured within {OUTAGE_TIMEOUT_S:.0f}s")
+        else:
+            which = "tuned" if self._is_tuned else "default"
+            result = f"With the {which} settings, simulated clients stalled for {format_duration(stalled_s)}."
+            self._stage.show_caption(result)
+            self._stage.print_line(result)
+        await self._stage.wait_for_presenter(part)
+
+    def _measure_stall(self) -> float | None:
+        """Return the length of the latest fault's stall, or None until it is over."""
+        record = self._session.tracker.latest_injected
+        if record is None or record.clients is None or not record.impact:
+            return None
+        settled_at = max(period.ended for period in record.impact) + SETTLED_S
+        return (record.clients.stalled_s or None) if self._session.now() >= settled_at else None
+
+    async def tune_stores(self, part: ScriptChapter) -> None:
+        """Change the settings, and wait until the stores report them and the first target has leaders again."""
+        await self._apply_settings(TUNED_RAFT)
+        if not await self._stage.wait_until(self._is_ready, REBALANCE_TIMEOUT_S, skips=False):
+            self._note_deviation(f"the tuned cluster was not ready within {REBALANCE_TIMEOUT_S:.0f}s")
+        await self._stage.wait_for_presenter(part)
+
+    async def restore_defaults(self) -> None:
+        """Undo the tuning, for a presenter who goes back to the first outage."""
+        await self._apply_settings(RaftSettings())
+
+    async def _apply_settings(self, settings: RaftSettings) -> None:
+        tune = self._session.resources.tune_simulator
+        assert tune is not None, "a script that tunes is refused on any other cluster"
+        await tune(settings)
+        self._is_tuned = settings == TUNED_RAFT
+
+    def _is_ready(self) -> bool:
+        cluster = self._session.cluster
+        if set(read_raft_settings(cluster).values()) != {TUNED_RAFT}:
+            return False
+        target = cluster.stores.get(self._first_target)
+        return target is None or (target.pd is not None and bool(target.pd.leaders))
+
+    def summarize(self) -> str:
+        """Return the last caption, or an empty string unless both outages were measured."""
+        if self._before_s is None or self._after_s is None:
+            return ""
+        stalls = f"{format_duration(self._before_s)} before tuning, {format_duration(self._after_s)} after"
+        return f"Simulated stall: {stalls}. {NEXT_STEP}"
