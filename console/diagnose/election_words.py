@@ -28,7 +28,7 @@ def describe_pd_wait(settings: PdSettings) -> str:
     """Return the sentence on how long PD has no leader."""
     wait = _format_range(settings.min_failover_s, settings.max_failover_s)
     causes = f"{format_setting(settings.election_s)} election interval, {format_setting(settings.lease_s)} lease"
-    return f"PD takes {wait} to replace its leader ({causes})."
+    return f"PD takes {wait} to elect a new leader ({causes})."
 
 
 def format_setting(seconds: float) -> str:

@@ -68,7 +68,7 @@ def test_client_that_waits_for_a_paused_store_outlasts_the_election() -> None:
 
 def test_pd_settings_account_for_a_tso_outage() -> None:
     narrative = play(TUNED, "kill", 12, "pd-leader").narrative
-    assert "PD takes 4–5s to replace its leader (1s election interval, 2s lease). That accounts for" in narrative
+    assert "PD takes 4–5s to elect a new leader (1s election interval, 2s lease). That accounts for" in narrative
 
 
 @pytest.mark.parametrize(
