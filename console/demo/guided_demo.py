@@ -479,7 +479,7 @@ class GuidedDemo:
         """Return whether the fault's incident has ended, and the cluster is healthy or has another incident."""
         view = self._session.view()
         record = self._session.tracker.latest_injected
-        has_other_incident = any(each.ended is None and each.sure for each in view.incidents)
+        has_other_incident = any(each.running and not each.injections for each in view.fault_records)
         return (record is None or not record.running) and (view.level is Level.GREEN or has_other_incident)
 
     def _describe_unhealthy(self) -> str:

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 
 from console.model.client_stats import ClientStats, Stall
 from console.model.cluster import Cluster
+from console.model.election_advice import format_range
 from console.model.election_settings import PdSettings, RaftSettings, read_pd_settings, read_raft_settings
 from console.model.health.cluster_level import find_lost_majority
 from console.model.incident import Incident
@@ -19,14 +20,14 @@ _LEADER_LOSS_FAULTS = (FaultWord.KILL, FaultWord.CRASH, FaultWord.PAUSE, FaultWo
 
 def describe_raft_wait(settings: RaftSettings) -> str:
     """Return the sentence on how long a region has no leader."""
-    wait = _format_range(settings.min_election_s, settings.max_election_s)
+    wait = format_range(settings.min_election_s, settings.max_election_s)
     ticks = f"{settings.min_election_ticks} ticks × {format_setting(settings.tick_s)}"
     return f"Followers wait {wait} before electing a new leader ({ticks})."
 
 
 def describe_pd_wait(settings: PdSettings) -> str:
     """Return the sentence on how long PD has no leader."""
-    wait = _format_range(settings.min_failover_s, settings.max_failover_s)
+    wait = format_range(settings.min_failover_s, settings.max_failover_s)
     causes = f"{format_setting(settings.election_s)} election interval, {format_setting(settings.lease_s)} lease"
     return f"PD takes {wait} to elect a new leader ({causes})."
 
@@ -34,10 +35,6 @@ def describe_pd_wait(settings: PdSettings) -> str:
 def format_setting(seconds: float) -> str:
     """Format a configured time without rounding it."""
     return f"{seconds * 1000:g}ms" if seconds < 1 else f"{seconds:g}s"
-
-
-def _format_range(shortest_s: float, longest_s: float) -> str:
-    return f"{shortest_s:g}–{longest_s:g}s"
 
 
 def explain_outage(fault: str, names: Sequence[str], incident: Incident, cluster: Cluster, stats: ClientStats) -> str:

@@ -372,22 +372,28 @@ def measure_load_stall(intervals: Sequence[Interval], baseline_ops: float) -> St
     outages = find_outages(intervals, baseline_ops)
     if not outages:
         return Stall()
-    lengths = [_sum_seconds(outage) + _measure_onset(outage, intervals, baseline_ops) for outage in outages]
+    periods = tuple(_date_outage(outage, intervals, baseline_ops) for outage in outages)
+    lengths = [period.seconds for period in periods]
     gaps = [_sum_seconds(run) for is_gap, run in groupby(intervals, lambda each: _is_gap(each, baseline_ops)) if is_gap]
     present_s = lengths[-1] if _is_gap(intervals[-1], baseline_ops) else 0.0
-    periods = tuple(Period(each[-1].t - seconds, each[-1].t) for each, seconds in zip(outages, lengths, strict=True))
     return Stall(max(lengths), sum(lengths), present_s, max(gaps), periods)
 
 
-def _measure_onset(outage: Sequence[Interval], intervals: Sequence[Interval], baseline_ops: float) -> float:
-    """Return the seconds of a short, finished outage that lie in the interval before its first gap.
+def _date_outage(outage: Sequence[Interval], intervals: Sequence[Interval], baseline_ops: float) -> Period:
+    """Return the period of an outage. A short, finished one includes the requests missing at both of its edges.
 
-    Whole intervals would miss up to half of such an outage. Its end cannot be refined, because clients catch up.
+    Whole intervals would miss up to half of such an outage.
     """
+    whole = Period(outage[-1].t - _sum_seconds(outage), outage[-1].t)
     if len(outage) > MAX_SHORT_OUTAGE_INTERVALS or outage[-1] is intervals[-1] or not baseline_ops:
-        return 0.0
+        return whole
     before = [interval for interval in intervals if interval.t < outage[0].t][-1:]
-    return _sum_missing_s((each for each in before if each.ops < MIN_NORMAL_SHARE * baseline_ops), baseline_ops)
+    after = [interval for interval in intervals if interval.t > outage[-1].t][:1]
+    before_s, after_s = (
+        _sum_missing_s((each for each in edge if each.ops < MIN_NORMAL_SHARE * baseline_ops), baseline_ops)
+        for edge in (before, after)
+    )
+    return Period(whole.began - before_s, whole.ended + after_s)
 
 
 def measure_application_stall(application: ApplicationState, limits: Period) -> Stall:

@@ -47,6 +47,14 @@ OUTAGE_FIGURE = Figure("longest outage", lambda run: run.outage_s, "s", more_is_
 TSO_STALL_FIGURE = Figure("transactions blocked", lambda run: run.facts.get("tso_stall_s"), "s", more_is_better=False)
 
 
+WRITE_STALL_FIGURE = Figure(
+    "longest write stall",
+    lambda run: (run.facts.get("consistency") or {}).get("longest_gap_s"),
+    "s",
+    more_is_better=False,
+)
+
+
 def compare_runs(first: Series, second: Series) -> Comparison:
     """Compare everything that both series have. The difference is the second minus the first."""
     sides = (first, second)
@@ -188,6 +196,7 @@ def _format_counts(counts: Counter[str]) -> str:
 def _list_figures(run: StoredRun) -> list[Figure]:
     figures = [
         OUTAGE_FIGURE,
+        WRITE_STALL_FIGURE,
         TSO_STALL_FIGURE,
         Figure("time to recover", lambda each: each.recovery_s, "s", more_is_better=False, is_headline=True),
         Figure("time to detect", lambda each: each.detection_s, "s"),  # It is the console's merit, not the cluster's.

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import math
 import statistics
 from collections.abc import Sequence
 from itertools import groupby
@@ -21,7 +22,15 @@ from console.model.scratch import parse_setting
 from console.model.tuning import TuningCost
 from console.storage.runs import StoredRun
 
-from .run_comparison import OUTAGE_FIGURE, TSO_STALL_FIGURE, compare_runs, compare_values, find_obstacle
+from .run_comparison import (
+    OUTAGE_FIGURE,
+    TSO_STALL_FIGURE,
+    WRITE_STALL_FIGURE,
+    Figure,
+    compare_runs,
+    compare_values,
+    find_obstacle,
+)
 
 _FILE_BY_SERVERS = {"tikv": "tikv.toml", "pd": "pd.toml"}
 
@@ -130,11 +139,21 @@ def _evaluate_candidate(
         rejected = next(run for run in candidate.runs if run.status != Status.CONFIRMED)
         return TuningVerdict.WORSE, f"only the candidate failed the experiment: {rejected.why}", None
     for figure in (figure for figure in figures if better_by_name.get(figure.name)):
-        before, after = (statistics.median(figure.read(run) or 0.0 for run in s.runs) for s in (baseline, candidate))
-        speedup = round(before / after, 1) if after else None
-        factor = "" if speedup is None else f", {speedup:g}x shorter"
-        return TuningVerdict.IMPROVED, f"{figure.name} fell from {before:.1f}s to {after:.1f}s{factor}", speedup
+        gains = [_measure_gain(figure, baseline, candidate)]
+        if figure is OUTAGE_FIGURE and better_by_name.get(WRITE_STALL_FIGURE.name):
+            # Samples of one second can understate a short outage, so the smaller of the two gains is reported.
+            gains.append(_measure_gain(WRITE_STALL_FIGURE, baseline, candidate))
+        reason, speedup = min(gains, key=lambda gain: gain[1] or math.inf)
+        return TuningVerdict.IMPROVED, reason, speedup
     return TuningVerdict.NO_DIFFERENCE, "the outages differ by no more than run-to-run noise", None
+
+
+def _measure_gain(figure: Figure, baseline: TuningSide, candidate: TuningSide) -> tuple[str, float | None]:
+    """Return a clause on how the median of a figure fell, and the factor; None if it fell to zero."""
+    before, after = (statistics.median(figure.read(run) or 0.0 for run in side.runs) for side in (baseline, candidate))
+    speedup = round(before / after, 1) if after else None
+    factor = "" if speedup is None else f", {speedup:g}x shorter"
+    return f"{figure.name} fell from {before:.1f}s to {after:.1f}s{factor}", speedup
 
 
 def _find_danger(candidate: TuningSide) -> str:

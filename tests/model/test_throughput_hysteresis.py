@@ -6,6 +6,7 @@ from collections.abc import Sequence
 
 import pytest
 
+from console.model.client_stats import measure_load_stall
 from console.model.cluster import Cluster, Interval, Workload
 from console.model.throughput_series import ThroughputSeries, build_throughput_series, is_lagging
 
@@ -69,3 +70,10 @@ def test_a_brief_trickle_does_not_end_a_stall(after: Sequence[int], stalled_s: i
 def test_high_latency_begins_and_ends_only_once_it_lasts(latencies_ms: Sequence[float], is_expected: bool) -> None:
     cluster = build_cluster([100] * len(latencies_ms), latencies_ms)
     assert is_lagging(cluster, build_throughput_series(cluster, ()), CALM_S) is is_expected
+
+
+def test_a_short_outage_includes_the_requests_missing_at_both_edges() -> None:
+    """A tuned TiKV gave these rates for a store kill whose longest write stall was 2.5s."""
+    rates = (60, 60, 42, 0, 7, 61, 60)
+    intervals = [Interval(t, 1.0, ops, ops, None, 0, None) for t, ops in enumerate(rates, 1)]
+    assert measure_load_stall(intervals, 60.0).longest_s == pytest.approx(2.2, abs=0.05)

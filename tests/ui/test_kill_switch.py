@@ -63,7 +63,7 @@ async def test_chip_state_and_mode_are_never_dropped(size: tuple[int, int]) -> N
             top = d.screen_text.splitlines()[0]
             assert "ctrl+r" in top
             assert " SIM" in top or " LIVE " in top
-            assert any(w in top for w in ("NOT REVERTED", "FAULT ACTIVE", "STATE UNKNOWN", "STARTING"))
+            assert any(w in top for w in ("NOT REVERTED", "FAULT ACTIVE", "UNKNOWN", "STARTING"))
 
 
 @pytest.mark.parametrize(

@@ -38,7 +38,7 @@ from .harness import RunHarness
 
 FAULTS_PER_ROUND = 4  # above the background
 MAX_DRAWS = 40
-MIN_FAULT_S = 10  # an election takes 10 to 20 s
+MIN_FAULT_S = 10  # TiKV's default election timeout
 MAX_FAULT_S = 30
 TYPICAL_REVERT_S = 15  # until a revert is verified
 PD_SHARE = 0.2  # of the faults that can hit a store or a PD member

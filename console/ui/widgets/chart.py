@@ -6,7 +6,7 @@ import math
 from collections.abc import Callable, Mapping, Sequence
 from itertools import groupby
 
-from console.model.client_stats import MAX_STALLED_SHARE, MIN_NORMAL_SHARE
+from console.model.client_stats import MIN_NORMAL_SHARE
 from console.model.cluster import Interval
 from console.model.throughput_series import Loss, ThroughputSeries
 from console.ui.formatting import format_axis_number, round_to_two_digits
@@ -225,8 +225,7 @@ def _draw_curve_with_losses(
     below_baseline = canvas[height - baseline_level :]
     for row in below_baseline:
         for column in lost_columns:
-            is_stalled = (values[column] or 0.0) <= MAX_STALLED_SHARE * (series.baseline_ops or 0.0)
-            if row[column] == BLANK_CELL or (row[column] == FLOOR_CELL and is_stalled):
+            if row[column] == BLANK_CELL or (row[column] == FLOOR_CELL and not values[column]):
                 row[column] = LOSS_CELL
     for loss in reversed(series.losses):  # Where room is short, the latest loss keeps its label.
         _label_loss(below_baseline, loss, _find_columns(loss, axis), is_present=loss is series.present_loss)
