@@ -8,7 +8,7 @@ from itertools import pairwise
 
 from msgspec import Struct
 
-from console.model.client_stats import measure_load_stall
+from console.model.client_stats import MIN_STALL_S, measure_load_stall
 from console.model.cluster import Interval
 from console.model.experiment import Sample
 from console.model.run_behaviour import format_number
@@ -102,7 +102,7 @@ def summarize_outage(samples: Sequence[Sample]) -> tuple[float | None, str]:
     if outage is None or (all(ops is None for ops in later_ops) and not outage.is_by_reads):
         return None, _describe_unmeasured(samples) if later_ops else ""
     message = ""
-    if round(outage.longest_s) > round(outage.longest_gap_s):
+    if outage.longest_s - outage.longest_gap_s > MIN_STALL_S:
         message = f"The longest outage lasted {outage.longest_s:.0f}s"
         if outage.longest_gap_s >= MIN_OUTAGE_S:
             message += f"; the longest full stall lasted {outage.longest_gap_s:.0f}s"

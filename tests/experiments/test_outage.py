@@ -21,7 +21,7 @@ from tests.experiments.test_protocol import FakeWorld, run_experiment
         ([0, 0, 100, 100, 100, 0, 0, 0, 100], 3, "Clients stalled for 3s (5s in total)"),
         ([0, 0, 100, 0, 0, 0, 100], 6, "The longest outage lasted 6s; the longest full stall lasted 3s"),
         ([1, 1, 1, 100], 3, "The longest outage lasted 3s"),
-        ([0, 40, 40, 100], 1, "Clients stalled for 1s; throughput was below 50% of baseline for 3s"),
+        ([0, 40, 40, 100], 1.6, "Clients stalled for 2s; throughput was below 50% of baseline for 3s"),
         ([None, None], None, "Throughput was not measured, so an outage would go undetected"),
     ],
 )
