@@ -20,7 +20,7 @@ TUNED_RAFT = RaftSettings(tick_s=0.2, lease_s=1.8)
 OUTAGE_TIMEOUT_S = 60.0
 SETTLED_S = 4.0  # without a stall, because regions elect their leaders one after the other
 REBALANCE_TIMEOUT_S = 120.0
-NEXT_STEP = "Measure your own cluster: chaos-console experiment tune domain-n-1"
+NEXT_STEP = "Measure it on real TiKV: chaos-console experiment tune domain-n-1"
 
 
 class TuningChapters:
@@ -65,7 +65,7 @@ class TuningChapters:
     def _measure_stall(self) -> float | None:
         """Return the length of the latest fault's stall, or None until it is over."""
         record = self._session.tracker.latest_injected
-        if record is None or record.clients is None or not record.impact:
+        if record is None or not record.impact:
             return None
         settled_at = max(period.ended for period in record.impact) + SETTLED_S
         return (record.clients.stalled_s or None) if self._session.now() >= settled_at else None
