@@ -39,7 +39,7 @@ _ADVICE_BY_METRIC = {
 
 _ELECTION_METRICS = ("throughput_min", "write_gap")
 CLIENT_RETRY_S = 2.0  # what a client's backoff and the sampling add to an election
-_TUNE_HINT = "To measure gain and cost first, run `chaos-console experiment tune` with this experiment"
+_TUNE_HINT = "To measure gain and cost first, use `chaos-console experiment tune`"
 
 
 def list_advice(

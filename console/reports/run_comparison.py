@@ -259,9 +259,13 @@ def _format_values(values: Sequence[float], unit: str) -> str:
     """Return the median, and the range if there is one."""
     if not values:
         return "not measured"
-    median = compact_units(f"{format_number(statistics.median(values))} {unit}".strip())
-    lowest = format_number(min(values))
-    highest = format_number(max(values))
+
+    def format_value(value: float) -> str:
+        return f"{round(value, 1):g}" if unit in ("s", "%") else format_number(value)
+
+    median = compact_units(f"{format_value(statistics.median(values))} {unit}".strip())
+    lowest = format_value(min(values))
+    highest = format_value(max(values))
     return median if lowest == highest else f"{median} ({lowest} to {highest})"
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import re
 
 from console.boundary.shapes import read_mapping
@@ -14,9 +15,11 @@ from console.util.formatting import join_words
 from .host import ProgressListener, ScratchHost
 from .record import ScratchRecord
 
+LOG = logging.getLogger(__name__)
 CONFIG_DEADLINE_S = 10.0
 MAX_NAMED_KEYS = 20
 _REJECTED_KEYS = re.compile(r"(?:unknown configuration options|contains undefined item): ([\w.?, -]+)")
+_INVALID = re.compile(r"failed to validate config|invalid configuration")
 _PARSED = re.compile(r"config check successful|deprecated")  # PD prints its warnings instead of the success line
 # TiKV's `--config-check` accepts any key in these tables (`serde(flatten)`), so it cannot detect a typo there.
 _UNCHECKED_TABLES = ("raftstore.", "raft-engine.")
@@ -52,6 +55,16 @@ async def check_settings(host: ScratchHost, record: ScratchRecord, pd: PdClient,
         emit(
             f"note: accepted, but not listed in /config (renamed or deprecated): {', '.join(unlisted[:MAX_NAMED_KEYS])}"
         )
+
+
+async def find_config_error(host: ScratchHost, record: ScratchRecord, server: str) -> str:
+    """Return the output of a server's `--config-check` if it rejects a value, or else an empty string."""
+    try:
+        output = await host.run_config_check(record, server)
+    except PlatformError as error:  # The caller is reporting a failed start, which this must not replace.
+        LOG.warning("config check of %s failed: %s", server, error)
+        return ""
+    return output if _INVALID.search(output) else ""
 
 
 def is_accepted(key: str, output: str) -> bool:

@@ -15,12 +15,12 @@ from console.util.structs import replace
 
 from ..lab import read_loop_time
 from ..platform import load_platform
-from .config_check import check_settings
+from .config_check import check_settings, find_config_error
 from .host import ProgressListener, ScratchHost
 from .links import list_outward_links, remove_tree, resolve_link
 from .readiness import advance_lab, read_versions
 from .record import ScratchRecord, choose_ports, lock_lab, write_record
-from .start_failure import ServerExit, describe_start_failure, find_last_error
+from .start_failure import ServerExit, describe_start_failure, find_last_error, has_logged_crash
 
 READY_TIMEOUT_S = 240.0
 POLL_S = 0.5
@@ -111,6 +111,9 @@ async def _wait_until_ready(record: ScratchRecord, pd: PdClient, emit: ProgressL
 
 async def _explain_exit(record: ScratchRecord, ended: ServerExit) -> str:
     outputs = await get_host(record).read_outputs(record, ended.server, caps.LAST_OUTPUT.most_items)
+    if record.spec.list_chosen(ended.server) and not has_logged_crash(outputs):
+        # TiKV often exits before its logger has written the fatal line. A config check prints the same reason.
+        outputs = [*outputs, await find_config_error(get_host(record), record, ended.server)]
     failure = describe_start_failure(ended, outputs)
     defaults = record.spec.list_defaults(ended.server, record.memory)
     prefix = "pd:" if ended.server in MEMBER_NAMES else ""

@@ -63,6 +63,11 @@ def explain_end(outputs: Sequence[str]) -> str:
     return "no output"
 
 
+def has_logged_crash(outputs: Sequence[str]) -> bool:
+    """Return whether a server's output has a panic or a fatal error since its last start."""
+    return any(find_crash_log(_select_last_start(output)) for output in outputs)
+
+
 def find_last_error(outputs: Sequence[str]) -> str | None:
     """Return the last line of the level ERROR since a server's start."""
     errors = [line for output in outputs for line in _select_last_start(output) if _read_level(line) == "ERROR"]
