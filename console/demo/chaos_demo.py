@@ -43,7 +43,7 @@ class ChaosDemo:
         from console.demo import ChaosDemo
 
         run = asyncio.run(ChaosDemo("store-kill", simulated=True).run())
-        print(f"detected after {run.detection_s:.1f}s, recovered after {run.recovery_s:.1f}s")
+        print(f"detected after {run.detection_s:.1f}s, healthy {run.recovery_s:.1f}s after the revert")
         print(run.explained)
 
     `target` replaces the scenario's, as in `random`. `print_line(chapter, line)` gets every line while the demo plays.

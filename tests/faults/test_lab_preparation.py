@@ -5,12 +5,17 @@ import bisect
 import contextlib
 import itertools
 from collections import Counter
+from types import SimpleNamespace
+from unittest import mock
 
 import pytest
 
+from console.faults.scratch import lifecycle
 from console.faults.scratch.config_check import is_accepted
 from console.faults.scratch.lifecycle import ScratchRequest
 from console.faults.scratch.readiness import advance_layout
+from console.faults.scratch.start_failure import ServerExit
+from console.model.lab_sizing import DEFAULT_BUDGET
 from console.model.scratch import ScratchSpec
 from console.model.ycsb_keys import build_key, find_split_keys
 from console.platforms.docker import images, preflight, scratch_host
@@ -161,3 +166,21 @@ async def test_empty_regions_do_not_count_toward_the_balance():
 def test_a_typo_is_found_in_a_table_that_config_check_ignores():
     assert not is_accepted("raftstore.raft-base-tick-intervall", "config check successful")
     assert is_accepted("raftstore.region-compact-check-interval", "config check successful")
+
+
+@pytest.mark.parametrize(
+    ("check", "reason"),
+    [
+        ("failed to validate config: election timeout 2000 ms is less than lease 9000 ms", "less than lease"),
+        ("config check successful", "heap profiling"),
+        (EngineError("the container is not running"), "heap profiling"),
+    ],
+)
+async def test_a_config_check_supplies_the_reason_that_a_server_did_not_log(check, reason, monkeypatch) -> None:
+    host = mock.AsyncMock()
+    host.read_outputs.return_value = ['[2026/01/01 00:00:00.000 +00:00] [ERROR] ["failed to enable heap profiling"]']
+    host.run_config_check.side_effect = [check]
+    monkeypatch.setattr(lifecycle, "get_host", lambda _: host)
+    spec = ScratchSpec(settings=("raftstore.raft-base-tick-interval=200ms",))
+    record = SimpleNamespace(spec=spec, memory=DEFAULT_BUDGET)
+    assert reason in await lifecycle._explain_exit(record, ServerExit("tikv0", 1))

@@ -21,12 +21,11 @@ from console.util.structs import replace
 from .evidence import read_versions
 from .experiment import (
     create_run_id,
-    describe_conditions,
-    list_cluster_options,
     store_run,
     write_run_files,
 )
 from .harness import RunHarness
+from .rerun_command import describe_conditions, list_cluster_options
 from .session_application import list_application_options
 
 SAMPLE_PERIOD_S = 1.0

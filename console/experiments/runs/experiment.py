@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
-import shlex
 import shutil
 import time
 import uuid
@@ -13,23 +12,21 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from console import __version__
 from console.detect.crashes import OrderedEnd
-from console.experiments import chaoslib_runner, library
+from console.experiments import chaoslib_runner
 from console.experiments.analysis import RunSetting, evaluate_run
 from console.experiments.chaoslib_journal import build_journal
 from console.experiments.chaoslib_secrets import remove_inline_secrets
 from console.experiments.criteria import add_application_criteria, list_oracles
 from console.experiments.file_format import add_lab
 from console.experiments.protocol import Execution, SampleListener
-from console.experiments.runtime_block import is_dry, read_runtime
+from console.experiments.runtime_block import is_dry
 from console.faults.actor import Actor
 from console.faults.canary_access import LabCanaryAccess
 from console.faults.guard import describe_disarmed
 from console.faults.lab import Lab
 from console.faults.pd.admin import expect_cluster
-from console.faults.scratch.evidence import format_place, read_destroyed_logs
-from console.faults.scratch.record import ScratchRecord
+from console.faults.scratch.evidence import read_destroyed_logs
 from console.model.client_stats import measure_timestamp_stall
 from console.model.cluster import Cluster
 from console.model.consistency import CheckRequest, CheckState
@@ -61,8 +58,9 @@ from console.util.structs import replace
 from .evidence import collect_evidence, read_versions
 from .follow_up import CI_SCRIPT, REPORTS_OUTBOX, build_ci_script, copy_to_outbox, escalate_run
 from .harness import RunHarness
+from .rerun_command import build_rerun_command, describe_conditions, name_source
 from .run_load import needs_own_load, start_own_load
-from .session_application import list_application_options, prepare_application, verify_application
+from .session_application import prepare_application, verify_application
 
 StepListener = Callable[[str, str], None]
 
@@ -330,7 +328,7 @@ async def _run_and_store(
         began_wall=began,
         ended_wall=time.time(),
         environments=await context.list_environments(),
-        rerun_command=_build_rerun_command(harness, experiment, _name_source(experiment), scratch),
+        rerun_command=build_rerun_command(harness, experiment, name_source(experiment), scratch),
         how=describe_conditions(harness),
         record=str(harness.record_path or ""),
         elections=ElectionSettings.read(session.cluster),
@@ -372,80 +370,8 @@ async def _archive_finding(harness: RunHarness, lab: Lab, run: Run, folder: Path
         document = add_lab(document, scratch.spec)
         scratch = replace(scratch, is_temporary=True)
     archived = run.experiment if scratch is None else replace(run.experiment, lab=scratch.spec)
-    command = _build_rerun_command(harness, archived, EXPERIMENT_FILE, scratch)
+    command = build_rerun_command(harness, archived, EXPERIMENT_FILE, scratch)
     await asyncio.to_thread(write_archive, folder, run, document, command, evidence)
-
-
-def _name_source(experiment: Experiment) -> str:
-    """Return the name of an experiment of the library, and the path of any other."""
-    library_experiment = library.find_experiment(experiment.name)
-    return (
-        experiment.name
-        if library_experiment is not None and str(library_experiment) == experiment.source
-        else experiment.source
-    )
-
-
-def _build_rerun_command(
-    harness: RunHarness, experiment: Experiment, source: str, scratch: ScratchRecord | None
-) -> str:
-    """Return the command that repeats the run on a cluster of the same kind: a simulated run is never repeated live."""
-    in_file = () if experiment.lab is None else experiment.lab.settings
-    words = ["chaos-console experiment run", shlex.quote(source), *list_cluster_options(harness, scratch, in_file)]
-    words += list_runtime_options(experiment)
-    if experiment.consistency:
-        words.append("--consistency")
-        if harness.settings.safety.raw:
-            words.append("--raw")
-    if experiment.max_targets > 1:
-        words.append(f"--limit {experiment.max_targets}")
-    return " ".join([*words, *list_application_options(harness.session.application.settings)])
-
-
-def list_cluster_options(harness: RunHarness, scratch: ScratchRecord | None, in_file: Sequence[str] = ()) -> list[str]:
-    """Return the options that choose a cluster of the same kind as the session's.
-
-    Args:
-        in_file: The scratch lab's first settings, which the experiment file provides.
-    """
-    if harness.is_embedded:
-        return ["--sim", *_build_seed_option(harness), f"--speed {harness.clock.speed:g}"]
-    if scratch is not None and scratch.is_temporary:
-        settings = scratch.spec.settings[len(in_file) :]
-        return [format_place(scratch), *(f"--set {shlex.quote(setting)}" for setting in settings)]
-    if scratch is not None:
-        return ["--live"]
-    return ["--live", f"--project {shlex.quote(harness.project)}"]
-
-
-def list_runtime_options(experiment: Experiment) -> list[str]:
-    """Return the runtime options that were given on the command line, as they would be given again."""
-    of_file = read_runtime(experiment.raw, {})[0]
-    now = experiment.runtime
-    words = list(now.variables.get("words") or ())
-    if now.dry:
-        words.append(f"--dry {now.dry}")
-    if now.hypothesis != of_file.hypothesis:
-        words.append(f"--hypothesis-strategy {now.hypothesis}")
-    if now.frequency_s != of_file.frequency_s:
-        words.append(f"--hypothesis-frequency {now.frequency_s:g}")
-    if now.fail_fast and not of_file.fail_fast:
-        words.append("--fail-fast")
-    if now.rollbacks != of_file.rollbacks:
-        words.append(f"--rollback-strategy {now.rollbacks}")
-    return words
-
-
-def _build_seed_option(harness: RunHarness) -> list[str]:
-    actor = harness.actor
-    return [f"--seed {actor.policy.seed}"] if actor.policy.seed is not None else []
-
-
-def describe_conditions(harness: RunHarness) -> str:
-    """Return the console's version, the seed and the speed."""
-    speed = harness.clock.speed
-    speed_note = f", {speed:g}x speed: host delays are amplified {speed:g}x" if speed > 1 else ""
-    return " ".join([f"chaos-console {__version__}", *_build_seed_option(harness)]) + speed_note
 
 
 def write_run_files(

@@ -1,0 +1,86 @@
+"""Builds the command that repeats a run on a cluster of the same kind."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Sequence
+
+from console import __version__
+from console.experiments import library
+from console.experiments.runtime_block import read_runtime
+from console.faults.scratch.evidence import format_place
+from console.faults.scratch.record import ScratchRecord
+from console.model.experiment import Experiment
+
+from .harness import RunHarness
+from .session_application import list_application_options
+
+
+def name_source(experiment: Experiment) -> str:
+    """Return the name of an experiment of the library, and the path of any other."""
+    library_experiment = library.find_experiment(experiment.name)
+    return (
+        experiment.name
+        if library_experiment is not None and str(library_experiment) == experiment.source
+        else experiment.source
+    )
+
+
+def build_rerun_command(harness: RunHarness, experiment: Experiment, source: str, scratch: ScratchRecord | None) -> str:
+    """Return the command that repeats the run on a cluster of the same kind: a simulated run is never repeated live."""
+    in_file = () if experiment.lab is None else experiment.lab.settings
+    words = ["chaos-console experiment run", shlex.quote(source), *list_cluster_options(harness, scratch, in_file)]
+    words += list_runtime_options(experiment)
+    if experiment.consistency:
+        words.append("--consistency")
+        if harness.settings.safety.raw:
+            words.append("--raw")
+    if experiment.max_targets > 1:
+        words.append(f"--limit {experiment.max_targets}")
+    return " ".join([*words, *list_application_options(harness.session.application.settings)])
+
+
+def list_cluster_options(harness: RunHarness, scratch: ScratchRecord | None, in_file: Sequence[str] = ()) -> list[str]:
+    """Return the options that choose a cluster of the same kind as the session's.
+
+    Args:
+        in_file: The scratch lab's first settings, which the experiment file provides.
+    """
+    if harness.is_embedded:
+        return ["--sim", *_build_seed_option(harness), f"--speed {harness.clock.speed:g}"]
+    if scratch is not None and scratch.is_temporary:
+        settings = scratch.spec.settings[len(in_file) :]
+        return [format_place(scratch), *(f"--set {shlex.quote(setting)}" for setting in settings)]
+    if scratch is not None:
+        return ["--live"]
+    return ["--live", f"--project {shlex.quote(harness.project)}"]
+
+
+def list_runtime_options(experiment: Experiment) -> list[str]:
+    """Return the runtime options that were given on the command line, as they would be given again."""
+    of_file = read_runtime(experiment.raw, {})[0]
+    now = experiment.runtime
+    words = list(now.variables.get("words") or ())
+    if now.dry:
+        words.append(f"--dry {now.dry}")
+    if now.hypothesis != of_file.hypothesis:
+        words.append(f"--hypothesis-strategy {now.hypothesis}")
+    if now.frequency_s != of_file.frequency_s:
+        words.append(f"--hypothesis-frequency {now.frequency_s:g}")
+    if now.fail_fast and not of_file.fail_fast:
+        words.append("--fail-fast")
+    if now.rollbacks != of_file.rollbacks:
+        words.append(f"--rollback-strategy {now.rollbacks}")
+    return words
+
+
+def _build_seed_option(harness: RunHarness) -> list[str]:
+    actor = harness.actor
+    return [f"--seed {actor.policy.seed}"] if actor.policy.seed is not None else []
+
+
+def describe_conditions(harness: RunHarness) -> str:
+    """Return the console's version, the seed and the speed."""
+    speed = harness.clock.speed
+    speed_note = f", {speed:g}x speed: host delays are amplified {speed:g}x" if speed > 1 else ""
+    return " ".join([f"chaos-console {__version__}", *_build_seed_option(harness)]) + speed_note
