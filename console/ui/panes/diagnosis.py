@@ -259,7 +259,8 @@ class DiagnosisView(Pane):
             label = line(("injected", "head"))
             rows += [EMPTY_LINE, *_wrap_paragraph(run.score.describe_outcome(), columns, "accent", label, LABEL_WIDTH)]
         filled_rows = [row for row in rows if row]
-        return [Row(r) for r in (filled_rows if len(filled_rows) <= self.body_height < len(rows) else rows)]
+        fits_without_gaps = not self.streaming and len(filled_rows) <= self.body_height < len(rows)
+        return [Row(r) for r in (filled_rows if fits_without_gaps else rows)]
 
     def _build_no_diagnosis(self, columns: int) -> list[Line]:
         if self.view.is_opinion_hidden:
