@@ -30,7 +30,7 @@ def build_cluster(percents):
         ([0, 0, 0] + [10] * 60 + [100], "clients stalled 3s"),
         ([0, 0] + [40] * 60 + [0, 0, 0, 100], "clients stalled 3s"),
         ([0, 20, 100, 100, 100], "clients stalled 2s"),
-        ([0, 70, 100, 100, 100], "clients slowed by 43%"),
+        ([0, 50, 100, 100, 100], "clients slowed by 50%"),
     ],
 )
 def test_an_outage_counts_from_its_first_second_to_its_last(percents, summary):
