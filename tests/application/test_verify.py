@@ -177,7 +177,7 @@ def test_the_dashboard_verifies_after_each_recovery_and_the_summary_names_the_fa
     ]
     assert sum(event.text == "probes paused for verification" for event in view.timeline) == 4
     card = ClosingCard(view).format_text()
-    assert "app data   verify failed after fault 2" in card
+    assert "app data    verify failed after fault 2" in card
     assert "booked twice" not in card
 
 
