@@ -120,7 +120,8 @@ def recommend_for_pd(settings: ElectionSettings) -> Recommendation | None:
 def describe_rollout(before: ElectionSettings, after: ElectionSettings) -> list[str]:
     """Return how to change a running cluster from one set of settings to the other; empty if they are the same."""
     sentences = list[str]()
-    old, new = before.slowest_store, after.slowest_store
+    old = before.slowest_store
+    new = after.slowest_store
     if old is not None and new is not None and (old.min_election_s, old.lease_s) != (new.min_election_s, new.lease_s):
         sentences += [LONGER_ROLLOUT if new.lease_s > old.lease_s else SHORTER_ROLLOUT, STALE_READ_WARNING]
     return [*sentences, PD_ROLLOUT] if before.pd != after.pd else sentences

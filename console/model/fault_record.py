@@ -12,6 +12,7 @@ from .client_impact import ImpactPeriod
 from .client_stats import ClientStats
 from .diagnosis import Diagnosis
 from .fault import Injection
+from .fault_catalogue import FAULTS
 from .incident import Incident
 
 
@@ -44,7 +45,7 @@ class FaultRecord(Struct, frozen=True):
     cluster_recovered: float | None = None  # set only if the app stayed down after it
     reverted: float | None = None  # when the revert took effect
     verified: float | None = None
-    ended: float | None = None  # when the fault left its last target, by a revert or, like a restart, by itself
+    ended: float | None = None  # when the fault was removed from its last target, or completed like a restart
     healthy: float | None = None  # when the fault had ended, and its targets and the clients had recovered
     clients: ClientStats = ClientStats()
     impact: tuple[ImpactPeriod, ...] = ()  # oldest first
@@ -70,6 +71,11 @@ class FaultRecord(Struct, frozen=True):
     def kind(self) -> str:
         """The injected fault type; empty if it was not injected."""
         return self.injections[0].kind if self.injections else ""
+
+    @property
+    def is_momentary(self) -> bool:
+        """Whether the injected fault ends with its call, as a restart does."""
+        return self.kind in FAULTS and FAULTS[self.kind].momentary
 
     @property
     def incident(self) -> str:

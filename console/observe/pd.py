@@ -104,7 +104,7 @@ SLOW_POLLS = (
 )
 # The whole configuration is a large page, and these settings change only with a restart.
 ELECTION_POLL = PdPoll(f"config/{PD_ELECTION_PART}", f"{PD_API}/config", reduce_election, absent={})
-ELECTION_POLL_FACTOR = 24  # it is sent once in so many rounds of `SLOW_POLLS`, and again after its member was away
+ELECTION_POLL_FACTOR = 24  # rounds of `SLOW_POLLS` between requests; a failed ping resets the count
 SQL_POLL = PdPoll(SQL_SERVERS_KIND, "/v3/kv/range", reduce_sql_servers, post=build_sql_servers_query())
 
 

@@ -214,7 +214,8 @@ def _build_checks(checks: Sequence[RunCheck]) -> Element | None:
     rows = []
     for check in checks:
         word, tone = _CHECK_BADGES[check.passed]
-        name, measured = compact_units(check.name), compact_units(check.measured)
+        name = compact_units(check.name)
+        measured = compact_units(check.measured)
         rows.append((tag("div", tag("b", name), tag("small", measured)), _build_badge(word, tone)))
     return _build_table((), rows, "checks")
 

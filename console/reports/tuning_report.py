@@ -175,7 +175,8 @@ def _compare_settings(sides: Sequence[TuningSide]) -> list[ComparisonRow]:
     elections = list[str]()
     failovers = list[str]()
     for side in sides:
-        store, pd = side.costs[0].settings.slowest_store, side.costs[0].settings.pd
+        store = side.costs[0].settings.slowest_store
+        pd = side.costs[0].settings.pd
         elections.append("not read" if store is None else format_range(store.min_election_s, store.max_election_s))
         failovers.append("not read" if pd is None else format_range(pd.min_failover_s, pd.max_failover_s))
     rows = [ComparisonRow("election timeout (configured)", elections[0], elections[1])]

@@ -154,7 +154,7 @@ def _list_open_causes(view: View) -> tuple[OpenCause, ...]:
 def _is_in_force(incident: Incident, view: View) -> bool:
     # A restart ends with its call, and the console then only waits for the server to return.
     active = (record for record in view.fault_records if record.is_active and record.kind in FAULTS)
-    return any(record.has_incident(incident.id) and not FAULTS[record.kind].momentary for record in active)
+    return any(record.has_incident(incident.id) and not record.is_momentary for record in active)
 
 
 def _find_unhealthy_components(cluster: Cluster, causes: Sequence[OpenCause]) -> dict[str, ComponentStatus]:

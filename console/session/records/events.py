@@ -7,7 +7,6 @@ from collections.abc import Iterator, Sequence
 from console.model.client_impact import APP_SUBJECT, ImpactPeriod, ImpactType
 from console.model.correct_diagnosis import is_usually_invisible
 from console.model.fault import HIDDEN_TITLE, Injection, InjectionState
-from console.model.fault_catalogue import FAULTS
 from console.model.fault_outcome import name_side_effect
 from console.model.fault_record import FaultRecord
 from console.model.incident import Finding, Vantage
@@ -46,7 +45,7 @@ def list_record_events(record: FaultRecord, platform_events: Sequence[TimelineEv
 def _describe_injection(injection: Injection, record: FaultRecord) -> str:
     host_text = f" (host {injection.host})" if injection.host else ""
     text = HIDDEN_TITLE if injection.is_hidden else f"{injection.kind} on {injection.place}{host_text}"
-    if injection.expires_wall and not (injection.kind in FAULTS and FAULTS[injection.kind].momentary):
+    if injection.expires_wall and not record.is_momentary:
         text += f" for up to {injection.expires_wall - injection.began_wall:.0f}s"
     return f"{text}, by another process" if record.is_external else text
 
@@ -86,10 +85,12 @@ def _list_impact_events(period: ImpactPeriod, impact: Sequence[ImpactPeriod]) ->
     is_app = period.subject == APP_SUBJECT
     source = "app" if is_app else "clients"
     if period.type is ImpactType.SLOWDOWN:
-        start, tone = ("partly failing" if is_app else "slowed"), "warn"
+        tone = "warn"
+        start = "partly failing" if is_app else "slowed"
         end = "back to baseline" if is_app else "back to baseline throughput"
     else:
-        start, tone = ("blocked" if period.type is ImpactType.TSO_STALL else "stalled"), "bad"
+        tone = "bad"
+        start = "blocked" if period.type is ImpactType.TSO_STALL else "stalled"
         end = f"{'recovered' if is_app else 'resumed'} after {format_duration(period.seconds)}"
     # Where a slowdown adjoins a stall, the stall's own line marks the change.
     stalls = [each for each in impact if each.type is ImpactType.STALL and period.type is ImpactType.SLOWDOWN]
@@ -104,8 +105,7 @@ def _list_end_events(record: FaultRecord) -> Iterator[TimelineEvent]:
     subject = f"{len(names)} servers" if len(names) > MAX_NAMED_TARGETS else join_words(names or ["cluster"])
     ends = [each.incident.ended for each in record.incidents]
     is_reverting = any(each.state is InjectionState.REVERTING for each in record.injections)
-    is_lasting = record.kind not in FAULTS or not FAULTS[record.kind].momentary
-    if record.injections and is_lasting and ends and None not in ends:
+    if record.injections and not record.is_momentary and ends and None not in ends:
         quiet_since = max(t or 0.0 for t in ends)
         if (record.ended is None and not is_reverting) or quiet_since + SAME_EVENT_S < (record.ended or 0.0):
             yield TimelineEvent(quiet_since, "console", f"no symptoms on {subject}; fault still active")

@@ -175,7 +175,7 @@ def _apply_times(incident: Incident, record: FaultRecord) -> Incident:
     A time that the platform stated remains if it is clearly another event, such as an OOM kill long after a memory
     limit was lowered, or a crash loop that ended before its revert.
     """
-    if record.before or record.kind not in FAULTS or FAULTS[record.kind].momentary:
+    if record.before or record.kind not in FAULTS or record.is_momentary:
         return incident
     is_stated = bool(incident.facts)
     is_other_onset = is_stated and abs(incident.began - record.began) > ONSET_TOLERANCE_S
