@@ -17,6 +17,7 @@ from console.faults.scratch.kinds import DESTRUCTIVE_KINDS
 from console.faults.scratch.record import read_record
 from console.model.platform import PlatformError
 from console.model.scratch import ScratchSpec
+from console.observe.instance_facts import HELPER_LABEL
 from console.platforms.docker.faults.network import Partition
 from console.platforms.docker.lab import DockerLab
 from console.session import scratch_labs
@@ -30,6 +31,8 @@ from .test_crash_log import run_docker
 pytestmark = pytest.mark.thorough
 
 SERVER = b"""#!/bin/sh
+case $1 in --config-check) grep -q lease /data/config.toml && echo failed to validate config: long lease; exit 1;; esac
+case $CONFIG in *lease*) echo '[ERROR] unrelated'; exit 1;; esac
 case $CONFIG in *leak*) exec dd if=/dev/zero of=/dev/null bs=400M count=1;; esac
 cd "$DATA"; [ -d snap ] || { mkdir snap raft-engine; seq 5000 >raft-engine/1.raftlog; }
 seq 5000 | cmp -s - raft-engine/1.raftlog || echo the log is damaged
@@ -86,7 +89,7 @@ async def test_each_destructive_fault_works_and_leaves_nothing(image: str, monke
     try:
         addresses = [container.own_addresses for container in await lab.list_instances()]
         await check_fixed_address(lab, addresses[-1][0])
-        volume = run_docker("inspect", "-f", "{{(index .Mounts 0).Name}}", record.instances[-1])
+        first_volume = run_docker("inspect", "-f", "{{(index .Mounts 0).Name}}", record.instances[-1])
         for kind in DESTRUCTIVE_KINDS:
             store = (await lab.list_instances())[-1]
             undo = await kind.plan(lab, store, InjectionSpec("test", {"seconds": 0.1, "table": 0}, 60))
@@ -99,10 +102,13 @@ async def test_each_destructive_fault_works_and_leaves_nothing(image: str, monke
         assert "the log is damaged" in read_destroyed_logs(fresh)["tikv0"]
         assert {c.id for c in await lab.list_instances()} == set(fresh.instances) - set(record.instances)
         assert [container.own_addresses for container in await lab.list_instances()] == addresses
+        volume = run_docker("inspect", "-f", "{{(index .Mounts 0).Name}}", fresh.instances[-1])
+        label = f"{HELPER_LABEL}={record.name}"  # as on the helper of a console that was killed
+        run_docker("create", "--label", label, "--volumes-from", fresh.instances[-1], image, "true")
     finally:
         await lab.disconnect()
         await scratch_labs.remove_lab(record.name)
-    assert volume not in run_docker("volume", "ls")
+    assert not {first_volume, volume} & set(run_docker("volume", "ls", "-q").split())
     assert record.name not in run_docker("network", "ls") + run_docker("ps", "-a")
 
 
@@ -111,3 +117,10 @@ async def test_an_oom_kill_during_startup_is_reported_with_the_fix(image: str, m
     request = lifecycle.ScratchRequest(ScratchSpec(1, settings=("leak=true",)), "docker")
     with pytest.raises(PlatformError, match=r"tikv0 failed to start \(exit code 137, .*256 MiB: raise TIKV_MEMORY"):
         await scratch_labs.start_lab(request, print, 600)
+
+
+async def test_a_refused_setting_is_explained_after_the_server_has_exited(image: str) -> None:
+    request = lifecycle.ScratchRequest(ScratchSpec(1, settings=("lease=9s",)), "docker")
+    with pytest.raises(PlatformError, match=r"tikv0 failed to start .*: failed to validate config: long lease$"):
+        await scratch_labs.start_lab(request, print, 600)
+    assert not run_docker("ps", "-aq", "-f", f"ancestor={image}").strip()

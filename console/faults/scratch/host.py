@@ -71,7 +71,7 @@ class ScratchHost(ABC):
 
     @abstractmethod
     async def run_config_check(self, record: ScratchRecord, server: str) -> str:
-        """Return the output of a running server's binary with `--config-check`."""
+        """Return the output of a server's binary with `--config-check`. The server may have exited."""
 
     @abstractmethod
     async def read_outputs(self, record: ScratchRecord, server: str, lines: int) -> list[str]:

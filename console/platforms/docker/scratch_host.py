@@ -18,14 +18,14 @@ from console.faults.scratch.start_failure import ServerExit
 from console.model.lab_sizing import OPEN_FILES_KEYS, estimate_lab_memory
 from console.model.platform import PlatformError
 from console.model.scratch import MEMBER_NAMES, ScratchSpec
-from console.observe.instance_facts import ALLOW_LABEL, ENVIRONMENT_LABEL, InstanceFacts
+from console.observe.instance_facts import ALLOW_LABEL, ENVIRONMENT_LABEL, HELPER_LABEL, InstanceFacts
 from console.util.finite_number import parse_int
 from console.util.structs import replace
 
 from . import preflight
 from .engine import Engine, EngineError, find_endpoint
 from .engine.facts import PROJECT_LABEL, SERVICE_LABEL
-from .engine.project import inspect_container
+from .engine.project import ComposeProject, inspect_container
 from .faults.helper import HelperSpec, run_once
 from .fixed_addresses import provide_network
 from .images import provide_helper, pull_missing
@@ -105,10 +105,20 @@ class DockerScratchHost(ScratchHost):
         return [preflight.read_exit(server, facts) for server, facts in pairs if facts is None or not facts.running]
 
     async def run_config_check(self, record: ScratchRecord, server: str) -> str:
-        program = "/pd-server" if server in MEMBER_NAMES else "/tikv-server"
-        command = [program, "--config-check", f"--config={VOLUME}/config.toml", f"--data-dir={VOLUME}/config-check"]
+        """Run the check in a second container, with the server's memory limit, which TiKV validates sizes against."""
+        kind = "pd" if server in MEMBER_NAMES else "tikv"
+        script = f"/{kind}-server --config-check --config={VOLUME}/config.toml --data-dir={VOLUME}/config-check || true"
+        spec = HelperSpec(
+            join="",
+            command=(script,),
+            capabilities=(),
+            volumes_from=_name_container(record, server),
+            shell_image=record.programs[kind],
+            memory_bytes=_compute_memory_limit(record, server),
+        )
         async with _open_engine(record.address) as engine:
-            return (await engine.execute(_name_container(record, server), command))[1]
+            lab = DockerLab(record.name, ComposeProject(record.name, [engine]))
+            return await run_once(lab, record.name, spec.command, spec)
 
     async def read_outputs(self, record: ScratchRecord, server: str, lines: int) -> list[str]:
         async with _open_engine(record.address) as engine:
@@ -168,6 +178,9 @@ async def _start_containers(engine: Engine, record: ScratchRecord, addresses: Ma
 
 
 async def _remove_containers(engine: Engine, record: ScratchRecord) -> None:
+    # A helper that a killed console left behind would keep a server's volume.
+    for row in await engine.list_containers({HELPER_LABEL: record.name}):
+        await engine.remove(str(row["Id"]))
     ids = await _list_own_containers(engine, record)
     await asyncio.gather(*(engine.remove(container, with_volumes=True) for container in ids))
 
@@ -231,18 +244,22 @@ def _count_open_files(chosen: Mapping[str, object]) -> int:
     return max(OPEN_FILES, 2 * configured + RESERVED_FILES)
 
 
+def _compute_memory_limit(record: ScratchRecord, server: str) -> int:
+    if server in MEMBER_NAMES:
+        return MEMBER_MEMORY_BYTES
+    return record.memory.compute_store_limit(record.spec.list_chosen(server))
+
+
 def _build_body(record: ScratchRecord, server: str, address: str | None) -> dict[str, Any]:
     endpoint: dict[str, Any] = {"Aliases": [server]}
     if address:
         endpoint["IPAMConfig"] = {"IPv4Address": address}
     ports = record.ports[server]
     published_ports = {"20160/tcp": ports.client, "20180/tcp": ports.second}
-    chosen = record.spec.list_chosen(server)
-    memory = record.memory.compute_store_limit(chosen)
-    open_files = _count_open_files(chosen)
+    memory = _compute_memory_limit(record, server)
+    open_files = _count_open_files(record.spec.list_chosen(server))
     if server in MEMBER_NAMES:
         published_ports = {"2379/tcp": ports.client}
-        memory = MEMBER_MEMORY_BYTES
     return {
         "Entrypoint": ["/bin/sh", "-c", _START, server],
         "Env": [f"CONFIG={record.format_config(server)}", f"DATA={VOLUME}/{server}"],

@@ -60,6 +60,7 @@ class HelperSpec(Struct, frozen=True):
     sees_control_groups: bool = False  # from a namespace of its own, version 2 lets no process move to another group
     sees_processes_of: str = ""  # the container whose process namespace it enters
     shell_image: str = ""  # another image than the helper's, whose shell runs the command
+    memory_bytes: int = _MEMORY_BYTES
 
 
 def build_labels(lab: DockerLab, injection: str, seconds: float, *, held: bool = True) -> dict[str, str]:
@@ -76,8 +77,8 @@ def _build_container_config(spec: HelperSpec, labels: dict[str, str]) -> dict[st
     host: dict[str, Any] = {
         "NetworkMode": f"container:{spec.join}" if spec.join else "none",
         "CapAdd": list(spec.capabilities),
-        "Memory": _MEMORY_BYTES,
-        "MemorySwap": _MEMORY_BYTES,
+        "Memory": spec.memory_bytes,
+        "MemorySwap": spec.memory_bytes,
         "PidsLimit": 128,
         "RestartPolicy": {"Name": "no"},
         "LogConfig": {"Type": "json-file", "Config": {"max-size": "64k", "max-file": "1"}},
