@@ -7,14 +7,18 @@ from collections.abc import Sequence
 from console.model.client_stats import ClientStats, Stall
 from console.model.cluster import Cluster
 from console.model.election_advice import format_range
-from console.model.election_settings import PdSettings, RaftSettings, read_pd_settings, read_raft_settings
+from console.model.election_settings import (
+    MEASUREMENT_ERROR_S,
+    PdSettings,
+    RaftSettings,
+    read_pd_settings,
+    read_raft_settings,
+)
 from console.model.health.cluster_level import find_lost_majority
 from console.model.incident import Incident
 from console.model.vocabulary import FaultWord, Symptom
 from console.util.formatting import format_duration
 
-MEASUREMENT_ERROR_S = 2.0  # an outage is sampled once per second, at both ends
-CLIENT_BACKOFF_S = 1.0  # until a client finds the new leader (docs/facts/tikv.md 2.2)
 _LEADER_LOSS_FAULTS = (FaultWord.KILL, FaultWord.CRASH, FaultWord.PAUSE, FaultWord.PARTITION, FaultWord.ISOLATE_PEERS)
 
 
@@ -46,7 +50,7 @@ def explain_outage(fault: str, names: Sequence[str], incident: Incident, cluster
     was_pd_leader = any(f.symptom is Symptom.LEADER_LOST and f.component == names[0] for f in incident.findings)
     if not was_pd_leader or (pd := read_pd_settings(cluster)) is None:
         return ""
-    return _compare(describe_pd_wait(pd), stats.timestamp_stall, incident, pd.min_failover_s, pd.max_failover_s)
+    return _compare(describe_pd_wait(pd), stats.timestamp_stall, incident, pd)
 
 
 def _explain_store_outage(name: str, incident: Incident, cluster: Cluster, stats: ClientStats) -> str:
@@ -57,21 +61,20 @@ def _explain_store_outage(name: str, incident: Incident, cluster: Cluster, stats
     source = load if load is not None and load.is_by_client and load.stall.has_happened else stats.reads
     if raft is None or source is None:
         return ""
-    shortest_s = raft.min_election_s - raft.heartbeat_s  # the wait counts from the last heartbeat
-    return _compare(describe_raft_wait(raft), source.stall, incident, shortest_s, raft.max_election_s)
+    return _compare(describe_raft_wait(raft), source.stall, incident, raft)
 
 
-def _compare(wait: str, stall: Stall, incident: Incident, shortest_s: float, longest_s: float) -> str:
+def _compare(wait: str, stall: Stall, incident: Incident, settings: RaftSettings | PdSettings) -> str:
     """Return the sentence `wait`, and once the stall has ended, whether that wait accounts for it."""
     if not stall.has_happened or not stall.periods:
         return ""
     if stall.present_s:
         return wait if incident.cause_ended is None else ""
     outage = f"this {format_duration(stall.longest_s)} outage"
-    if stall.longest_s > longest_s + CLIENT_BACKOFF_S + MEASUREMENT_ERROR_S:
+    if stall.longest_s > settings.max_outage_s:
         return f"{wait} That does not account for {outage}."
     ended = max(stall.periods, key=lambda period: period.seconds).ended
     has_cause_ended_first = incident.cause_ended is not None and incident.cause_ended <= ended + MEASUREMENT_ERROR_S
-    if has_cause_ended_first or stall.longest_s < shortest_s - MEASUREMENT_ERROR_S:
+    if has_cause_ended_first or stall.longest_s < settings.min_outage_s:
         return ""
     return f"{wait} That accounts for {outage}."

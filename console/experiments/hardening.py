@@ -38,7 +38,6 @@ _ADVICE_BY_METRIC = {
 }
 
 _ELECTION_METRICS = ("throughput_min", "write_gap")
-CLIENT_RETRY_S = 2.0  # what a client's backoff and the sampling add to an election
 _TUNE_HINT = "To measure gain and cost first, use `chaos-console experiment tune`"
 
 
@@ -84,12 +83,12 @@ def _advise_on_stall(outage: RunOutage | None, elections: ElectionSettings) -> s
     if store is None:
         return "a stall after a store failure lasts one election; `chaos-console experiment tune` tests shorter ones"
     timeout = format_range(store.min_election_s, store.max_election_s)
-    if outage is not None and outage.longest_gap_s > store.max_election_s + CLIENT_RETRY_S:
+    if outage is not None and outage.longest_gap_s > store.max_outage_s:
         return (
             f"the stall outlasted the election timeout ({timeout}), so shorter elections would not end it: check that "
             "each region keeps a quorum that clients can reach"
         )
-    if outage is not None and outage.longest_s < store.min_election_s - store.heartbeat_s - CLIENT_RETRY_S:
+    if outage is not None and outage.longest_s < store.min_outage_s:
         return (
             f"the stall was shorter than the election timeout ({timeout}): check the client's retry and backoff times"
         )
@@ -103,7 +102,8 @@ def advise_on_tso_stall(stall_s: float | None, elections: ElectionSettings) -> l
     """Return settings that shorten the time in which transactions were blocked, if a PD failover accounts for it."""
     pd = elections.pd
     recommendation = recommend_for_pd(elections)
-    if pd is None or recommendation is None or not pd.lease_s <= (stall_s or 0.0) <= pd.max_failover_s + CLIENT_RETRY_S:
+    # A PD leader that did not lead etcd is replaced as soon as its lease expires.
+    if pd is None or recommendation is None or not pd.lease_s <= (stall_s or 0.0) <= pd.max_outage_s:
         return []
     return [f"{recommendation.describe()}. {_TUNE_HINT}"]
 

@@ -18,6 +18,8 @@ RAFT_FIGURES = (
     "raft_store_max_leader_lease",
 )
 PD_ELECTION_PART = "election"  # the key of `Cluster.config` with `{tick_s, election_s, lease_s}`
+MEASUREMENT_ERROR_S = 2.0  # an outage is sampled once per second, at both ends
+CLIENT_BACKOFF_S = 1.0  # until a client finds the new leader (docs/facts/tikv.md 2.2)
 
 
 class RaftSettings(Struct, frozen=True):
@@ -45,6 +47,16 @@ class RaftSettings(Struct, frozen=True):
         """The longest such time. Each follower draws its own."""
         return self.tick_s * self.max_election_ticks
 
+    @property
+    def min_outage_s(self) -> float:
+        """The shortest measured outage that an election accounts for. The wait counts from the last heartbeat."""
+        return self.min_election_s - self.heartbeat_s - MEASUREMENT_ERROR_S
+
+    @property
+    def max_outage_s(self) -> float:
+        """The longest measured outage that one election accounts for."""
+        return self.max_election_s + CLIENT_BACKOFF_S + MEASUREMENT_ERROR_S
+
 
 class PdSettings(Struct, frozen=True):
     """The election timing of PD. The defaults are those of PD 8.5."""
@@ -66,6 +78,16 @@ class PdSettings(Struct, frozen=True):
     def max_failover_s(self) -> float:
         """The longest such time, unless a vote is split."""
         return 3 * self.election_s + self.lease_s
+
+    @property
+    def min_outage_s(self) -> float:
+        """The shortest measured TSO outage that such a failover accounts for."""
+        return self.min_failover_s - MEASUREMENT_ERROR_S
+
+    @property
+    def max_outage_s(self) -> float:
+        """The longest measured TSO outage that one failover accounts for."""
+        return self.max_failover_s + CLIENT_BACKOFF_S + MEASUREMENT_ERROR_S
 
 
 def read_raft_settings(cluster: Cluster) -> dict[str, RaftSettings]:

@@ -377,7 +377,8 @@ async def test_outage_is_reported_with_its_cost() -> None:
     ("duration", "store", "advice"),
     [
         (14, RaftSettings(), "raft-base-tick-interval=200ms and raftstore.raft-store-max-leader-lease=1800ms"),
-        (40, RaftSettings(), "outlasted the election timeout (10–20s)"),
+        (22, RaftSettings(), "raft-base-tick-interval=200ms"),  # a 23s gap, the longest that the diagnosis accepts
+        (23, RaftSettings(), "outlasted the election timeout (10–20s)"),
         (3, RaftSettings(), "shorter than the election timeout"),
         (14, RaftSettings(tick_s=0.2, lease_s=1.8), "outlasted the election timeout (2–4s)"),
         (3, RaftSettings(tick_s=0.2, lease_s=1.8), "already short"),
