@@ -31,6 +31,10 @@ class Clock:
         """Return the Unix time when the session began."""
         return self._wall
 
+    def to_session_time(self, wall: float) -> float:
+        """Convert a Unix time to this clock. The result is negative if it was before the session."""
+        return self.now() - (self.wall() - wall) * self.speed
+
     def to_real_seconds(self, seconds: float) -> float:
         """Convert a duration on the cluster's time scale to real seconds, for deadlines."""
         return seconds / self.speed

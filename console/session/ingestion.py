@@ -60,7 +60,8 @@ class Ingestion:
         """Date an incident from before the session by what an earlier process has stored."""
         began_wall = await find_earlier_start(self._parts.resources, self._parts.lookups.tickets.lab, incident)
         if began_wall is not None:
-            self._parts.resources.pipeline.set_known_start(incident.id, self._parts.to_session_time(began_wall))
+            resources = self._parts.resources
+            resources.pipeline.set_known_start(incident.id, resources.clock.to_session_time(began_wall))
             self._parts.changes.note_change()
 
     def _follow_incidents(self) -> None:

@@ -192,8 +192,9 @@ class Session(SessionParts):
         if actor is not None:
             for injection in actor.injections:
                 if injection.called is None:
-                    began = self.to_session_time(injection.began_wall)
-                    ordered += list_ordered_ends(injection, began, self.to_session_time(injection.expires_wall))
+                    began = self.resources.clock.to_session_time(injection.began_wall)
+                    expires = self.resources.clock.to_session_time(injection.expires_wall)
+                    ordered += list_ordered_ends(injection, began, expires)
         incidents = [diagnosed.incident for diagnosed in self.diagnosed]
         return list_crashes(self.resources.pipeline.cluster, incidents, since, ordered, allows_kills=allows_kills)
 

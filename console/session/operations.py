@@ -225,7 +225,7 @@ class Operations:
     def _to_session_time(self, wall: float) -> float:
         """Convert a past Unix time to the session clock; 0 if it was before the session."""
         clock = self._resources.clock
-        return max(0.0, self._now() - max(0.0, clock.wall() - wall) * clock.speed)
+        return max(0.0, clock.to_session_time(min(wall, clock.wall())))
 
     def _report_audit_failure(self, why: str) -> None:
         self._emit(Noted(self._now(), "console", f"failed to write the audit log: {why}", "bad"))

@@ -77,11 +77,6 @@ class SessionParts:
         """Pass an event to every sink."""
         self.sinks.emit(event)
 
-    def to_session_time(self, wall: float) -> float:
-        """Convert a Unix time to the session clock."""
-        clock = self.resources.clock
-        return self.now() - (clock.wall() - wall) * clock.speed
-
     def list_shown_injections(self) -> tuple[Injection, ...]:
         """Return the injections, with the game master's secret one masked."""
         actor = self.resources.actor
