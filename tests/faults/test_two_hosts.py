@@ -148,6 +148,15 @@ async def test_a_host_is_a_target(hosts: TwoHosts, session: Session) -> None:
     assert unknown.reason == "host:c: no such host (available: a, b)"
 
 
+async def test_engine_order_does_not_change_the_lab(hosts: TwoHosts) -> None:
+    """The lab's ID selects its journal, blast radius and kill switch."""
+    endpoints = find_endpoints(hosts.address)
+    for order in (endpoints, endpoints[::-1]):
+        lab = await DockerLab.create(map(Engine, order), hosts.project)
+        await lab.disconnect()
+        assert lab.id == f"{hosts.address}/{hosts.project}"
+
+
 async def test_a_cut_leaves_out_no_peer_on_another_host(hosts: TwoHosts) -> None:
     lab = await DockerLab.create(map(Engine, find_endpoints(hosts.address)), hosts.project)
     found = {c.service: c for c in await lab.list_instances()}

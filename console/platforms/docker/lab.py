@@ -67,10 +67,12 @@ class DockerLab(Lab):
     async def create(engines: Engine | Iterable[Engine], project: str, settings: Settings | None = None) -> DockerLab:
         """Return the lab of a project. Raises TlsError, and EngineError where a single engine does not answer.
 
-        A single engine names its lab itself. Several need not all be there, so their addresses do.
+        A single engine names its lab itself. Several need not all be there, so their addresses do, sorted: the
+        blast radius and the kill switch apply to the lab however the engines were ordered.
         """
         several = [engines] if isinstance(engines, Engine) else list(engines)
-        place = await several[0].read_identity() if len(several) == 1 else format_addresses(e.where for e in several)
+        endpoints = sorted((engine.where for engine in several), key=lambda endpoint: endpoint.host)
+        place = await several[0].read_identity() if len(several) == 1 else format_addresses(endpoints)
         return DockerLab.create_from_settings(f"{place}/{project}", several, project, settings or Settings())
 
     @staticmethod
