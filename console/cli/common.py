@@ -222,7 +222,7 @@ def cluster_options(command: Callback) -> Callback:
             click.option(
                 "--blind",
                 is_flag=True,
-                help="Diagnose without platform events, except whether a server is running.",
+                help="Diagnose without platform events, except server state and exit codes.",
             ),
         )
     ):

@@ -36,7 +36,7 @@ if TYPE_CHECKING:
 @click.command()
 @click.argument("file", type=click.Path(path_type=Path))
 @click.option("--json", "as_json", is_flag=True, help="Analyze the recording and print JSON.")
-@click.option("--blind", is_flag=True, help="Diagnose without platform events, except whether a server is running.")
+@click.option("--blind", is_flag=True, help="Diagnose without platform events, except server state and exit codes.")
 @click.option("--without", default="", metavar="A,B", help="Ignore these sources: docker, probe, pd or workload.")
 @click.option("--reveal", is_flag=True, help="Reveal hidden faults and score the diagnosis.")
 @click.option("--speed", type=Number(0.25, 60), default=1.0, help="Playback speed multiplier.")

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from console.boundary.shapes import read_mapping
 from console.model.application import APPLICATION, ApplicationPhase, ApplicationState, DataStatus
 from console.model.application_stats import describe_lag
-from console.model.cluster import Cluster
+from console.model.cluster import Cluster, EngineEvent
 from console.model.crash import CRASH_LOG_KIND
 from console.model.failure_words import describe_failure
 from console.model.fault import Outcome
@@ -66,6 +66,7 @@ class Timeline:
         self._sources: dict[str, bool] = {}
         self._pd_members: frozenset[str] = frozenset()
         self._last_actions: dict[str, str] = {}  # of the engine, by component
+        self._last_engine_event: EngineEvent | None = None
         self._application: ApplicationState | None = None  # as of its latest report
         self._is_application_late = False
 
@@ -156,9 +157,9 @@ class Timeline:
             self.add_event(obs.t, "pd", text, "warn" if before else "info")
 
     def _add_engine_event(self, source: str, cluster: Cluster) -> None:
-        if not cluster.events:
-            return
-        event = cluster.events[-1]
+        if not cluster.events or cluster.events[-1] is self._last_engine_event:
+            return  # The new event was dropped, as most are in data-plane mode.
+        event = self._last_engine_event = cluster.events[-1]
         wording = WORDING_BY_ACTION.get(event.action)
         instance = cluster.instances.get(event.service)
         ends_with_instance = event.action in ("connect", "disconnect") and (

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from console.diagnose.pipeline import DiagnosedIncident
-from console.model.cluster import Cluster, SourceHealth
+from console.model.cluster import Cluster, EngineEvent, SourceHealth
 from console.model.diagnosis import Diagnosis, DiagnosisRun, DiagnosisStatus, Hypothesis
 from console.model.fault import Injection, InjectionState, Target
 from console.model.fault_outcome import build_outcome
@@ -399,6 +399,14 @@ def test_the_timeline_says_a_failure_in_plain_words(failure: str, words: str) ->
     cluster = Cluster(sources={"pd": SourceHealth("pd", ok=False, error=failure)})
     timeline.observe(Observation(1.0, CONSOLE, "source/pd", {}), cluster)
     assert timeline.events[-1].text == f"source pd unavailable: {words}"
+
+
+def test_a_dropped_engine_event_does_not_repeat_the_previous_one() -> None:
+    timeline = Timeline()
+    cluster = Cluster(events=(EngineEvent(t=1.0, action="die", container="c", service="tikv1", exit_code=137),))
+    for t in (1.0, 2.0):
+        timeline.observe(Observation(t, "docker", "event", {}), cluster)
+    assert [event.text for event in timeline.events] == ["tikv1 exited with code 137"]
 
 
 def test_the_timeline_names_pd_once() -> None:
