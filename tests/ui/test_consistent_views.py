@@ -37,7 +37,7 @@ WORD_BY_HEADLINE = {
     r"(\w+) was killed \d+s ago": "down",
     r"(\w+) has been paused": "paused",
     r"(\w+) has been partitioned": "isolated",
-    r"clients have been partitioned from (\w+)": "isolated",
+    r"clients have been partitioned from (\w+)": "to clients",
     r"(\w+) has had high network latency": "slow",
     r"(\w+) has been losing packets": "lossy",
     r"(\w+) has been in a crash loop": "crash loop",

@@ -65,7 +65,7 @@ def check_milestones(record: FaultRecord, view: View) -> None:
         "PD noticed": "PD",
         "recovered": r"\w[\w ]* (resumed after|recovered after|back to baseline)",
         "reverted": "reverted ",
-        "healthy": r"\S+ (is|are) healthy",
+        "healthy": r".+ (is|are) healthy$",
         "verified": r".*(COMPLETE|revert verified)",
     }
     for name in patterns.keys() & lanes.keys():

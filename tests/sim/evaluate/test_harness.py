@@ -134,7 +134,7 @@ def test_result_page_is_written_and_floors_are_checked() -> None:
     assert "chance" in page
     assert eval_report.list_violations(result) == []
     result["modes"]["data-plane"]["both_top1"] = 0.1
-    assert eval_report.list_violations(result) == ["data-plane: both_top1 is 0.10, below 0.80"]
+    assert eval_report.list_violations(result) == ["data-plane: both_top1 is 0.10, below 0.96"]
 
 
 @pytest.mark.thorough
