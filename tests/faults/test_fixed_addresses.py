@@ -66,8 +66,9 @@ class StubEngine:
         if self.refusal and "IPAMConfig" in self.containers[name]["NetworkSettings"]["Networks"][LAB]:
             raise EngineError(self.refusal, 500)
 
-    async def list_containers(self, labels: object) -> list[dict[str, Any]]:
-        return [{"Id": name, "Names": [f"/{name}"]} for name in self.containers]
+    async def list_containers(self, labels: dict[str, str | None]) -> list[dict[str, Any]]:
+        labeled = [name for name, each in self.containers.items() if labels.keys() <= each["Config"]["Labels"].keys()]
+        return [{"Id": name, "Names": [f"/{name}"]} for name in labeled]
 
     async def remove(self, name: str, *, with_volumes: bool) -> None:
         del self.containers[name]

@@ -19,6 +19,7 @@ from console.model.cluster import Cluster
 from console.model.fault import Injection, InjectionEvent, InjectionState, Target
 from console.model.observation import LAB, Observation
 from console.model.session_events import Injected, RevertBegun, SessionEvent
+from console.observe.clock import Clock
 from console.observe.record import read_record
 from console.platforms.docker.lab import DockerLab
 from console.session.diagnoser import Diagnoser
@@ -34,6 +35,11 @@ from console.util.structs import replace
 
 LAB_ID = "engine/lab"
 NOW = 100.0  # session clock
+
+
+class StoppedClock(Clock):
+    def now(self) -> float:
+        return NOW
 
 
 class EventSink:
@@ -71,7 +77,7 @@ async def here(tmp_path: Path) -> AsyncIterator[LocalSession]:
     reported, tracker = EventSink(), FaultTracker()
     components = SimpleNamespace(
         actor=actor,
-        clock=SimpleNamespace(now=lambda: NOW, wall=time.time, speed=1.0),
+        clock=StoppedClock(),
         pipeline=SimpleNamespace(cluster=Cluster(), evaluated=()),
     )
     operations = Operations(
