@@ -46,13 +46,12 @@ check: .venv/dev.stamp ## Check lint, formatting, types and import contracts
 	$(BIN)/mypy
 	$(BIN)/lint-imports
 
-# Coverage tracing is slow (73s of CPU instead of 28s), so timing-sensitive packages are excluded. Measured: 89.6%.
+# These packages run in the test process. The others run largely in subprocesses and containers, which are not traced.
 COVERED := util model cluster detect diagnose sim/scenarios storage tikv reports experiments
-EXPERIMENTS := $(addprefix tests/experiments/test_,campaign_file.py validation.py load_ramp.py live_status.py)
-COVERAGE_FLOOR := 86
+COVERAGE_FLOOR := 92
 
 cov: .venv/dev.stamp ## Measure branch coverage and enforce the minimum
-	@$(BIN)/python -m pytest -q --no-header -n 2 $(patsubst %,tests/%,$(filter-out experiments,$(COVERED))) $(EXPERIMENTS) \
+	@$(BIN)/python -m pytest -q --no-header -n 2 --dist worksteal \
 		$(patsubst %,--cov=console/%,$(COVERED)) --cov-branch --cov-report=term --cov-fail-under=$(COVERAGE_FLOOR) $(ARGS)
 
 bench: .venv/dev.stamp ## Benchmark the console against a minimal Textual app
