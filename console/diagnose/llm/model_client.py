@@ -204,7 +204,7 @@ class ModelClient:
         except (httpx.ConnectError, httpx.ConnectTimeout, httpx.UnsupportedProtocol, httpx.InvalidURL) as error:
             raise DiagnosisError(self._describe_unreachable(error)) from error
         except httpx.HTTPError as error:
-            raise DiagnosisError(f"connection lost mid-response ({type(error).__name__})") from error
+            raise DiagnosisError(_describe_lost_connection(error)) from error
         except (TypeError, ValueError) as error:
             raise DiagnosisError(f"failed to send the request: {format_error(error)}") from error
 
@@ -291,8 +291,10 @@ class ModelClient:
         import anthropic
 
         create = self._sdk_client.messages.with_streaming_response.create
+        has_responded = False
         try:
             async with create(**wire_request, extra_headers=self.settings.headers) as response:
+                has_responded = True
                 async for event in anthropic.AsyncStream.raw_events(response.http_response):
                     if event.event == "message_stop":
                         return
@@ -306,6 +308,8 @@ class ModelClient:
         except anthropic.APIStatusError as error:
             raise DiagnosisError(f"the API failed: {_describe_status_error(error)}") from error
         except anthropic.APIConnectionError as error:
+            if has_responded:  # Newer SDK versions wrap errors in the body too.
+                raise DiagnosisError(_describe_lost_connection(error.__cause__ or error)) from error
             raise DiagnosisError(self._describe_unreachable(error)) from error
         except anthropic.APIError as error:
             raise DiagnosisError(f"the API failed: {format_error(error)}") from error
@@ -343,6 +347,10 @@ class ModelClient:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(CLOSE_TIMEOUT_S):
                     await http.aclose()
+
+
+def _describe_lost_connection(error: BaseException) -> str:
+    return f"connection lost mid-response ({type(error).__name__})"
 
 
 def _get_api_message(error: Any) -> str:
