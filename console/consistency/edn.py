@@ -13,12 +13,12 @@ from typing import Any
 from console.boundary.caps import MAX_DEPTH, ExcessError
 
 _TOKEN = re.compile(
-    r"""(?:[\s,]|;[^\n]*+)*+(?:
+    r"""(?>[\s,]|;[^\n]*+)*+(?:
         (?P<keyword>:[^\s,;"()\[\]{}]++)
       | (?P<whole>[+-]?\d{1,400}+(?![^\s,;"()\[\]{}]))
       | (?P<opening>[(\[{]|\#\{)
       | (?P<closing>[)\]}])
-      | \#?(?P<text>"(?:[^"\\]++|\\.)*+")
+      | \#?(?P<text>"(?>[^"\\]++|\\.)*+")
       | (?P<discard>\#_|\^)
       | (?P<tag>\#(?![\#'"])[^\s,;"()\[\]{}]++)
       | (?P<word>\\.\w*+|[^\s,;"()\[\]{}]++)

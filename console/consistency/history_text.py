@@ -20,8 +20,8 @@ from .edn import EdnError, decode_edn
 BLOCK_LENGTH = 1 << 18  # characters that are read at once
 HEAD_LENGTH = 4096  # characters from which the format is told
 _JSON_GAP = re.compile(r"[\s,]*")
-_EDN_GAP = re.compile(r"(?:[\s,]|;[^\n]*\n)*+")
-_EDN_START = re.compile(r"(?:[\s\[(]|;[^\n]*+)*+(?:#[\w.$/-]+\s*)?\{\s*:")
+_EDN_GAP = re.compile(r"(?>[\s,]|;[^\n]*\n)*+")
+_EDN_START = re.compile(r"(?>[\s\[(]|;[^\n]*+)*+(?:#[\w.$/-]+\s*)?\{\s*:")
 _TABLE_START = re.compile(r"\s*(?:\d+|:nemesis)\s+:(?:invoke|info)\s")
 _NOT_TEXT = re.compile("[\udc80-\udcff\0]")
 _CONTROL_BYTE = re.compile(rb"[\0-\x08\x0e-\x1a]")

@@ -33,7 +33,7 @@ MAX_DYING_S = 3.0  # other threads log on for a moment; a process that logs for 
 _STAMP = re.compile(r'(?:\[|\{.*?"time":")(\d{4}/\d\d/\d\d \d\d:\d\d:\d\d\.\d+ [+-]\d\d:\d\d)')
 _FATAL_TEXT = re.compile(r"(?:\[[^]]{0,40}\])? ?\[(?:FATAL|PANIC|Fatal)\] \[(?P<caller>[^]]*)\] (?P<rest>.*)")
 _FATAL_JSON = re.compile(r'\{.{0,80}?"level":"(?:FATAL|PANIC)"')
-_QUOTED = r'"(?:[^"\\]|\\.)*+"?'
+_QUOTED = r'"(?>[^"\\]|\\.)*+"?'
 _TEXT_FIELD = re.compile(rf"\[(?:(?P<name>[\w-]+)=)?(?P<value>{_QUOTED}|[^]]*+)\]?")
 _JSON_FIELD = re.compile(rf'"(?P<name>[\w-]+)":(?P<value>{_QUOTED})')
 _RUNTIME_END = re.compile(

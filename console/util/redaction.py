@@ -20,8 +20,8 @@ _VALUE_END = re.compile(
     rf"(?=\s)|(?:%2[267]|(?<!{_CLOSING_PATTERN}){_CLOSING_PATTERN}++)(?=\\|\s|$|%2[267]|[\w.$-]++(?:=|:|%3[AaDd])|[\"'`{{\[(<])"
 )
 _OPENING_QUOTE = re.compile(r"(\\*+)([\"'`])|%2[27]")
-_REST_OF_LINE = re.compile(r"(?:[^\r\n\"'`]|(?<=[=:(\[{,\s])([\"'`])[^\r\n\"'`]*+\1?)++")
-_AUTH_SCHEME = re.compile(r"(?i)(?:bearer|basic|negotiate|apikey)(?:[ \t]|%20)++")  # HTTP authentication schemes
+_REST_OF_LINE = re.compile(r"(?>[^\r\n\"'`]|(?<=[=:(\[{,\s])([\"'`])[^\r\n\"'`]*+\1?)++")
+_AUTH_SCHEME = re.compile(r"(?i)(?:bearer|basic|negotiate|apikey)(?>[ \t]|%20)++")  # HTTP authentication schemes
 _LINE_INDENT = re.compile(r"(?:^|\n)[ \t-]*+\Z")
 _HARMLESS_VALUE = re.compile(
     r"(?i)(?:true|false|null|none|nil|undefined|yes|no|[*.x-]++|<[\w -]*+>?|\$\{?\w++\}?|[\[({]++\]?|\[redacted\]?|"
@@ -73,7 +73,7 @@ _SECRET_LEADS = (
     ),
     _SecretLead(
         re.compile(
-            r"(?i)(?<![\w-])(?:bearer|basic|negotiate|apikey)(?:\s|%20|\+)++"
+            r"(?i)(?<![\w-])(?:bearer|basic|negotiate|apikey)(?>\s|%20|\+)++"
             r"(?!(?:auth\w*+|tokens?|scheme|realm\S*+|error|of|the|is|and|or|for|not|with|was|has|can|in|to|[a-z]{1,5})(?![\w=.-]))"
         ),
         ("bearer", "basic", "negotiate", "apikey"),
@@ -85,17 +85,17 @@ _SECRET_LEADS = (
     _SecretLead(
         re.compile(
             r"(?i)(?<![\w-])(?:mysql\w*+|mariadb\w*+|mycli|sshpass|redis-cli|mongo\w*+|ldap\w++|docker login)"
-            r"(?![\w=:-])(?:[\"',]*+\s++[\"']?+(?!-[paw])[^\s\"']++){0,12}?[\"',]*+\s++[\"']?+-[paw](?:[\"',]*+\s++)?+(?![\s-])"
+            r"(?![\w=:-])(?:[\"',]*+\s++[\"']?+(?!-[paw])[^\s\"']++){0,12}?[\"',]*+\s++[\"']?+-[paw](?>[\"',]*+\s++)?+(?![\s-])"
         ),
         ("-p", "-a", "-w"),
     ),
 )  # fmt: skip
 
-_URL_PATTERN = re.compile(r"((?:ssh|sftp)?)://((?:(?!://)[^\s\"'<>`\\])++)")
+_URL_PATTERN = re.compile(r"((?:ssh|sftp)?)://((?>(?!://)[^\s\"'<>`\\])++)")
 _ACCOUNT_PATTERN = re.compile(r"(?<![^\s\"'`=,(\[{])([\w.+-]++):([^\s\"'<>`/@][^\s\"'<>`]*+)")
 _HOST_START = re.compile(r"(?:tcp|udp|unix)?\(|(?!sha\d+:)[\w\[]")
 _KEY_BLOCK_MARKER = re.compile(r"-----(BEGIN|END) [A-Z0-9 ]{0,40}+(?:-----)?|[\"'<>{}]")
-_BASE64_LINE = re.compile(r"(?:[A-Za-z0-9+/=]|\\[nr])*+")
+_BASE64_LINE = re.compile(r"(?>[A-Za-z0-9+/=]|\\[nr])*+")
 
 
 def redact_shapes(text: str) -> str:

@@ -292,7 +292,7 @@ class Narrative:
     _begin = re.compile(r'\s*+\{\s*+"narrative"\s*+:\s*+"')
     # Whole characters of a JSON string: an escape may arrive in two pieces, and so may a pair of surrogates.
     _whole = re.compile(
-        r'(?:[^"\\]|\\[^u]|\\u(?![dD][89abAB])[0-9a-fA-F]{4}|\\u[dD][89abAB][0-9a-fA-F]{2}\\u[dD][c-fC-F][0-9a-fA-F]{2})*+'
+        r'(?>[^"\\]|\\[^u]|\\u(?![dD][89abAB])[0-9a-fA-F]{4}|\\u[dD][89abAB][0-9a-fA-F]{2}\\u[dD][c-fC-F][0-9a-fA-F]{2})*+'
     )
 
     def __init__(self) -> None:

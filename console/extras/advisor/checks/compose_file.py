@@ -30,7 +30,7 @@ _REMEDY = "Use Compose secrets or an environment variable such as `${NAME:?}`."
 _PAIR_FIELDS = ("environment", "labels", "args", "annotations", "options", "driver_opts")
 _REFERENCE_FIELDS = ("secrets", "credential_spec", "ports", "volumes", "depends_on", "networks", "image", "env_file")
 _SWITCH_WORDS = "true|false|yes|no|on|off|none|null|enabled?|disabled?|required|optional|[01]"
-_NO_SECRET = rf"(?:{_SWITCH_WORDS}|(?:~|\.{{0,2}})/[\w.-]++(?:/[\w.-]++)++|\.{{1,2}}/[\w.-]++|file:\S++)"
+_NO_SECRET = rf"(?:{_SWITCH_WORDS}|(?:~|\.{{0,2}})/[\w.-]++(?>/[\w.-]++)++|\.{{1,2}}/[\w.-]++|file:\S++)"
 _NO_SECRET_VALUE = re.compile(rf"(?i){_NO_SECRET}|\$\{{?\w++\}}?|\$\(.*\)")
 _NO_SECRET_PART = re.compile(
     rf"(?i)(?<=[=\s\"']){_NO_SECRET}(?![^\s\"';])|\$\([^()]*+\)|`[^`]*+`|(?<![^\s=\"'])[\w.-]*+\$VARIABLE[^\s\"']*+"

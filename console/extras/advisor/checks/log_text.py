@@ -34,7 +34,7 @@ _LEVEL_BY_PRIORITY = dict(zip("01234567", (FATAL, FATAL, FATAL, ERROR, WARN, "IN
 _WORDS = "|".join(sorted((word for word in _LEVEL_BY_WORD if len(word) > 1), key=len, reverse=True))
 # TiKV's and PD's own format: most lines, so they are tried first.
 _UNIFIED_LINE = re.compile(r"\[\d{4}/[^\]]{10,40}+\] \[([A-Z]++)\] (?=\[)")
-_UNIFIED_MESSAGE = re.compile(r'(?:\[[^\]\s"=]++\] )??\[(?:"((?:[^"\\]++|\\.)*+)|([^\]\s:=]++)\])')
+_UNIFIED_MESSAGE = re.compile(r'(?:\[[^\]\s"=]++\] )??\[(?:"((?>[^"\\]++|\\.)*+)|([^\]\s:=]++)\])')
 # A level is a word in capitals, or a word of any case in a place of its own. `{"` begins a line of JSON.
 _LEVEL_FIELD = re.compile(
     rf"(?<![\w/.=-])(?:({_WORDS})(?![\w/.=-])\]?"
@@ -59,7 +59,7 @@ _CRASH_HINT = re.compile(
     r"thread|panic|rror|Exception|memory|oom-|OOM|[Ss]eg|SIG|dumped|terminate|Assertion|code[= ]|Traceback|backtrace"
     r"|goroutine|  \d|\.go:| at |File |\(0x"
 )
-_MESSAGE_FIELD = re.compile(r'\b(?:msg|message)=(?:"((?:[^"\\]++|\\.)*+)|(\S++))')
+_MESSAGE_FIELD = re.compile(r'\b(?:msg|message)=(?:"((?>[^"\\]++|\\.)*+)|(\S++))')
 _VALUE_TEXT = re.compile(
     r"""=(?:"[^"]*+"?|\S++)|(?<!\w)(?:\\?"[^"\s]*+"|'[^'\s]*+')|(?<!\S)[^\s\d=]*+\d\S*+|\b[A-Fa-f]{8,}+\b"""
 )

@@ -14,7 +14,7 @@ from . import CRITICAL, NOTE, UNREAD, WARNING, Weakness
 
 CHECKED_POINTS = "plaintext secrets, blast radius, missing abort conditions, an unencrypted model URL, TLS"
 _REFERENCE_PREFIXES = ("env:", "secret:", "file:")
-_REMOTE_HTTP = re.compile(r"http://(?:[^/@]*+@)?+(?!(127\.0\.0\.1|localhost|\[::1\])(:\d+)?(/|$))", re.IGNORECASE)
+_REMOTE_HTTP = re.compile(r"http://(?>[^/@]*+@)?+(?!(127\.0\.0\.1|localhost|\[::1\])(:\d+)?(/|$))", re.IGNORECASE)
 _ROUTE_WITH_KEY = re.compile(r"^(pagerduty|discord|slack|tgram|mailtos?|msteams)[:/]", re.IGNORECASE)
 
 
