@@ -186,7 +186,9 @@ def _compare_settings(sides: Sequence[TuningSide]) -> list[ComparisonRow]:
 
 
 def _compare_costs(sides: Sequence[TuningSide]) -> list[ComparisonRow]:
-    before, after = ([c.idle_cpu_percent for c in side.costs if c.idle_cpu_percent is not None] for side in sides)
+    before, after = (
+        [round(cost.idle_cpu_percent) for cost in side.costs if cost.idle_cpu_percent is not None] for side in sides
+    )
     rows = [compare_values("idle CPU, all servers (100% = 1 core)", before, after, unit="%", more_is_better=False)]
     for role, seconds in dict.fromkeys((p.role, p.seconds) for side in sides for c in side.costs for p in c.pauses):
         cells = list[str]()
