@@ -34,6 +34,7 @@ class Registry:
         self.reverts: dict[str, asyncio.Task[Revert]] = {}  # running reverts by injection
         self._by_id: dict[str, Injection] = {}
         self._starting_ids: set[str] = set()
+        self._journal_ids: set[str] | None = None  # as of the previous read; None before the first
 
     @property
     def all(self) -> tuple[Injection, ...]:
@@ -96,7 +97,11 @@ class Registry:
         here."""
         busy = self.busy
         known_injections = dict(self._by_id)
-        for injection in await self.journal.list_recent(MAX_JOURNAL_ROWS):
+        recent_injections = await self.journal.list_recent(MAX_JOURNAL_ROWS)
+        recent_ids = {injection.id for injection in recent_injections}
+        new_ids = set() if self._journal_ids is None else recent_ids - self._journal_ids
+        self._journal_ids = recent_ids
+        for injection in recent_injections:
             before = self._by_id.get(injection.id)
             # A change made here while the journal was being read is newer than the row.
             moved_meanwhile = before is not known_injections.get(injection.id) or injection.id in self._starting_ids
@@ -105,12 +110,23 @@ class Registry:
             if before is None and injection.state.live:
                 self.put(injection)
                 self.elsewhere(None, injection, None)
+            elif before is None and injection.id in new_ids:
+                await self._adopt_ended(injection)
             elif before is not None and before.state is not injection.state:
                 after = replace(injection, called=before.called, returned=before.returned)
                 self.put(after)
                 is_reverted = after.state.undone or after.state is InjectionState.REVERTING
                 revert = await self.journal.find_revert_steps(after.id) if is_reverted else None
                 self.elsewhere(before, after, revert)
+
+    async def _adopt_ended(self, injection: Injection) -> None:
+        """Adopt an injection that began and ended between two reads, such as a restart, unless it was never applied."""
+        if await self.journal.was_applied(injection.id):
+            revert = await self.journal.find_revert_steps(injection.id)
+            applied = replace(injection, state=InjectionState.APPLIED)
+            self.put(injection)
+            self.elsewhere(None, applied, None)
+            self.elsewhere(applied, injection, revert)
 
     async def add_live(self) -> None:
         """Add everything that is live in the journal. A journal that cannot be read changes nothing."""

@@ -230,6 +230,11 @@ class Journal:
         injections = [_parse_injection(row) for row in await self._db.fetch_rows(sql, values)]
         return [self.get_latest(i) for i in injections]
 
+    async def was_applied(self, injection: str) -> bool:
+        """Return whether the platform completed the call of an injection. Raises StorageError."""
+        sql = "SELECT 1 FROM steps WHERE injection=? AND state=? LIMIT 1"
+        return bool(await self._db.fetch_rows(sql, (injection, InjectionState.APPLIED.value)))
+
     async def find_revert_reason(self, injection: str) -> str:
         """Return why the last revert of one injection began; empty if the journal does not know."""
         sql = "SELECT note FROM steps WHERE injection=? AND state=? AND note != '' ORDER BY seq DESC LIMIT 1"

@@ -169,8 +169,35 @@ async def test_foreign_injection_is_dated_from_its_start(here: LocalSession) -> 
 async def test_injection_ended_before_the_session_is_ignored(here: LocalSession) -> None:
     await here.theirs.begin(build_injection(state=InjectionState.REVERTED))
     await here.actor.refresh()
+    await here.actor.refresh()
     assert here.reported.events == []
     assert here.actor.injections == ()
+
+
+CALL = (InjectionEvent.CALL_BEGAN, InjectionEvent.CALL_ANSWERED)
+
+
+@pytest.mark.parametrize(
+    ("kind", "events", "titles"),
+    [
+        ("restart", (*CALL, InjectionEvent.ENDED_ITSELF), ["restart tikv1"]),
+        ("pause", (*CALL, InjectionEvent.REVERT_BEGAN, InjectionEvent.RECOVERED), ["pause tikv1"]),
+        ("pause", (InjectionEvent.WITHDRAWN,), []),
+    ],
+    ids=["one-shot", "short", "never applied"],
+)
+async def test_injection_between_two_journal_reads_is_reported_once(here: LocalSession, kind, events, titles) -> None:
+    await here.actor.refresh()
+    theirs = replace(build_injection(began_ago=1.0), kind=kind)
+    await here.theirs.begin(theirs)
+    for event in events:
+        theirs = await here.theirs.move(theirs, event)
+    await here.actor.refresh()
+    await here.actor.refresh()
+    here.tracker.update(here.actor.injections, (), None, Cluster())
+    assert [record.title for record in here.tracker.records if record.is_external and not record.running] == titles
+    assert sum(isinstance(event, Injected) for event in here.reported.events) == len(titles)
+    assert not here.actor.live
 
 
 async def test_stuck_injection_is_still_live(here: LocalSession) -> None:
