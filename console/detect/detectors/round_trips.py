@@ -85,6 +85,8 @@ class RoundTripDetector(Detector):
         fresh = [
             target for target in self._targets.values() if target.recent and cluster.t - target.answered_at < RECENT_S
         ]
+        if not fresh:  # The console was suspended after these answers.
+            return
         shares = sorted((target.late_share for target in fresh), reverse=True)
         for name in answered_probes:
             target = self._targets[name]
