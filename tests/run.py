@@ -59,7 +59,8 @@ def main() -> int:
     arguments = sys.argv[1:]
     skip_log = os.environ.pop(SKIP_LOG_VARIABLE, "")  # nested test runs must not inherit it
     if arguments == ["--longest"]:
-        return subprocess.call([*PYTEST, *UNIT_OPTIONS, "-m", "longest"])
+        # The tests on two engines share a bridge address, so their group must stay on one worker.
+        return subprocess.call([*PYTEST, *UNIT_OPTIONS, "--dist", "loadgroup", "-m", "longest"])
     if arguments and arguments != ["--rest"]:
         return subprocess.call([*PYTEST, "-m", "not engine", *arguments])
     chosen = "thorough and not longest" if arguments else "not thorough and not longest"

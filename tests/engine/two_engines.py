@@ -23,7 +23,6 @@ START_S = 60
 BRIDGE_ADDRESS = "198.18.255.1/24"  # of the second engine's default bridge, which nothing here uses
 SECOND_HOST = ("pd1", "tikv1")  # what runs on the second engine
 FORWARDING = (("filter", "DOCKER-USER"), ("nat", "POSTROUTING"))  # the first engine's rules would drop or rewrite it
-SECOND_HOST_PORTS = "61000-61999"  # both engines would count up from the same port, on the same loopback
 
 
 def explain_no_second_engine() -> str:
@@ -39,6 +38,8 @@ class SecondEngine:
 
     It has a default bridge of its own, because without one it would take away the machine's `docker0`.
     """
+
+    host_ports = "61000-61999"  # both engines would count up from the same port, on the same loopback
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
@@ -89,6 +90,8 @@ class SecondEngine:
 class PodmanEngine(SecondEngine):
     """Podman's Docker-compatible service, with folders of its own."""
 
+    host_ports = ""  # Podman rejects a range, and picks random free ports
+
     def _build_command(self) -> list[str]:
         settings = self._folder / "containers.conf"
         limits = '["nofile=20000:20000", "nproc=20000:20000"]'
@@ -137,7 +140,7 @@ class TwoEngineBed:
             _HostBed(url, token, subnet, addresses)
             for url, subnet in zip((first_url, self.second.url), self._subnets, strict=True)
         )
-        self.beds[1].host_ports = SECOND_HOST_PORTS
+        self.beds[1].host_ports = self.second.host_ports
         self.project = self.beds[0].project
         self.address = f"a={first_url} b={self.second.url}"
 

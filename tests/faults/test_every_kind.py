@@ -47,6 +47,9 @@ async def test_fault_takes_effect_and_is_reverted(bed: Bed, hand: Hand, kind: st
     if kind == "memory" and not before.before["HostConfig"]["Memory"]:
         await check_refusal(bed, hand, kind, target, "NOT_HERE", "no memory limit")
         return
+    if kind == "scale-out" and len(hand.actor.lab.hosts) > 1:
+        await check_refusal(bed, hand, kind, target, "NOT_HERE", "could not resolve the new store's name")
+        return
     injection = await hand.inject_or_fail(kind, target, **before.params)
     assert await EFFECT_CHECKS[kind](replace(before, injection=injection.id))
     if kind in ("kill", "stop", "partition"):
