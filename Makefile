@@ -46,7 +46,7 @@ check: .venv/dev.stamp ## Check lint, formatting, types and import contracts
 	$(BIN)/mypy
 	$(BIN)/lint-imports
 
-# These packages run in the test process. The others run largely in subprocesses and containers, which are not traced.
+# The core packages. Code that runs in a subprocess or container is not traced.
 COVERED := util model cluster detect diagnose sim/scenarios storage tikv reports experiments
 COVERAGE_FLOOR := 92
 
