@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import copy
+import re
 from typing import Any
 
 from console.util import go_duration
@@ -165,8 +166,18 @@ class PdConfig:
     def replicas(self) -> int:
         """The number of peers that placement rules demand of every region; rules for only a part of the keys do not
         count."""
-        other_counts = (r["count"] for key, r in self.rules.items() if key != ("pd", "default") and not r["end_key"])
-        return int(self.parts["replication"]["max-replicas"] + sum(other_counts))
+        return sum(rule["count"] for rule in self.list_voter_rules())
+
+    def list_voter_rules(self) -> list[Json]:
+        """Return the voter rules that cover all keys, without those that a later rule of their group overrides."""
+        selected: list[Json] = []
+        for rule in sorted(self.rules.values(), key=lambda rule: (rule.get("index") or 0, rule["id"])):
+            if rule["start_key"] or rule["end_key"]:
+                continue
+            if rule.get("override"):
+                selected = [earlier for earlier in selected if earlier["group_id"] != rule["group_id"]]
+            selected.append(rule)
+        return [rule for rule in selected if rule["role"] != "learner"]
 
     @property
     def down_after_s(self) -> float:
@@ -190,7 +201,17 @@ class PdConfig:
                     self._assign_value(draft, part, inner_key, inner_value)
             else:
                 self._assign_value(draft, part, name, value)
+        if draft["replication"] != self.parts["replication"]:
+            self._update_default_rule(draft["replication"])
         self.parts = draft
+
+    def _update_default_rule(self, replication: Json) -> None:
+        """Copy the replication config to the default rule, as PD does."""
+        if (rule := self.rules.get(("pd", "default"))) is None:
+            return
+        rule["count"] = int(replication["max-replicas"])
+        rule["location_labels"] = re.findall(r"[^,\s]+", str(replication["location-labels"]))
+        rule["isolation_level"] = replication["isolation-level"]
 
     def update_temporarily(self, changes: Json, seconds: float, now: float) -> None:
         """Apply `POST /config?ttlSecond=`: temporary values, which `/config` does not show. Raises ConfigError."""

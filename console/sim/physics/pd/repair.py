@@ -116,6 +116,23 @@ class ReplicaRepair:
                 candidates.append(meta)
         return min(candidates, key=lambda m: (self.stores.region_counts[m.id], m.id), default=None)
 
+    def set_voters(self, region: Region, stores: set[int]) -> None:
+        """Move the region to these stores immediately."""
+        with self.kernel.change():
+            for store in sorted(stores - region.peers.keys()):
+                self.peer_ids += 1
+                region.peers[store] = self.peer_ids
+                self.stores.region_counts[store] += 1
+            removed_stores = region.peers.keys() - stores
+            if region.leader in removed_stores:
+                self.raft.install_leader(region, max(sorted(stores), key=self.raft.is_up))
+            for store in removed_stores:
+                del region.peers[store]
+                region.pending.discard(store)
+                self.stores.region_counts[store] -= 1
+            region.conf_ver += 4
+            self.stores.receive_region_report(region)
+
     def _swap_peer(self, region: Region, old_store_id: int, new_store_id: int) -> None:
         with self.kernel.change():
             self.peer_ids += 1

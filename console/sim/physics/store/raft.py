@@ -171,7 +171,7 @@ class Raft:
             if store != region.leader and self.is_up(store):
                 self.stores[store].counters.prevotes += 1
         if candidates:
-            self._install_leader(region, self.kernel.chance("raft").choice(candidates))
+            self.install_leader(region, self.kernel.chance("raft").choice(candidates))
             return
         # check-quorum: a leader without followers steps down; the leadership of a dead one ends as well
         if region.leader:
@@ -179,7 +179,7 @@ class Raft:
             region.leader = 0
         self._plan_election(region, self._draw_election_timeout())
 
-    def _install_leader(self, region: Region, store: int) -> None:
+    def install_leader(self, region: Region, store: int) -> None:
         """Make the store the region's leader.
 
         Only this region changes, so only the listeners for regions are called.
@@ -214,7 +214,7 @@ class Raft:
                 and target_id not in region.pending
             )
             if ok and region.leader != target_id:
-                self._install_leader(region, target_id)
+                self.install_leader(region, target_id)
             on_result(ok)
 
         self.kernel.call_later(self._draw_delay(TRANSFER_S), try_transfer)

@@ -6,6 +6,7 @@ import json
 from typing import Any
 
 from console.sim.physics.pd.config import ConfigError
+from console.sim.physics.pd.rule_checker import apply_placement_rules
 from console.sim.physics.pd.schedule import KNOWN_SCHEDULERS
 from console.sim.physics.pd.stores import SLOW_STORE_SCHEDULER, NodeState, SlowStoreHold, StoreState
 from console.sim.physics.store.region import Region
@@ -54,9 +55,12 @@ def set_config(world: World, request: WireRequest) -> WireResponse:
             world.pd.config.update_temporarily(changes, float(ttl), world.now)
             world.kernel.note_change()
             return build_pretty_response("The ttl config is updated.")
+        replication = world.pd.config.parts["replication"]
         world.pd.config.update_values(changes)
     except ConfigError as refused:
         return build_pretty_response(str(refused), 400)
+    if world.pd.config.parts["replication"] != replication:
+        apply_placement_rules(world.pd)
     world.kernel.note_change()
     return build_pretty_response("The config is updated.")
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 
-from console.sim.physics.pd.stores import StoreMeta
+from console.sim.physics.pd.rule_checker import apply_placement_rules, matches_constraints
 from console.sim.wire.http import WireResponse, build_pretty_response
 
 from .admin import parse_body
@@ -43,39 +43,22 @@ def set_rule(q: PdCall) -> WireResponse:
         return build_pretty_response(f"{BAD_RULE_PREFIX}invalid role {rule.get('role') or ''}", 400)
     if not isinstance(count, int) or isinstance(count, bool) or count <= 0:
         return build_pretty_response(f"{BAD_RULE_PREFIX}invalid count {count}", 400)
-    constraints = [c for c in rule.get("label_constraints") or () if isinstance(c, dict)]
-    if not any(_is_satisfied(meta, constraints) for meta in q.world.pd.stores.metas.values()):
+    if not any(matches_constraints(meta, rule) for meta in q.world.pd.stores.metas.values()):
         return build_pretty_response(
             f"{BAD_RULE_PREFIX}rule '{name}' from rule group '{group}' can not match any store", 400
         )
     stored_rule = {"group_id": group, "id": name, "start_key": "", "end_key": "", "is_witness": False, **rule}
     with q.world.kernel.change():
         q.world.pd.config.rules[group, name] = stored_rule
+    apply_placement_rules(q.world.pd)
     return build_pretty_response("Update rule successfully.")
-
-
-def _is_satisfied(meta: StoreMeta, constraints: list[dict[str, object]]) -> bool:
-    """Return whether a store satisfies every constraint."""
-    for constraint in constraints:
-        value = meta.labels.get(str(constraint.get("key")))
-        wanted_values = constraint.get("values")
-        op = constraint.get("op")
-        is_listed = value is not None and isinstance(wanted_values, list) and value in wanted_values
-        result_by_operator = {
-            "in": is_listed,
-            "notIn": not is_listed,
-            "exists": value is not None,
-            "notExists": value is None,
-        }
-        if not result_by_operator.get(str(op), False):
-            return False
-    return True
 
 
 def delete_rule(q: PdCall) -> WireResponse:
     """`DELETE /config/rule/<group>/<id>`: the response is the same for a rule that does not exist."""
     with q.world.kernel.change():
         q.world.pd.config.rules.pop((q.path_parts[0], q.path_parts[1]), None)
+    apply_placement_rules(q.world.pd)
     return build_pretty_response("Delete rule successfully.")
 
 
@@ -91,6 +74,7 @@ def set_labels(q: PdCall) -> WireResponse:
         return build_pretty_response("json: cannot unmarshal number into Go value of type string", 400)
     with q.world.kernel.change():
         meta.labels = {**({} if "force" in q.wire_request.query else meta.labels), **request_body}
+    apply_placement_rules(q.world.pd)
     return build_pretty_response("The store's label is updated.")
 
 
@@ -109,4 +93,5 @@ def delete_label(q: PdCall) -> WireResponse:
         return build_pretty_response(f"the label key {key} does not exist", 500)
     with q.world.kernel.change():
         meta.labels = {k: v for k, v in meta.labels.items() if k != key}
+    apply_placement_rules(q.world.pd)
     return build_pretty_response(f"The label {key} is deleted for store {meta.id}.")
