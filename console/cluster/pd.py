@@ -3,19 +3,18 @@
 from __future__ import annotations
 
 import math
-from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from itertools import islice
 from typing import Any
 
 from console.boundary import caps
-from console.boundary.shapes import read_mapping
+from console.boundary.shapes import read_list, read_mapping
 from console.model.cluster import Cluster, Member, PdRegion, PdStore, RegionChange, RegionList, Regions, Store
 from console.model.component import Role
 from console.model.health.component_health import is_stranger
 from console.model.health.health_problems import LEAVING_STATES, is_leaving
 from console.model.observation import HttpResponse, Observation, Reach
-from console.tikv.address import AddressBook, find_component_at, name_by_address
+from console.tikv.address import AddressBook, find_component_at, name_by_address, replace_shared_names
 from console.tikv.pd_responses import find_superseded
 from console.util.finite_number import parse_int
 from console.util.structs import replace
@@ -156,6 +155,7 @@ def fold_stores(cluster: Cluster, obs: Observation) -> Cluster:
         ignores_older = True
     cluster = replace(cluster, pd_clock=_estimate_clock_offset(cluster.pd_clock, obs.t, rows, stores_by_id))
     stores = dict(cluster.stores)
+    superseded_ids = find_superseded(rows)
     for row, name in zip(rows, name_stores(cluster, rows), strict=True):
         if (before := stores_by_id.get(int(row["id"]))) is not None and before.name != name:
             stores = _rename_store(stores, int(row["id"]), name, cluster.probes)
@@ -163,7 +163,8 @@ def fold_stores(cluster: Cluster, obs: Observation) -> Cluster:
         store = stores.get(name) or Store(name)
         if ignores_older and store.pd is not None and _is_older_heartbeat(stores_by_id, row):
             continue  # the whole row is out of date: state, space, leaders and scores come with the heartbeat
-        stores[name] = replace(store, pd=_build_pd_store(store.pd, row, address, obs.t, cluster.pd_clock))
+        pd = _build_pd_store(store.pd, row, address, obs.t, cluster.pd_clock)
+        stores[name] = replace(store, pd=replace(pd, is_destroyed=True) if pd.id in superseded_ids else pd)
     return _drop_departed(replace(cluster, stores=stores), rows)
 
 
@@ -204,13 +205,7 @@ def name_stores(cluster: Cluster, rows: Sequence[Mapping[str, Any]]) -> list[str
     for row, address, id_name in zip(rows, addresses, id_names, strict=True):
         default_name = places.find_component(address) or before.get(int(row["id"])) or name_by_address(address)
         names.append(id_name if row["id"] in superseded_rows else default_name)
-    return _replace_shared(_replace_shared(names, addresses), id_names)
-
-
-def _replace_shared(names: Sequence[str], substitutes: Sequence[str]) -> list[str]:
-    """Return the names, with its substitute for each one that occurs more than once."""
-    counts = Counter(names)
-    return [substitute if counts[name] > 1 else name for name, substitute in zip(names, substitutes, strict=True)]
+    return replace_shared_names(replace_shared_names(names, addresses), id_names)
 
 
 def _map_stores_by_id(cluster: Cluster) -> dict[int, Store]:
@@ -308,6 +303,8 @@ def _build_pd_store(
         network_scores=_read_network_scores(row.get("net_slow")),
         status_address=_read_text(row.get("status_addr")) or "",
         zone=_read_text(row.get("zone")) or "",
+        is_destroyed=row.get("destroyed") is True,
+        started_at=start_s - clock if start_s and clock is not None else None,
     )
 
 
@@ -354,12 +351,8 @@ def fold_members(cluster: Cluster, obs: Observation) -> Cluster:
     cluster, response = fold_response(cluster, obs, "members")
     if response.reach is not Reach.OK or not isinstance(response.body, Mapping):
         return cluster
-    listed_members = response.body.get("members")
-    if isinstance(listed_members, Mapping):
-        cluster = replace(cluster, member_count=_read_int(response.body.get("n")) or len(listed_members))
-        cluster = _update_members(
-            cluster, {str(k): str(v) for k, v in islice(listed_members.items(), caps.MAX_MEMBERS)}
-        )
+    if isinstance(response.body.get("members"), Mapping):
+        cluster = _update_members(cluster, response.body)
     leader = find_member_component(cluster, _read_text(response.body.get("leader")))
     etcd_leader = find_member_component(cluster, _read_text(response.body.get("etcd_leader")))
     member = replace(_get_member(cluster, obs.src), leader=leader, etcd_leader=etcd_leader)
@@ -371,27 +364,52 @@ def find_member_component(cluster: Cluster, name: str | None) -> str | None:
     return None if name is None else cluster.member_names.get(name, name)
 
 
-def _update_members(cluster: Cluster, urls: Mapping[str, str]) -> Cluster:
+def _update_members(cluster: Cluster, body: Mapping[str, Any]) -> Cluster:
     """Join PD's list of members with the polled components and their instances."""
-    instances = [c for c in cluster.instances.values() if c.role is Role.PD]
-    names = {
-        name: find_component_at(url, instances)
-        or (name if name in cluster.instances else find_component_at(name, instances))
-        or cluster.member_names.get(name, name)
-        for name, url in urls.items()
-    }
+    client_urls = _read_member_urls(body.get("members"))
+    peer_urls = _read_member_urls(body.get("unstarted"))
+    names = _name_members(cluster, client_urls, peer_urls)
+    # A member of the initial cluster has a name before it starts, but no client URL.
+    unstarted = {names[name] for name, url in client_urls.items() if not url and names[name] not in cluster.probes}
+    learner_names = map(str, read_list(body.get("learners"))[: caps.MAX_MEMBERS])
+    named_cluster = replace(
+        cluster,
+        member_names=names,
+        member_count=min(_read_int(body.get("n")) or len(names), caps.MAX_MEMBERS),
+        unstarted_members=frozenset(unstarted | {names[name] for name in peer_urls}),
+        learners=frozenset(names[name] for name in learner_names if name in names),
+    )
     added_members = {c: Member(c) for c in names.values() if c not in cluster.members}
-    renamed_members = {n for n, c in names.items() if n != c and n in cluster.members and n not in cluster.probes}
-    named_cluster = replace(cluster, member_names=names)
+    # A member that is not polled is known only from PD's list, so it goes when PD removes or renames it.
+    former_names = {*cluster.member_names.values(), *names} - set(names.values()) - cluster.probes.keys()
     members = {
         n: m
         for n, m in {**cluster.members, **added_members}.items()
-        if n not in renamed_members and not is_stranger(named_cluster, n)
+        if n not in former_names and not is_stranger(named_cluster, n)
     }
     strangers = cluster.members.keys() - members.keys()
     return replace(
         named_cluster, members=members, probes={n: p for n, p in cluster.probes.items() if n not in strangers}
     )
+
+
+def _read_member_urls(value: Any) -> dict[str, str]:
+    return {str(name): str(url) for name, url in islice(read_mapping(value).items(), caps.MAX_MEMBERS)}
+
+
+def _name_members(cluster: Cluster, client_urls: Mapping[str, str], peer_urls: Mapping[str, str]) -> dict[str, str]:
+    """Return the component of each member, given the client URLs of started members and the peer URLs of the rest."""
+    instances = [c for c in cluster.instances.values() if c.role is Role.PD]
+    names = {
+        name: find_component_at(url, instances)
+        or (name if name in cluster.instances else find_component_at(name, instances))
+        or cluster.member_names.get(name, name)
+        for name, url in client_urls.items()
+    }
+    for name, url in peer_urls.items():
+        unclaimed = [c for c in instances if c.service not in names.values()]
+        names[name] = find_component_at(url, unclaimed) or name
+    return names
 
 
 def fold_leader(cluster: Cluster, obs: Observation) -> Cluster:

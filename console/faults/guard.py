@@ -11,18 +11,17 @@ from collections.abc import Callable, Mapping, Sequence
 from msgspec import Struct, field
 
 from console.model.cluster import Cluster, is_instance_source
-from console.model.component import VOTING_ROLES, Role
+from console.model.component import VOTING_ROLES, Role, format_names
 from console.model.fault import Availability, Fault, Injection, Refusal
 from console.model.fault_catalogue import BACKGROUND_KINDS
-from console.model.health.component_health import Condition, evaluate_component, is_stranger
+from console.model.health.component_health import is_stranger
 from console.model.health.health_problems import describe_unlisted, list_unlisted
+from console.model.health.quorum import QuorumLoss, Quorums, build_quorums
+from console.model.placement import Placement, RegionPeers
 from console.model.refusal_code import RefusalCode
 from console.observe.instance_facts import ALLOW_LABEL, ENVIRONMENT_LABEL, MISSING_PERMISSION, InstanceFacts
-from console.tikv.placement_rules import Placement, VoterLayout, VoterRule
 from console.util.formatting import pluralize
 from console.util.structs import replace
-
-from .replica_shortage import ReplicaShortage
 
 MAX_DURATION_S = 600.0
 MIN_DURATION_S = 1.0
@@ -50,7 +49,7 @@ class GuardInput(Struct, frozen=True):
     allow_quorum_loss: bool = False
     missing_permission: str = MISSING_PERMISSION
     placement: Placement = field(default_factory=Placement)
-    shortage: ReplicaShortage = field(default_factory=ReplicaShortage)  # read only if the fault takes a store away
+    peers: RegionPeers = field(default_factory=RegionPeers)  # read only if the fault takes a store away
     now: float = 0.0  # on the session's clock
     far_side: Sequence[InstanceFacts] = ()  # of a cut between two
     extra: Mapping[str, str] = field(default_factory=dict)
@@ -65,8 +64,8 @@ def find_refusal(situation: GuardInput) -> Refusal | None:
 
 
 def is_refused_only_for_replicas(situation: GuardInput) -> bool:
-    """Return whether the request would pass if the replicas that lag behind had caught up."""
-    return find_refusal(situation) is not None and find_refusal(replace(situation, shortage=ReplicaShortage())) is None
+    """Return whether the request would pass once all replicas are up to date and placed as the rules require."""
+    return find_refusal(situation) is not None and find_refusal(replace(situation, peers=RegionPeers())) is None
 
 
 def describe_disarmed(reason: str) -> str:
@@ -137,7 +136,7 @@ def _check_target_role(situation: GuardInput) -> str | None:
     ):
         return f"{stranger.service} is not a cluster member: PD does not list it"
     if situation.fault.majority:
-        group = [c for role in roles for c in _list_voters(situation, role)]
+        group = [c for c in situation.instances if c.role in roles and not is_stranger(situation.cluster, c.service)]
         majority = len(group) // 2 + 1
         if len(situation.targets) < majority:
             return f"{situation.fault.kind} requires {majority} of {len(group)} targets; use the selector 'majority'"
@@ -259,86 +258,42 @@ def _check_monitoring(situation: GuardInput) -> str | None:
 def _check_quorum(situation: GuardInput) -> str | None:
     if situation.allow_quorum_loss or not situation.fault.removes_target:
         return None
+    quorums = _build_quorums(situation)
     # A fault that goes one by one takes each target away alone, so each is evaluated alone.
     rounds = [[t] for t in situation.targets] if situation.fault.one_by_one else [situation.targets]
     for targets in rounds:
-        for role in VOTING_ROLES:
-            if message := _check_majority(situation, targets, role):
-                return message
-        if message := _check_last_replicas(situation, targets):
-            return message
+        if losses := quorums.find_losses([t.service for t in targets]):
+            return _describe_loss(situation.cluster, losses[0])
+        stores = [t.service for t in targets if t.role is Role.STORE]
+        if stores and (doubt := quorums.doubt or _describe_reliance_on_unlisted(situation, stores)):
+            return f"{doubt}: a region may lose quorum without {format_names(stores)}"
     return None
 
 
-def _check_last_replicas(situation: GuardInput, targets: Sequence[InstanceFacts]) -> str | None:
-    """Check each region that lacks a replica: its majority can be at risk while every store is healthy."""
-    target_stores = {t.service for t in targets if t.role is Role.STORE}
-    replicas = situation.placement.most_voters
-    majority = replicas // 2 + 1
-    holders_by_region = situation.shortage.holders_by_region
-    for region, holders in sorted(holders_by_region.items()):
-        if target_stores & holders and len(holders - target_stores) < majority:
-            other_count = len(holders_by_region) - 1
-            detail = f" ({other_count} more regions are under-replicated)" if other_count else ""
-            return (
-                f"region {region} has {len(holders)} of {replicas} replicas up to date, on "
-                f"{', '.join(sorted(holders))}: without {', '.join(sorted(target_stores & holders))} it loses "
-                f"quorum{detail}"
-            )
-    if target_stores and situation.placement.doubt:
-        return f"{situation.placement.doubt}: a region may lose quorum without {', '.join(sorted(target_stores))}"
-    if target_stores and situation.shortage.unread:
-        return f"{situation.shortage.unread}: one of them may lose quorum without {', '.join(sorted(target_stores))}"
-    return None
+def _build_quorums(situation: GuardInput) -> Quorums:
+    return build_quorums(situation.cluster, situation.placement, situation.peers, situation.instances)
 
 
-def _check_majority(situation: GuardInput, targets: Sequence[InstanceFacts], role: Role) -> str | None:
-    """Check that PD, or every region, keeps its majority. Unhealthy members count as lost, whatever the cause.
-
-    A region's voters can be on any stores that its rules admit, so the worst such choice counts.
-    """
-    members = [instance.service for instance in _list_voters(situation, role)]
-    target_names = {t.service for t in targets if t.role is role}
-    lost_voters = _find_lost_voters(situation, role) | _find_lost_elsewhere(situation, role) | target_names
-    layouts = situation.placement.layouts if role is Role.STORE else (VoterLayout((VoterRule(len(members)),)),)
-    for layout in layouts:
-        votes = layout.count_among(members)
-        spare = (votes - 1) // 2  # A majority remains after the loss of so many.
-        # A layout in which no target has a vote is not harmed by this request, however many it has lost already.
-        if votes and layout.count_among(target_names) and layout.count_among(lost_voters) > spare:
-            already_lost = sorted(lost_voters - target_names)
-            verb = "is" if len(already_lost) == 1 else "are"
-            already = f"; {', '.join(already_lost)} {verb} already down" if already_lost else ""
-            subject = "any region" if role is Role.STORE else role.name
-            if unlisted_text := describe_unlisted(situation.cluster, role):
-                already += f"; {unlisted_text}"
-            return (
-                f"{', '.join(sorted(target_names))}: {subject} would lose quorum; at most {spare} of {votes} may be "
-                f"lost{already}"
-            )
-    return None
+def _describe_loss(cluster: Cluster, loss: QuorumLoss) -> str:
+    outcome = "could lose" if loss.is_worst_case else "would lose"
+    what = "all full replicas" if loss.is_data_only else "quorum"
+    clauses = (
+        f"{format_names(loss.holders)}: {loss.subject} {outcome} {what}",
+        f"at most {loss.tolerance} of {loss.voter_count} may be lost",
+        *loss.describe_unavailable(),
+        describe_unlisted(cluster, loss.role),
+    )
+    return "; ".join(filter(None, clauses))
 
 
-def _list_voters(situation: GuardInput, role: Role) -> list[InstanceFacts]:
-    """Return the instances that may have a vote. One that PD does not list has none."""
-    return [c for c in situation.instances if c.role is role and not is_stranger(situation.cluster, c.service)]
-
-
-def _find_lost_voters(situation: GuardInput, role: Role) -> set[str]:
-    """Return the members that cannot vote at present."""
-    voters = _list_voters(situation, role)
-    return {c.service for c in voters if not c.running or c.paused or _is_unhealthy(situation.cluster, c)}
-
-
-def _find_lost_elsewhere(situation: GuardInput, role: Role) -> set[str]:
-    """Return the failing voters that only PD shows. A healthy one of them is no spare: its death would show late."""
-    unlisted_components = list_unlisted(situation.cluster, role)
-    return {name for name in unlisted_components if evaluate_component(situation.cluster, name, role).failing}
-
-
-def _is_unhealthy(cluster: Cluster, instance: InstanceFacts) -> bool:
-    health = evaluate_component(cluster, instance.service, instance.role)
-    return health.failing or health.condition is Condition.LEAVING  # its replicas are on their way to other stores
+def _describe_reliance_on_unlisted(situation: GuardInput, targets: Sequence[str]) -> str:
+    """Return a reason if quorum would depend on stores that only PD sees, because PD reports their failure late."""
+    unlisted = list_unlisted(situation.cluster, Role.STORE)
+    if not unlisted:
+        return ""
+    visible_stores = {name: store for name, store in situation.placement.stores.items() if name not in unlisted}
+    visible = replace(situation, placement=replace(situation.placement, stores=visible_stores), peers=RegionPeers())
+    return describe_unlisted(situation.cluster, Role.STORE) if _build_quorums(visible).find_losses(targets) else ""
 
 
 GUARD_RULES: tuple[tuple[RefusalCode, Callable[[GuardInput], str | None]], ...] = (
@@ -372,11 +327,11 @@ def describe_quorum_effect(situation: GuardInput) -> str:
         return message
     if situation.fault.one_by_one:
         return "one at a time; quorum holds"
-    parts = []
-    for role in VOTING_ROLES:
-        target_names = {t.service for t in situation.targets if t.role is role}
-        if target_names:
-            voters = len(_list_voters(situation, role))
-            staying_count = voters - len(_find_lost_voters(situation, role) | target_names)
-            parts.append(f"{staying_count} of {voters} {role.plural} remain")
+    quorums = _build_quorums(situation)
+    target_names = [t.service for t in situation.targets]
+    parts = [
+        f"{quorums.count_remaining(role, target_names)} of {len(quorums.list_voters(role))} {role.plural} remain"
+        for role in VOTING_ROLES
+        if any(t.role is role for t in situation.targets)
+    ]
     return "; ".join(parts) + "; quorum holds" if parts else "quorum is unaffected"

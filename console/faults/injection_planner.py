@@ -14,6 +14,7 @@ from console.model.fault import FAR_SIDE, Effect, Injection, InjectionRequest, P
 from console.model.fault_catalogue import FAULTS
 from console.model.measures import describe_load
 from console.model.own_load import LOAD_COMPONENT
+from console.model.placement import RegionPeers
 from console.model.platform import PlatformError
 from console.model.refusal_code import RefusalCode
 from console.model.vocabulary import FaultWord
@@ -34,7 +35,6 @@ from .pd.down_time import DOWN_TIME, describe_down_time, plan_down_time
 from .pd.slow_store_eviction import WARNING, plan_release
 from .pd_queries import SHARED_RESPONSE_S, RegionHolders
 from .platform import get_platform
-from .replica_shortage import ReplicaShortage
 from .target_selection import SelectorError, parse_region, select_sides, select_targets
 
 CALL_AFTER_GRACE_S = 20.0  # for killing the process, starting it again and seeing that
@@ -255,7 +255,7 @@ class InjectionPlanner:
             allow_quorum_loss=request.allow_quorum_loss,
             missing_permission=self._lab.missing_permission,
             placement=placement,
-            shortage=await self._lab.pd_queries.find_replica_shortage() if removes_store else ReplicaShortage(),
+            peers=await self._lab.pd_queries.read_region_peers() if removes_store else RegionPeers(),
             now=now,
             far_side=far_side,
         )

@@ -3,19 +3,23 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Mapping, Sequence
 from typing import Any, NamedTuple, Protocol, TypeVar
 
+from console.boundary.shapes import read_mapping
 from console.model.component import Role
-from console.model.health.cluster_level import DEFAULT_REPLICAS
+from console.model.health.health_problems import LEAVING_STATES, TOMBSTONE_STATE
+from console.model.placement import PlacedStore, Placement, RegionPeers, VoterLayout
 from console.model.platform import PlatformError
+from console.model.store_return import SERVING_STATES
 from console.observe.instance_facts import InstanceFacts
-from console.tikv.address import AddressBook, find_component_at
+from console.tikv.address import AddressBook, find_component_at, replace_shared_names
 from console.tikv.pd_client import PdClient
 from console.tikv.pd_responses import ResponseError, find_superseded, reduce_flow, reduce_labels, reduce_stores
-from console.tikv.placement_rules import Placement, parse_placement
+from console.tikv.placement_rules import parse_layouts, parse_location_labels, parse_replication_config
+from console.util.structs import replace
 
-from .replica_shortage import ReplicaShortage, find_short_regions
+from .region_peers import read_region_peers
 
 SHARED_RESPONSE_S = 0.5  # callers within this time share one answer of PD
 VERIFIED_STORES_PER_S = 500  # a long list of stores is shared for longer
@@ -80,15 +84,21 @@ class PdQueries:
         return await self._lab.request_once("stores", self._read_stores, keep_s)
 
     async def _read_stores(self) -> list[dict[str, Any]]:
+        body = await self._read_pd("/stores")
         try:
-            rows = reduce_stores(await self._read_pd("/stores"))
+            rows = [row for row in reduce_stores(body) if isinstance(row["id"], int)]
         except ResponseError:
             return []
         self._store_count = len(rows)
         book = AddressBook(await self._list_instances())
         names = {str(store): f"store-{store}" for store in find_superseded(rows)}
+        labels = reduce_labels(body)
         return [
-            {**row, "component": names.get(str(row["id"])) or book.resolve_component(str(row["addr"] or ""))}
+            {
+                **row,
+                "component": names.get(str(row["id"])) or book.resolve_component(str(row["addr"] or "")),
+                "labels": labels.get(row["id"], {}),
+            }
             for row in rows
         ]
 
@@ -118,55 +128,56 @@ class PdQueries:
         raise PlatformError(f"PD has no store at {component} (known: {known_addresses})")
 
     async def read_placement(self) -> Placement:
-        """Return the voters that PD gives a region. While no member answers, return what PD said last."""
-        config = await self._request_pd("/config/replicate")
+        """Return PD's stores and placement rules. While no member answers, return the last result."""
+        config, stores = await asyncio.gather(self._request_pd("/config/replicate"), self._read_placed_stores())
         if not isinstance(config, dict):
-            return self._placement
-        max_replicas = config.get("max-replicas")
-        replicas = max_replicas if isinstance(max_replicas, int) and max_replicas > 0 else DEFAULT_REPLICAS
-        has_rules = str(config.get("enable-placement-rules")).lower() == "true"
-        try:
-            self._placement = await self._read_rules() if has_rules else Placement.from_count(replicas)
-        except ResponseError as error:
-            return Placement.from_count(replicas, f"failed to read PD placement rules ({error})")
-        return self._placement
+            return replace(self._placement, doubt="failed to read the replication config from PD")
+        placement = parse_replication_config(config, stores)
+        if str(config.get("enable-placement-rules")).lower() == "true":
+            try:
+                placement = replace(placement, layouts=await self._read_layouts(stores))
+            except ResponseError as error:
+                return replace(placement, doubt=f"failed to read PD placement rules ({error})")
+        self._placement = placement
+        return placement
 
-    async def _read_rules(self) -> Placement:
-        """Return the placement by PD's rules. Raises AnswerError."""
-        rules, groups, stores = await asyncio.gather(
-            self._lab.pd.request_any("GET", "/config/rules"),
-            self._lab.pd.request_any("GET", "/config/rule_groups"),
-            self._request_pd("/stores"),
+    async def _read_layouts(self, stores: Mapping[str, PlacedStore]) -> tuple[VoterLayout, ...]:
+        rules, groups = await asyncio.gather(
+            self._lab.pd.request_any("GET", "/config/rules"), self._lab.pd.request_any("GET", "/config/rule_groups")
         )
         if not rules.ok or not groups.decided:
             raise ResponseError(groups.failure if rules.ok else rules.failure)
-        names = {row["id"]: row["component"] for row in await self.list_stores()}
-        labels = {names[store]: store_labels for store, store_labels in reduce_labels(stores).items() if store in names}
-        return parse_placement(rules.body, groups.body if groups.ok else None, labels)
+        return parse_layouts(rules.body, groups.body if groups.ok else None, stores)
+
+    async def _read_placed_stores(self) -> dict[str, PlacedStore]:
+        rows = await self.list_stores()
+        names = _map_store_names(rows)
+        has_region_counts = any(row["regions"] for row in rows)  # A new PD leader may not have loaded regions yet.
+        return {
+            names[row["id"]]: PlacedStore(
+                labels={key.lower(): value for key, value in row["labels"].items()},
+                is_up=row["state"] in SERVING_STATES,
+                is_leaving=row["state"] in LEAVING_STATES,
+                is_empty=has_region_counts and not row["regions"],
+            )
+            for row in rows
+            if row["engine"] != "tiflash" and row["state"] != TOMBSTONE_STATE
+        }
 
     async def read_store_labels(self) -> dict[str, dict[str, str]]:
         """Return PD's labels of each serving store, by component. Empty where no PD member answers."""
-        body = await self._request_pd("/stores")
-        names = {s["id"]: s["component"] for s in await self.list_stores() if s["state"] == "Up" and not s["engine"]}
-        return {names[i]: store_labels for i, store_labels in reduce_labels(body).items() if i in names}
+        return {s["component"]: s["labels"] for s in await self.list_stores() if s["state"] == "Up" and not s["engine"]}
 
     async def read_location_labels(self) -> tuple[str, ...]:
         """Return the labels by which PD keeps replicas apart."""
-        body = await self._request_pd("/config/replicate")
-        labels = body.get("location-labels") if isinstance(body, dict) else None
-        listed_labels = labels if isinstance(labels, list) else str(labels or "").split(",")
-        return tuple(name for n in listed_labels if (name := str(n).strip()))
+        return parse_location_labels(read_mapping(await self._request_pd("/config/replicate")))
 
-    async def find_replica_shortage(self) -> ReplicaShortage:
-        """Return the regions that lack a replica, with the components that still hold an up-to-date one."""
-        regions, unread = await self._lab.request_once(
-            "replica shortage", lambda: find_short_regions(self._lab.pd), SHARED_RESPONSE_S
+    async def read_region_peers(self) -> RegionPeers:
+        """Return the actual voters of all regions, or of the under-replicated ones if there are too many."""
+        names = _map_store_names(await self.list_stores())
+        return await self._lab.request_once(
+            "region peers", lambda: read_region_peers(self._lab.pd, names), SHARED_RESPONSE_S
         )
-        names = {s["id"]: s["component"] for s in await self.list_stores()} if regions else {}
-        if regions and not names:
-            unread = unread or "PD did not report store addresses"
-        holders = {r: frozenset(names.get(s, f"store {s}") for s in stores) for r, stores in regions.items()}
-        return ReplicaShortage(holders, unread)
 
     async def find_store(self, service: str) -> dict[str, Any] | None:
         """Return PD's row of the store, as `list_stores` does; None where no PD member answers or knows the store."""
@@ -185,3 +196,10 @@ class PdQueries:
 
     async def _list_instances(self) -> list[InstanceFacts]:
         return await self._lab.request_once("containers", self._lab.list_reachable, MEMBERS_CACHE_S)
+
+
+def _map_store_names(rows: Sequence[Mapping[str, Any]]) -> dict[int, str]:
+    """Return a unique name for each store ID. Stores that share a component name are named as in `cluster/pd.py`."""
+    names = replace_shared_names([row["component"] for row in rows], [str(row["addr"]) for row in rows])
+    names = replace_shared_names(names, [f"store-{row['id']}" for row in rows])
+    return {row["id"]: name for row, name in zip(rows, names, strict=True)}

@@ -176,6 +176,8 @@ class PdStore(Struct, frozen=True):
     network_scores: Mapping[int, int] = EMPTY_MAPPING  # slow scores of its links by the other store's id, above 1
     status_address: str = ""  # of its status port, as the store told PD; it may not be reachable from here
     zone: str = ""  # its label of that name
+    is_destroyed: bool = False  # declared physically destroyed, or replaced by another store at its address
+    started_at: float | None = None  # `start_s` on the session clock; None while PD's clock is unknown
 
 
 class StoreMetrics(Struct, frozen=True):
@@ -407,7 +409,9 @@ class Cluster(Struct, frozen=True):
     earlier_checks: tuple[CheckState, ...] = ()  # oldest first, without their ticks
     leader: str | None = None  # PD leader according to the most recent good answer
     member_names: Mapping[str, str] = EMPTY_MAPPING  # PD's name of a member -> component
-    member_count: int = 0  # in PD's list; a member that has never started has no name there
+    member_count: int = 0  # in PD's list
+    unstarted_members: frozenset[str] = frozenset()  # added to etcd and never started; they count toward quorum
+    learners: frozenset[str] = frozenset()  # the PD members that are etcd learners, and do not vote
     previous_leader: str | None = None
     leader_since: float = 0.0
     leader_changed: float | None = None  # t of the last change; PD's view of stores is ignored for a while after it

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 from enum import StrEnum
 from functools import lru_cache
 from typing import NamedTuple
@@ -124,3 +125,10 @@ def natural_sort_key(name: str) -> tuple[tuple[int, int | str], ...]:
     """Return a sort key that puts tikv2 before tikv10."""
     parts = ((part, parse_int(part)) for part in re.split(r"(\d+)", name) if part)
     return tuple((1, part) if number is None else (0, number) for part, number in parts)
+
+
+def format_names(names: Iterable[str], limit: int = 5) -> str:
+    """Return component names in natural order, as in `tikv1, tikv2 and 8 more`."""
+    ordered_names = sorted(names, key=natural_sort_key)
+    listed_names = ", ".join(ordered_names[:limit])
+    return f"{listed_names} and {len(ordered_names) - limit} more" if len(ordered_names) > limit else listed_names

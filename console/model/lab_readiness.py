@@ -9,8 +9,8 @@ from console.util.finite_number import parse_int
 
 from .cluster import Cluster
 from .component import SERVER_ROLES
-from .health.cluster_level import DEFAULT_REPLICAS
 from .health.component_health import evaluate_components, is_load_running
+from .placement import DEFAULT_REPLICAS
 
 WORKING_INTERVALS = 2  # consecutive; the first interval after the load phase may still count its last records
 

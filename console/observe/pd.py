@@ -40,6 +40,7 @@ from . import probe
 from .clock import Clock
 from .denied_paths import DeniedPaths
 from .direct_probe import DIRECT_OFFSET_S, DirectProbe
+from .etcd_learners import ETCD_MEMBERS_PATH, EtcdLearners
 from .pace import Pace, Poll, PollRate
 from .supervised_source import Emit, HealthReporter, supervise
 from .tls_check import TlsCheck
@@ -75,8 +76,9 @@ STORE_POLLS = (PdPoll("stores", f"{PD_API}/stores", reduce_stores),)
 SHORT_STORE_POLLS = (PdPoll("stores", f"{PD_API}/stores?state=1", reduce_stores),)
 LISTED_STORES_PER_S = 250
 IDLE_LIST_FACTOR = 5  # times as long between two lists of more stores than that, while the poll rate is idle
+MEMBERS_POLL = PdPoll("members", f"{PD_API}/members", reduce_members)
 VIEW_POLLS = (
-    PdPoll("members", f"{PD_API}/members", reduce_members),
+    MEMBERS_POLL,
     PdPoll("health", f"{PD_API}/health", reduce_health, deadline_s=HEALTH_DEADLINE_S),
 )
 # These answers are cluster-wide, so only the leader is asked, which need not forward the request.
@@ -164,6 +166,7 @@ class PdMemberProbe:
         )
         self._client = client
         self._tls = TlsCheck()
+        self._learners = EtcdLearners()
         self._pace = pace
 
     async def run(self) -> None:
@@ -249,6 +252,13 @@ class PdMemberProbe:
             deadline_s=deadline,
             count_only=poll.counted,
         )
+        if poll is MEMBERS_POLL:
+            etcd_began = self._clock.now()
+            response = await self._learners.mark(
+                response,
+                lambda: self._client.request_member(self.name, url, "POST", ETCD_MEMBERS_PATH, {}, deadline_s=deadline),
+            )
+            began += self._clock.now() - etcd_began  # The round-trip time covers only PD's response.
         recorded_response = self._denied.record_response(poll.path, reduce_response(poll, response))
         if not response.status:
             recorded_response = await self._tls.explain(url, recorded_response)

@@ -56,7 +56,9 @@ def build_session(resources: SessionResources) -> Session:
     def list_status_addresses(role: Role) -> dict[str, str]:
         if role is Role.TIDB:
             return {n: s.status_address for n, s in pipeline.cluster.sql_servers.items() if s.has_lease}
-        return {n: s.pd.status_address for n, s in pipeline.cluster.stores.items() if s.pd is not None}
+        stores = {n: s.pd for n, s in pipeline.cluster.stores.items() if s.pd is not None}
+        # The address of a destroyed store may belong to its successor.
+        return {n: pd.status_address for n, pd in stores.items() if not pd.is_destroyed}
 
     def list_suspects() -> set[str]:
         return {f.component for f in pipeline.detection.active_findings if f.component}

@@ -7,7 +7,8 @@ port alone, one without for every port of the host.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections import Counter
+from collections.abc import Iterable, Sequence
 from typing import Protocol
 
 from console.model.component import Role
@@ -72,6 +73,12 @@ def name_by_address(address: str) -> str:
     if host in _LOCAL_HOSTS or is_ip_address(host):
         return address
     return extract_service_name(host.partition(".")[0])  # basic-tikv-0.basic-tikv-peer.db.svc: the name of the pod
+
+
+def replace_shared_names(names: Sequence[str], substitutes: Sequence[str]) -> list[str]:
+    """Return the names, with its substitute for each one that occurs more than once."""
+    counts = Counter(names)
+    return [substitute if counts[name] > 1 else name for name, substitute in zip(names, substitutes, strict=True)]
 
 
 class AddressBook:

@@ -67,6 +67,7 @@ def reduce_stores(body: Any) -> list[dict[str, Any]]:
                 "node_state": store.get("node_state"),
                 "engine": _read_engine(store),
                 **_read_zone(store),
+                **({"destroyed": True} if store.get("physically_destroyed") else {}),
             }
         )
     return rows
@@ -81,14 +82,14 @@ def _reduce_network_scores(value: Any) -> dict[str, int]:
 
 def _read_zone(store: Mapping[str, Any]) -> dict[str, str]:
     """Return the label `zone` as a part of a store's row; nothing if the store has none."""
-    zone = next((x.get("value") for x in _read_labels(store) if x.get("key") == "zone"), None)
+    zone = next((x.get("value") for x in _read_labels(store) if str(x.get("key")).lower() == "zone"), None)
     return {"zone": str(zone)[:100]} if zone else {}
 
 
 def _read_engine(store: Mapping[str, Any]) -> str | None:
     """Return `tiflash` for a columnar replica, None for TiKV; TiDB's components set this label, also as
     `tiflash_compute` and `tikv`."""
-    engine = next((x.get("value") for x in _read_labels(store) if x.get("key") == "engine"), None)
+    engine = next((x.get("value") for x in _read_labels(store) if str(x.get("key")).lower() == "engine"), None)
     if not engine or engine == "tikv":
         return None
     return "tiflash" if str(engine).startswith("tiflash") else str(engine)[:40]
@@ -105,9 +106,9 @@ def find_superseded(rows: Sequence[Mapping[str, Any]]) -> set[int]:
     Of those at one address, the present one is not on its way out, and was heard last.
     """
 
-    def rank(row: Mapping[str, Any]) -> tuple[bool, int]:
+    def rank(row: Mapping[str, Any]) -> tuple[bool, bool, int]:
         stays = row.get("state") not in (*LEAVING_STATES, TOMBSTONE_STATE)
-        return stays, parse_int(row.get("last_heartbeat")) or 0
+        return not row.get("destroyed"), stays, parse_int(row.get("last_heartbeat")) or 0
 
     addressed_rows = [row for row in rows if isinstance(row.get("addr"), str) and isinstance(row.get("id"), int)]
     if len({row["addr"] for row in addressed_rows}) == len(addressed_rows):
@@ -117,19 +118,33 @@ def find_superseded(rows: Sequence[Mapping[str, Any]]) -> set[int]:
 
 
 def reduce_members(body: Any) -> dict[str, Any]:
-    """Reduce `/members` to `{leader, etcd_leader, n, members: {name: URL}}`; `leader` is `{}` during an election."""
+    """Reduce `/members` to `{leader, etcd_leader, n, members: {name: URL}}`; `leader` is `{}` during an election.
+
+    A member that was added and never started has only an ID and a peer URL. Such members are listed in
+    `unstarted: {member-ID: peer URL}`, and etcd learners in `learners: [name]`. Both keys are omitted if empty.
+    """
     response = _require_mapping(body)
     members = [_require_mapping(m) for m in _require_list(response.get("members") or [])[: caps.MAX_MEMBERS]]
-    return {
+    reduced = {
         "leader": _require_mapping(response.get("leader") or {}).get("name"),
         "etcd_leader": _require_mapping(response.get("etcd_leader") or {}).get("name"),
         "n": len(_require_list(response.get("members") or [])),
-        "members": {str(m["name"])[:100]: _read_url(m) for m in members if m.get("name")},
+        "members": {_name_member(m): _read_url(m, "client_urls") for m in members if m.get("name")},
     }
+    nameless = [m for m in members if not m.get("name") and m.get("member_id")]
+    if nameless:
+        reduced["unstarted"] = {_name_member(m): _read_url(m, "peer_urls") for m in nameless}
+    if learners := [_name_member(m) for m in members if m.get("is_learner") or m.get("isLearner")]:
+        reduced["learners"] = learners
+    return reduced
 
 
-def _read_url(member: Mapping[str, Any]) -> str:
-    urls = member.get("client_urls")
+def _name_member(member: Mapping[str, Any]) -> str:
+    return str(member.get("name") or f"member-{member.get('member_id')}")[:100]
+
+
+def _read_url(member: Mapping[str, Any], key: str) -> str:
+    urls = member.get(key)
     return str(urls[0])[:200] if isinstance(urls, list) and urls else ""
 
 
@@ -156,32 +171,6 @@ def reduce_etcd(body: Any) -> dict[str, Any]:
 def reduce_count(body: Any) -> int:
     """Reduce `/regions/check/...` to a number."""
     return parse_int(_require_mapping(body).get("count")) or 0
-
-
-def map_healthy_voters(body: Any) -> dict[int, frozenset[int]]:
-    """Return the regions of a `/regions/check/...` answer by id, each with the stores of its healthy voters.
-
-    Voters that are down or still catching up do not count for a majority.
-    """
-    voters_by_region = {}
-    for region in (_require_mapping(r) for r in _require_list(_require_mapping(body).get("regions") or [])):
-        lagging_stores = {
-            _read_store_id(_require_mapping(d).get("peer")) for d in _require_list(region.get("down_peers") or [])
-        }
-        lagging_stores |= {_read_store_id(p) for p in _require_list(region.get("pending_peers") or [])}
-        voters = {
-            _read_store_id(p)
-            for p in _require_list(region.get("peers") or [])
-            if not _require_mapping(p).get("is_learner")
-        }
-        if isinstance(region.get("id"), int):
-            voters_by_region[region["id"]] = frozenset(s for s in voters - lagging_stores if s is not None)
-    return voters_by_region
-
-
-def _read_store_id(peer: Any) -> int | None:
-    number = _require_mapping(peer or {}).get("store_id")
-    return number if isinstance(number, int) else None
 
 
 def reduce_regions(body: Any) -> dict[str, Any]:

@@ -7,70 +7,20 @@ Which rules hold for a key follows tikv/pd, `pkg/schedule/placement`: rules are 
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
+from functools import cache
 from itertools import groupby
 from typing import Any, Literal
 
 import msgspec
-from msgspec import Struct
 
-from console.model.health.cluster_level import DEFAULT_REPLICAS
+from console.model.placement import DEFAULT_REPLICAS, PlacedStore, Placement, VoterLayout, VoterRule
 
 from .pd_responses import ResponseError
 
 MAX_RULES = 20_000  # TiDB makes a few for each table or partition with a policy
-
-
-class VoterRule(Struct, frozen=True):
-    """So many voters of a region, on any stores but the excluded ones."""
-
-    count: int
-    excluded: frozenset[str] = frozenset()
-
-    def count_among(self, stores: Collection[str]) -> int:
-        """Return how many of its voters these stores can hold."""
-        return min(self.count, len(set(stores) - self.excluded))
-
-
-class VoterLayout(Struct, frozen=True):
-    """The voters of all regions for which the same rules hold."""
-
-    rules: tuple[VoterRule, ...]
-
-    @property
-    def count(self) -> int:
-        """The number of voters that the rules ask for."""
-        return sum(rule.count for rule in self.rules)
-
-    def count_among(self, stores: Collection[str]) -> int:
-        """Return how many voters of one region these stores hold at most; a store holds one."""
-        holders = [store for store in stores if any(store not in rule.excluded for rule in self.rules)]
-        return min(len(holders), sum(rule.count_among(holders) for rule in self.rules))
-
-
-class Placement(Struct, frozen=True):
-    """The layouts of the voters of all regions."""
-
-    layouts: tuple[VoterLayout, ...] = (VoterLayout((VoterRule(DEFAULT_REPLICAS),)),)
-    doubt: str = ""  # why the layouts may be wrong; empty if PD has told them
-
-    @staticmethod
-    def from_count(replicas: int, doubt: str = "") -> Placement:
-        """Return the placement of so many voters on any stores."""
-        return Placement((VoterLayout((VoterRule(replicas),)),), doubt)
-
-    @property
-    def fewest_voters(self) -> int:
-        """The number of voters of the regions that have fewest."""
-        return min(layout.count for layout in self.layouts)
-
-    @property
-    def most_voters(self) -> int:
-        """The number of voters of the regions that have most."""
-        return max(layout.count for layout in self.layouts)
-
-    def can_vote(self, store: str) -> bool:
-        """Return whether a store may hold a voter of any region."""
-        return any(layout.count_among([store]) for layout in self.layouts)
+MAX_RULES_PER_RANGE = 100
+MAX_LOCATION_LABELS = 20
+_EXCLUSIVE_LABELS = ("engine", "exclusive")  # and every label that starts with `$`
 
 
 class _Constraint(msgspec.Struct, frozen=True):
@@ -79,7 +29,7 @@ class _Constraint(msgspec.Struct, frozen=True):
     values: tuple[str, ...] | None = None
 
     def is_met_by(self, labels: Mapping[str, str]) -> bool:
-        value = next((value for key, value in labels.items() if key.lower() == self.key.lower()), "")
+        value = labels.get(self.key.lower(), "")
         if self.op in ("exists", "notExists"):
             return bool(value) == (self.op == "exists")
         return (bool(value) and value in (self.values or ())) == (self.op == "in")
@@ -95,10 +45,9 @@ class _Rule(msgspec.Struct, frozen=True):
     start_key: str = ""  # hexadecimal, as the end is; empty at the ends of the key space
     end_key: str = ""
     label_constraints: tuple[_Constraint, ...] | None = None
-
-    def admits(self, labels: Mapping[str, str]) -> bool:
-        """Return whether a store with these labels fits the rule."""
-        return all(constraint.is_met_by(labels) for constraint in self.label_constraints or ())
+    location_labels: tuple[str, ...] | None = None
+    isolation_level: str = ""
+    is_witness: bool = False
 
 
 class _Group(msgspec.Struct, frozen=True):
@@ -107,14 +56,24 @@ class _Group(msgspec.Struct, frozen=True):
     override: bool = False
 
 
-def parse_placement(rules_body: Any, groups_body: Any, labels: Mapping[str, Mapping[str, str]]) -> Placement:
-    """Return the placement in PD's `/config/rules` and `/config/rule_groups`. Raises AnswerError.
+def parse_replication_config(config: Mapping[str, Any], stores: Mapping[str, PlacedStore]) -> Placement:
+    """Return the placement in PD's `/config/replicate`, which applies if placement rules are disabled."""
+    max_replicas = config.get("max-replicas")
+    replicas = max_replicas if isinstance(max_replicas, int) and max_replicas > 0 else DEFAULT_REPLICAS
+    labels = _normalize_labels(parse_location_labels(config))
+    isolation_level = str(config.get("isolation-level") or "").lower()
+    return Placement(((VoterRule(replicas, frozenset(), labels, isolation_level),),), stores, labels)
 
-    A store that it lacks may hold any voter.
 
-    Args:
-        labels: Those of each store by its name.
-    """
+def parse_location_labels(config: Mapping[str, Any]) -> tuple[str, ...]:
+    """Return `location-labels` of PD's `/config/replicate`, as they are spelled there."""
+    labels = config.get("location-labels")
+    names = labels if isinstance(labels, list) else str(labels or "").split(",")
+    return tuple(filter(None, (str(name).strip() for name in names)))
+
+
+def parse_layouts(rules_body: Any, groups_body: Any, stores: Mapping[str, PlacedStore]) -> tuple[VoterLayout, ...]:
+    """Return the distinct layouts in PD's `/config/rules` and `/config/rule_groups`. Raises ResponseError."""
     try:
         rules = msgspec.convert(rules_body, list[_Rule])
         groups = {group.id: group for group in msgspec.convert(groups_body or [], list[_Group])}
@@ -123,11 +82,28 @@ def parse_placement(rules_body: Any, groups_body: Any, labels: Mapping[str, Mapp
     if len(rules) > MAX_RULES:
         raise ResponseError(f"more than {MAX_RULES:,} rules")
     groups = {rule.group_id: _Group(rule.group_id) for rule in rules} | groups
-    layouts = dict.fromkeys(_build_layout(_select_rules(found, groups), labels) for found in _list_ranges(rules))
-    with_voters = tuple(layout for layout in layouts if layout.count > 0)
-    if not with_voters:
+    rules_by_range = [_select_rules(covering, groups) for covering in _list_ranges(rules)]
+
+    @cache
+    def list_rejected(constraints: tuple[_Constraint, ...] | None) -> frozenset[str]:
+        return frozenset(name for name, store in stores.items() if not _matches(store.labels, constraints or ()))
+
+    # A store that matches no rule keeps its old replicas until PD has moved them, so it may hold any voter.
+    all_constraints = {rule.label_constraints for selected in rules_by_range for rule in selected}
+    misplaced = {name for name, store in stores.items() if not store.is_empty}
+    misplaced.intersection_update(*map(list_rejected, all_constraints))
+
+    @cache
+    def list_excluded(constraints: tuple[_Constraint, ...] | None) -> frozenset[str]:
+        return list_rejected(constraints) - misplaced
+
+    layouts = dict.fromkeys(
+        tuple(_build_rule(rule, list_excluded(rule.label_constraints)) for rule in selected if _has_voters(rule))
+        for selected in rules_by_range
+    )
+    if not any(layouts):
         raise ResponseError("no rule specifies a voter")
-    return Placement(with_voters)
+    return tuple(filter(None, layouts))
 
 
 def _list_ranges(rules: Sequence[_Rule]) -> list[frozenset[_Rule]]:
@@ -143,6 +119,8 @@ def _list_ranges(rules: Sequence[_Rule]) -> list[frozenset[_Rule]]:
     for key in sorted(rules_by_start.keys() | ending.keys()):
         covering_rules.update(rules_by_start.get(key, ()))
         covering_rules.difference_update(ending.get(key, ()))
+        if len(covering_rules) > MAX_RULES_PER_RANGE:
+            raise ResponseError(f"more than {MAX_RULES_PER_RANGE} rules for one key range")
         ranges.append(frozenset(covering_rules))
     return ranges
 
@@ -159,10 +137,22 @@ def _select_rules(covering: Collection[_Rule], groups: Mapping[str, _Group]) -> 
     return selected
 
 
-def _build_layout(rules: Sequence[_Rule], labels: Mapping[str, Mapping[str, str]]) -> VoterLayout:
-    voter_rules = []
-    for rule in rules:
-        if rule.role != "learner":
-            excluded_stores = frozenset(store for store, own_labels in labels.items() if not rule.admits(own_labels))
-            voter_rules.append(VoterRule(rule.count, excluded_stores))
-    return VoterLayout(tuple(voter_rules))
+def _matches(labels: Mapping[str, str], constraints: Sequence[_Constraint]) -> bool:
+    """Return whether a store matches the constraints. They must name each of its exclusive labels."""
+    named_keys = {constraint.key.lower() for constraint in constraints}
+    if any(key not in named_keys for key in labels if key.startswith("$") or key in _EXCLUSIVE_LABELS):
+        return False
+    return all(constraint.is_met_by(labels) for constraint in constraints)
+
+
+def _has_voters(rule: _Rule) -> bool:
+    return rule.role != "learner" and rule.count > 0
+
+
+def _build_rule(rule: _Rule, excluded: frozenset[str]) -> VoterRule:
+    labels = _normalize_labels(rule.location_labels or ())
+    return VoterRule(rule.count, excluded, labels, rule.isolation_level.lower(), rule.is_witness)
+
+
+def _normalize_labels(labels: Sequence[str]) -> tuple[str, ...]:
+    return tuple(label.lower() for label in labels[:MAX_LOCATION_LABELS])

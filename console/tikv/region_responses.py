@@ -7,7 +7,8 @@ from collections.abc import Mapping
 from typing import Any
 
 from console.boundary import caps
-from console.boundary.shapes import read_mapping
+from console.boundary.shapes import read_list, read_mapping
+from console.model.placement import RegionVoters
 from console.util.finite_number import parse_int, read_finite
 from console.util.safe_output import clean_line
 
@@ -54,6 +55,42 @@ def is_learner(peer: Mapping[str, Any]) -> bool:
 
 def _list_stores(peers: list[Mapping[str, Any]]) -> list[int]:
     return [store for peer in peers if (store := parse_int(peer.get("store_id")))]
+
+
+def parse_region_voters(body: Any, store_names: Mapping[int, str]) -> list[RegionVoters]:
+    """Return the voters of every region in `/regions/key` or `/regions/check/...`. Raises ResponseError."""
+    rows = read_mapping(body).get("regions") or []
+    if not isinstance(body, Mapping) or not isinstance(rows, list):
+        raise ResponseError("expected a list of regions")
+    return [voters for row in rows for voters in _parse_voters(read_mapping(row), store_names)]
+
+
+def _parse_voters(region: Mapping[str, Any], store_names: Mapping[int, str]) -> list[RegionVoters]:
+    def name_stores(peers: list[Mapping[str, Any]]) -> frozenset[str]:
+        return frozenset(store_names.get(store) or f"store-{store}" for store in _list_stores(peers))
+
+    region_id = parse_int(region.get("id"))
+    voters = [peer for peer in _list_objects(region.get("peers"), caps.MAX_PEERS) if not is_learner(peer)]
+    if region_id is None or not _list_stores(voters):
+        raise ResponseError("a region has no ID or no voters")
+    down_peers = [read_mapping(d.get("peer")) for d in _list_objects(region.get("down_peers"), caps.MAX_PEERS)]
+    lagging = name_stores(down_peers + _list_objects(region.get("pending_peers"), caps.MAX_PEERS))
+    witnesses = name_stores([peer for peer in voters if peer.get("is_witness")])
+    # The two configurations differ only during joint consensus.
+    outgoing = name_stores([peer for peer in voters if peer.get("role_name") != "IncomingVoter"])
+    incoming = name_stores([peer for peer in voters if peer.get("role_name") != "DemotingVoter"])
+    return [
+        RegionVoters(region_id, stores, lagging & stores, witnesses & stores)
+        for stores in dict.fromkeys((outgoing, incoming))
+    ]
+
+
+def covers_key_space(body: Any) -> bool:
+    """Return whether the regions in `/regions/key` cover all keys without a hole."""
+    regions = [read_mapping(region) for region in read_list(read_mapping(body).get("regions"))]
+    starts = [region.get("start_key") or "" for region in regions]
+    ends = [region.get("end_key") or "" for region in regions]
+    return bool(regions) and [*starts, ""] == ["", *ends]
 
 
 def list_hot_regions(body: Any, total: int) -> list[int]:

@@ -7,13 +7,12 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from console.faults.guard import REFUSAL_CODES, GuardInput, describe_quorum_effect, find_refusal
-from console.faults.replica_shortage import ReplicaShortage
 from console.model.cluster import Cluster, Instance, Member, PdStore, Probe, SourceHealth, Store
 from console.model.fault import Availability, Injection, InjectionState, Target
 from console.model.observation import Reach
+from console.model.placement import Placement, RegionPeers, RegionVoters, VoterRule
 from console.observe.instance_facts import ALLOW_LABEL, ENVIRONMENT_LABEL, InstanceFacts
 from console.tikv.names import guess_role
-from console.tikv.placement_rules import Placement, VoterLayout, VoterRule
 from console.util.structs import replace
 
 from .fixtures import KINDS
@@ -223,7 +222,7 @@ def test_preview_counts_a_lost_store_once(how: dict[str, object]) -> None:
 
 def test_preview_warns_of_an_allowed_quorum_loss() -> None:
     both = build_situation("kill", ("tikv0", "tikv1"), limit=2, allow_quorum_loss=True)
-    assert "any region would lose quorum" in describe_quorum_effect(both)
+    assert "a region could lose quorum" in describe_quorum_effect(both)
 
 
 @pytest.mark.thorough
@@ -256,23 +255,23 @@ def test_no_sequence_of_requests_gets_past_a_limit(requests: list[tuple[str, set
 
 def test_region_majority_counts_its_own_replicas() -> None:
     """Every store is Up, but the two replicas that region 7 still has are on two of them."""
-    thin = ReplicaShortage({7: frozenset(("tikv1", "tikv2"))})
-    refused = find_refusal(build_situation("kill", ("tikv1",), shortage=thin))
+    thin = RegionPeers((RegionVoters(7, frozenset(("tikv1", "tikv2"))),))
+    refused = find_refusal(build_situation("kill", ("tikv1",), peers=thin))
     assert refused is not None
-    assert (refused.code, "region 7 has 2 of 3 replicas" in refused.reason) == ("QUORUM", True)
-    assert "it loses quorum" in describe_quorum_effect(build_situation("kill", ("tikv1",), shortage=thin))
-    assert find_refusal(build_situation("kill", ("tikv0",), shortage=thin)) is None
-    assert find_refusal(build_situation("kill", ("tikv1",), shortage=thin, allow_quorum_loss=True)) is None
-    assert find_refusal(build_situation("cpu", ("tikv1",), shortage=thin)) is None, "it takes nobody away"
+    assert (refused.code, "region 7 would lose quorum" in refused.reason) == ("QUORUM", True)
+    assert "at most 0 of 2 may be lost" in describe_quorum_effect(build_situation("kill", ("tikv1",), peers=thin))
+    assert find_refusal(build_situation("kill", ("tikv0",), peers=thin)) is None
+    assert find_refusal(build_situation("kill", ("tikv1",), peers=thin, allow_quorum_loss=True)) is None
+    assert find_refusal(build_situation("cpu", ("tikv1",), peers=thin)) is None, "it takes nobody away"
 
 
 def test_unread_regions_count_as_short_of_a_replica() -> None:
-    shortage = ReplicaShortage(unread="1,000,000 regions lack a replica")
-    refused = find_refusal(build_situation("kill", ("tikv1",), shortage=shortage))
+    peers = RegionPeers(unread="1,000,000 regions lack a replica")
+    refused = find_refusal(build_situation("kill", ("tikv1",), peers=peers))
     assert refused is not None
     assert (refused.code, "1,000,000 regions" in refused.reason) == ("QUORUM", True)
-    assert find_refusal(build_situation("kill", ("pd1",), shortage=shortage)) is None, "PD holds no region"
-    assert find_refusal(build_situation("kill", ("tikv1",), shortage=shortage, allow_quorum_loss=True)) is None
+    assert find_refusal(build_situation("kill", ("pd1",), peers=peers)) is None, "PD holds no region"
+    assert find_refusal(build_situation("kill", ("tikv1",), peers=peers, allow_quorum_loss=True)) is None
 
 
 def test_only_listed_pd_members_are_targets_and_vote() -> None:
@@ -282,6 +281,16 @@ def test_only_listed_pd_members_are_targets_and_vote() -> None:
     cluster = Cluster(sources=sources, instances=containers, member_names={"pd0": "pd0"}, member_count=1)
     assert find_refusal_code(build_situation("kill", ("pd1",), cluster=cluster)) == "WRONG_TARGET"
     assert find_refusal_code(build_situation("kill", ("pd0",), cluster=cluster)) == "QUORUM"
+
+
+def test_member_that_never_started_counts_toward_quorum() -> None:
+    names = {name: name for name in ("pd0", "pd1", "pd2", "member-9")}
+    cluster = replace(build_situation().cluster, member_names=names, unstarted_members=frozenset({"member-9"}))
+    refusal = find_refusal(build_situation("kill", ("pd1",), cluster=cluster))
+    assert refusal.reason == (
+        "pd1: PD would lose quorum; at most 1 of 4 may be lost; member-9 is listed but never started"
+    )
+    assert find_refusal(build_situation("kill", ("tikv1",), cluster=cluster)) is None
 
 
 FIVE_STORES = tuple(build_container(f"tikv{n}") for n in range(5))
@@ -294,9 +303,9 @@ ONLY_FIRST_TWO = VoterRule(2, excluded=frozenset(("tikv2", "tikv3", "tikv4")))
         (Placement.from_count(3), 2, "at most 1 of 3 may be lost"),
         (Placement.from_count(5), 2, None),
         (Placement.from_count(100), 3, "at most 2 of 5 may be lost"),
-        (Placement((VoterLayout((ONLY_FIRST_TWO,)),)), 1, "at most 0 of 2 may be lost"),
-        (Placement((VoterLayout((VoterRule(5),)), VoterLayout((VoterRule(1),)))), 1, "at most 0 of 1 may be lost"),
-        (Placement((VoterLayout((VoterRule(3, excluded=frozenset(("tikv0", "tikv1"))),)),)), 2, None),
+        (Placement(((ONLY_FIRST_TWO,),)), 1, "at most 0 of 2 may be lost"),
+        (Placement(((VoterRule(5),), (VoterRule(1),))), 1, "at most 0 of 1 may be lost"),
+        (Placement(((VoterRule(3, excluded=frozenset(("tikv0", "tikv1"))),),)), 2, None),
         (Placement.from_count(3, doubt="PD's placement rules cannot be read"), 1, "cannot be read"),
     ],
 )

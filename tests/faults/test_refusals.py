@@ -14,12 +14,11 @@ import pytest
 
 from console.faults import injection_planner
 from console.faults.pd_queries import PdQueries
-from console.faults.replica_shortage import ReplicaShortage
 from console.model.cluster import Cluster, SourceHealth
 from console.model.fault import InjectionRequest, Outcome, Refusal
+from console.model.placement import Placement, RegionPeers, RegionVoters
 from console.observe.instance_facts import ALLOW_LABEL, ENVIRONMENT_LABEL
 from console.storage import audit
-from console.tikv.placement_rules import Placement
 from console.util.structs import replace
 from tests.marks import parametrize_first_quick
 
@@ -174,7 +173,7 @@ async def test_kill_switch_without_faults_only_disarms(bed: Bed, hand: Hand) -> 
 async def test_as_many_stores_may_go_as_a_region_can_lose_peers(bed: Bed, hands: Hands) -> None:
     """The majority is that of a region, by PD's own rules, and not of the containers."""
     hand = await hands(limit=3)
-    assert await hand.actor.lab.pd_queries.read_placement() == Placement.from_count(3)
+    assert (await hand.actor.lab.pd_queries.read_placement()).layouts == Placement.from_count(3).layouts
     refused = await hand.actor.inject(InjectionRequest("kill", "n-2", NO_PARAMS), read_monitored_cluster)
     assert isinstance(refused, Refusal)
     assert (refused.code, "1 of 3 may be lost" in refused.reason) == ("QUORUM", True)
@@ -182,16 +181,16 @@ async def test_as_many_stores_may_go_as_a_region_can_lose_peers(bed: Bed, hands:
 
 @pytest.mark.parametrize("catches_up", [True, False])
 async def test_the_guard_waits_a_while_for_a_replica_that_lags(hand: Hand, monkeypatch, catches_up: bool) -> None:
-    lagging = ReplicaShortage({12: frozenset({"tikv0", "tikv1"})})
-    answers = chain([lagging, lagging], repeat(ReplicaShortage() if catches_up else lagging))
+    lagging = RegionPeers((RegionVoters(12, frozenset({"tikv0", "tikv1", "tikv2"}), lagging=frozenset({"tikv2"})),))
+    answers = chain([lagging, lagging], repeat(RegionPeers() if catches_up else lagging))
 
-    async def find_shortage(_) -> ReplicaShortage:
+    async def read_peers(_) -> RegionPeers:
         return next(answers)
 
-    monkeypatch.setattr(PdQueries, "find_replica_shortage", find_shortage)
+    monkeypatch.setattr(PdQueries, "read_region_peers", read_peers)
     monkeypatch.setattr(injection_planner, "SHARED_RESPONSE_S", 0.01)
     if not catches_up:
         monkeypatch.setattr(injection_planner, "REPLICA_WAIT_S", 0.05)
     preview = await hand.actor.preview(InjectionRequest("kill", "tikv1", NO_PARAMS), read_monitored_cluster)
     assert (preview.refusal is None) == catches_up
-    assert catches_up or "region 12 has 2 of 3 replicas up to date" in preview.refusal.reason
+    assert catches_up or "tikv2 is not up to date" in preview.refusal.reason

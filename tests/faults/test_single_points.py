@@ -3,54 +3,120 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Sequence
 
 import pytest
 
-from console.faults.single_points import ClusterRedundancy, find_single_points
+from console.faults.single_points import SinglePoint, SinglePointSearch
+from console.model.cluster import Cluster, Instance
+from console.model.placement import PlacedStore, Placement, RegionPeers, RegionVoters, VoterRule
 from console.platforms.docker.lab import DockerLab
+from console.tikv.names import guess_role
 from console.tikv.pd_responses import reduce_labels
-from console.util.structs import replace
 
-from .bed import MEMBERS, STORES, SimBed
-
-HEALTHY_CLUSTER = ClusterRedundancy(3, MEMBERS, {name: {} for name in STORES}, 3)
-ZONE_LABELS = {"tikv0": {"zone": "a"}, "tikv1": {"zone": "a"}, "tikv2": {"zone": "b"}}
+from .bed import STORES, SimBed
 
 
-def list_points(s: ClusterRedundancy) -> list[str]:
-    return [p.what for p in find_single_points(s)]
+def build_search(
+    labels: Sequence[str] = ("", "", ""),
+    *,
+    location_labels: str = "",
+    rule_labels: str | None = None,
+    replicas: int = 3,
+    members: int = 3,
+    down: str = "",
+    hosts: str = "",
+    zones: str = "",
+    regions: Sequence[str] = (),
+) -> SinglePointSearch:
+    """Build a search over stores tikv0, tikv1, ... with labels such as `zone=a rack=r1`.
+
+    `hosts` and `zones` have one letter per server, PD members first. Each region is a string of store numbers.
+    """
+    stores = {
+        f"tikv{number}": PlacedStore(dict(label.split("=") for label in text.split()))
+        for number, text in enumerate(labels)
+    }
+    instances = {
+        name: Instance(
+            name,
+            name,
+            guess_role(name),
+            "exited" if name in down else "running",
+            host=hosts[n : n + 1],
+            zone=zones[n : n + 1],
+        )
+        for n, name in enumerate([*(f"pd{number}" for number in range(members)), *stores])
+    }
+    rule = VoterRule(replicas, location_labels=tuple((location_labels if rule_labels is None else rule_labels).split()))
+    placement = Placement(((rule,),), stores, tuple(location_labels.split()))
+    voters = tuple(RegionVoters(n, frozenset(f"tikv{store}" for store in text)) for n, text in enumerate(regions, 1))
+    return SinglePointSearch(Cluster(instances=instances), placement, RegionPeers(voters, is_complete=bool(voters)))
+
+
+TWO_IN_A = ("zone=a", "zone=a", "zone=b")
+THREE_ZONES = (*TWO_IN_A, "zone=c")
+SAME_RACK_NAME = ("zone=a rack=r1", "zone=b rack=r1", "zone=c rack=r1")
 
 
 @pytest.mark.parametrize(
-    ("changes", "points"),
+    ("search", "points"),
     [
-        ({}, []),
-        ({"answering_members": ("pd0", "pd2")}, ["pd0", "pd2"]),
-        ({"members": 1, "answering_members": ("pd0",)}, ["pd0"]),
-        ({"members": 2, "answering_members": ("pd0", "pd1")}, ["pd0", "pd1"]),
-        ({"members": 5, "answering_members": ("pd0", "pd1", "pd2", "pd3")}, []),
-        ({"replicas": 1}, list(STORES)),
-        ({"stores": {"tikv0": {}, "tikv2": {}}, "lost": ("tikv1",)}, ["tikv0", "tikv2"]),
-        ({"stores": {"tikv0": {}, "tikv2": {}}, "lost": ("tikv1",), "replicas": 5}, []),
-        ({"replicas": 2}, list(STORES)),
-        (
-            {"holders_by_region": {7: frozenset({"tikv0", "tikv2"}), 8: frozenset({"tikv0", "tikv2"})}},
-            ["tikv0", "tikv2"],
-        ),
-        ({"stores": ZONE_LABELS}, ["zone=a"]),
-        ({"stores": ZONE_LABELS, "location_labels": ("zone",)}, ["zone=a"]),
-        ({"stores": {**ZONE_LABELS, "tikv3": {"zone": "c"}}, "location_labels": ("zone",)}, []),
-        ({"stores": {n: {"zone": n} for n in STORES}}, []),
-        ({"hosts": {n: n[-1] for n in (*MEMBERS, *STORES)}}, []),
-        ({"hosts": {"pd0": "a", "pd1": "a", "pd2": "b", "tikv0": "a", "tikv1": "b", "tikv2": "b"}},
-         ["host:a", "host:b"]),
-        ({"zones": {"pd0": "a", "pd1": "a", "pd2": "b", "tikv0": "a", "tikv1": "b", "tikv2": "c"}}, ["zone:a"]),
-        ({"zones": {"tikv0": "a", "tikv1": "b", "tikv2": "b"}}, ["zone:b"]),
-        ({"zones": {"tikv0": "a", "tikv1": "a", "tikv2": "b"}, "stores": ZONE_LABELS}, ["zone=a"]),
+        (build_search(), []),
+        (build_search(down="pd1"), ["pd0", "pd2"]),
+        (build_search(members=1), ["pd0"]),
+        (build_search(members=2), ["pd0", "pd1"]),
+        (build_search(members=4, down="pd3"), ["pd0", "pd1", "pd2"]),
+        (build_search(members=5, down="pd4"), []),
+        (build_search(replicas=1), list(STORES)),
+        (build_search(replicas=2), list(STORES)),
+        (build_search(down="tikv1"), ["tikv0", "tikv2"]),
+        (build_search([""] * 5, down="tikv1", replicas=5), []),
+        (build_search([""] * 5, down="tikv1", regions=["012", "034"]), ["tikv0", "tikv2"]),
+        (build_search(regions=["02", "012"]), ["tikv0", "tikv2"]),
+        (build_search(TWO_IN_A), ["zone=a"]),
+        (build_search(TWO_IN_A, location_labels="zone"), ["zone=a"]),
+        (build_search(("zone=a", "zone=A", "zone=b"), location_labels="zone"), ["zone=a"]),
+        (build_search(("cell=x", "cell=x", "cell=y"), location_labels="cell"), ["cell=x"]),
+        (build_search(("cell=x", "cell=x", "cell=y"), rule_labels="cell"), ["cell=x"]),
+        (build_search(("disk=ssd", "disk=ssd", "disk=hdd")), []),
+        (build_search(THREE_ZONES, location_labels="zone"), []),
+        (build_search(THREE_ZONES, location_labels="zone", rule_labels=""), ["zone=a"]),
+        (build_search(THREE_ZONES, location_labels="zone", regions=["023", "012"]), ["zone=a"]),
+        (build_search(THREE_ZONES, regions=["023"]), ["zone=a"]),  # PD may move a replica there at any time.
+        (build_search((*THREE_ZONES, "zone=a"), location_labels="zone", replicas=5), ["zone=a"]),
+        (build_search(SAME_RACK_NAME, location_labels="zone rack"), []),
+        (build_search(SAME_RACK_NAME, location_labels="zone"), []),
+        (build_search(SAME_RACK_NAME, location_labels="zone rack", rule_labels="rack"), []),
+        (build_search(SAME_RACK_NAME, location_labels="rack zone"), ["rack=r1"]),
+        (build_search(("az=a row=1", "az=a row=1", "az=b row=1"), location_labels="az row"), ["az=a", "az=a,row=1"]),
+        (build_search(hosts="abcabc"), []),
+        (build_search(hosts="aababb"), ["host:a", "host:b"]),
+        (build_search(zones="aababc"), ["zone:a"]),
+        (build_search(zones="abcabb"), ["zone:b"]),
+        (build_search(TWO_IN_A, zones="abcaab"), ["zone=a"]),
     ],
-)  # fmt: skip
-def test_each_kind_of_single_point_is_listed(changes: dict[str, object], points: list[str]) -> None:
-    assert list_points(replace(HEALTHY_CLUSTER, **changes)) == points  # type: ignore[arg-type]
+)
+def test_each_kind_of_single_point_is_listed(search: SinglePointSearch, points: list[str]) -> None:
+    assert [point.what for point in search.find_points()] == points
+
+
+def test_point_names_the_loss_and_a_remedy() -> None:
+    assert build_search(down="pd1").find_points()[0] == SinglePoint(
+        "pd0", "PD quorum: 1 of 3 PD members; pd1 is already down", "restore or replace pd1"
+    )
+    assert build_search(TWO_IN_A, regions=["012"]).find_points() == [
+        SinglePoint(
+            "zone=a",
+            "region quorum: 2 of 3 voters of region 1 (tikv0, tikv1)",
+            "add zone to PD location-labels to spread replicas by it",
+        )
+    ]
+
+
+def test_store_without_a_location_label_is_a_gap() -> None:
+    assert build_search(("zone=a", "zone=b", ""), location_labels="zone").describe_gaps() == "no zone label on tikv2"
+    assert build_search(THREE_ZONES, location_labels="zone").describe_gaps() == ""
 
 
 async def test_labels_are_read_from_pd(bed: SimBed, lab: DockerLab) -> None:

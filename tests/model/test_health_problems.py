@@ -13,11 +13,16 @@ from console.model.observation import Observation
 from console.util.structs import replace
 
 WELL = PdStore(1, "tikv0:20160", "Up", 1, 4, 12, 1, capacity="100GiB", available="50GiB")
+NO_STORE_UP = "PD reports no TiKV store as Up"
 FULL = "TiKV rejects writes below its reserve (default 5 GiB)"
 
 
 def build_cluster(pd: PdStore, **regions: int) -> Cluster:
     return Cluster(t=10, stores={"tikv0": Store("tikv0", pd=pd)}, regions=Regions(12, regions))
+
+
+def add_healthy_store(cluster: Cluster) -> Cluster:
+    return replace(cluster, stores={**cluster.stores, "tikv1": Store("tikv1", pd=replace(WELL, id=2))})
 
 
 @pytest.mark.parametrize(
@@ -37,14 +42,14 @@ def build_cluster(pd: PdStore, **regions: int) -> Cluster:
     ],
 )
 def test_a_problem_is_named_and_makes_the_level_yellow(pd: PdStore, regions: dict[str, int], said: list[str]) -> None:
-    cluster = build_cluster(pd, **regions)
+    cluster = add_healthy_store(build_cluster(pd, **regions))
     assert [t.text for t in find_health_problems(cluster)] == said
     if pd.state == "Up":
         assert evaluate_level(cluster, ()) is (Level.YELLOW if said else Level.GREEN)
 
 
 def test_notes_leave_the_level_green() -> None:
-    cluster = build_cluster(replace(WELL, state="Offline"))
+    cluster = add_healthy_store(build_cluster(replace(WELL, state="Offline")))
     container = Instance("lab-tikv0-1", "tikv0", Role.STORE, "running", unhealthy=True)
     cluster = replace(cluster, instances={"tikv0": container})
     assert evaluate_level(cluster, ()) is Level.GREEN
@@ -64,9 +69,9 @@ def test_every_level_but_green_has_its_reasons() -> None:
         (
             build_cluster(down),
             Level.RED,
-            ["more than half of the stores are down", "tikv0 is down: PD reports it as Down"],
+            ["more than half of the stores are down", "tikv0 is down: PD reports it as Down", NO_STORE_UP],
         ),
-        (build_cluster(disconnected), Level.YELLOW, ["tikv0 is unhealthy: PD reports it as Disconnected"]),
+        (build_cluster(disconnected), Level.YELLOW, ["tikv0 is unhealthy: PD reports it as Disconnected", NO_STORE_UP]),
         (refusing, Level.BLIND, ["cluster state unknown: pd0: 403 forbidden"]),
     ):
         assert evaluate_level(cluster, ()) is level

@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from console.tikv import pd_responses as pd
+from console.tikv.region_responses import parse_region_voters
 from tests.conftest import RECORDS
 
 SAMPLES_FILE = RECORDS / "pd-api-samples-v8.5.5.txt"
@@ -90,8 +91,9 @@ def test_a_replica_counts_only_while_it_keeps_up() -> None:
     peers = [{"id": n, "store_id": n} for n in (1, 2, 3)] + [{"id": 9, "store_id": 9, "is_learner": True}]
     region = {"id": 7, "peers": peers, "down_peers": [{"peer": peers[0], "down_seconds": 700}], "pending_peers": []}
     behind = {"id": 8, "peers": peers, "pending_peers": [peers[2]]}
-    assert pd.map_healthy_voters({"count": 2, "regions": [region, behind]}) == {7: {2, 3}, 8: {1, 2}}
-    assert pd.map_healthy_voters({"count": 0, "regions": None}) == {}
+    regions = parse_region_voters({"count": 2, "regions": [region, behind]}, {1: "a", 2: "b", 3: "c"})
+    assert {r.id: r.voters - r.lagging for r in regions} == {7: {"b", "c"}, 8: {"a", "b"}}
+    assert parse_region_voters({"count": 0, "regions": None}, {}) == []
 
 
 def test_temporary_limits_are_read_from_etcd() -> None:

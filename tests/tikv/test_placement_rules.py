@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import pytest
 
+from console.model.placement import PlacedStore, VoterRule
 from console.tikv.pd_responses import ResponseError
-from console.tikv.placement_rules import parse_placement
+from console.tikv.placement_rules import parse_layouts, parse_replication_config
 
-LABELS = {"a1": {"zone": "a"}, "a2": {"zone": "a"}, "b1": {"zone": "b"}, "b2": {"zone": "b"}, "c1": {"zone": "c"}}
+STORES = {name: PlacedStore({"zone": name[0]}) for name in ("a1", "a2", "b1", "b2", "c1")}
 
 
 def build_rule(name: str, count: int, role: str = "voter", zone: str = "", **more: object) -> dict:
@@ -34,18 +35,45 @@ TABLE = {"group_id": "table", "start_key": "7480", "end_key": "7481"}
     ],
 )
 def test_voters_are_counted_for_each_range(rules: list[dict], groups: list[dict] | None, counts: list[int]) -> None:
-    assert [layout.count for layout in parse_placement(rules, groups, LABELS).layouts] == counts
+    assert [sum(rule.count for rule in layout) for layout in parse_layouts(rules, groups, STORES)] == counts
 
 
 def test_stores_hold_only_the_voters_that_their_labels_admit() -> None:
     rules = [build_rule("a", 2, zone="a"), build_rule("b", 1, zone="b"), build_rule("c", 1, "learner", zone="c")]
-    placement = parse_placement(rules, None, LABELS)
-    (layout,) = placement.layouts
-    assert [layout.count_among(stores) for stores in (["a1", "a2"], ["b1", "b2"], ["c1"], LABELS)] == [2, 1, 0, 3]
-    assert [placement.can_vote(store) for store in ("a1", "c1", "unlisted")] == [True, False, True]
+    (layout,) = parse_layouts(rules, None, STORES)
+    assert [STORES.keys() - rule.excluded for rule in layout] == [{"a1", "a2"}, {"b1", "b2"}]
 
 
-@pytest.mark.parametrize("rules", [None, [], "text", [{"id": "x"}], [build_rule("a", 3, "observer")]])
+@pytest.mark.parametrize("key", ["engine", "exclusive", "$group"])
+def test_exclusive_label_must_be_named_by_the_rule(key: str) -> None:
+    own_rule = build_rule("own", 1, label_constraints=[{"key": key, "op": "exists"}])
+    (layout,) = parse_layouts([DEFAULT, own_rule], None, {**STORES, "x": PlacedStore({key: "y"})})
+    assert ["x" in rule.excluded for rule in layout] == [True, False]
+
+
+@pytest.mark.parametrize("is_empty", [False, True])
+def test_store_that_matches_no_rule_may_vote_until_it_is_empty(is_empty: bool) -> None:
+    stores = {"a1": STORES["a1"], "b1": PlacedStore({"zone": "b"}, is_empty=is_empty)}
+    ((rule,),) = parse_layouts([build_rule("a", 3, zone="a")], None, stores)
+    assert ("b1" in rule.excluded) == is_empty
+
+
+def test_label_keys_are_case_insensitive() -> None:
+    constraints = [{"key": "ZONE", "op": "notIn", "values": ["c"]}]
+    rule = build_rule("a", 3, label_constraints=constraints, location_labels=["Zone"], isolation_level="Zone")
+    (layout,) = parse_layouts([rule, build_rule("w", 1, is_witness=True)], None, STORES)
+    assert layout == (VoterRule(3, frozenset({"c1"}), ("zone",), "zone"), VoterRule(1, is_witness=True))
+
+
+def test_replication_config_is_one_rule() -> None:
+    config = {"max-replicas": 5, "location-labels": "Zone, host", "isolation-level": "Zone"}
+    assert parse_replication_config(config, STORES).layouts == ((VoterRule(5, frozenset(), ("zone", "host"), "zone"),),)
+
+
+@pytest.mark.parametrize(
+    "rules",
+    [None, [], "text", [{"id": "x"}], [build_rule("a", 3, "observer")], [build_rule(str(n), 1) for n in range(101)]],
+)
 def test_rules_that_are_not_understood_are_refused(rules: object) -> None:
     with pytest.raises(ResponseError):
-        parse_placement(rules, None, LABELS)
+        parse_layouts(rules, None, STORES)

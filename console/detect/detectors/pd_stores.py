@@ -36,7 +36,8 @@ class PdStoreDetector(Detector):
         """Evaluate heartbeat ages, states, space and leader counts."""
         if ledger.noise.is_void(Signal.PD):
             return
-        pd_stores = {n: s.pd for n, s in cluster.stores.items() if s.pd is not None and not is_tombstone(s.pd)}
+        listed_stores = {n: s.pd for n, s in cluster.stores.items() if s.pd is not None}
+        pd_stores = {n: pd for n, pd in listed_stores.items() if not is_tombstone(pd) and not pd.is_destroyed}
         ledger.clear_all(self.raises, but=pd_stores)
         late_stores = {
             n for n, pd in pd_stores.items() if pd.beat_at is not None and pd.at - pd.beat_at > LATE_HEARTBEAT_S

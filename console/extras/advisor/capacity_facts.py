@@ -11,7 +11,9 @@ from console.model.component import Role, natural_sort_key
 from console.model.diagnosis import SuggestedAction
 from console.model.health.cluster_level import count_well
 from console.model.health.component_health import Condition, evaluate_components, list_components
+from console.model.health.quorum import Quorums, build_quorums
 from console.model.measures import measure_baseline_ops
+from console.model.placement import Placement
 from console.storage import StorageError, runs, watch_log
 from console.storage.watch_log import StoreSpace
 from console.util.formatting import join_words, pluralize
@@ -138,17 +140,16 @@ def describe_redundancy(request: AdviceRequest) -> list[Fact]:
     members_well = count_well(cluster, Role.PD)
     if not stores or healthy_count is None:
         return []
+    replicas = cluster.config.get("rules", {}).get("replicas")
+    quorums = build_quorums(
+        cluster, Placement.from_count(replicas) if isinstance(replicas, int) and replicas > 0 else Placement()
+    )
     lines = []
     answers = []
     for role, names, alive_count in ((Role.STORE, stores, healthy_count), (Role.PD, members, members_well or 0)):
         word = role.traits.title
         number = len(names)
-        if role is Role.PD:
-            spare_count = alive_count - (number // 2 + 1)
-        elif alive_count == number and number >= 3:
-            spare_count = 1
-        else:
-            spare_count = 0
+        spare_count = _count_spare(quorums, role)
         spare_text = (
             f"can tolerate losing {pluralize(spare_count, word)}"
             if spare_count > 0
@@ -168,6 +169,12 @@ def describe_redundancy(request: AdviceRequest) -> list[Fact]:
     elif len(stores) == 3:
         lines.append("- three stores leave no spare for re-replication; a fourth would provide one")
     return [Fact("\n\n".join([*answers, "\n".join(lines)]), format_live_source("health"))]
+
+
+def _count_spare(quorums: Quorums, role: Role) -> int:
+    """Return how many more servers of a role can fail. Without placement rules, it does not matter which."""
+    available = quorums.list_available(role)
+    return next((count for count in range(len(available)) if quorums.find_losses(available[: count + 1])), 0)
 
 
 def _evaluate_loss(request: AdviceRequest, named_components: Sequence[str], spare_count: int) -> str:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Sequence, Set
 from enum import StrEnum
 from typing import NamedTuple
 
@@ -21,9 +21,8 @@ from .component_health import (
     list_failing,
     list_silent,
 )
-from .health_problems import HealthProblem, find_health_problems
-
-DEFAULT_REPLICAS = 3
+from .health_problems import HealthProblem, find_health_problems, has_no_store_up
+from .quorum import keeps_pd_quorum
 
 
 class Level(StrEnum):
@@ -84,7 +83,7 @@ def find_reasons(cluster: Cluster, incidents: Sequence[Incident]) -> list[Health
     lost_majority = find_lost_majority(cluster)
     reasons = list[HealthProblem]()
     if lost_majority is not None:
-        reasons.append(HealthProblem(LOST_MAJORITY, "", f"more than half of the {lost_majority.plural} are down"))
+        reasons.append(HealthProblem(LOST_MAJORITY, "", _describe_lost_majority(lost_majority)))
     if is_load_stalled(cluster):
         reasons.append(HealthProblem("stalled", "", "no client requests are succeeding"))
     reasons += [
@@ -111,13 +110,41 @@ def list_reasons(cluster: Cluster, incidents: Sequence[Incident]) -> list[str]:
     return [reason.text for reason in find_reasons(cluster, incidents)]
 
 
-def find_lost_majority(cluster: Cluster) -> Role | None:
-    """Return the role of which more than half of the components are lost, or None."""
+def find_lost_majority(cluster: Cluster, ignored: Set[str] = frozenset()) -> Role | None:
+    """Return the role that has lost quorum, or None.
+
+    The observed cluster lacks the replica placement, so stores have lost quorum if most are down or none serves.
+
+    Args:
+        ignored: Components that count as available even if they are lost.
+    """
     for role in reversed(VOTING_ROLES):  # the stores are named before PD
         components = evaluate_components(cluster, role)
-        if sum(h.condition is Condition.LOST for h in components) * 2 > len(components):
+        lost = {h.name for h in components if h.condition is Condition.LOST} - ignored
+        if role is Role.STORE and _is_every_store_gone(cluster, [h.name for h in components]):
+            return role
+        if role is Role.PD and lost and not keeps_pd_quorum(cluster, lost):
+            return role
+        if role is not Role.PD and len(lost) * 2 > len(components):
             return role
     return None
+
+
+def _is_every_store_gone(cluster: Cluster, names: Sequence[str]) -> bool:
+    """Return whether PD reports every store as Down or Offline, and none answers the console."""
+    if not names or not has_no_store_up(cluster):
+        return False
+    for name in names:
+        pd = cluster.stores[name].pd if name in cluster.stores else None
+        # Disconnected is not conclusive: some clusters send only one heartbeat a minute.
+        if (pd is not None and pd.state == "Disconnected") or cluster.get_port_probe(name).reach.answered:
+            return False
+    return True
+
+
+def _describe_lost_majority(role: Role) -> str:
+    share = "at least half of the voting" if role is Role.PD else "more than half of the"
+    return f"{share} {role.plural} are down"
 
 
 def is_load_stalled(cluster: Cluster) -> bool:
@@ -163,13 +190,11 @@ def is_unobservable(cluster: Cluster) -> bool:
 
 def _is_majority_only_unheard(cluster: Cluster) -> bool:
     """Return whether a majority counts as lost only for want of answers, and the console may be to blame for that."""
-    role = find_lost_majority(cluster)
-    if role is None:
+    if find_lost_majority(cluster) is None:
         return False
     is_delayed = is_console_delayed(cluster)
     unheard = {name for name in list_silent(cluster) if is_delayed or _has_heartbeat_since_silence(cluster, name)}
-    components = evaluate_components(cluster, role)
-    return sum(h.condition is Condition.LOST and h.name not in unheard for h in components) * 2 <= len(components)
+    return find_lost_majority(cluster, ignored=unheard) is None
 
 
 def _has_heartbeat_since_silence(cluster: Cluster, name: str) -> bool:

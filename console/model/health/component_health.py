@@ -71,6 +71,8 @@ def evaluate_store(cluster: Cluster, name: str) -> ComponentHealth:
     store = cluster.stores.get(name) or Store(name)
     if is_tombstone(store.pd):
         return ComponentHealth(name, Role.STORE, Condition.REMOVED, "removed from the cluster")
+    if store.pd is not None and store.pd.is_destroyed:  # whatever answers at its address is another store
+        return ComponentHealth(name, Role.STORE, Condition.LOST, "it was destroyed or replaced")
     if is_joining(store.pd) and _evaluate_instance(cluster, name) is None:
         return ComponentHealth(name, Role.STORE, Condition.UNKNOWN, "new store, no heartbeat yet")
     state = store.pd.state if store.pd is not None else None
@@ -109,6 +111,8 @@ def is_down(cluster: Cluster, name: str) -> bool:
 
 def evaluate_member(cluster: Cluster, name: str) -> ComponentHealth:
     """Evaluate one PD member by its instance, its own port and the other members' views of it."""
+    if name in cluster.unstarted_members:
+        return ComponentHealth(name, Role.PD, Condition.LOST, "it was added to PD but never started")
     port = _evaluate_port(_choose_probe(cluster, name))
     instance = _evaluate_instance(cluster, name) or _evaluate_unobservable(cluster, name, port)
     condition, why = instance or port or _evaluate_by_others(cluster, name) or _NEVER_HEARD
@@ -164,6 +168,8 @@ def _evaluate_by_heartbeats(store: PdStore | None) -> tuple[Condition, str] | No
         return None
     if store.state == "Down":
         return Condition.LOST, "PD reports it as Down"
+    if is_leaving(store) and store.beat_at is None:  # PD reports Offline whether the store runs or not
+        return Condition.LOST, "PD has no heartbeat from it"
     age = store.at - store.beat_at if store.beat_at is not None else 0.0
     return (Condition.LOST, f"no heartbeat to PD for {age:.0f}s") if age > MAX_HEARTBEAT_AGE_S else None
 
@@ -309,6 +315,7 @@ def is_stranger(cluster: Cluster, name: str) -> bool:
         listed_names = set(cluster.member_names.values())
         if len(listed_names) != cluster.member_count:
             return False
+        listed_names -= cluster.unstarted_members - cluster.instances.keys()
     elif name in cluster.stores and cluster.stores[name].pd is not None:
         return False
     else:

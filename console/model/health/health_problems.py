@@ -22,6 +22,7 @@ RESERVED_BYTES = 5 << 30
 SMALL_VOLUME_BYTES = 10 << 30
 SLOW_SCORE = 100  # the worst; it falls from there as soon as the cause is gone
 FIRST_HEARTBEAT_S = 30.0  # three periods; a new store that takes longer is missed like any other
+MAX_NEW_STORE_AGE_S = 300.0  # since its start; generous, because the store's clock is compared with PD's
 RESTARTS_WINDOW_S = 600.0  # a kubelet waits for up to five minutes between two starts
 LEAVING_STATES = ("Offline", "Removing")
 TOMBSTONE_STATE = "Tombstone"
@@ -45,6 +46,8 @@ def find_health_problems(cluster: Cluster) -> list[HealthProblem]:
     stores = {name: s.pd for name, s in cluster.stores.items() if s.pd and not s.pd.engine and not is_tombstone(s.pd)}
     found = {name: _find_store_problems(name, pd.available, pd.capacity, pd.slow_score) for name, pd in stores.items()}
     problems = [t for name in sorted(filter(found.get, found), key=natural_sort_key) for t in found[name]]
+    if has_no_store_up(cluster):
+        problems.insert(0, HealthProblem("no-store-up", "", "PD reports no TiKV store as Up"))
     total = cluster.regions.total
     for check, singular, several in _REPLICA_CHECKS:
         is_explained = check == "down-peer" and any(pd.state not in SERVING_STATES for pd in stores.values())
@@ -54,6 +57,12 @@ def find_health_problems(cluster: Cluster) -> list[HealthProblem]:
     if count := cluster.regions.leaderless:
         problems.append(HealthProblem("leaderless", "", f"PD reports no leader for {count} of {total} regions"))
     return problems + _find_restarting(cluster, stores) + _find_instance_problems(cluster)
+
+
+def has_no_store_up(cluster: Cluster) -> bool:
+    """Return whether PD has listed stores, and none of them is a TiKV store in the Up state."""
+    stores = [store.pd for store in cluster.stores.values() if store.pd is not None]
+    return bool(stores) and not any(pd.state in SERVING_STATES and pd.engine != "tiflash" for pd in stores)
 
 
 def _find_restarting(cluster: Cluster, stores: Mapping[str, PdStore]) -> list[HealthProblem]:
@@ -133,6 +142,8 @@ def is_joining(store: PdStore | None) -> bool:
     """Return whether a store has just been added. PD calls it Down until its first heartbeat."""
     if store is None or store.state != "Down" or store.last_heartbeat_ns or store.regions != 0:
         return False
+    if store.started_at is not None and store.at - store.started_at > MAX_NEW_STORE_AGE_S:
+        return False
     return store.at - store.state_since < FIRST_HEARTBEAT_S
 
 
@@ -153,6 +164,7 @@ def list_notes(cluster: Cluster) -> list[str]:
     dead = [c for c in cluster.instances.values() if c.role is Role.OTHER and _has_died(c) and not _name_server(c)]
     return [
         *leaving_stores,
+        *(f"{name} is an etcd learner and does not vote" for name in sorted(cluster.learners, key=natural_sort_key)),
         *cluster.platform_notes,
         *filter(None, (describe_unlisted(cluster, role) for role in VOTING_ROLES)),
         *(f"{name}: container health check failing" for name in unhealthy),
@@ -183,6 +195,6 @@ def describe_unlisted(cluster: Cluster, role: Role) -> str:
 
 def _list_pd_voters(cluster: Cluster, role: Role) -> set[str]:
     if role is Role.PD:
-        return set(cluster.member_names.values())
+        return set(cluster.member_names.values()) - cluster.unstarted_members
     stores = {name: store.pd for name, store in cluster.stores.items() if store.pd is not None}
     return {name for name, pd in stores.items() if not (pd.engine or is_tombstone(pd) or is_leaving(pd))}

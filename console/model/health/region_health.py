@@ -12,6 +12,7 @@ from console.model.component import natural_sort_key
 from console.model.labeled_enum import LabeledEnum
 
 from .component_health import is_unable_to_lead
+from .quorum import count_tolerated_losses
 
 FRESH_CHANGE_S = 8.0  # a change of a region counts as new for so long
 STALE_LIST_S = 12.0  # more than two of the longest periods between two lists
@@ -155,9 +156,9 @@ def evaluate_regions(cluster: Cluster, lost_stores: Collection[str] | None = Non
 
 def _evaluate_region(region: PdRegion, names: Mapping[int, str], lost_stores: set[int], replicas: int) -> RegionHealth:
     states = {store: _evaluate_peer(region, store, lost_stores) for store in (*region.voters, *region.learners)}
-    live_voters = sum(states[store] is not PeerState.DOWN for store in region.voters)
+    lost_voters = sum(states[store] is PeerState.DOWN for store in region.voters)
     problems = (
-        (RegionState.NO_MAJORITY, 2 * live_voters <= len(region.voters)),
+        (RegionState.NO_MAJORITY, lost_voters > count_tolerated_losses(len(region.voters))),
         (RegionState.NO_LEADER, PeerState.LEADER not in states.values()),
         (RegionState.PEER_DOWN, PeerState.DOWN in states.values()),
         (RegionState.PEER_MISSING, len(region.voters) < replicas),

@@ -1,4 +1,4 @@
-"""Test the search for regions that lack a replica: its answers are limited, and a missing one never means none."""
+"""Test reading the voters of regions: responses are limited, and a missing one never means that all is well."""
 
 from __future__ import annotations
 
@@ -9,7 +9,8 @@ from typing import Any
 
 import pytest
 
-from console.faults.replica_shortage import MAX_REGIONS_READ, REGION_CHECKS, ReplicaShortage, find_short_regions
+from console.faults.region_peers import MAX_REGIONS_READ, REGION_CHECKS, read_region_peers
+from console.model.placement import RegionPeers, RegionVoters
 from console.platforms.docker.engine import Engine, find_endpoint
 from console.platforms.docker.lab import DockerLab
 from console.sim.physics.world import World
@@ -36,19 +37,69 @@ def build_short_regions(number: int) -> bytes:
 EMPTY_ANSWER = b'{"count":0,"regions":[]}'
 
 
-async def ask_shortage(answer: Callable[[str], bytes | None]) -> tuple[dict[int, Any], str, list[str]]:
-    """Return the regions found, why some may be missing, and the requests to PD."""
+STORE_NAMES = {1: "a", 2: "b", 3: "c", 4: "d"}
+
+
+async def read_peers(answer: Callable[[str], bytes | None], count: int) -> tuple[RegionPeers, list[str]]:
+    """Return the peers in a cluster of `count` regions, and the lists that were requested from PD."""
     paths: list[str] = []
 
-    async def answer_check(method: str, path: str) -> bytes | None:
-        paths.append(path.rpartition("/")[2])
+    async def answer_request(method: str, path: str) -> bytes | None:
+        if path.endswith("/regions/count"):
+            return build_http_response(200, json.dumps({"count": count}).encode())
+        paths.append(path.partition("?")[0].rpartition("/")[2])
         return answer(paths[-1])
 
-    async with serve_handler(answer_check) as url:
+    async with serve_handler(answer_request) as url:
         client = PdClient(use_fixed_members({"pd0": url}), deadline_s=10)
-        found, unread = await find_short_regions(client)
+        peers = await read_region_peers(client, STORE_NAMES)
         await client.close()
-    return found, unread, paths
+    return peers, paths
+
+
+async def ask_shortage(answer: Callable[[str], bytes | None]) -> tuple[dict[int, Any], str, list[str]]:
+    """Return the healthy voters by region in a large cluster, why some may be missing, and the requests to PD."""
+    peers, paths = await read_peers(answer, MAX_REGIONS_READ + 1)
+    assert not peers.is_complete
+    return {region.id: region.voters - region.lagging for region in peers.regions}, peers.unread, paths
+
+
+def build_region(number: int, start: str, end: str, *roles: str) -> dict[str, Any]:
+    peers = [{"store_id": store, "role_name": role} for store, role in enumerate(roles or ["Voter"] * 3, 1)]
+    return {"id": number, "start_key": start, "end_key": end, "peers": peers}
+
+
+async def read_listed(*regions: dict[str, Any]) -> RegionPeers:
+    listed = json.dumps({"count": len(regions), "regions": regions}).encode()
+    peers, _ = await read_peers(lambda path: build_http_response(200, listed if path == "key" else EMPTY_ANSWER), 2)
+    return peers
+
+
+@pytest.mark.parametrize(
+    ("regions", "is_complete"),
+    [
+        ([build_region(1, "", "74"), build_region(2, "74", "")], True),
+        ([build_region(1, "", "74"), build_region(2, "75", "")], False),
+        ([build_region(1, "", "74")], False),
+        ([build_region(1, "74", "")], False),
+        ([{**build_region(1, "", ""), "peers": 7}], False),
+        ([], False),
+    ],
+)
+async def test_list_is_complete_only_if_it_covers_all_keys(regions: list[dict], is_complete: bool) -> None:
+    assert (await read_listed(*regions)).is_complete == is_complete
+
+
+async def test_learner_does_not_vote_and_a_witness_does() -> None:
+    region = build_region(1, "", "", "Voter", "Voter", "Voter", "Learner")
+    region["peers"][2]["is_witness"] = True
+    region["pending_peers"] = [region["peers"][3]]
+    assert (await read_listed(region)).regions == (RegionVoters(1, frozenset("abc"), witnesses=frozenset("c")),)
+
+
+async def test_joint_consensus_needs_both_quorums() -> None:
+    peers = await read_listed(build_region(1, "", "", "Voter", "Voter", "DemotingVoter", "IncomingVoter"))
+    assert [region.voters for region in peers.regions] == [set("abc"), set("abd")]
 
 
 async def test_no_shortage_takes_three_short_responses() -> None:
@@ -63,7 +114,7 @@ async def test_a_list_that_can_be_read_is_read_whole(number: int) -> None:
         lambda check: listed if check == "down-peer" else build_http_response(200, EMPTY_ANSWER)
     )
     assert (len(found), unread) == (number, "")
-    assert found[1] == {1, 2}
+    assert found[1] == {"a", "b"}
 
 
 @pytest.mark.thorough
@@ -100,15 +151,15 @@ async def test_a_store_is_spared_while_too_many_regions_lag_behind() -> None:
     lab = await DockerLab.create(engine, bed.project)
     lab.pd.deadline_s = 30.0  # a list of 30,000 regions on a busy machine
     try:
-        assert await lab.pd_queries.find_replica_shortage() == ReplicaShortage()
+        assert await lab.pd_queries.read_region_peers() == RegionPeers()
 
         def delay_replicas(world: World) -> None:
             for region in world.raft.regions.values():
                 region.reported_pending = frozenset((next(iter(region.peers)),))
 
         await asyncio.to_thread(bed.server.call, delay_replicas)
-        lab.forget("replica shortage")
-        found = await lab.pd_queries.find_replica_shortage()
+        lab.forget("region peers")
+        found = await lab.pd_queries.read_region_peers()
     finally:
         await lab.close()
         await engine.close()

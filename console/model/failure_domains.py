@@ -1,0 +1,71 @@
+"""Failure domains from store labels: the zones, racks, hosts or other locations whose stores fail together."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+
+from msgspec import Struct
+
+from .placement import Placement
+
+# These labels name a location even if `location-labels` omits them. Their order varies between clusters.
+_SITE_LABELS = ("region", "dc", "datacenter", "site", "az", "zone")
+_CONVENTIONAL_PARENTS = {**dict.fromkeys(_SITE_LABELS, ()), "rack": _SITE_LABELS, "host": (*_SITE_LABELS, "rack")}
+
+
+class FailureDomain(Struct, frozen=True):
+    """The stores at one location."""
+
+    name: str  # `rack=r1`, or `zone=east,rack=r1` if other locations use the same value
+    label: str
+    stores: frozenset[str]
+
+
+def list_failure_domains(placement: Placement) -> list[FailureDomain]:
+    """Return every location that store labels define, at every level of the hierarchy.
+
+    As in PD, any label in `location-labels` is a level, values are case-insensitive, and equal values below different
+    parents are different locations. A store that lacks a label belongs to no location at that level.
+    """
+    return [
+        domain
+        for label, parents in _map_parent_labels(placement).items()
+        for domain in _list_domains_at(placement, label, parents)
+    ]
+
+
+def list_location_labels(placement: Placement) -> list[str]:
+    """Return the labels that the configuration or a placement rule declares as locations."""
+    return list(dict.fromkeys(label for hierarchy in _list_hierarchies(placement) for label in hierarchy))
+
+
+def _list_hierarchies(placement: Placement) -> list[tuple[str, ...]]:
+    of_rules = {rule.location_labels for layout in placement.layouts for rule in layout}
+    return [placement.location_labels, *sorted(of_rules, key=lambda labels: (-len(labels), labels))]
+
+
+def _map_parent_labels(placement: Placement) -> dict[str, tuple[str, ...]]:
+    """Return the wider labels of each location label. The first hierarchy that has a label defines its position."""
+    parents: dict[str, tuple[str, ...]] = {}
+    for hierarchy in _list_hierarchies(placement):
+        for depth, label in enumerate(hierarchy):
+            undeclared = (parent for parent in _CONVENTIONAL_PARENTS.get(label, ()) if parent not in hierarchy)
+            parents.setdefault(label, (*undeclared, *hierarchy[:depth]))
+    for label, conventional in _CONVENTIONAL_PARENTS.items():
+        parents.setdefault(label, conventional)
+    return parents
+
+
+def _list_domains_at(placement: Placement, label: str, parents: tuple[str, ...]) -> Iterator[FailureDomain]:
+    stores_by_path: dict[tuple[str, ...], list[str]] = {}
+    for name, store in sorted(placement.stores.items()):
+        if store.labels.get(label):
+            path = tuple(store.labels.get(key, "").lower() for key in (*parents, label))
+            stores_by_path.setdefault(path, []).append(name)
+    uses_by_value = Counter(path[-1] for path in stores_by_path)
+    for path, names in sorted(stores_by_path.items()):
+        labels = placement.stores[names[0]].labels
+        keys = (*parents, label) if uses_by_value[path[-1]] > 1 else (label,)
+        domain_name = ",".join(f"{key}={labels[key]}" for key in keys if labels.get(key))
+        yield FailureDomain(domain_name, label, frozenset(names))

@@ -1,0 +1,78 @@
+"""Replica placement as PD reports it: stores and their labels, placement rules, and the voters of each region.
+
+This is only data. `model/health/quorum.py` draws the conclusions. Stores are named by component, and label keys are
+lowercase because PD compares them case-insensitively.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from msgspec import Struct
+
+from .cluster import EMPTY_MAPPING
+
+DEFAULT_REPLICAS = 3
+
+
+class PlacedStore(Struct, frozen=True):
+    """A store that can hold voters, so neither TiFlash nor a tombstone."""
+
+    labels: Mapping[str, str] = EMPTY_MAPPING
+    is_up: bool = True  # PD's state; false for Disconnected, Down and Offline
+    is_leaving: bool = False
+    is_empty: bool = False  # PD counts no region on it
+
+
+class VoterRule(Struct, frozen=True):
+    """A placement rule with the role voter, leader or follower. All three vote."""
+
+    count: int
+    excluded: frozenset[str] = frozenset()  # the stores that its label constraints reject
+    location_labels: tuple[str, ...] = ()  # the hierarchy over which PD spreads its voters, widest first
+    isolation_level: str = ""  # the label at which PD never places two of its voters together
+    is_witness: bool = False  # its voters hold no data
+
+
+VoterLayout = tuple[VoterRule, ...]  # the rules that apply to one key range
+
+
+class RegionVoters(Struct, frozen=True):
+    """The stores with the voters of one region. A region in joint consensus has two, and needs a quorum of each."""
+
+    id: int
+    voters: frozenset[str]
+    lagging: frozenset[str] = frozenset()  # down or pending peers
+    witnesses: frozenset[str] = frozenset()
+
+
+class RegionPeers(Struct, frozen=True):
+    """The regions that were read from PD: all of them, or else only the under-replicated ones."""
+
+    regions: tuple[RegionVoters, ...] = ()
+    is_complete: bool = False
+    unread: str = ""  # why under-replicated regions may be missing from an incomplete list
+
+
+class Placement(Struct, frozen=True):
+    """PD's placement configuration, and the stores to which it applies."""
+
+    layouts: tuple[VoterLayout, ...] = ((VoterRule(DEFAULT_REPLICAS),),)
+    stores: Mapping[str, PlacedStore] = EMPTY_MAPPING  # empty if PD did not list them
+    location_labels: tuple[str, ...] = ()  # `replication.location-labels`; each rule has its own
+    doubt: str = ""  # why the layouts may be wrong
+
+    @staticmethod
+    def from_count(replicas: int, doubt: str = "") -> Placement:
+        """Return a placement of `replicas` voters on any stores."""
+        return Placement(((VoterRule(replicas),),), doubt=doubt)
+
+    @property
+    def fewest_voters(self) -> int:
+        """The smallest number of voters that the rules request for a region."""
+        return min(sum(rule.count for rule in layout) for layout in self.layouts)
+
+    @property
+    def most_voters(self) -> int:
+        """The largest number of voters that the rules request for a region."""
+        return max(sum(rule.count for rule in layout) for layout in self.layouts)

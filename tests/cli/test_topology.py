@@ -1,0 +1,152 @@
+"""Test `spof`, the guard and `status` end to end on clusters with unusual labels, rules, members and stores."""
+
+from __future__ import annotations
+
+import json
+import time
+import urllib.request
+from typing import Any
+
+import pytest
+
+from console.cli.main import run
+from console.sim.server import SimServer
+from tests.local_http import LocalHttp, LocalRequest, LocalResponse, serve_http
+
+pytestmark = pytest.mark.thorough
+
+
+def call_pd(server: SimServer, path: str, body: object = None) -> Any:
+    url = f"{next(iter(server.addresses.pd.values()))}/pd/api/v1{path}"
+    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    with opener.open(url, None if body is None else json.dumps(body).encode(), timeout=30) as response:
+        return json.load(response)
+
+
+def build_rule(name: str, count: int, *sites: str) -> dict[str, Any]:
+    constraints = [{"key": "site", "op": "in", "values": sites}] if sites else []
+    return {"group_id": "pd", "id": name, "role": "voter", "count": count, "label_constraints": constraints}
+
+
+@pytest.mark.parametrize(
+    ("sites", "rules", "is_single_point"),
+    [
+        ("aabbcc", [], False),
+        ("aabc", [build_rule("default", 2, "a"), build_rule("rest", 1, "b", "c")], True),
+        ("aabbc", [build_rule("default", 5)], False),
+        ("aaabc", [build_rule("default", 5)], True),
+    ],
+)
+def test_spof_and_the_guard_agree_about_a_site(
+    sites: str, rules: list[dict], is_single_point: bool, capfd: pytest.CaptureFixture[str], tmp_path, monkeypatch
+) -> None:
+    config = tmp_path / "config.toml"
+    config.write_text("[safety]\nlimit = 3\n")
+    monkeypatch.setenv("CHAOS_CONSOLE_CONFIG", str(config))
+    monkeypatch.setattr("console.faults.injection_planner.REPLICA_WAIT_S", 0)
+    with SimServer(seed=1, stores=len(sites), target=100) as server:
+        call_pd(server, "/config", {"location-labels": "Site,host"})
+        stores = sorted((row["store"] for row in call_pd(server, "/stores")["stores"]), key=lambda s: s["address"])
+        for store, site in zip(stores, sites, strict=True):
+            call_pd(server, f"/store/{store['id']}/label", {"SITE": site})
+        for rule in rules:
+            call_pd(server, "/config/rule", rule)
+        engine = ("--docker-host", server.addresses.docker_host)
+
+        assert run(["spof", "--json", *engine]) == int(is_single_point)
+        points = [point["what"] for point in json.loads(capfd.readouterr().out)["single_points"]]
+        assert points == (["site=a"] if is_single_point else [])
+        targets = ",".join(f"tikv{number}" for number, site in enumerate(sites) if site == "a")
+        assert run(["inject", "kill", targets, "--dry-run", *engine]) == (3 if is_single_point else 0)
+        assert ("would lose quorum" if is_single_point else "quorum holds") in "".join(capfd.readouterr())
+
+
+class MockPd(LocalHttp):
+    """A PD that also answers as the status port of every store whose `address` is `"here"`."""
+
+    def __init__(self, stores: list[dict[str, Any]], extra_members: list[dict[str, Any]]) -> None:
+        super().__init__()
+        self.address = ""
+        self._stores = stores
+        self._extra_members = extra_members
+
+    def take(self, asked: LocalRequest) -> LocalResponse:
+        member = {"name": "pd0", "member_id": 1, "client_urls": [f"http://{self.address}"], "health": True}
+        listed = [member, *({"member_id": extra["ID"]} for extra in self._extra_members)]
+        pages: dict[str, Any] = {
+            "/ping": {},
+            "/status": {},
+            "/stores": {"stores": [self._build_store(n, store) for n, store in enumerate(self._stores, 1)]},
+            "/members": {"members": listed, "leader": member, "etcd_leader": member},
+            "/leader": member,
+            "/health": listed,
+            "/stats/region": {"count": 12},
+            "/operators": [],
+            "/schedulers": [],
+            "/config/schedule": {"leader-schedule-limit": 4, "region-schedule-limit": 4, "replica-schedule-limit": 4},
+            "/config/rules": [{"role": "voter", "count": 3}],
+            "/v3/maintenance/status": {"leader": "1", "raftTerm": "2"},
+            "/v3/cluster/member/list": {"members": [{"ID": "1"}, *self._extra_members]},
+        }
+        path = asked.path.partition("?")[0].removeprefix("/pd/api/v1")
+        if path.startswith("/regions/check/"):
+            return LocalResponse(body={"count": 0, "regions": []})
+        return LocalResponse(body=pages[path]) if path in pages else LocalResponse(404)
+
+    def _build_store(self, number: int, changes: dict[str, Any]) -> dict[str, Any]:
+        store = {"id": number, "address": f"tikv{number}:20160", "state_name": "Up", "age_s": 0, **changes}
+        store["start_timestamp"] = 1_700_000_000
+        if store["address"] == "here":
+            store["address"] = store["status_address"] = self.address
+        if store["age_s"] is not None:
+            store["last_heartbeat"] = int((time.time() - store["age_s"]) * 1e9)
+        return {"store": store, "status": {"region_count": 0 if store["age_s"] is None else 12}}
+
+
+def read_status(pd: MockPd, capfd: pytest.CaptureFixture[str], *options: str) -> dict[str, Any]:
+    with serve_http(pd) as url:
+        pd.address = url.removeprefix("http://")
+        code = run(["status", "--json", "--pd", url, *options])
+    status = json.loads(capfd.readouterr().out)
+    assert code == (status["level"] != "GREEN")
+    return status
+
+
+NEVER_UP = {"state_name": "Down", "age_s": None}
+STALE_OFFLINE = {"state_name": "Offline", "age_s": 5000}
+TIFLASH = {"labels": [{"key": "engine", "value": "tiflash"}]}
+
+
+@pytest.mark.parametrize(
+    ("stores", "levels"),
+    [
+        ([{}, {}, {}], ["GREEN"]),
+        ([{}, {}, {}, {"state_name": "Offline"}], ["GREEN"]),
+        ([{}, {}, {}, NEVER_UP], ["YELLOW"]),
+        ([NEVER_UP, NEVER_UP], ["RED"]),
+        ([NEVER_UP, {"state_name": "Offline", "age_s": None}], ["RED"]),
+        ([STALE_OFFLINE, STALE_OFFLINE], ["RED"]),
+        ([{**STALE_OFFLINE, "physically_destroyed": True, "address": "here"}], ["RED"]),
+        ([NEVER_UP, TIFLASH], ["RED"]),
+        ([{"state_name": "Tombstone"}], ["YELLOW", "BLIND"]),
+        ([TIFLASH], ["YELLOW", "BLIND"]),
+    ],
+)
+def test_cluster_is_healthy_only_if_a_store_serves(stores: list[dict], levels: list[str], capfd) -> None:
+    assert read_status(MockPd(stores, []), capfd)["level"] in levels
+
+
+@pytest.mark.parametrize(
+    "old_store", [{**STALE_OFFLINE, "physically_destroyed": True}, {"state_name": "Down", "age_s": 5000}]
+)
+def test_successor_does_not_answer_for_a_destroyed_store(old_store: dict, capfd) -> None:
+    stores = [{}, {}, {"address": "here"}, {**old_store, "address": "here"}]
+    status = read_status(MockPd(stores, []), capfd, "--for", "3")
+    assert status["troubles"] == ["store-4 is down: it was destroyed or replaced"]
+    assert (status["stores"]["store-4"]["probe"], status["incidents"]) == ("unknown", [])
+
+
+@pytest.mark.parametrize(("is_learner", "level"), [(False, "RED"), (True, "YELLOW")])
+def test_status_asks_etcd_whether_an_unstarted_member_votes(is_learner: bool, level: str, capfd) -> None:
+    status = read_status(MockPd([{}, {}, {}], [{"ID": "4104", "isLearner": is_learner}]), capfd)
+    assert (status["level"], status["pd"]["members"]["member-4104"]["health"]) == (level, "lost")

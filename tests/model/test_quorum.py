@@ -1,0 +1,252 @@
+"""Test which sets of servers lose the quorum of PD or of a region, and the reasons given."""
+
+from __future__ import annotations
+
+import random
+from collections import Counter
+from collections.abc import Iterator, Mapping
+from itertools import combinations
+
+import pytest
+
+from console.cluster.fold import fold_all
+from console.model.cluster import Cluster, Instance, PdStore, Probe, Store
+from console.model.component import Role
+from console.model.health.cluster_level import Level, evaluate_level, find_lost_majority, list_reasons
+from console.model.health.health_problems import list_notes
+from console.model.health.quorum import Quorums, build_planned_quorums, build_quorums
+from console.model.observation import Observation, Reach
+from console.model.placement import PlacedStore, Placement, RegionPeers, RegionVoters, VoterRule
+from console.tikv.pd_responses import reduce_members
+from console.util.structs import replace
+
+UNSTARTED = {"member_id": 4104, "peer_urls": ["http://pd3:2380"]}
+
+
+def build_member(number: int, **more: object) -> dict[str, object]:
+    return {"name": f"pd{number}", "member_id": number + 1, "client_urls": [f"http://pd{number}:2379"], **more}
+
+
+THREE_MEMBERS = [build_member(number) for number in range(3)]
+
+
+def observe_members(*lists: list[dict[str, object]], containers: int = 3, down: tuple[str, ...] = ()) -> Cluster:
+    """Return a cluster with containers pd0, pd1, ... after PD has returned these member lists."""
+    instances = {
+        name: Instance(name, name, Role.PD, "exited" if name in down else "running", addresses=(name,))
+        for name in (f"pd{number}" for number in range(containers))
+    }
+    probes = {name: {"ping": Probe(Reach.OK, at=1, last_ok=1)} for name in instances}
+    responses = [{"status": 200, "body": reduce_members({"members": members})} for members in lists]
+    observations = [Observation(1.0, "pd0", "members", response) for response in responses]
+    return fold_all(observations, Cluster(instances=instances, probes=probes))
+
+
+def explain(quorums: Quorums, servers: str) -> list[str]:
+    return [loss.describe("it") for loss in quorums.find_losses(servers.split())]
+
+
+@pytest.mark.parametrize(
+    ("members", "containers", "lost", "reasons"),
+    [
+        (THREE_MEMBERS, 3, "pd1", []),
+        (THREE_MEMBERS, 3, "pd1 pd2 tidb0", ["it holds 2 of 3 PD members"]),
+        ([*THREE_MEMBERS, build_member(3)], 4, "pd1 pd2", ["it holds 2 of 4 PD members"]),
+        (
+            [*THREE_MEMBERS, UNSTARTED], 3, "pd1",
+            ["it holds 1 of 4 PD members; member-4104 is listed but never started"],
+        ),
+        ([*THREE_MEMBERS, UNSTARTED], 4, "pd1", ["it holds 1 of 4 PD members; pd3 is listed but never started"]),
+        ([*THREE_MEMBERS, UNSTARTED], 4, "pd3", []),
+        (
+            [*THREE_MEMBERS, {**UNSTARTED, "peer_urls": ["http://pd1:2390"]}], 3, "pd1",
+            ["it holds 1 of 4 PD members; member-4104 is listed but never started"],
+        ),
+        (
+            [*THREE_MEMBERS, {**UNSTARTED, "name": "pd3"}], 3, "pd1",
+            ["it holds 1 of 4 PD members; pd3 is listed but never started"],
+        ),
+        ([*THREE_MEMBERS, build_member(3)], 3, "pd1", ["it holds 1 of 4 PD members; pd3 is in an unknown state"]),
+        ([*THREE_MEMBERS, build_member(3), UNSTARTED], 4, "pd1", []),
+        ([*THREE_MEMBERS, {**UNSTARTED, "is_learner": True}], 3, "pd1", []),
+        ([*THREE_MEMBERS[:2], build_member(2, is_learner=True)], 3, "pd1", ["it holds 1 of 2 PD members"]),
+        ([*THREE_MEMBERS[:2], build_member(2, is_learner=True)], 3, "pd2", []),
+    ],
+)  # fmt: skip
+def test_pd_members_are_counted_as_etcd_counts_them(members: list, containers: int, lost: str, reasons: list) -> None:
+    assert explain(build_quorums(observe_members(members, containers=containers), Placement()), lost) == reasons
+
+
+@pytest.mark.parametrize(
+    ("members", "down", "is_lost"),
+    [
+        (THREE_MEMBERS, ("pd1",), False),
+        ([*THREE_MEMBERS, UNSTARTED], (), False),
+        ([*THREE_MEMBERS, UNSTARTED], ("pd1",), True),
+        ([*THREE_MEMBERS, {**UNSTARTED, "is_learner": True}], ("pd1",), False),
+        (THREE_MEMBERS[:2], ("pd1",), True),
+    ],
+)
+def test_health_level_agrees_with_the_prediction(members: list, down: tuple[str, ...], is_lost: bool) -> None:
+    assert bool(build_quorums(observe_members(members), Placement()).find_losses(down)) == is_lost
+    assert (find_lost_majority(observe_members(members, down=down)) is Role.PD) == is_lost
+
+
+def test_unstarted_member_degrades_the_cluster_until_it_is_removed() -> None:
+    degraded = observe_members([*THREE_MEMBERS, UNSTARTED])
+    assert evaluate_level(degraded, ()) is Level.YELLOW
+    assert list_reasons(degraded, ()) == ["member-4104 is down: it was added to PD but never started"]
+    repaired = observe_members([*THREE_MEMBERS, UNSTARTED], THREE_MEMBERS)
+    assert (evaluate_level(repaired, ()), sorted(repaired.members)) == (Level.GREEN, ["pd0", "pd1", "pd2"])
+
+
+def test_learner_is_noted() -> None:
+    cluster = observe_members([*THREE_MEMBERS, build_member(3, is_learner=True)], containers=4)
+    assert list_notes(cluster) == ["pd3 is an etcd learner and does not vote"]
+
+
+def test_older_recording_counts_its_nameless_member() -> None:
+    cluster = replace(observe_members(THREE_MEMBERS), member_count=4)
+    assert build_quorums(cluster, Placement()).find_losses(["pd1"])[0].voter_count == 4
+
+
+def build_stores(**paths: str) -> dict[str, PlacedStore]:
+    """Build stores from paths such as `a/r1`, which means zone a and rack r1."""
+    return {
+        name: PlacedStore(dict(zip(("zone", "rack"), path.split("/"), strict=False))) for name, path in paths.items()
+    }
+
+
+def restrict_to(stores: Mapping[str, PlacedStore], allowed: str) -> frozenset[str]:
+    return frozenset(stores.keys() - allowed.split())
+
+
+SIX = build_stores(a1="a", a2="a", b1="b", b2="b", c1="c", c2="c")
+BY_ZONE = VoterRule(3, location_labels=("zone",))
+ISOLATED = replace(BY_ZONE, isolation_level="zone")
+ONE_DOWN = {**SIX, "a2": replace(SIX["a2"], is_up=False)}
+
+
+@pytest.mark.parametrize(
+    ("rules", "stores", "lost", "reason"),
+    [
+        ([VoterRule(3)], SIX, "a1", None),
+        ([VoterRule(3)], SIX, "a1 a2", "it may hold 2 of 3 voters of a region"),
+        ([BY_ZONE], SIX, "a1 a2", None),
+        ([BY_ZONE], SIX, "a1 b1", "it may hold 2 of 3 voters of a region"),
+        ([replace(BY_ZONE, count=4)], SIX, "a1 a2", "it may hold 2 of 4 voters of a region"),
+        ([replace(BY_ZONE, count=5)], SIX, "a1 a2", None),
+        ([BY_ZONE], build_stores(a1="a", a2="A", b1="b", b2="b"), "a1 a2", "it may hold 2 of 3 voters of a region"),
+        ([BY_ZONE], build_stores(a1="a", a2="a", b1="b", x=""), "a1 a2", "it may hold 2 of 3 voters of a region"),
+        # PD's spread is best effort, so it is not assumed while a store is down or still empty.
+        ([BY_ZONE], ONE_DOWN, "a1", "it may hold 1 of 3 voters of a region; a2 is already down"),
+        ([ISOLATED], ONE_DOWN, "a1", None),
+        ([BY_ZONE], {**SIX, "c1": replace(SIX["c1"], is_empty=True)}, "a1 a2", "it may hold 2 of 3 voters of a region"),
+        ([VoterRule(3)], {**SIX, "a2": PlacedStore(is_up=False, is_empty=True)}, "a1", None),
+        ([ISOLATED], build_stores(a1="a", a2="a", b1="b"), "a1", "it may hold 1 of 2 voters of a region"),
+        ([VoterRule(3, restrict_to(SIX, "a1 a2 b1"))], SIX, "b2 c1 c2", None),
+        # Two rules compete for two stores, so regions have three voters instead of five.
+        (
+            [VoterRule(2, restrict_to(SIX, "a1 a2")), VoterRule(2, restrict_to(SIX, "a1 a2")),
+             VoterRule(1, restrict_to(SIX, "b1 b2"))],
+            SIX, "a1 b1", "it may hold 2 of 3 voters of a region",
+        ),
+        ([VoterRule(2), VoterRule(1, is_witness=True)], SIX, "a1", None),
+        ([VoterRule(1), VoterRule(2, is_witness=True)], SIX, "a1", "it may hold 1 of 1 full replicas of a region"),
+    ],
+)  # fmt: skip
+def test_rules_give_the_worst_case(rules: list[VoterRule], stores: dict, lost: str, reason: str | None) -> None:
+    assert explain(build_quorums(Cluster(), Placement((tuple(rules),), stores)), lost) == ([reason] if reason else [])
+
+
+def build_region(number: int, voters: str, lagging: str = "", witnesses: str = "") -> RegionVoters:
+    return RegionVoters(number, *(frozenset(names.split()) for names in (voters, lagging, witnesses)))
+
+
+@pytest.mark.parametrize(
+    ("region", "lost", "reason"),
+    [
+        (build_region(7, "a1 a2 b1"), "a1 a2", "it holds 2 of 3 voters of region 7"),  # against the rule
+        (build_region(7, "a1 b1 c1"), "a1 b2 c2", None),  # although the rule allows worse
+        (build_region(7, "a1 b1"), "a1", "it holds 1 of 2 voters of region 7"),
+        (build_region(7, "a1 b1 c1", "b1"), "a1", "it holds 1 of 3 voters of region 7; b1 is not up to date"),
+        (build_region(7, "a1 b1 c1", "b1"), "b1", None),
+        (build_region(7, "a1 b1 store-9"), "a1", "it holds 1 of 3 voters of region 7; store-9 is already down"),
+        (build_region(7, "a1 b1 c1", "b1 c1"), "a2", None),
+        (build_region(7, "a1 b1 c1", witnesses="c1"), "a1", None),
+        (build_region(7, "a1 b1 c1", witnesses="b1 c1"), "a1", "it holds 1 of 1 full replicas of region 7"),
+    ],
+)
+def test_actual_voters_take_precedence_over_rules(region: RegionVoters, lost: str, reason: str | None) -> None:
+    placement = Placement(((BY_ZONE,),), SIX, doubt="failed to read the rules")
+    quorums = build_quorums(Cluster(), placement, RegionPeers((region,), is_complete=True))
+    assert (explain(quorums, lost), quorums.doubt) == ([reason] if reason else [], "")
+
+
+def test_one_fault_can_lose_both_quorums() -> None:
+    quorums = build_quorums(observe_members(THREE_MEMBERS), Placement(stores=SIX))
+    assert [loss.describe("zone a") for loss in quorums.find_losses({"pd0", "pd1", "a1", "a2", "tidb0"})] == [
+        "zone a holds 2 of 3 PD members",
+        "zone a may hold 2 of 3 voters of a region",
+    ]
+
+
+def test_instance_that_pd_lists_under_another_address_still_votes() -> None:
+    instances = {name: Instance(name, name, Role.STORE, "running") for name in ("tikv0", "tikv1", "tikv2")}
+    placement = Placement(stores=build_stores(x="", y="", z=""))
+    peers = RegionPeers((build_region(7, "x y z"),), is_complete=True)
+    quorums = build_quorums(Cluster(instances=instances), placement, peers)
+    assert explain(quorums, "tikv0") == []
+    assert explain(quorums, "tikv0 tikv1") == ["it holds 2 of 3 voters of region 7"]
+    assert quorums.count_remaining(Role.STORE, ["tikv0"]) == 2
+
+
+def test_stale_state_from_a_new_pd_leader_does_not_override_observed_health() -> None:
+    cluster = Cluster(stores={"a2": Store("a2", PdStore(2, "a2:20160", "Up", 1, 1, 1, 1))})
+    peers = RegionPeers((build_region(7, "a1 a2 b1"),), is_complete=True)
+    assert explain(build_quorums(cluster, Placement(stores=ONE_DOWN), peers), "a1") == []
+    assert explain(build_quorums(Cluster(), Placement(stores=ONE_DOWN), peers), "a1") != []
+
+
+def list_best_placements(rule: VoterRule, stores: Mapping[str, PlacedStore]) -> Iterator[set[str]]:
+    """Yield, by brute force, the placements with the most voters and PD's highest isolation score."""
+
+    def score_pair(one: str, other: str) -> int:
+        for depth, key in enumerate(rule.location_labels):
+            values = stores[one].labels[key], stores[other].labels[key]
+            if all(values) and values[0] != values[1]:
+                return 100 ** (len(rule.location_labels) - depth - 1)
+        return 0
+
+    def is_isolated(names: tuple[str, ...]) -> bool:
+        if not rule.isolation_level:
+            return True
+        keys = rule.location_labels[: rule.location_labels.index(rule.isolation_level) + 1]
+        return max(Counter(tuple(stores[name].labels[key] for key in keys) for name in names).values()) == 1
+
+    options = [names for size in range(1, rule.count + 1) for names in combinations(stores, size) if is_isolated(names)]
+    scores = {names: (len(names), sum(score_pair(*pair) for pair in combinations(names, 2))) for names in options}
+    best_score = max(scores.values())
+    return (set(names) for names, score in scores.items() if score == best_score)
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("labels", [("zone",), ("zone", "rack")])
+@pytest.mark.parametrize("has_unlabeled", [False, True])
+def test_worst_case_never_misses_a_placement_that_pd_could_choose(labels: tuple[str, ...], has_unlabeled: bool) -> None:
+    rng = random.Random(1)
+    missing = [""] if has_unlabeled else []
+    outcomes = Counter[bool]()
+    for _ in range(1_500):
+        count = rng.randint(2, 8)
+        paths = {f"s{n}": f"{rng.choice([*'abcd', *missing])}/{rng.choice([*'xyz', *missing])}" for n in range(count)}
+        stores = build_stores(**paths)
+        rule = VoterRule(rng.randint(1, 5), frozenset(), labels, rng.choice(("", "", *labels)))
+        lost = set(rng.sample(sorted(stores), rng.randint(1, min(3, count))))
+        can_lose = any(2 * len(voters - lost) <= len(voters) for voters in list_best_placements(rule, stores))
+        is_predicted = bool(build_planned_quorums(Placement(((rule,),), stores)).find_losses(lost))
+        assert is_predicted or not can_lose, (paths, rule, lost)
+        if len(labels) == 1 and not has_unlabeled:
+            assert is_predicted == can_lose, (paths, rule, lost)
+        outcomes[is_predicted] += 1
+    assert min(outcomes[True], outcomes[False]) > 200
