@@ -140,7 +140,8 @@ def reduce_members(body: Any) -> dict[str, Any]:
 
 
 def _name_member(member: Mapping[str, Any]) -> str:
-    return str(member.get("name") or f"member-{member.get('member_id')}")[:100]
+    # An ID has up to 20 digits, which would push the other members off a narrow screen.
+    return str(member.get("name") or f"member-{str(member.get('member_id'))[:6]}")[:100]
 
 
 def _read_url(member: Mapping[str, Any], key: str) -> str:

@@ -72,7 +72,7 @@ class MockPd(LocalHttp):
 
     def take(self, asked: LocalRequest) -> LocalResponse:
         member = {"name": "pd0", "member_id": 1, "client_urls": [f"http://{self.address}"], "health": True}
-        listed = [member, *({"member_id": extra["ID"]} for extra in self._extra_members)]
+        listed = [member, *({"member_id": int(extra["ID"])} for extra in self._extra_members)]
         pages: dict[str, Any] = {
             "/ping": {},
             "/status": {},
@@ -148,5 +148,5 @@ def test_successor_does_not_answer_for_a_destroyed_store(old_store: dict, capfd)
 
 @pytest.mark.parametrize(("is_learner", "level"), [(False, "RED"), (True, "YELLOW")])
 def test_status_asks_etcd_whether_an_unstarted_member_votes(is_learner: bool, level: str, capfd) -> None:
-    status = read_status(MockPd([{}, {}, {}], [{"ID": "4104", "isLearner": is_learner}]), capfd)
-    assert (status["level"], status["pd"]["members"]["member-4104"]["health"]) == (level, "lost")
+    status = read_status(MockPd([{}, {}, {}], [{"ID": "13195394291058371180", "isLearner": is_learner}]), capfd)
+    assert (status["level"], status["pd"]["members"]["member-131953"]["health"]) == (level, "lost")
