@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import shlex
 from collections.abc import Mapping
+from pathlib import Path
 
 from console.boundary import caps
 from console.boundary.shapes import read_mapping
@@ -30,6 +31,7 @@ from console.util.safe_output import clean_line
 from . import images, preflight
 from .engine import Engine, EngineError
 from .engine.compose import DEFAULT_PROJECT, ComposeError, read_services, run_compose
+from .engine.credentials import create_anonymous_config, find_helper_failure
 from .engine.facts import SERVICE_LABEL
 from .engine.project import ComposeProject, list_project_containers
 from .lab import DockerLab
@@ -111,10 +113,26 @@ class ComposeLab:
         if self._has_sql:
             arguments += ["--scale", f"{RAW_SERVICE}=0"]
         self._emit("Starting containers")
+        # Compose pulls the public base images of a build itself, and fails if a credential helper does.
+        if self._profiles and (failure := await find_helper_failure()):
+            self._emit(f"warning: building without a registry login because {failure}")
+            with create_anonymous_config() as docker_config:
+                await self._run_compose(arguments, variables, docker_config)
+        else:
+            await self._run_compose(arguments, variables, None)
+
+    async def _run_compose(
+        self, arguments: list[str], variables: Mapping[str, str], docker_config: Path | None
+    ) -> None:
         shown_at = read_loop_time()
         try:
             async for line in run_compose(
-                self._project, *arguments, variables=variables, has_sql=self._has_sql, stall_s=self._stall_s
+                self._project,
+                *arguments,
+                variables=variables,
+                has_sql=self._has_sql,
+                stall_s=self._stall_s,
+                docker_config=docker_config,
             ):
                 if read_loop_time() - shown_at >= images.PROGRESS_PERIOD_S:
                     shown_at = read_loop_time()

@@ -37,6 +37,7 @@ class _Progress:
         self.advances = 0
         self.text = "waiting for the registry"
         self.is_abandoned = False
+        self.warning = ""
         self._counters: dict[tuple[str, str], int] = {}  # by layer and phase
         self._sizes: dict[str, int] = {}
 
@@ -44,6 +45,9 @@ class _Progress:
         """Process one event. The engine repeats events during a stall, so only a changed counter is progress."""
         if self.is_abandoned:
             raise EngineError("canceled")
+        if warning := step.get("warning"):
+            self.warning = clean_line(warning, 400)
+            return
         if output := clean_line(step.get("stream") or "", 100).strip():
             self.text = output
             self.advances += 1
@@ -85,6 +89,8 @@ async def _follow(
                 raise EngineError(f"{title} made no progress for {stall_s:g}s ({progress.text}); {remedy}")
             emit(f"{title}: {progress.text}")
         task.result()
+        if progress.warning:
+            emit(f"warning: {progress.warning}")
     finally:
         progress.is_abandoned = True
         task.cancel()

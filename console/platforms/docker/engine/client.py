@@ -17,6 +17,7 @@ from urllib.parse import quote
 from console.boundary import caps, http_body, json_text
 
 from .api_version import is_at_least
+from .credentials import DOCKER_HUB, Credentials, find_registry, transfer_with_optional_login
 from .endpoint import EngineEndpoint
 from .errors import EngineError, shorten_id
 from .output_streams import FrameDecoder, LineSplitter
@@ -305,12 +306,12 @@ class Engine:
         return await self._sdk.call(f"exec in {shorten_id(container)}", work, urgent=True, deadline_s=EXECUTE_TIMEOUT_S)
 
     async def build(self, folder: str, tag: str, on_step: StepListener) -> None:
-        """Build an image from a local directory. The caller detects a stall from the steps."""
+        """Build an image whose base is on Docker Hub. The caller detects a stall from the steps."""
 
-        def work(api: docker.APIClient) -> None:
-            _report_steps(api.build(path=folder, tag=tag, rm=True, forcerm=True, decode=True), on_step)
+        def start(api: docker.APIClient) -> Any:
+            return api.build(path=folder, tag=tag, rm=True, forcerm=True, decode=True)
 
-        await self._sdk.call(f"build {tag}", work, deadline_s=MAX_TRANSFER_S)
+        await self._transfer(f"build {tag}", DOCKER_HUB, start, on_step)
 
     async def find_image(self, name: str) -> dict[str, Any] | None:
         """Return the response to `GET /images/{name}/json`, or None if the engine does not have the image."""
@@ -323,11 +324,26 @@ class Engine:
 
     async def pull(self, image: str, on_step: StepListener) -> None:
         """Download an image. The caller detects a stall from the steps."""
+        await self._transfer(
+            f"pull {image}", find_registry(image), lambda api: api.pull(image, stream=True, decode=True), on_step
+        )
 
-        def work(api: docker.APIClient) -> None:
-            _report_steps(api.pull(image, stream=True, decode=True), on_step)
+    async def _transfer(
+        self, what: str, registry: str, start: Callable[[docker.APIClient], Any], on_step: StepListener
+    ) -> None:
+        """Run a pull or a build. A problem with the credentials is reported as a step with the key `warning`."""
 
-        await self._sdk.call(f"pull {image}", work, deadline_s=MAX_TRANSFER_S)
+        async def attempt(credentials: Credentials) -> None:
+            def work(api: docker.APIClient) -> None:
+                from .sdk import docker
+
+                # `build` takes no credentials, and without this entry the SDK would run the credential helpers itself.
+                api._auth_configs = docker.auth.AuthConfig({"auths": {registry: dict(credentials)}})
+                _report_steps(start(api), on_step)
+
+            await self._sdk.call(what, work, deadline_s=MAX_TRANSFER_S)
+
+        await transfer_with_optional_login(registry, attempt, lambda text: on_step({"warning": text}))
 
     async def create_network(
         self, name: str, *, ipam: dict[str, Any] | None = None, labels: dict[str, str] | None = None

@@ -97,6 +97,7 @@ async def run_compose(
     variables: Mapping[str, str] | None = None,
     has_sql: bool = False,
     stall_s: float = STALL_TIMEOUT_S,
+    docker_config: Path | None = None,
 ) -> AsyncIterator[str]:
     """Run Compose on the shipped file and yield its output line by line. Raises ComposeError if it fails.
 
@@ -104,7 +105,11 @@ async def run_compose(
         variables: Defaults for the file's variables. The environment overrides them.
         has_sql: Use the volumes of the TiDB lab.
         stall_s: Fail after this long without output.
+        docker_config: Replaces the user's Docker config directory.
     """
+    environment = _build_environment(project, variables or {}) | {"LAB_DATA": "sql-" if has_sql else ""}
+    if docker_config is not None:
+        environment["DOCKER_CONFIG"] = str(docker_config)
     program = await find_compose_command()
     command = [*program, "-f", str(find_compose_file()), "-p", project, *arguments]
     process = await asyncio.create_subprocess_exec(
@@ -112,7 +117,7 @@ async def run_compose(
         stdin=asyncio.subprocess.DEVNULL,
         stdout=asyncio.subprocess.PIPE,
         stderr=asyncio.subprocess.STDOUT,
-        env=_build_environment(project, variables or {}) | {"LAB_DATA": "sql-" if has_sql else ""},
+        env=environment,
     )
     assert process.stdout is not None
     tail: list[str] = []

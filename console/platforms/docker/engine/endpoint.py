@@ -8,7 +8,7 @@ from __future__ import annotations
 import os
 import re
 import ssl
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -177,11 +177,16 @@ def _read_context(name: str | None) -> Any:
 
 def _read_current_context_name() -> str:
     """Return the context that the docker CLI has chosen. Reading it here saves most users the import of the SDK."""
+    return str(read_cli_config().get("currentContext") or "default")
+
+
+def read_cli_config() -> Mapping[str, Any]:
+    """Return the Docker CLI's config file. Like the CLI, treat a missing or invalid file as empty."""
     try:
-        content = text_file.read_file(_get_config_folder() / "config.json", caps.OWN_FILE)
-        return str(read_mapping(json_text.decode_json(content, caps.OWN_FILE)).get("currentContext") or "default")
+        content = text_file.read_file(get_config_folder() / "config.json", caps.OWN_FILE)
+        return read_mapping(json_text.decode_json(content, caps.OWN_FILE))
     except (OSError, ValueError):
-        return "default"
+        return {}
 
 
 def _read_context_tls(context: Any) -> EngineTls | None:
@@ -208,7 +213,7 @@ def _find_tls(url: str) -> EngineTls | None:
 
 
 def _find_context_tls(url: str) -> EngineTls | None:
-    folder = _get_config_folder()
+    folder = get_config_folder()
     if not (os.path.exists(folder / "config.json") and os.path.exists(folder / "contexts" / "tls")):
         return None
     from .sdk import ContextAPI, DockerException
@@ -234,7 +239,8 @@ def _read_environment_tls(url: str) -> EngineTls | None:
     return EngineTls((cert, key), ca, verify)
 
 
-def _get_config_folder() -> Path:
+def get_config_folder() -> Path:
+    """Return the Docker CLI's config directory."""
     return Path(os.environ.get("DOCKER_CONFIG") or os.path.expanduser("~/.docker"))
 
 

@@ -14,6 +14,7 @@ sys.modules["paramiko"] = None  # type: ignore[assignment]  # Python's way to sa
 try:
     import docker
     import docker.api.client
+    import docker.auth
     import docker.errors
     from docker.context import ContextAPI
     from docker.errors import DockerException
