@@ -37,6 +37,8 @@ def run_guarded(user: str, command: list[str], *, is_service: bool) -> int:
     os.set_blocking(wakeup, False)
     signal.set_wakeup_fd(wakeup)
     for number in (signal.SIGCHLD, *_ENDING_SIGNALS):
+        if number == signal.SIGHUP and signal.getsignal(number) is signal.SIG_IGN:
+            continue  # Under `nohup`, the program must inherit the ignored signal.
         signal.signal(number, lambda *_: None)
     stdin = os.pipe()[0] if is_service else os.open(os.devnull, os.O_RDONLY)  # the write end stays open in this process
     program = os.fork()

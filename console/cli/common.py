@@ -22,7 +22,7 @@ from console.model.observation import Reach
 from console.model.platform import ClusterOption, OpenError, list_platform_names, load_traits
 from console.settings import SettingsError, get_state_dir, load_settings
 from console.util.formatting import describe_not_found
-from console.util.own_process import pause_garbage_collection
+from console.util.own_process import list_termination_signals, pause_garbage_collection
 from console.util.quantity import parse_quantity
 from console.util.safe_output import clean_line, clean_structure
 
@@ -304,7 +304,7 @@ def build_not_found_failure(what: str, word: str, choices: Collection[str]) -> C
 
 
 def run_async(work: Coroutine[Any, Any, T]) -> T:
-    """Run a coroutine to its end. SIGINT, SIGTERM and SIGHUP cancel it; after its cleanup the exit code is 128 + n."""
+    """Run a coroutine to its end. SIGINT or a termination signal cancels it, and the exit code is then 128 + n."""
     return asyncio.run(_run_until_signal(work))
 
 
@@ -313,13 +313,19 @@ async def _run_until_signal(work: Coroutine[Any, Any, T]) -> T:
     # asyncio handles SIGINT itself: it cancels this coroutine, and main turns the KeyboardInterrupt into 130.
     task = asyncio.ensure_future(work)
     loop = asyncio.get_running_loop()
+    main_task = asyncio.current_task()
+    assert main_task is not None
     received_signals = list[int]()
 
     def cancel_task(number: int) -> None:
+        # A closing terminal sends SIGHUP twice, through the shell and the kernel. That must not cancel the cleanup.
+        if number == signal.SIGHUP and (received_signals or main_task.cancelling()):
+            return
         received_signals.append(number)
         task.cancel()
 
-    for number in (signal.SIGTERM, signal.SIGHUP):
+    handled_signals = list_termination_signals()
+    for number in handled_signals:
         loop.add_signal_handler(number, cancel_task, number)
     try:
         return await task
@@ -328,7 +334,7 @@ async def _run_until_signal(work: Coroutine[Any, Any, T]) -> T:
             raise SystemExit(128 + received_signals[0]) from None
         raise
     finally:
-        for number in (signal.SIGTERM, signal.SIGHUP):
+        for number in handled_signals:
             loop.remove_signal_handler(number)
 
 

@@ -9,6 +9,8 @@ from typing import Any
 
 import click
 
+from console.util.own_process import list_termination_signals
+
 from .common import Number
 
 MOST_WARM_STORES = 200  # more stores than that have less of a past
@@ -89,7 +91,7 @@ def sim(
     from console.sim.server import SimServer
 
     stop = threading.Event()
-    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+    for number in (signal.SIGINT, *list_termination_signals()):
         signal.signal(number, lambda _number, _frame: stop.set())
     server_options: dict[str, Any] = {
         "regions": regions,

@@ -11,6 +11,7 @@ import gc
 import getpass
 import os
 import resource
+import signal
 import socket
 import sys
 import time
@@ -61,6 +62,16 @@ def pause_garbage_collection() -> Iterator[None]:
             gc.freeze()
         if was_enabled:
             gc.enable()
+
+
+def list_termination_signals() -> list[signal.Signals]:
+    """Return the signals besides SIGINT on which a command should clean up and exit.
+
+    SIGHUP is omitted if it is ignored, as under `nohup`. A handler would undo that, for child processes too.
+    """
+    if signal.getsignal(signal.SIGHUP) is signal.SIG_IGN:
+        return [signal.SIGTERM]
+    return [signal.SIGTERM, signal.SIGHUP]
 
 
 PACKAGE_ROOT = str(Path(__file__).resolve().parents[2])

@@ -99,8 +99,8 @@ class _SshPool(HttpPool):
         user = ["-l", address.username] if address.username else []
         port = ["-p", str(address.port)] if address.port else []
         host = address.netloc.rpartition("@")[2].removesuffix(f":{address.port}").strip("[]")  # an alias keeps its case
-        # Ctrl-C reaches all processes of a terminal, and the revert that follows it needs the connection.
-        ignoring_interrupts = ["/bin/sh", "-c", 'trap "" INT; exec "$@"', "sh"]
+        # Ctrl-C and a hangup reach all processes of a terminal, and the revert that follows needs the connection.
+        ignoring_interrupts = ["/bin/sh", "-c", 'trap "" INT HUP; exec "$@"', "sh"]
         self._command = [*ignoring_interrupts, "ssh", *user, *port, "--", host, "docker system dial-stdio"]
 
     async def _connect(self, *_: object) -> HttpConnection:
