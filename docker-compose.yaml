@@ -36,8 +36,6 @@ x-tikv-toml: &tikv-toml |
   capacity = "128MB"
   [raftstore]
   capacity = "4GB"
-  [coprocessor]
-  region-split-size = "2MB"
   [rocksdb]
   max-open-files = 1024
   max-background-jobs = 2
@@ -149,10 +147,11 @@ services:
     depends_on: [tikv0, tikv1, tikv2]
     environment:
       # Batching is disabled because some builds never reconnect to a restarted store when it is on.
+      # The key prefix is short because an encoded region boundary separates raw keys only by their first 8 bytes.
       COMMON: >-
         -p tikv.pd=pds:2379 -p tikv.type=raw -p tikv.conncount=4 -p recordcount=20000
         -p threadcount=16 -p requestdistribution=uniform -p silence=false -p measurement.interval=1
-        -p tikv.batchsize=0
+        -p tikv.batchsize=0 -p table=u -p keyprefix=k
       TARGET: "${YCSB_TARGET:-2000}"
     entrypoint: ["/bin/sh", "-c"]
     # go-ycsb exits if it starts before PD has a leader.

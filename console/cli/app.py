@@ -10,10 +10,13 @@ import click
 from msgspec import Struct
 
 from console.experiments.application_verdict import APPLICATION_FAULTS, ApplicationFault, FaultTrial
+from console.faults.api_version import USES_API_V2, requests_api_v2, uses_api_v2
 from console.faults.guard import describe_disarmed
+from console.faults.lab import Lab
 from console.faults.scratch.lifecycle import ScratchRequest
 from console.faults.scratch.record import find_running_record
 from console.model.exit_codes import ExitCode
+from console.model.platform import PlatformError
 from console.model.run_values import RunEvent
 from console.model.scratch import ScratchSpec
 from console.reports.results import Results
@@ -45,6 +48,7 @@ from .run_harness import require_harness
 from .scratch import LabArgs, lab_options, open_own_lab
 
 _FAULT_NAMES = [fault.name for fault in APPLICATION_FAULTS]
+_API_V2_REFUSAL = f"{USES_API_V2}, so `app test` cannot measure its availability; use an API V1 cluster"
 
 
 class _TestArgs(Struct, frozen=True, kw_only=True):
@@ -146,7 +150,19 @@ def _request_lab(options: Options, lab_args: LabArgs) -> ScratchRequest | None:
     if not options.application.command:
         remedy = "specify its cluster (--live, --project, --local, --tiup, --kube), or pass its command after `--`"
         raise CommandError(f"a running app cannot use a new scratch lab: {remedy}", ExitCode.USAGE)
-    return lab_args.build_request(ScratchSpec())
+    request = lab_args.build_request(ScratchSpec())
+    if requests_api_v2(request.spec):
+        raise CommandError(_API_V2_REFUSAL, ExitCode.NOT_RUN)
+    return request
+
+
+async def _refuse_api_v2(lab: Lab) -> None:
+    try:
+        is_v2 = await uses_api_v2(lab, await lab.list_reachable())
+    except PlatformError as error:
+        raise CommandError(str(error), ExitCode.UNREACHABLE) from error
+    if is_v2:
+        raise CommandError(_API_V2_REFUSAL, ExitCode.NOT_RUN)
 
 
 async def _run_test(
@@ -168,6 +184,7 @@ async def _run_test(
         harness = require_harness(session, options.home)
         if disarmed := session.view().disarmed:
             raise CommandError(f"DISARMED: {describe_disarmed(disarmed)}", ExitCode.REFUSED)
+        await _refuse_api_v2(harness.actor.lab)
 
         def print_step(step: str, detail: str) -> None:
             minutes, seconds = divmod(int(session.now()), 60)

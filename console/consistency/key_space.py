@@ -83,7 +83,7 @@ class KeySpace:
 
     async def create(self, *, with_bank: bool) -> None:
         """Make the ranges, and give each store one to lead as far as PD agrees. Raises PlatformError."""
-        starts = [keys.format_range_start(part) for part in range(self._config.parts)]
+        starts = [keys.format_range_start(part, is_encoded=not self.sql) for part in range(self._config.parts)]
         if self.sql:
             await self.sql.create_tables(starts[1:], with_bank=with_bank)
         else:
@@ -136,7 +136,9 @@ class KeySpace:
             if self.sql:
                 await self.sql.drop_database(REMOVE_TIMEOUT_S)
             else:
-                await keys.remove_keys(self._raw_client, config.run, config.parts, REMOVE_TIMEOUT_S)
+                await keys.remove_keys(
+                    self._raw_client, config.run, config.parts, REMOVE_TIMEOUT_S, is_leftover=config.only_removes
+                )
         except keys.RemovalError as error:
             if config.simulated_at:
                 return

@@ -1,6 +1,14 @@
 """The keys of a check: their ranges, one for each store to lead, and their removal.
 
 All checks use the same ranges, so that a cluster is split once. Within a range each check has a prefix of its own.
+
+A range starts at a memcomparable-encoded key, and each of its raw keys begins with that encoded key. This keeps them
+harmless to transactional clients:
+
+- TiKV drops whatever follows an encoded prefix from a split key (`split_observer.rs`), so no automatic split by size or
+  load can turn one of these keys into an undecodable region boundary.
+- Raw keys are stored only in the default column family. Transactional scans and GC iterate over the write and lock
+  column families, and only look up exact keys in the default one.
 """
 
 from __future__ import annotations
@@ -13,9 +21,11 @@ from console.faults.lab import read_loop_time
 from console.model.consistency import KEY_PREFIX, OperationOutcome
 from console.model.platform import PlatformError
 from console.tikv.cluster_identity import ClusterIdentity
+from console.tikv.key_encoding import encode_key
 from console.tikv.pd_client import PdClient
 from console.tikv.raw_client import SCAN_LIMIT, RawClient
 from console.tikv.region_route import request_region
+from console.tikv.region_split import build_split_request
 
 SPLIT_DEADLINE_S = 20.0
 RETRY_S = 0.25
@@ -26,14 +36,15 @@ class RemovalError(Exception):
     """What a check has written may remain; the message says why."""
 
 
-def format_range_start(part: int) -> bytes:
-    """Return the first key of a range."""
-    return f"{KEY_PREFIX}{part:02}".encode()
+def format_range_start(part: int, *, is_encoded: bool = True) -> bytes:
+    """Return the first key of a range. SQL keys are not encoded, because TiDB does that."""
+    name = f"{KEY_PREFIX}{part:02}".encode()
+    return encode_key(name) if is_encoded else name
 
 
-def format_prefix(part: int, run_id: str) -> bytes:
+def format_prefix(part: int, run_id: str, *, is_encoded: bool = True) -> bytes:
     """Return the common beginning of the keys of one check in one range."""
-    return format_range_start(part) + f".{run_id}.".encode()
+    return format_range_start(part, is_encoded=is_encoded) + f".{run_id}.".encode()
 
 
 async def split_ranges(pd: PdClient, cluster: ClusterIdentity, parts: int) -> None:
@@ -43,11 +54,11 @@ async def split_ranges(pd: PdClient, cluster: ClusterIdentity, parts: int) -> No
     while read_loop_time() < deadline:
         starts = [format_range_start(part) for part in range(parts + 1)]
         regions = [await request_region(pd, key) for key in starts]
-        missing = [key.hex() for key, region in zip(starts, regions, strict=True) if not region or region.start != key]
+        missing = [key for key, region in zip(starts, regions, strict=True) if not region or region.start != key]
         if not missing:
             return
         response = await cluster.request_pd(
-            "POST", "/regions/split", {"split_keys": missing}, deadline_s=SPLIT_DEADLINE_S / 2
+            "POST", "/regions/split", build_split_request(missing), deadline_s=SPLIT_DEADLINE_S / 2
         )
         failure = "they are still in one region" if response.ok else response.failure
         await asyncio.sleep(RETRY_S)
@@ -81,13 +92,22 @@ async def spread_regions(cluster: ClusterIdentity, regions: Sequence[int], store
         await cluster.request_pd("POST", "/operators", step)
 
 
-async def remove_keys(client: RawClient, run_id: str, parts: int, timeout_s: float) -> None:
-    """Delete the keys of a check, and read back that they stay away. Raises RemovalError."""
+async def remove_keys(
+    client: RawClient, run_id: str, parts: int, timeout_s: float, *, is_leftover: bool = False
+) -> None:
+    """Delete the keys of a check, and read back that they stay away. Raises RemovalError.
+
+    Args:
+        is_leftover: The run is from the journal, so version 0.6.0 or earlier may have written it with unencoded keys.
+    """
+    prefixes = [format_prefix(part, run_id) for part in range(parts)]
+    if is_leftover:
+        prefixes += [format_prefix(part, run_id, is_encoded=False) for part in range(parts)]
     deadline = read_loop_time() + timeout_s
     clean_since = None
     failure = "timeout"
     while read_loop_time() < deadline:
-        results = await asyncio.gather(*(_remove_some(client, format_prefix(part, run_id)) for part in range(parts)))
+        results = await asyncio.gather(*(_remove_some(client, prefix) for prefix in prefixes))
         if any(results):
             clean_since = None
             failure = next(filter(None, results))

@@ -134,6 +134,7 @@ class CheckProcess:
                 client=self._keys.client,
                 run_id=config.run,
                 parts=config.parts,
+                through_sql=config.through_sql,
                 now=self._now,
                 sinks=sinks,
                 bank=self._keys.sql,

@@ -112,6 +112,8 @@ class Recorder:
         now: Callable[[], float],
         sinks: dict[Model, HistorySink],
         bank: BankClient | None = None,
+        *,
+        through_sql: bool = False,
     ) -> None:
         self._bank = bank
         self._accounts = _Key(Model.BANK.value, b"", Model.BANK)
@@ -120,7 +122,7 @@ class Recorder:
         self._now = now
         self._sinks = sinks
         self._random = Random(run_id)
-        self._ranges = [_Range(format_prefix(part, run_id), now()) for part in range(parts)]
+        self._ranges = [_Range(format_prefix(part, run_id, is_encoded=not through_sql), now()) for part in range(parts)]
         self._numbers = itertools.count(1)
         self._key_numbers = itertools.count(1)
         self._pending_operations: dict[int, tuple[_Key, Operation]] = {}  # by client

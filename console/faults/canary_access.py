@@ -14,6 +14,7 @@ from console.tikv.command_line import list_advertised_addresses
 
 from .lab import Lab, read_loop_time
 from .pd.admin import build_identity
+from .write_consent import WriteConsent, Writer, request_consent
 
 PROOF_TIMEOUT_S = 20.0
 RETRY_S = 0.5
@@ -38,6 +39,10 @@ class LabCanaryAccess:
             return None
         members = [a for c in running if c.role is Role.PD for a in _list_client_addresses(c)]
         return LoadClient(client.id, client.service, client.command, tuple(members))
+
+    async def request_consent(self, *, is_raw: bool = False) -> WriteConsent:
+        """Decide whether new canary records may be written. Raises PlatformError."""
+        return await request_consent(self._lab, await self._lab.list_reachable(), Writer.CANARY, is_raw=is_raw)
 
     async def run_command(self, instance: str, argv: Sequence[str]) -> tuple[int, str]:
         """Run a command in the container. Returns exit code and output. Raises CanaryError."""

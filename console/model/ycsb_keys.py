@@ -6,6 +6,7 @@ _FNV_OFFSET = 0xCBF29CE484222325
 _FNV_PRIME = 0x100000001B3
 _UINT64_MASK = (1 << 64) - 1
 MAX_SAMPLED_KEYS = 2_000
+DEFAULT_PREFIX = "usertable:user"  # the properties `table` and `keyprefix`
 
 
 def hash_number(number: int) -> int:
@@ -17,20 +18,20 @@ def hash_number(number: int) -> int:
     return abs(value - (1 << 64) if value >= 1 << 63 else value)
 
 
-def build_key(number: int) -> str:
-    """Return the key of record `number` in the table usertable, with the prefix user and hashed insert order."""
-    return f"usertable:user{hash_number(number)}"
+def build_key(number: int, prefix: str = DEFAULT_PREFIX) -> str:
+    """Return the key of record `number` with hashed insert order."""
+    return f"{prefix}{hash_number(number)}"
 
 
-def find_split_keys(records: int, regions: int) -> list[bytes]:
+def find_split_keys(records: int, regions: int, prefix: str = DEFAULT_PREFIX) -> list[bytes]:
     """Return `regions` - 1 split keys at the quantiles of the records' keys, each as short as it can be."""
     if regions <= 1:
         return []
     count = max(1, min(records, MAX_SAMPLED_KEYS))
     step = max(1, records // count)
-    keys = sorted(build_key(i) for i in range(0, step * count, step))
+    keys = sorted(build_key(i, prefix) for i in range(0, step * count, step))
     if len(keys) < regions:  # more regions than sampled keys: split the number range evenly instead
-        return [f"usertable:user{i * 10**18 // regions:018d}".encode() for i in range(1, regions)]
+        return [f"{prefix}{i * 10**18 // regions:018d}".encode() for i in range(1, regions)]
     cuts = []
     for i in range(1, regions):
         at = i * len(keys) // regions

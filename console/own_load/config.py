@@ -6,12 +6,12 @@ import math
 from collections.abc import Sequence
 
 from console.consistency.config import CheckConfig, ClientProcess
-from console.consistency.consent import count_ranges, request_consent
+from console.consistency.consent import build_preview, count_ranges
 from console.faults.lab import Lab
+from console.faults.write_consent import Writer, request_consent
 from console.model.consistency import DATABASE_PREFIX, KEY_PREFIX, CheckPreview
 from console.model.own_load import RECORD_BYTES, RECORDS, OwnLoadState, describe_workload
 from console.observe.instance_facts import InstanceFacts
-from console.util.structs import replace
 
 # A thread then waits 0.1 s between two requests. So the rate holds up to that latency, and all threads are stuck
 # within a fraction of a second after a range has stopped serving.
@@ -43,14 +43,14 @@ async def preview_load(
     lab: Lab, instances: Sequence[InstanceFacts], workload: str, rate: int, *, is_raw: bool
 ) -> CheckPreview:
     """Return what a load would do, and why it must not. Changes nothing."""
-    consent = await request_consent(lab, instances, "load", is_raw=is_raw)
+    consent = await request_consent(lab, instances, Writer.LOAD, is_raw=is_raw)
     if consent.through_sql:
         place = f"SQL rows in a new database {DATABASE_PREFIX}…"
     else:
-        place = f"RawKV keys with prefix {KEY_PREFIX}"
+        place = f"RawKV keys with encoded prefix {KEY_PREFIX}"
     rows = (
         ("load", describe_workload(workload, rate)),
         ("records", f"{RECORDS} of {RECORD_BYTES:,} bytes each: {place}; deleted afterward, even after a crash"),
         ("splits", f"into {count_ranges(instances)} regions; asks PD to place a leader on each store"),
     )
-    return replace(consent, rows=rows)
+    return build_preview(consent, rows)

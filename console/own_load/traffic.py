@@ -46,7 +46,8 @@ class Traffic:
         self._now = now
         self._random = Random(f"{config.run} {config.is_second}")
         # The records go round the ranges, so that each has popular ones.
-        self._keys = [format_prefix(n % config.parts, config.run) + b"user%d" % n for n in range(config.records)]
+        prefixes = [format_prefix(part, config.run, is_encoded=not config.through_sql) for part in range(config.parts)]
+        self._keys = [prefixes[n % config.parts] + b"user%d" % n for n in range(config.records)]
         self._weights = list(accumulate(1 / rank**ZIPF_EXPONENT for rank in range(1, config.records + 1)))
         self._may_send = asyncio.Event()
         self._may_send.set()

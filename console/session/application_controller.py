@@ -10,6 +10,8 @@ from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from console.boundary import caps
+from console.faults.scratch.record import read_record
 from console.model.application import (
     MAX_QUOTED_ERROR_LENGTH,
     SIMULATED_SCHEME,
@@ -18,13 +20,17 @@ from console.model.application import (
     DataStatus,
     SimulatedKind,
 )
+from console.model.consistency import KEY_PREFIX
 from console.model.fault import Refusal
+from console.model.platform import PlatformError
 from console.model.refusal_code import RefusalCode
 from console.model.session_events import Noted, SessionEvent
 from console.observe.plan import Sources
 from console.observe.supervised_source import Emit, Tasks
 from console.settings import ApplicationSettings
 from console.tikv.address import join_address, split_address
+from console.tikv.region_responses import format_key
+from console.tikv.region_split import list_undecodable_boundaries
 from console.util.formatting import elide_middle
 
 from .change_counter import ChangeCounter
@@ -167,8 +173,10 @@ class ApplicationController:
         clock = self._resources.clock
         application = self._application = self._build_application(self.settings)
         await self._record_start(self.settings)
+        pd_endpoints = await self._wait_for_pd_endpoints()
+        await self._refuse_damaged_lab()
         try:
-            await application.start(await self._wait_for_pd_endpoints())
+            await application.start(pd_endpoints)
         except ProgramError as failure:
             raise NotReadyError(str(failure)) from failure
         began = clock.now()
@@ -195,7 +203,26 @@ class ApplicationController:
         if address := await self._find_unreachable_address():
             remedy = "run the app in the cluster's network, or use a scratch lab on Linux"
             reason = f"this host cannot reach the stores at their advertised addresses ({address}); {remedy} ({reason})"
+        elif not self._resources.embedded and (boundaries := await self._list_undecodable_boundaries()):
+            reason += f"; if the app uses transactions, it cannot decode the region boundary {_quote(boundaries[0])}"
         return NotReadyError(reason, self.list_last_lines())
+
+    async def _refuse_damaged_lab(self) -> None:
+        """Raise NotReadyError in a scratch lab that version 0.6.0 split at unencoded keys, which never merge there."""
+        if read_record(self._resources.project) is None:
+            return
+        for boundary in await self._list_undecodable_boundaries():
+            if boundary.startswith(KEY_PREFIX.encode()):
+                raise NotReadyError(
+                    f"an earlier console version split this scratch lab at {_quote(boundary)}, which transactional "
+                    "clients cannot decode; recreate the lab with `chaos-console down` and `chaos-console up --scratch`"
+                )
+
+    async def _list_undecodable_boundaries(self) -> list[bytes]:
+        try:
+            return await list_undecodable_boundaries(self._sources.pd)
+        except PlatformError:
+            return []
 
     async def close(self) -> None:
         """End the probes and the program."""
@@ -259,6 +286,10 @@ class ApplicationController:
         if not addresses or not self.can_restart or self._resources.embedded:
             return ""
         return "" if any(await asyncio.gather(*map(_is_routable, addresses))) else addresses[0]
+
+
+def _quote(boundary: bytes) -> str:
+    return f"`{format_key(boundary.hex()[: caps.MAX_KEY_DIGITS])}`"
 
 
 async def _is_routable(address: str) -> bool:

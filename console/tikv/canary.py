@@ -20,6 +20,7 @@ from .command_line import read_ycsb_properties
 
 RECORD_COUNT = 8
 NOT_WRITTEN = "failed to write the canary records"
+NO_CLIENT = "canary records require a running load generator"
 _SAFE_ADDRESS = re.compile(r"[\w.,:\[\]/-]+")
 
 
@@ -118,7 +119,7 @@ class Canary:
         client = await access.find_load_client()
         self.has_client = client is not None
         if client is None:
-            raise CanaryError("canary records require a running load generator")
+            raise CanaryError(NO_CLIENT)
         flags = build_client_flags(client)
         if not flags:
             raise CanaryError("the PD address is unknown and not in the load generator's command line")

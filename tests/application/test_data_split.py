@@ -8,11 +8,12 @@ from pathlib import Path
 from hypothesis import given
 from hypothesis import strategies as st
 
+from console.consistency.keys import format_prefix
 from console.demo.tape.virtual_session import open_virtual_session, run_in_virtual_time
 from console.experiments.runs.application_regions import RegionSpreader
 from console.experiments.runs.harness import RunHarness
 from console.faults.scratch.data_split import TARGET_REGIONS, KeySample, choose_split_keys, sample_keys
-from console.model.consistency import KEY_PREFIX, OperationOutcome
+from console.model.consistency import OperationOutcome
 from console.tikv.key_encoding import encode_key, find_encoded_prefix
 from console.tikv.raw_client import RawResult
 
@@ -33,26 +34,24 @@ def test_a_stored_key_loses_exactly_its_timestamp(key: bytes) -> None:
     assert find_encoded_prefix(encode_key(key) + TIMESTAMP) == encode_key(key)
 
 
-@given(KEYS, KEYS, st.booleans())
-def test_boundaries_are_safe_for_every_possible_client_and_leave_no_region_empty(
-    transactional, raw, is_exclusive
-) -> None:
+@given(KEYS, KEYS)
+def test_boundaries_are_safe_for_every_possible_client_and_leave_no_region_empty(transactional, raw) -> None:
     sample = KeySample([encode_key(key) for key in transactional], raw)
-    boundaries = choose_split_keys(sample, is_exclusive=is_exclusive)
-    if transactional or not is_exclusive:
-        assert [find_encoded_prefix(boundary) for boundary in boundaries] == boundaries
+    boundaries = choose_split_keys(sample)
+    assert [find_encoded_prefix(boundary) for boundary in boundaries] == boundaries
     used_regions = {bisect_right(boundaries, key) for key in sample.keys}
     assert not boundaries or used_regions == set(range(len(boundaries) + 1))
 
 
-def test_hot_keys_are_separated_and_raw_keys_only_in_an_exclusive_lab() -> None:
+def test_hot_keys_are_separated_and_raw_keys_only_by_their_first_eight_bytes() -> None:
     accounts = [encode_key(b"bank/account/%d" % number) for number in range(16)]
     ledger = [encode_key(b"bank/ledger/%d" % number) for number in range(80)]
-    boundaries = choose_split_keys(KeySample(accounts * 10 + ledger, []), is_exclusive=False)
+    boundaries = choose_split_keys(KeySample(accounts * 10 + ledger, []))
     assert (len(boundaries), len(set(boundaries) & set(accounts))) == (TARGET_REGIONS - 1, 5)
     raw = KeySample([], [b"usertable:user%d" % number for number in range(100)])
-    assert len(choose_split_keys(raw, is_exclusive=True)) == TARGET_REGIONS - 1
-    assert not choose_split_keys(raw, is_exclusive=False)
+    short = KeySample([], [b"user%d" % number for number in range(100)])
+    assert len(choose_split_keys(short)) == TARGET_REGIONS - 1
+    assert not choose_split_keys(raw)
 
 
 async def test_the_sample_tells_raw_keys_from_large_transactional_values() -> None:
@@ -60,7 +59,8 @@ async def test_the_sample_tells_raw_keys_from_large_transactional_values() -> No
 
     class Client:
         async def scan_range(self, *_: object, column_family: str) -> RawResult:
-            keys = [stored, stored] if column_family == "write" else [stored, b"raw", f"{KEY_PREFIX}00".encode()]
+            own_keys = [format_prefix(0, "run"), format_prefix(0, "run", is_encoded=False)]
+            keys = [stored, stored] if column_family == "write" else [stored, b"raw", *own_keys]
             return RawResult(OperationOutcome.DONE, found=(keys,))
 
     assert await sample_keys(Client()) == KeySample([encode_key(b"a")] * 2, [b"raw"])

@@ -17,12 +17,13 @@ from console.faults.scratch.readiness import advance_layout
 from console.faults.scratch.start_failure import ServerExit
 from console.model.lab_sizing import DEFAULT_BUDGET
 from console.model.scratch import ScratchSpec
-from console.model.ycsb_keys import build_key, find_split_keys
+from console.model.ycsb_keys import build_key
 from console.platforms.docker import images, preflight, scratch_host
-from console.platforms.docker.compose_lab import YCSB_RECORDS
+from console.platforms.docker.compose_lab import YCSB_PREFIX, YCSB_RECORDS, list_workload_boundaries
 from console.platforms.docker.engine import Engine, EngineError, find_endpoint
 from console.platforms.docker.engine.compose import find_compose_file
 from console.session import scratch_labs
+from console.tikv.key_encoding import encode_key, find_encoded_prefix
 from console.tikv.pd_client import PdResponse
 
 MIB = 1 << 20
@@ -137,14 +138,17 @@ def test_config_check_decides_about_an_unlisted_key(output, expected):
 
 def test_split_keys_divide_the_workload_evenly():
     assert f"recordcount={YCSB_RECORDS}\n" in find_compose_file().read_text()
-    boundaries = find_split_keys(YCSB_RECORDS, 6)
-    counts = Counter(bisect.bisect(boundaries, build_key(n).encode()) for n in range(YCSB_RECORDS))
+    assert "-p table={} -p keyprefix={}\n".format(*YCSB_PREFIX.split(":")) in find_compose_file().read_text()
+    boundaries = list_workload_boundaries()
+    assert [find_encoded_prefix(boundary) for boundary in boundaries] == boundaries
+    counts = Counter(bisect.bisect(boundaries, build_key(n, YCSB_PREFIX).encode()) for n in range(YCSB_RECORDS))
     assert sorted(counts) == list(range(6))
     assert min(counts.values()) > YCSB_RECORDS / 7
 
 
 async def test_empty_regions_do_not_count_toward_the_balance():
-    leaders = {b"": 3, b"r": 1, b"user1": 1, b"user2": 2, b"x0": 2, b"x1": 3}
+    first, second = encode_key(b"user1"), encode_key(b"user2")
+    leaders = {b"": 3, b"r": 1, first: 1, second: 2, b"x0": 2, b"x1": 3}
     peers = [{"id": store, "store_id": store} for store in (1, 2, 3)]
 
     class Pd:
@@ -158,9 +162,9 @@ async def test_empty_regions_do_not_count_toward_the_balance():
             stores = [{"store": {"id": store, "state_name": "Up"}} for store in (1, 2, 3)]
             return PdResponse("pd0", 200, {"regions": regions, "stores": stores})
 
-    assert await advance_layout(Pd(), [b"user1", b"user2"]) == "Balancing leaders"
-    assert await advance_layout(Pd(), [b"user1", b"user2"]) is None
-    assert {leaders[key] for key in (b"r", b"user1", b"user2")} == {1, 2, 3}
+    assert await advance_layout(Pd(), [first, second]) == "Balancing leaders"
+    assert await advance_layout(Pd(), [first, second]) is None
+    assert {leaders[key] for key in (b"r", first, second)} == {1, 2, 3}
 
 
 def test_a_typo_is_found_in_a_table_that_config_check_ignores():

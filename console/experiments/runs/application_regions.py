@@ -8,6 +8,7 @@ from msgspec import Struct
 
 from console.faults.scratch.data_split import KeySample, choose_split_keys, list_covered_regions, sample_keys
 from console.faults.scratch.readiness import advance_layout, list_regions
+from console.faults.write_consent import Writer, request_consent
 from console.model.platform import PlatformError
 from console.util.formatting import pluralize
 
@@ -50,14 +51,18 @@ class RegionSpreader:
         scratch = await self._harness.find_scratch()
         if scratch is None:
             return RegionCoverage(note="not measured; regions are split only in a scratch lab")
+        lab = self._harness.actor.lab
         try:
+            consent = await request_consent(lab, await lab.list_instances(), Writer.SPLIT)
+            if consent.refusal:
+                return RegionCoverage(note=f"not split: {consent.refusal}")
             sample = await self._sample_keys()
             if not sample.keys:
                 return RegionCoverage(regions=0, leader_stores=0, note="the app wrote no data during warm-up")
-            self._split_keys = choose_split_keys(sample, is_exclusive=scratch.is_temporary)
+            self._split_keys = choose_split_keys(sample)
             await self._harness.actor.record_action("split regions", boundaries=len(self._split_keys))
             problem = await self.spread_leaders()
-            covered = list_covered_regions(sample, await list_regions(self._harness.actor.lab.pd))
+            covered = list_covered_regions(sample, await list_regions(lab.pd))
         except (PlatformError, TimeoutError) as error:
             return RegionCoverage(note=f"not split: {str(error) or 'the key scan timed out'}")
         notes = (

@@ -47,7 +47,7 @@ from console.reports.finding_archive import EXPERIMENT_FILE, write_archive
 from console.reports.run_plot import draw_plot
 from console.reports.run_report import build_report
 from console.storage import Database, audit, runs, started_runs
-from console.tikv.canary import NOT_WRITTEN, Canary, CanaryError
+from console.tikv.canary import NO_CLIENT, NOT_WRITTEN, Canary, CanaryError
 from console.tikv.cluster_identity import request_cluster_id
 from console.util.correlation import use_correlation_id
 from console.util.data_folder import make_private_folder
@@ -160,11 +160,17 @@ class SessionContext:
 
     async def write_canary(self) -> tuple[bool | None, str]:
         lab = self._actor.lab
+        access = LabCanaryAccess(lab)
         failure = ""
         try:
+            if await access.find_load_client() is None:
+                return None, f"{NOT_WRITTEN}: {NO_CLIENT}"
             self._canary_cluster = await request_cluster_id(lab.pd)
+            consent = await access.request_consent(is_raw=self._harness.settings.safety.raw)
+            if consent.refusal:
+                return None, f"canary records are not allowed: {consent.refusal}"
             with expect_cluster(self._canary_cluster):
-                await self._canary.write(LabCanaryAccess(lab))
+                await self._canary.write(access)
         except CanaryError as error:
             failure = str(error)
         except PlatformError as error:

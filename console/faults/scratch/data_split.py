@@ -16,6 +16,8 @@ from console.tikv.region_route import RegionRoute
 TARGET_REGIONS = 9
 MAX_SAMPLED_KEYS = 20_000  # per column family
 _TIMESTAMP_BYTES = 8
+# The console's own keys: unencoded up to version 0.6.0, and otherwise by the two full groups of their encoded prefix.
+_OWN_KEY_PREFIXES = (KEY_PREFIX.encode(), encode_key(KEY_PREFIX.encode())[:18])
 
 
 class KeySample(Struct, frozen=True):
@@ -37,7 +39,7 @@ async def sample_keys(client: RawClient) -> KeySample:
     values = await _scan_column_family(client, "default")
     return KeySample(
         transactional=[key for version in versions if (key := find_encoded_prefix(version))],
-        raw=[key for key in values if not _is_transactional_value(key) and not key.startswith(KEY_PREFIX.encode())],
+        raw=[key for key in values if not _is_transactional_value(key) and not key.startswith(_OWN_KEY_PREFIXES)],
         is_truncated=max(len(versions), len(values)) >= MAX_SAMPLED_KEYS,
     )
 
@@ -55,22 +57,18 @@ def _is_transactional_value(key: bytes) -> bool:
     return prefix is not None and len(key) == len(prefix) + _TIMESTAMP_BYTES
 
 
-def choose_split_keys(sample: KeySample, *, is_exclusive: bool) -> list[bytes]:
+def choose_split_keys(sample: KeySample) -> list[bytes]:
     """Return region boundaries at the quantiles of the sample. Every resulting region holds a sampled key.
 
-    Raw clients accept any boundary, but transactional clients accept only encoded ones, which cannot separate raw keys
-    that share their first eight bytes. Unencoded boundaries are therefore used only if no such client can exist.
-
-    Args:
-        is_exclusive: The lab is removed after the test, so the sampled app is its only client.
+    Boundaries are always encoded, because a transactional client may connect at any time. They therefore cannot
+    separate raw keys that share their first eight bytes.
     """
     keys = sample.keys
-    allows_raw_boundaries = is_exclusive and not sample.transactional
     boundary_by_position: dict[int, bytes] = {}
     for number in range(1, TARGET_REGIONS if keys else 0):
         key = keys[number * len(keys) // TARGET_REGIONS]
         # TiKV drops anything after an encoded prefix from a split key.
-        boundary = find_encoded_prefix(key) or (key if allows_raw_boundaries else encode_key(key))
+        boundary = find_encoded_prefix(key) or encode_key(key)
         if 0 < (position := bisect_left(keys, boundary)) < len(keys):
             boundary_by_position.setdefault(position, boundary)
     return sorted(boundary_by_position.values())

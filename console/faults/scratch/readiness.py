@@ -12,6 +12,7 @@ from console.tikv.key_encoding import encode_key
 from console.tikv.pd_client import PdClient
 from console.tikv.region_responses import is_learner
 from console.tikv.region_route import RegionRoute, parse_region
+from console.tikv.region_split import build_split_request
 from console.util.finite_number import parse_int
 from console.util.safe_output import clean_line
 
@@ -42,8 +43,8 @@ async def advance_layout(pd: PdClient, split_keys: Sequence[bytes]) -> str | Non
     if not stores or not regions:
         return "Waiting for region heartbeats"
     starts = {region.start for region in regions}
-    if missing := [key.hex() for key in split_keys if key not in starts]:
-        await pd.request_any("POST", "/regions/split", {"split_keys": missing}, deadline_s=SPLIT_DEADLINE_S)
+    if missing := [key for key in split_keys if key not in starts]:
+        await pd.request_any("POST", "/regions/split", build_split_request(missing), deadline_s=SPLIT_DEADLINE_S)
         return "Splitting regions"
     if split_keys:  # PD also creates empty keyspace regions, whose leaders serve nothing.
         first_start = max((start for start in starts if start < min(split_keys)), default=b"")

@@ -16,6 +16,7 @@ from console.faults.lab import read_loop_time
 from console.faults.scratch.host import ProgressListener
 from console.faults.scratch.readiness import REGIONS_PER_STORE, advance_layout
 from console.faults.scratch.start_failure import describe_start_failure
+from console.faults.write_consent import Writer, request_consent
 from console.model.component import Role
 from console.model.exit_codes import ExitCode
 from console.model.lab_readiness import LabStage, LabWait, find_wait
@@ -25,6 +26,7 @@ from console.model.ycsb_keys import find_split_keys
 from console.observe.instance_facts import InstanceFacts
 from console.session.live import Session
 from console.settings import get_state_dir
+from console.tikv.key_encoding import encode_key
 from console.tikv.pd_client import PdClient
 from console.util.safe_output import clean_line
 
@@ -42,10 +44,16 @@ RAW_SERVICE = "ycsb"
 STORE_SERVICE = "tikv0"
 STORES = 3
 YCSB_RECORDS = 20_000  # `recordcount` in the Compose file
+YCSB_PREFIX = "u:k"  # `table` and `keyprefix` in the Compose file
 TIDB_BYTES = 512 << 20  # in addition to the workload that it replaces
 LAYOUT_TIMEOUT_S = 60.0
 POLL_S = 0.5
 _CLIENT_STAGES = (LabStage.CLIENT, LabStage.LOADING, LabStage.WARM_UP)
+
+
+def list_workload_boundaries() -> list[bytes]:
+    """Return encoded region boundaries that divide go-ycsb's raw keys evenly."""
+    return [encode_key(key) for key in find_split_keys(YCSB_RECORDS, REGIONS_PER_STORE * STORES, YCSB_PREFIX)]
 
 
 class ComposeLab:
@@ -193,8 +201,11 @@ class ComposeLab:
     async def _spread_regions(self, pd: PdClient) -> None:
         """Give every store a part of the workload. The lab is usable without this, so a failure is a warning."""
         self._emit("Distributing regions across the stores")
-        # The workload uses RawKV, whose keys all sort before their memcomparable form. So these are not encoded.
-        keys = [] if self._has_sql else find_split_keys(YCSB_RECORDS, REGIONS_PER_STORE * STORES)
+        consent = await request_consent(self._lab, await self._lab.list_instances(), Writer.SPLIT)
+        if consent.refusal:
+            self._emit(f"warning: regions were not split, so a store fault may not affect clients ({consent.refusal})")
+            return
+        keys = [] if self._has_sql else list_workload_boundaries()
         # Otherwise PD merges the small regions again after an hour.
         response = await pd.request_any("POST", "/config", {"max-merge-region-size": 0})
         pending = None if response.ok else response.failure

@@ -113,8 +113,11 @@ class CorruptRecord(FaultKind[DockerLab, MarkedUndo]):
     )
 
     async def plan(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> MarkedUndo:
-        if await LabCanaryAccess(lab).find_load_client() is None:
+        access = LabCanaryAccess(lab)
+        if await access.find_load_client() is None:
             raise EngineError("writing records requires a running load generator")
+        if refusal := (await access.request_consent()).refusal:
+            raise EngineError(f"canary records are not allowed: {refusal}")
         return {**build_undo(target), "id": spec.id}
 
     async def apply(self, lab: DockerLab, undo: MarkedUndo) -> None:

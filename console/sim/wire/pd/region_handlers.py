@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from urllib.parse import unquote_to_bytes
+
 from console.sim.wire.http import (
     WireRequest,
     WireResponse,
@@ -25,7 +27,7 @@ def answer_region(q: PdCall) -> WireResponse:
 def decode_key(text: str, request: WireRequest) -> bytes | None:
     """Decode a key in plain text or hexadecimal; return None if it is neither."""
     if request.get_parameter("format") != "hex":
-        return text.encode()
+        return unquote_to_bytes(text)  # Bytes that are not valid UTF-8 are still percent-encoded.
     try:
         return bytes.fromhex(text)
     except ValueError:

@@ -1,0 +1,148 @@
+"""The one check that decides whether the console may write test data to a cluster or split its regions.
+
+API V1 stores raw and transactional keys in one key space, and mixing them is unsupported (pingcap/kvproto,
+`APIVersion`). TiKV can split a region at any stored key, and an unencoded boundary breaks transactional clients. Raw
+writes therefore require a cluster that is known to be RawKV-only.
+
+The exception is a scratch lab, which the consistency check and the built-in workload may share with a transactional
+app, because their keys are encoded (`consistency/keys.py`). Canary records are go-ycsb's plain keys, so they may not.
+"""
+
+from __future__ import annotations
+
+import base64
+from collections.abc import Sequence
+from enum import StrEnum
+
+from msgspec import Struct
+
+from console.boundary.shapes import read_list, read_mapping
+from console.model.component import Role
+from console.model.platform import PlatformError
+from console.observe.instance_facts import InstanceFacts
+from console.tikv.cluster_identity import request_cluster_id
+from console.tikv.command_line import read_ycsb_properties
+
+from .api_version import USES_API_V2, uses_api_v2
+from .guard import describe_forbidden
+from .lab import Lab
+
+
+class Writer(StrEnum):
+    """What asks for consent."""
+
+    CHECK = "check"
+    LOAD = "load"
+    CANARY = "canary"
+    SPLIT = "split"  # only splits regions, at encoded boundaries
+
+
+# In PD's etcd: a running TiDB announces itself under the first, and every one that ever ran has left the second.
+_TIDB_PREFIXES = (b"/topology/tidb/", b"/tidb/")
+_HAS_TIDB = "TiDB is registered with PD, and RawKV writes would corrupt its transactional data"
+# The key `y` has only a line for its response, so the remedy for the load comes first.
+_NOT_KNOWN_RAW_BY_WRITER = {
+    Writer.CHECK: (
+        "the cluster may hold transactional data; if it is RawKV-only, use `:check raw`, `--raw`, or `raw = "
+        "true` under [safety]"
+    ),
+    Writer.LOAD: "if the cluster is RawKV-only, use `:load raw`, `--raw`, or `raw = true` under [safety]",
+    Writer.CANARY: "the cluster may hold transactional data; start go-ycsb with `-p tikv.type=raw` or `txn`",
+}
+
+
+class WriteConsent(Struct, frozen=True):
+    """The decision for one writer."""
+
+    refusal: str  # empty if it may write
+    cluster_id: str  # of the only cluster to which it may write
+    through_sql: bool  # the check and the workload must use TiDB
+
+
+class _NoConsentError(Exception):
+    pass
+
+
+async def request_consent(
+    lab: Lab, instances: Sequence[InstanceFacts], writer: Writer, *, is_raw: bool = False
+) -> WriteConsent:
+    """Decide whether a writer may change the cluster. Changes nothing. Raises PlatformError.
+
+    The cluster ID is read first, and the writer verifies it again, so the decision cannot apply to another cluster.
+
+    Args:
+        is_raw: The user has declared the cluster RawKV-only.
+    """
+    cluster_id = ""
+    refusal = ""
+    try:
+        cluster_id = await request_cluster_id(lab.pd)
+    except PlatformError as error:
+        refusal = str(error)
+    try:
+        await _require_writable(lab, instances, writer, is_raw=is_raw)
+        if cluster_id and lab.cluster_id not in ("", cluster_id) and await lab.find_scratch() is None:
+            raise _NoConsentError(f"consent was given for cluster {lab.cluster_id}, but PD now reports ID {cluster_id}")
+    except _NoConsentError as error:
+        refusal = str(error)
+    return WriteConsent(refusal, cluster_id, through_sql=any(each.role is Role.TIDB for each in instances))
+
+
+async def _require_writable(lab: Lab, instances: Sequence[InstanceFacts], writer: Writer, *, is_raw: bool) -> None:
+    stores = [each for each in instances if each.role is Role.STORE]
+    sql_servers = [each for each in instances if each.role is Role.TIDB]
+    if not stores and not sql_servers:
+        raise _NoConsentError("no stores found")
+    if forbidden := describe_forbidden(instances, [*stores, *sql_servers], lab.missing_permission):
+        raise _NoConsentError(forbidden)
+    if writer is Writer.SPLIT:
+        return
+    if sql_servers and writer is not Writer.CANARY:
+        await _require_sql_server(lab, sql_servers, writer)
+        return
+    if await uses_api_v2(lab, instances):
+        raise _NoConsentError(f"{USES_API_V2}; use an API V1 cluster")
+    if writer is Writer.CANARY and _runs_only_transactions(instances):
+        return  # The records are then transactional too.
+    if sql_servers:
+        raise _NoConsentError(f"{sql_servers[0].service} is TiDB, and RawKV writes would corrupt its data")
+    if await _has_registered_tidb(lab):
+        raise _NoConsentError(_HAS_TIDB)
+    may_share_lab = writer is not Writer.CANARY and await lab.find_scratch() is not None
+    _require_raw_clients(instances, writer, is_declared=is_raw or may_share_lab)
+
+
+async def _require_sql_server(lab: Lab, servers: Sequence[InstanceFacts], writer: Writer) -> None:
+    first = servers[0]
+    if not any(each.running and not each.paused for each in servers):
+        raise _NoConsentError(f"the {writer} requires a running TiDB, but {first.service} is {first.state_text}")
+    if not await _has_registered_tidb(lab):
+        raise _NoConsentError(f"{first.service} has not registered with this cluster's PD")
+
+
+async def _has_registered_tidb(lab: Lab) -> bool:
+    for prefix in _TIDB_PREFIXES:
+        key, end = (base64.b64encode(bound).decode() for bound in (prefix, prefix + b"\xff"))
+        response = await lab.pd.request_any("POST", "/v3/kv/range", {"key": key, "range_end": end, "limit": 1}, api="")
+        if not response.ok or "header" not in read_mapping(response.body):
+            raise _NoConsentError(f"failed to query PD for registered TiDB servers ({response.failure})")
+        if read_list(response.body.get("kvs")):
+            return True
+    return False
+
+
+def _read_client_type(client: InstanceFacts) -> str | None:
+    """Return go-ycsb's `tikv.type`. Without it the type is unknown, because a properties file can set it."""
+    return read_ycsb_properties(client.command).get("tikv.type")
+
+
+def _runs_only_transactions(instances: Sequence[InstanceFacts]) -> bool:
+    return {_read_client_type(each) for each in instances if each.role is Role.LOAD and each.running} == {"txn"}
+
+
+def _require_raw_clients(instances: Sequence[InstanceFacts], writer: Writer, *, is_declared: bool) -> None:
+    types = {each.service: _read_client_type(each) for each in instances if each.role is Role.LOAD}
+    if transactional := next((name for name, kind in types.items() if kind == "txn"), None):
+        raise _NoConsentError(f"{transactional} uses transactions, and RawKV writes would corrupt transactional data")
+    if not is_declared and "raw" not in types.values():
+        raise _NoConsentError(_NOT_KNOWN_RAW_BY_WRITER[writer])
