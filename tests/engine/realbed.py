@@ -138,7 +138,8 @@ class RealBed(Bed):
                        f"--labels=host={service}"]  # fmt: skip
             self.run_container(service, command, [20180], env)
         else:
-            self.run_container(service, ["/go-ycsb", "run", "tikv", "-p", f"tikv.pd={PD_ENDPOINTS}"], env=env)
+            properties = ["-p", f"tikv.pd={PD_ENDPOINTS}", "-p", "tikv.type=raw"]
+            self.run_container(service, ["/go-ycsb", "run", "tikv", *properties], env=env)
 
     async def start_cluster(self, services: Sequence[str] = SERVICES) -> None:
         """Create the containers of the services."""

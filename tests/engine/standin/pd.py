@@ -353,6 +353,8 @@ def respond(method: str, path: str, headers: Any, body: Any) -> Answer:
             if THIS_MEMBER.stores.get(store, {}).get("start") == start:
                 THIS_MEMBER.stores.pop(store, None)
         return 200, [row["address"] for row in THIS_MEMBER.stores.values()]
+    if path == "/v3/kv/range":  # No TiDB has registered.
+        return 200, {"header": {}}
     if path == "/v3/maintenance/status":
         header = {"member_id": str(_build_id(MEMBER_NAME)), "raft_term": str(THIS_MEMBER.term)}
         leader = {"leader": str(_build_id(THIS_MEMBER.leader))} if THIS_MEMBER.leader else {}
