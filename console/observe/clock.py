@@ -7,6 +7,8 @@ import time
 
 from console.util.own_process import POLL_PERIOD_S
 
+MAX_WALL_DRIFT_S = 0.05  # a larger change means that the system clock was set, or that the host was suspended
+
 
 class Clock:
     """Monotonic seconds since the session began, times `speed`."""
@@ -17,6 +19,7 @@ class Clock:
         self.speed = speed
         self.zero = time.monotonic() - early_s  # other processes of this machine share that clock
         self._wall = time.time() - early_s
+        self._wall_at_zero = self._wall  # unlike `started_wall`, it follows changes of the system clock
 
     def now(self) -> float:
         """Return the seconds since the session began, on the cluster's time scale."""
@@ -33,7 +36,22 @@ class Clock:
 
     def to_session_time(self, wall: float) -> float:
         """Convert a Unix time to this clock. The result is negative if it was before the session."""
-        return self.now() - (self.wall() - wall) * self.speed
+        return self.to_session_times(wall)[0]
+
+    def to_session_times(self, *walls: float) -> list[float]:
+        """Convert Unix times to this clock, keeping their order and distance.
+
+        All conversions share one offset until the system clock changes. Reading both clocks for each conversion would
+        add the delay between the two readings, which can reorder events.
+        """
+        before_s = self.to_real_seconds(self.now())
+        wall_now = self.wall()
+        after_s = self.to_real_seconds(self.now())
+        earliest = wall_now - after_s
+        latest = wall_now - before_s
+        if not earliest - MAX_WALL_DRIFT_S <= self._wall_at_zero <= latest + MAX_WALL_DRIFT_S:
+            self._wall_at_zero = latest
+        return [(wall - self._wall_at_zero) * self.speed for wall in walls]
 
     def to_real_seconds(self, seconds: float) -> float:
         """Convert a duration on the cluster's time scale to real seconds, for deadlines."""

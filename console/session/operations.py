@@ -210,22 +210,23 @@ class Operations:
         """Report that another console, a command or the watchdog changed an injection, with the journal's times."""
         now = self._now()
         if before is None and after.state.live:
-            self._emit(Injected(now, self._to_session_time(after.began_wall), after, after, elsewhere=True))
+            (began,) = self._to_past_times(now, after.began_wall)
+            self._emit(Injected(now, began, after, after, elsewhere=True))
             return
         if before is None or before.state.undone or not (after.state.undone or after.state is REVERTING_STATE):
             return
-        began = now if revert is None else self._to_session_time(revert.began_wall)
+        began = verified = now
+        if revert is not None:
+            began, verified = self._to_past_times(now, revert.began_wall, revert.ended_wall)
         if before.state is not REVERTING_STATE:
             reason = revert.reason if revert is not None else ""
             self._emit(RevertBegun(began, [after], reason or "by another process", "external"))
         if after.state.undone:
-            verified = now if revert is None else self._to_session_time(revert.ended_wall)
             self._emit(FaultRemoved(began, after, verified=verified))
 
-    def _to_session_time(self, wall: float) -> float:
-        """Convert a past Unix time to the session clock; 0 if it was before the session."""
-        clock = self._resources.clock
-        return max(0.0, clock.to_session_time(min(wall, clock.wall())))
+    def _to_past_times(self, now: float, *walls: float) -> list[float]:
+        """Convert Unix times to the session clock, limited to the range from the session's start until `now`."""
+        return [min(max(0.0, t), now) for t in self._resources.clock.to_session_times(*walls)]
 
     def _report_audit_failure(self, why: str) -> None:
         self._emit(Noted(self._now(), "console", f"failed to write the audit log: {why}", "bad"))

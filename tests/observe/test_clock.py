@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from random import Random
+
 import pytest
 
 from console.observe.clock import Clock
@@ -36,3 +38,32 @@ async def test_a_turn_is_on_the_beat(began: float, now: float, period: float, of
     clock = ManualClock(now)
     assert await clock.sleep_until_due(began, period, offset) == pytest.approx(due)
     assert clock.t == pytest.approx(due)
+
+
+class SlowClock(ManualClock):
+    """A clock on a busy host, where each reading is delayed."""
+
+    def __init__(self, seed: int) -> None:
+        super().__init__(0.0)
+        self.random = Random(seed)
+        self.step_s = 0.0
+
+    def now(self) -> float:
+        self.t += self.random.uniform(0, 0.5)
+        return self.t
+
+    def wall(self) -> float:
+        return self.started_wall + self.now() + self.step_s
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_unix_times_keep_their_order_on_a_busy_host(seed: int) -> None:
+    clock = SlowClock(seed)
+    times = [clock.to_session_time(clock.started_wall + number / 1000) for number in range(100)]
+    assert times == pytest.approx([number / 1000 for number in range(100)], abs=1e-5)
+
+
+def test_the_conversion_follows_a_change_of_the_system_clock() -> None:
+    clock = SlowClock(1)
+    clock.step_s = 3600.0
+    assert clock.to_session_time(clock.started_wall + 3610) == pytest.approx(10, abs=0.5)
