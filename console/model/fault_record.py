@@ -42,6 +42,7 @@ class FaultRecord(Struct, frozen=True):
     pd_noticed: float | None = None  # when PD itself reported a problem; its metrics may show one earlier
     first_token: float | None = None  # of a model's answer
     diagnosed: float | None = None  # when the diagnosis named the cause; of an injected fault, the correct one
+    model_diagnosis: Diagnosis | None = None  # the first answer of a model that named the cause
     cluster_recovered: float | None = None  # set only if the app stayed down after it
     reverted: float | None = None  # when the revert took effect
     verified: float | None = None
@@ -84,7 +85,7 @@ class FaultRecord(Struct, frozen=True):
 
     @property
     def diagnosis(self) -> Diagnosis | None:
-        """The best diagnosis."""
+        """The best rule-based diagnosis."""
         return self.incidents[0].diagnosis if self.incidents else None
 
     @property

@@ -15,6 +15,7 @@ from console.model.session_events import FaultRemoved, Injected, RevertBegun
 from console.model.view import View
 from console.model.vocabulary import FaultWord, Symptom
 from console.session.game_master import hide_injection
+from console.session.records.events import describe_result, list_record_events
 from console.session.records.rendering import apply_records
 from console.session.records.tracker import FaultTracker
 from console.session.timeline import MAX_EVENTS, Timeline
@@ -100,6 +101,19 @@ def test_repeated_diagnosis_keeps_the_first_time() -> None:
         DiagnosisRun("i1", "a model", DiagnosisStatus.DONE, 27.0, first_text=27.2, finished=28.0, diagnosis=KILL),
     )
     assert (tracker.records[-1].first_token, tracker.records[-1].diagnosed) == (11.2, 13.0)
+
+
+def test_a_correct_model_diagnosis_outlasts_its_run() -> None:
+    tracker = FaultTracker()
+    misdiagnosed = replace(build_incident(10.1, docker=10.2), diagnosis=build_diagnosis("loss", "tikv1", 0.5))
+    answer = DiagnosisRun("i1", "a model", DiagnosisStatus.DONE, 11.0, finished=13.0, diagnosis=KILL)
+    update(tracker, [build_injection()], [misdiagnosed], answer)
+    later = build_incident(60.1, "tikv2", id_="i2", docker=60.2)
+    later_run = DiagnosisRun("i2", "rules", DiagnosisStatus.DONE, 61.0, finished=61.0, diagnosis=later.diagnosis)
+    update(tracker, [build_injection(), build_injection(60.0, "tikv2", "x2")], [misdiagnosed, later], later_run)
+    record = tracker.records[0]
+    assert (record.diagnosed, describe_result(record)[0]) == (13.0, "detected in 0.2s, correctly diagnosed")
+    assert "diagnosed: kill on tikv1" in [event.text for event in list_record_events(record, [])]
 
 
 def test_a_diagnosis_from_before_the_injection_is_not_timed() -> None:

@@ -30,7 +30,8 @@ def list_record_events(record: FaultRecord, platform_events: Sequence[TimelineEv
         if injection.called is not None:
             yield TimelineEvent(injection.called, "operator", _describe_injection(injection, record), "act")
     yield from _list_detection_events(record, platform_events)
-    if record.diagnosed is not None and (diagnosis := record.diagnosis) is not None and not record.is_unnamed:
+    diagnosis = record.model_diagnosis or record.diagnosis
+    if record.diagnosed is not None and diagnosis is not None and not record.is_unnamed:
         yield TimelineEvent(record.diagnosed, "diagnosis", f"diagnosed: {diagnosis.fault} on {diagnosis.component}")
     for period in record.impact:
         yield from _list_impact_events(period, record.impact)

@@ -105,26 +105,38 @@ def add_diagnosis_time(
     """Return the record with the time at which its cause was named. Asking again does not change that time."""
     if record.detected is None or run is None:
         return record
-    diagnosed = previous.diagnosed if previous is not None else None
-    first_token = previous.first_token if previous is not None else None
+    if previous is not None:
+        record = replace(
+            record,
+            diagnosed=previous.diagnosed,
+            first_token=previous.first_token,
+            model_diagnosis=previous.model_diagnosis,
+        )
     # An older fault can have opened the incident, and an answer about that fault says nothing about this one.
     is_model_run = run.author != RULES_AUTHOR and record.has_incident(run.incident) and run.started >= record.began
-    if is_model_run and first_token is None:
-        first_token = run.first_text
-    is_named_by_model = is_model_run and run.diagnosis is not None and is_named(run.diagnosis, record.kind)
+    if is_model_run:
+        record = _add_model_answer(record, run)
+
+    diagnosed = record.diagnosed
     is_awaiting_answer = is_model_run and run.status is DiagnosisStatus.STREAMING
-    if is_named_by_model:
-        diagnosed = diagnosed or run.finished
+    if record.model_diagnosis is not None:
+        record = replace(record, is_unnamed=False)
     elif record.is_unnamed:
         diagnosed = None
     elif not is_awaiting_answer and now - record.incidents[0].incident.opened >= SETTLE_S:
         diagnosed = diagnosed or now
-    return replace(
-        record,
-        first_token=first_token,
-        diagnosed=None if diagnosed is None else max(diagnosed, record.detected),
-        is_unnamed=record.is_unnamed and not is_named_by_model,
-    )
+    if diagnosed is not None:
+        diagnosed = max(diagnosed, record.detected or 0.0)
+    return replace(record, diagnosed=diagnosed)
+
+
+def _add_model_answer(record: FaultRecord, run: DiagnosisRun) -> FaultRecord:
+    """Store the model's result in the record, because the next run of any incident replaces this run."""
+    if record.first_token is None:
+        record = replace(record, first_token=run.first_text)
+    if record.model_diagnosis is None and run.diagnosis is not None and is_named(run.diagnosis, record.kind):
+        record = replace(record, model_diagnosis=run.diagnosis, diagnosed=record.diagnosed or run.finished)
+    return record
 
 
 def add_healthy_time(record: FaultRecord) -> FaultRecord:
