@@ -66,7 +66,7 @@ class DataStatus(LabeledEnum):
 
     PASSED = "passed"
     FAILED = "failed"
-    STILL_FAILING = "still failing"  # the previous verification also failed, so this is no new damage
+    STILL_FAILING = "still failing"  # an earlier verification already showed damage, so new damage cannot be seen
     INCONCLUSIVE = "inconclusive"  # it could not start, or failed for a reason other than the data
     NOT_CHECKED = "not checked"
 

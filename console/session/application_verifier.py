@@ -61,6 +61,7 @@ class DataVerifier:
         self._passing_s = 0.0  # the duration of the last run that passed
         self._covered_injections = frozenset[str]()
         self.is_failing = False  # the last conclusive result was a failure
+        self._has_known_damage = False  # unlike a timeout, that failure showed damaged data
         self.has_passed = False  # at least once
 
     @property
@@ -74,7 +75,7 @@ class DataVerifier:
         injections = self._list_injections()
         async with self._pause_probes():
             # Damage that is already known gets no grace period, or every later fault would pay for it.
-            deadline = clock.now() + (0.0 if self.is_failing else GRACE_S)
+            deadline = clock.now() + (0.0 if self._has_known_damage else GRACE_S)
             attempts: list[VerifyAttempt] = []
             while True:
                 began = clock.now()
@@ -87,7 +88,9 @@ class DataVerifier:
         if status is not DataStatus.INCONCLUSIVE:
             self._covered_injections = injections
             self.is_failing = status is not DataStatus.PASSED
+        self._has_known_damage |= verification.shows_damage
         if status is DataStatus.PASSED:
+            self._has_known_damage = False
             self._passing_s = clock.now() - began
         self.has_passed |= status is DataStatus.PASSED
         self._feed(Observation(clock.now(), APPLICATION, VERIFY_KIND, msgspec.to_builtins(verification)))
@@ -104,10 +107,13 @@ class DataVerifier:
         application = self._resources.pipeline.cluster.application
         is_app_down = application is not None and bool(application.end or measure_silence(application))
         result = replace(result, was_app_down=is_app_down, has_timed_out=last.has_timed_out)
-        if self.is_failing:
+        if self._has_known_damage:
             return replace(result, status=DataStatus.STILL_FAILING)
         if excuse := self._find_excuse(result, last_began) if last.could_run else "it did not start":
             return replace(result, status=DataStatus.INCONCLUSIVE, reason=f"{last.error}; {excuse}")
+        if self.is_failing:
+            caveat = "the previous verification also failed, so an earlier fault may be the cause"
+            result = replace(result, reason=f"{last.error}; {caveat}")
         return replace(result, status=DataStatus.FAILED)
 
     def _find_excuse(self, result: Verification, began: float) -> str:
@@ -118,6 +124,8 @@ class DataVerifier:
             return "the cluster was unavailable"
         if result.was_app_down and cluster.application and cluster.application.error_kind in _REJECTIONS:
             return "the app was rejecting requests"
+        if result.has_timed_out and self.is_failing:
+            return "it also failed before this fault"
         if result.has_timed_out and self._passing_s > self._timeout_s / 2:  # It has more to check after each fault.
             return f"the previous run already took {self._passing_s:.0f}s, so raise --verify-timeout"
         return ""

@@ -28,6 +28,7 @@ from tests.experiments.test_running import load_experiment
 
 VERIFIED_APP = ApplicationSettings("sim:healthy", verify="audit")
 DAMAGE = VerifyAttempt("exit code 1", ("transfer 7 was booked twice",))
+TIMEOUT = VerifyAttempt("timed out after 60s", has_timed_out=True)
 
 
 async def run_command(command: str, logs: ApplicationLogs, timeout_s: float = 60) -> VerifyAttempt:
@@ -129,9 +130,28 @@ def test_locks_may_expire_during_the_grace_period(tmp_path: Path, monkeypatch, l
 @pytest.mark.thorough
 @pytest.mark.parametrize(("usual_s", "status", "code"), [(1, "failed", 1), (40, "inconclusive", 6)])
 def test_a_timeout_is_not_blamed_if_the_command_was_already_slow(tmp_path, monkeypatch, usual_s, status, code) -> None:
-    monkeypatch.setitem(globals(), "DAMAGE", VerifyAttempt("timed out after 60s", has_timed_out=True))
+    monkeypatch.setitem(globals(), "DAMAGE", TIMEOUT)
     (trial,) = FakeVerify(monkeypatch, count_faults, seconds=usual_s).play(tmp_path, "pd-leader-transfer")
     assert (trial.data.status, trial.exit_code, trial.data.shows_damage) == (status, code, False)
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    ("second", "verdict", "status"),
+    [(DAMAGE, "verify failed", "failed"), (TIMEOUT, "not judged", "inconclusive")],
+    ids=["data loss", "another timeout"],
+)
+def test_a_fault_after_a_timeout_does_not_pass_unverified(tmp_path, monkeypatch, second, verdict, status) -> None:
+    verify = FakeVerify(monkeypatch, count_faults)
+
+    async def run(*_: object) -> VerifyAttempt:
+        await asyncio.sleep(1)
+        return (VerifyAttempt(), TIMEOUT, second)[count_faults(verify.session)]
+
+    monkeypatch.setattr(VerifyCommand, "run", run)
+    first, last = verify.play(tmp_path, "pd-leader-kill", "pd-leader-transfer")
+    assert (first.data.status, first.data.shows_damage) == ("failed", False)
+    assert (last.verdict, last.data.status, last.data.shows_damage) == (verdict, status, second is DAMAGE)
 
 
 @pytest.mark.thorough
