@@ -7,8 +7,6 @@ import time
 
 from console.util.own_process import POLL_PERIOD_S
 
-MAX_WALL_DRIFT_S = 0.05  # a larger change means that the system clock was set, or that the host was suspended
-
 
 class Clock:
     """Monotonic seconds since the session began, times `speed`."""
@@ -47,10 +45,8 @@ class Clock:
         before_s = self.to_real_seconds(self.now())
         wall_now = self.wall()
         after_s = self.to_real_seconds(self.now())
-        earliest = wall_now - after_s
-        latest = wall_now - before_s
-        if not earliest - MAX_WALL_DRIFT_S <= self._wall_at_zero <= latest + MAX_WALL_DRIFT_S:
-            self._wall_at_zero = latest
+        # The offset moves only if these readings contradict it, as they do after the system clock was set.
+        self._wall_at_zero = min(max(self._wall_at_zero, wall_now - after_s), wall_now - before_s)
         return [(wall - self._wall_at_zero) * self.speed for wall in walls]
 
     def to_real_seconds(self, seconds: float) -> float:
