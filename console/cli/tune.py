@@ -15,17 +15,20 @@ from console.faults.scratch.lifecycle import ScratchRequest
 from console.model.component import Role
 from console.model.election_advice import recommend_for_pd, recommend_for_stores
 from console.model.exit_codes import ExitCode
-from console.model.experiment import Experiment, Status
+from console.model.experiment import Experiment, Status, Step
+from console.model.fault_catalogue import FAULTS
 from console.model.platform import PlatformError
-from console.model.scratch import MEMBER_NAMES, ScratchSpec, parse_setting
+from console.model.scratch import ScratchSpec, parse_setting
 from console.model.session_api import RefusedError
 from console.model.tuning import PauseResult, TuningCost
 from console.reports.results import Results
 from console.reports.run_comparison import MIN_RUNS
-from console.reports.tuning_report import TuningReport, TuningSide, build_report
+from console.reports.tuning_report import TuningReport, build_report
+from console.reports.tuning_verdict import MAX_UNCLEAR_RUNS, TuningSide, evaluate_candidate, find_danger
 from console.session.options import Options
 from console.storage import StorageError
 from console.storage.runs import StoredRun, find_run
+from console.tikv.names import guess_target_roles
 from console.util.formatting import format_duration
 from console.util.safe_output import clean_line
 from console.util.structs import replace
@@ -43,8 +46,10 @@ if TYPE_CHECKING:
 
 MAX_RUNS = 20
 LAB_OVERHEAD_S = 90.0  # startup, cost measurements, recovery and removal; replaced by the measured time after one run
+ELECTION_ROLES = (Role.STORE, Role.PD)
 BASELINE = "baseline"
 CANDIDATE = "candidate"
+_REPEAT_HELP = f"Runs per side (default {MIN_RUNS}). An unclear result adds runs, up to {MAX_UNCLEAR_RUNS}."
 
 
 class _TuneArgs(Struct, frozen=True, kw_only=True):
@@ -57,7 +62,7 @@ class _TuneArgs(Struct, frozen=True, kw_only=True):
 
 @click.command()
 @click.argument("name")
-@click.option("--repeat", type=click.IntRange(MIN_RUNS, MAX_RUNS), default=MIN_RUNS, help="Runs per side (default 3).")
+@click.option("--repeat", type=click.IntRange(MIN_RUNS, MAX_RUNS), default=MIN_RUNS, help=_REPEAT_HELP)
 @lab_options
 @click.option("--json", "as_json", is_flag=True, help="Print only the result, as one JSON object.")
 @click.option("--html", type=click.Path(dir_okay=False, path_type=Path), help="Also write an HTML report.")
@@ -66,7 +71,8 @@ def tune(name: str, args: _TuneArgs, lab_args: LabArgs) -> int:
     """Measure whether other settings shorten an experiment's outage, and what they cost.
 
     The baseline is the defaults plus --config and --pd-config. The candidate adds --set, or else the recommended
-    election settings. Runs alternate in scratch labs and take about 15 minutes. Your cluster is never changed.
+    election settings. Runs alternate in scratch labs and take about 15 minutes, or up to 40 if the result
+    is unclear. Your cluster is never changed.
 
     Exit 0 improved, 1 no significant difference, worse or unsafe, 6 inconclusive or failed to start, 4 rollback not
     COMPLETE, 3 refused by a safety rule.
@@ -114,32 +120,54 @@ class _Tuner:
         self._options = options
         self._baseline = baseline
         self._results = results
+        self._settings: dict[str, tuple[str, ...]] = {BASELINE: baseline.spec.settings}
+        self._runs: dict[str, list[StoredRun]] = {CANDIDATE: [], BASELINE: []}
+        self._costs: dict[str, list[TuningCost]] = {CANDIDATE: [], BASELINE: []}
 
     async def compare(self, changes: Sequence[str], repeat: int) -> TuningReport:
         """Alternate runs with and without the changes. Without changes, use the recommended settings."""
         changes = tuple(changes or await self._recommend_settings())
-        spec = self._baseline.spec
-        candidate = build_request(replace(spec, settings=(*spec.settings, *changes)), like=self._baseline)
-        roles = dict.fromkeys(_find_role(parse_setting(change).servers) for change in changes)
+        self._settings[CANDIDATE] = changes
         _print_progress(f"candidate: {' '.join(changes)}")
-        runs: dict[str, list[StoredRun]] = {CANDIDATE: [], BASELINE: []}
-        costs: dict[str, list[TuningCost]] = {CANDIDATE: [], BASELINE: []}
-        # The candidate goes first, so that settings which a server refuses cost no run.
-        order = [(CANDIDATE, candidate), (BASELINE, self._baseline)] * repeat
+        try:
+            await self._run_until_clear(repeat)
+        except CommandError as error:
+            if not self._is_candidate_unsafe():
+                raise
+            _print_progress(f"  {error.message}")  # a crash or violation often causes this error, and outranks it
+        return build_report(self._get_side(BASELINE), self._get_side(CANDIDATE))
+
+    async def _run_until_clear(self, repeat: int) -> None:
+        spec = self._baseline.spec
+        changed_spec = replace(spec, settings=(*spec.settings, *self._settings[CANDIDATE]))
+        candidate = build_request(changed_spec, like=self._baseline)
         began = time.monotonic()
-        for number, (side, request) in enumerate(order):
-            planned_s = self._experiment.baseline_s + self._experiment.duration_s + LAB_OVERHEAD_S
-            run_s = (time.monotonic() - began) / number if number else planned_s
-            minutes = max(1, round(run_s * (len(order) - number) / 60))
-            _print_progress(f"run {number + 1} of {len(order)}: {side}, about {minutes}min left")
-            run, cost = await self._run_in_lab(request, side, tuple(roles), first_run=next(iter(runs[side]), None))
-            runs[side].append(run)
-            costs[side].append(cost)
-            self._results.add_run(run, side)
-        return build_report(
-            TuningSide(BASELINE, spec.settings, runs[BASELINE], costs[BASELINE]),
-            TuningSide(CANDIDATE, changes, runs[CANDIDATE], costs[CANDIDATE]),
-        )
+        while len(self._runs[BASELINE]) < repeat:
+            # The candidate goes first, so that settings which a server refuses cost no run.
+            for side, request in ((CANDIDATE, candidate), (BASELINE, self._baseline)):
+                self._print_next_run(side, total=2 * repeat, elapsed_s=time.monotonic() - began)
+                await self._run_in_lab(request, side)
+                if self._is_candidate_unsafe():
+                    return
+            if len(self._runs[BASELINE]) == repeat < MAX_UNCLEAR_RUNS and self._is_unclear():
+                repeat += 1
+                _print_progress("the result is unclear; adding one run per side")
+
+    def _get_side(self, name: str) -> TuningSide:
+        return TuningSide(name, self._settings[name], self._runs[name], self._costs[name])
+
+    def _is_candidate_unsafe(self) -> bool:
+        return bool(find_danger(self._get_side(CANDIDATE)))
+
+    def _is_unclear(self) -> bool:
+        return evaluate_candidate(self._get_side(BASELINE), self._get_side(CANDIDATE)).is_unclear
+
+    def _print_next_run(self, side: str, total: int, elapsed_s: float) -> None:
+        finished = len(self._runs[BASELINE]) + len(self._runs[CANDIDATE])
+        planned_s = self._experiment.baseline_s + self._experiment.duration_s + LAB_OVERHEAD_S
+        run_s = elapsed_s / finished if finished else planned_s
+        minutes = max(1, round(run_s * (total - finished) / 60))
+        _print_progress(f"run {finished + 1} of {total}: {side}, about {minutes}min left")
 
     @contextlib.asynccontextmanager
     async def _open_lab(self, request: ScratchRequest, side: str) -> AsyncIterator[RunHarness]:
@@ -159,7 +187,10 @@ class _Tuner:
         _print_progress("reading the baseline's election settings")
         async with self._open_lab(self._baseline, BASELINE) as harness:
             current = await read_settings(harness)
-        roles = {_find_role(step.target) for step in self._experiment.method if step.injects}
+        roles = {role for step in self._experiment.method if step.injects for role in _list_target_roles(step)}
+        if not roles:
+            message = "the experiment targets no store or PD member; specify a candidate with --set"
+            raise CommandError(message, ExitCode.USAGE)
         if (current.pd is None and Role.PD in roles) or (not current.stores and Role.STORE in roles):
             message = "the servers did not report their election settings; specify a candidate with --set"
             raise CommandError(message, ExitCode.NOT_RUN)
@@ -172,36 +203,66 @@ class _Tuner:
             raise CommandError(message, ExitCode.USAGE)
         return tuple(settings)
 
-    async def _run_in_lab(
-        self, request: ScratchRequest, side: str, roles: Sequence[Role], first_run: StoredRun | None
-    ) -> tuple[StoredRun, TuningCost]:
+    async def _run_in_lab(self, request: ScratchRequest, side: str) -> None:
+        """Add one run and its cost to a side. Whatever was measured is kept, even if a later step fails."""
         from console.experiments.runs import tuning_cost
-        from console.experiments.runs.experiment import run_experiment
         from console.experiments.runs.run_load import start_own_load
 
+        costs = self._costs[side]
         async with self._open_lab(request, side) as harness:
             settings = await tuning_cost.read_settings(harness)
             idle_cpu = await tuning_cost.measure_idle_cpu(harness)
             _print_progress(f"  idle CPU: {'not measured' if idle_cpu is None else f'{idle_cpu:.0f}%'}")
-            if refusal := await start_own_load(harness.session, lambda *_: None):
-                raise RefusedError(refusal.reason)
-            repeats = "" if first_run is None else first_run.id
-            run = await run_experiment(harness, self._experiment, lambda *_: None, repeats=repeats)
-            if run.status is Status.FAILED or run.exit_code in (ExitCode.REFUSED, ExitCode.ROLLBACK):
-                reason = f"the {side} run {run.id} was inconclusive: {clean_line(run.why, 400)}"
-                raise CommandError(reason, run.exit_code)
-            blocked = f"; transactions blocked for {format_duration(run.tso_stall_s)}" if run.tso_stall_s else ""
-            _print_progress(f"  {run.status.value}: {run.outage or 'No client outage'}{blocked}")
+            costs.append(TuningCost(settings, idle_cpu, pauses=()))
+            async with self._record_crashes(harness, side, since=0.0):
+                if refusal := await start_own_load(harness.session, lambda *_: None):
+                    raise RefusedError(refusal.reason)
+            if self._is_candidate_unsafe():
+                return
+            await self._run_experiment(harness, side)
+            if self._is_candidate_unsafe():
+                return
             # The pauses come last, because they move the leaders that the experiment's fault must hit.
-            pauses = await tuning_cost.measure_pauses(harness, roles, _print_pause)
-            stored_run = await find_run(harness.db, run.id)
+            roles = _list_changed_roles(self._settings[CANDIDATE])
+            async with self._record_crashes(harness, side, since=harness.clock.now()):
+                costs[-1] = replace(costs[-1], pauses=await tuning_cost.measure_pauses(harness, roles, _print_pause))
+
+    @contextlib.asynccontextmanager
+    async def _record_crashes(self, harness: RunHarness, side: str, since: float) -> AsyncIterator[None]:
+        """Add the crashes until the end of a block to the latest cost. An experiment records its own."""
+        try:
+            yield
+        finally:
+            crashes = await harness.session.list_crashes(since, allows_kills=False)
+            cost = self._costs[side][-1]
+            lines = (clean_line(crash.summary, 400) for crash in crashes)
+            self._costs[side][-1] = replace(cost, crashes=(*cost.crashes, *lines))
+
+    async def _run_experiment(self, harness: RunHarness, side: str) -> None:
+        from console.experiments.runs.experiment import run_experiment
+
+        runs = self._runs[side]
+        run = await run_experiment(harness, self._experiment, lambda *_: None, repeats=runs[0].id if runs else "")
+        stored_run = await find_run(harness.db, run.id)
         assert stored_run is not None, "a run that has ended is stored"
-        return stored_run, TuningCost(settings, idle_cpu, pauses)
+        runs.append(stored_run)
+        self._results.add_run(stored_run, side)
+        if run.status is Status.FAILED or run.exit_code in (ExitCode.REFUSED, ExitCode.ROLLBACK):
+            raise CommandError(f"the {side} run {run.id} was inconclusive: {clean_line(run.why, 400)}", run.exit_code)
+        blocked = f"; transactions blocked for {format_duration(run.tso_stall_s)}" if run.tso_stall_s else ""
+        _print_progress(f"  {run.status.value}: {run.outage or 'No client outage'}{blocked}")
 
 
-def _find_role(servers: str) -> Role:
-    """Return the role that a fault's target or a setting's prefix refers to."""
-    return Role.PD if servers in ("pd", *MEMBER_NAMES) or servers.startswith(("pd-", "pd:")) else Role.STORE
+def _list_target_roles(step: Step) -> list[Role]:
+    """Return the roles with elections that an injection can affect."""
+    allowed = FAULTS[step.kind].targets
+    selected = guess_target_roles(step.target).intersection(allowed) or allowed
+    return [role for role in ELECTION_ROLES if role in selected]
+
+
+def _list_changed_roles(changes: Sequence[str]) -> list[Role]:
+    changed = {role for change in changes for role in guess_target_roles(parse_setting(change).servers)}
+    return [role for role in ELECTION_ROLES if role in changed]
 
 
 def _print_pause(result: PauseResult) -> None:

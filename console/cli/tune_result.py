@@ -10,7 +10,8 @@ from collections.abc import Sequence
 import click
 
 from console.model.listed_rows import ComparisonRow
-from console.reports.tuning_report import TuningReport, TuningSide
+from console.reports.tuning_report import TuningReport
+from console.reports.tuning_verdict import TuningSide
 
 from .common import print_table
 
@@ -23,21 +24,30 @@ MAX_COLUMNS = 100
 def print_report(report: TuningReport) -> None:
     """Print the comparison, both throughput curves, the cost, the verdict and, for an improvement, the snippet."""
     columns = min(MAX_COLUMNS, shutil.get_terminal_size().columns)
-    sides = (report.baseline, report.candidate)
     click.echo()
+    if report.rows:
+        _print_measurements(report, columns)
+    click.echo(textwrap.fill(f"{report.verdict.label.capitalize()}: {report.reason}.", columns))
+    for crash in (crash for cost in report.candidate.costs for crash in cost.crashes):
+        click.echo(textwrap.fill(crash, columns))
+    if report.snippet:
+        click.echo(f"\n{report.snippet}\n")
+    if report.rollout:
+        click.echo(textwrap.fill(" ".join(report.rollout), columns, break_on_hyphens=False) + "\n")
+    if report.rows:
+        click.echo(f"runs: chaos-console experiment compare {report.baseline.runs[0].id} {report.candidate.runs[0].id}")
+    elif report.candidate.runs:
+        click.echo(f"report: chaos-console experiment report {report.candidate.runs[0].id}")
+
+
+def _print_measurements(report: TuningReport, columns: int) -> None:
     _print_rows(report.rows, "median (range)")
     click.echo(f"\nThroughput of the median run, 1s per column; the fault starts at {LEAD_S:g}s")
-    for side in sides:
+    for side in (report.baseline, report.candidate):
         click.echo(f"{side.name:<{LABEL_WIDTH}}{draw_throughput(side, columns - LABEL_WIDTH)}")
     click.echo()
     _print_rows(report.cost_rows, "cost")
     click.echo()
-    click.echo(textwrap.fill(f"{report.verdict.label.capitalize()}: {report.reason}.", columns))
-    if report.snippet:
-        click.echo(f"\n{report.snippet}\n")
-        if report.rollout:
-            click.echo(textwrap.fill(" ".join(report.rollout), columns) + "\n")
-    click.echo(f"runs: chaos-console experiment compare {sides[0].runs[0].id} {sides[1].runs[0].id}")
 
 
 def _print_rows(rows: Sequence[ComparisonRow], title: str) -> None:

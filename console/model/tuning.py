@@ -23,3 +23,4 @@ class TuningCost(Struct, frozen=True):
     settings: ElectionSettings  # as its servers reported them
     idle_cpu_percent: float | None  # of one core, for all servers together
     pauses: tuple[PauseResult, ...]
+    crashes: tuple[str, ...] = ()  # of servers at any time in this lab, one line each

@@ -35,7 +35,7 @@ _CONTENT_POLICY = OwnText("default-src 'none'; style-src 'unsafe-inline'")
 
 def build_page(results: Results) -> str:
     """Return the page: a single run alone, anything else with an overview before the runs."""
-    is_single = len(results.runs) == 1 and results.campaign is None and not results.problem
+    is_single = len(results.runs) == 1 and results.campaign is None and results.tuning is None and not results.problem
     articles = [_build_run(run, n, "h1" if is_single else "h2") for n, (_, run) in enumerate(results.runs, 1)]
     head = tag(
         "head",
@@ -91,6 +91,7 @@ def _build_tuning(title: str, report: TuningReport) -> Element:
     charts = (
         _build_section(f"Throughput: {side.name}, median run", draw_chart(side.median_run.facts))
         for side in (report.baseline, report.candidate)
+        if side.runs
     )
     snippet = tag("pre", report.snippet) if report.snippet else None
     reason = f"{report.reason[:1].upper()}{report.reason[1:]}."

@@ -20,6 +20,8 @@ from console.util.formatting import compact_units, format_table_head, format_utc
 from console.util.safe_output import clean_line, escape_markdown_cell
 from console.util.structs import replace
 
+from .significance import is_beyond_noise
+
 MIN_RUNS = 3  # on each side, before their noise is known
 SAMPLE_PERIOD_S = 1.0  # A time of a run is known no better.
 NOISE_SHARE = 0.05  # of any other figure, however well it repeats
@@ -41,6 +43,10 @@ class Figure(Struct, frozen=True):
     unit: str = ""
     more_is_better: bool | None = None  # None if it is not evaluated
     is_headline: bool = False
+
+    def list_values(self, runs: Series) -> list[float]:
+        """Return the figure of each run that measured it."""
+        return [value for value in map(self.read, runs) if value is not None]
 
 
 OUTAGE_FIGURE = Figure("longest outage", lambda run: run.outage_s, "s", more_is_better=False, is_headline=True)
@@ -65,7 +71,7 @@ def compare_runs(first: Series, second: Series) -> Comparison:
         ComparisonRow("runs", str(len(first)), str(len(second))),
         _compare_outcomes("status", sides, lambda run: shorten_status(run.status), shorten_status(Status.CONFIRMED)),
         _compare_outcomes("rollback", sides, lambda run: run.rollback, Outcome.COMPLETE),
-        *(_compare_figure(figure, sides) for figure in _list_figures(first[0])),
+        *(_compare_figure(figure, sides) for figure in list_figures(first[0])),
         *_compare_criteria(sides),
         ComparisonRow("began", format_utc(first[0].began_wall), format_utc(second[0].began_wall), is_detail=True),
         texts("cluster", lambda run: f"{run.mode} {run.project}", is_headline=False),
@@ -82,21 +88,6 @@ def compare_runs(first: Series, second: Series) -> Comparison:
         verdict=_describe_verdict(rows, obstacle),
         is_worse=_evaluate_worse(rows, obstacle),
     )
-
-
-def is_beyond_noise(first: Sequence[float], second: Sequence[float], resolution: float) -> bool:
-    """Return whether two sets of values are further apart than each is wide, and than they can be measured.
-
-    The spread of a timeout grows with its length, so positive values are also compared by their ratios: 10 to 18s and
-    2 to 4s differ, although the gap is smaller than the first range.
-    """
-    low, high = sorted((first, second), key=min)
-    gap = min(high) - max(low)
-    if gap <= resolution:
-        return False
-    if gap > max(max(low) - min(low), max(high) - min(high)):
-        return True
-    return min(low) > 0 and min(high) / max(low) > max(max(low) / min(low), max(high) / min(high))
 
 
 def build_entry(run: StoredRun) -> ReportEntry:
@@ -193,7 +184,8 @@ def _format_counts(counts: Counter[str]) -> str:
     return ", ".join(f"{count} {word}" for word, count in counts.most_common())
 
 
-def _list_figures(run: StoredRun) -> list[Figure]:
+def list_figures(run: StoredRun) -> list[Figure]:
+    """Return the figures by which runs like this one are compared."""
     figures = [
         OUTAGE_FIGURE,
         WRITE_STALL_FIGURE,
@@ -231,7 +223,7 @@ def _read_kept_share(run: StoredRun) -> float | None:
 
 
 def _compare_figure(figure: Figure, sides: Sequence[Series]) -> ComparisonRow:
-    one, two = ([value for value in map(figure.read, side) if value is not None] for side in sides)
+    one, two = map(figure.list_values, sides)
     row = compare_values(figure.name, one, two, unit=figure.unit, more_is_better=figure.more_is_better)
     return replace(row, is_detail=row.is_detail and not figure.is_headline)
 
@@ -245,14 +237,18 @@ def compare_values(
         return ComparisonRow(name, cells[0], cells[1], is_detail=True)
     delta = statistics.median(two) - statistics.median(one)
     difference = compact_units(f"{format_number(delta, signed=True)} {unit}".strip()) if delta else ""
-    resolution = SAMPLE_PERIOD_S if unit == "s" else NOISE_SHARE * max(map(abs, (*one, *two)))
     is_measured = min(len(one), len(two)) >= MIN_RUNS
-    if is_measured and is_beyond_noise(one, two, resolution):
+    if is_measured and is_beyond_noise(one, two, find_resolution(unit, [*one, *two])):
         better = None if more_is_better is None else (delta > 0) is more_is_better
         return ComparisonRow(name, cells[0], cells[1], difference, better)
     if is_measured and difference:
         difference = "within noise"
     return ComparisonRow(name, cells[0], cells[1], difference, is_detail=True)
+
+
+def find_resolution(unit: str, values: Sequence[float]) -> float:
+    """Return the smallest difference that counts for a figure with these values."""
+    return SAMPLE_PERIOD_S if unit == "s" else NOISE_SHARE * max(map(abs, values))
 
 
 def _format_values(values: Sequence[float], unit: str) -> str:

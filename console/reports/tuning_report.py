@@ -1,10 +1,8 @@
-"""The result of `experiment tune`: whether a candidate shortens the outage, what it costs, and its config snippet."""
+"""The result of `experiment tune`: the verdict, what the candidate costs, and its config snippet."""
 
 from __future__ import annotations
 
 import json
-import math
-import statistics
 from collections.abc import Sequence
 from itertools import groupby
 from typing import Any
@@ -13,63 +11,18 @@ from msgspec import Struct, to_builtins
 
 from console.model.component import Role
 from console.model.consistency import Verdict
-from console.model.election_advice import describe_rollout, format_range
-from console.model.exit_codes import ExitCode
-from console.model.experiment import Status
-from console.model.labeled_enum import LabeledEnum
+from console.model.election_advice import LEASE_KEY, TICK_KEY, describe_rollout, format_range
 from console.model.listed_rows import ComparisonRow
 from console.model.scratch import parse_setting
-from console.model.tuning import TuningCost
-from console.storage.runs import StoredRun
 
-from .run_comparison import (
-    OUTAGE_FIGURE,
-    TSO_STALL_FIGURE,
-    WRITE_STALL_FIGURE,
-    Figure,
-    compare_runs,
-    compare_values,
-    find_obstacle,
-)
+from .run_comparison import compare_runs, compare_values
+from .tuning_verdict import TuningSide, TuningVerdict, evaluate_candidate
 
 _FILE_BY_SERVERS = {"tikv": "tikv.toml", "pd": "pd.toml"}
-
-
-class TuningVerdict(LabeledEnum):
-    """The conclusion about a candidate."""
-
-    IMPROVED = "improved"
-    NO_DIFFERENCE = "no-significant-difference", "no significant difference"
-    WORSE = "worse"
-    UNSAFE = "unsafe"  # it violated consistency, crashed a server, or has incompatible leases
-    INCONCLUSIVE = "inconclusive"
-
-    @property
-    def exit_code(self) -> ExitCode:
-        """The exit code of the command."""
-        if self is TuningVerdict.INCONCLUSIVE:
-            return ExitCode.NOT_RUN
-        return ExitCode.OK if self is TuningVerdict.IMPROVED else ExitCode.CHECK_FAILED
-
-
-class TuningSide(Struct, frozen=True):
-    """The runs of the baseline or the candidate, each with the cost measured in its lab."""
-
-    name: str
-    settings: tuple[str, ...]  # of the candidate, only those that it adds to the baseline
-    runs: Sequence[StoredRun]
-    costs: Sequence[TuningCost]
-
-    @property
-    def median_run(self) -> StoredRun:
-        """The run with the median outage, whose throughput is shown."""
-        runs = sorted(self.runs, key=lambda run: max(run.outage_s or 0.0, run.facts.get("tso_stall_s") or 0.0))
-        return runs[(len(runs) - 1) // 2]
-
-    @property
-    def consistency(self) -> list[str]:
-        """The verdict of each run's consistency check."""
-        return [str((run.facts.get("consistency") or {}).get("verdict", Verdict.UNKNOWN.value)) for run in self.runs]
+_COMMENT_BY_KEY = {
+    LEASE_KEY: "requires a restart; do not change it online",
+    TICK_KEY: "not in the same rolling restart as the lease",
+}
 
 
 class TuningReport(Struct, frozen=True):
@@ -91,8 +44,9 @@ class TuningReport(Struct, frozen=True):
     @property
     def rollout(self) -> list[str]:
         """How to apply the snippet to a running cluster."""
-        before, after = (side.costs[0].settings for side in (self.baseline, self.candidate))
-        return describe_rollout(before, after) if self.snippet else []
+        if not self.snippet:
+            return []
+        return describe_rollout(self.baseline.costs[0].settings, self.candidate.costs[0].settings)
 
     def to_data(self) -> dict[str, Any]:
         """Return the report for `--json`."""
@@ -110,60 +64,26 @@ class TuningReport(Struct, frozen=True):
 
 
 def build_report(baseline: TuningSide, candidate: TuningSide) -> TuningReport:
-    """Compare the sides. Each must have at least one run."""
-    comparison = compare_runs(baseline.runs, candidate.runs)
-    rows = [row for row in comparison.rows if row.name != "experiment" and not row.is_detail]
+    """Compare the sides. If an unsafe candidate ended the comparison before both had run, the report has no rows."""
+    evaluation = evaluate_candidate(baseline, candidate)
     sides = (baseline, candidate)
-    before, after = (_count_words([Verdict.find_label(each) for each in side.consistency]) for side in sides)
-    rows += [ComparisonRow("consistency", before, after), *_compare_settings(sides)]
-    verdict, reason, speedup = _evaluate_candidate(baseline, candidate, rows)
-    return TuningReport(baseline, candidate, verdict, reason, speedup, tuple(rows), tuple(_compare_costs(sides)))
-
-
-def _evaluate_candidate(
-    baseline: TuningSide, candidate: TuningSide, rows: Sequence[ComparisonRow]
-) -> tuple[TuningVerdict, str, float | None]:
-    if danger := _find_danger(candidate):
-        return TuningVerdict.UNSAFE, danger, None
-    if obstacle := find_obstacle(baseline.runs, candidate.runs):
-        return TuningVerdict.INCONCLUSIVE, obstacle, None
-    if any(verdict != Verdict.VALID for verdict in candidate.consistency):
-        return TuningVerdict.INCONCLUSIVE, "a consistency check of the candidate was inconclusive", None
-    if any(run.outage_s is None for run in (*baseline.runs, *candidate.runs)):
-        return TuningVerdict.INCONCLUSIVE, "the outage of a run was not measured", None
-    better_by_name = {row.name: row.better for row in rows}
-    figures = (OUTAGE_FIGURE, TSO_STALL_FIGURE)
-    if worse := [figure.name for figure in figures if better_by_name.get(figure.name) is False]:
-        return TuningVerdict.WORSE, f"the candidate is worse in {worse[0]}", None
-    if better_by_name.get("status") is False:
-        rejected = next(run for run in candidate.runs if run.status != Status.CONFIRMED)
-        return TuningVerdict.WORSE, f"only the candidate failed the experiment: {rejected.why}", None
-    for figure in (figure for figure in figures if better_by_name.get(figure.name)):
-        gains = [_measure_gain(figure, baseline, candidate)]
-        if figure is OUTAGE_FIGURE and better_by_name.get(WRITE_STALL_FIGURE.name):
-            # Samples of one second can understate a short outage, so the smaller of the two gains is reported.
-            gains.append(_measure_gain(WRITE_STALL_FIGURE, baseline, candidate))
-        reason, speedup = min(gains, key=lambda gain: gain[1] or math.inf)
-        return TuningVerdict.IMPROVED, reason, speedup
-    return TuningVerdict.NO_DIFFERENCE, "the outages differ by no more than run-to-run noise", None
-
-
-def _measure_gain(figure: Figure, baseline: TuningSide, candidate: TuningSide) -> tuple[str, float | None]:
-    """Return a clause on how the median of a figure fell, and the factor; None if it fell to zero."""
-    before, after = (statistics.median(figure.read(run) or 0.0 for run in side.runs) for side in (baseline, candidate))
-    speedup = round(before / after, 1) if after else None
-    factor = "" if speedup is None else f", {speedup:g}x shorter"
-    return f"{figure.name} fell from {before:.1f}s to {after:.1f}s{factor}", speedup
-
-
-def _find_danger(candidate: TuningSide) -> str:
-    if Verdict.VIOLATED in candidate.consistency:
-        return "the candidate violated consistency"
-    if any(run.facts.get("crashes") for run in candidate.runs):
-        return "a server crashed with the candidate's settings"
-    if any(cost.settings.has_lease_conflict for cost in candidate.costs):
-        return "one store's lease outlasts another store's election timeout, which allows stale reads"
-    return ""
+    rows = list[ComparisonRow]()
+    cost_rows = list[ComparisonRow]()
+    if baseline.runs and candidate.runs:
+        comparison = compare_runs(baseline.runs, candidate.runs)
+        rows = [row for row in comparison.rows if row.name != "experiment" and not row.is_detail]
+        before, after = (_count_words([Verdict.find_label(each) for each in side.consistency]) for side in sides)
+        rows += [ComparisonRow("consistency", before, after), *_compare_settings(sides)]
+        cost_rows = _compare_costs(sides)
+    return TuningReport(
+        baseline=baseline,
+        candidate=candidate,
+        verdict=evaluation.verdict,
+        reason=evaluation.reason,
+        speedup=evaluation.speedup,
+        rows=tuple(rows),
+        cost_rows=tuple(cost_rows),
+    )
 
 
 def _count_words(words: Sequence[str]) -> str:
@@ -211,7 +131,7 @@ def _convert_side(side: TuningSide) -> dict[str, Any]:
             "throughput": {key: values for key, values in run.facts.get("series", {}).items() if key != "level"},
             "cost": to_builtins(cost),
         }
-        for run, verdict, cost in zip(side.runs, side.consistency, side.costs, strict=True)
+        for run, verdict, cost in zip(side.runs, side.consistency, side.costs, strict=False)
     ]
     return {"settings": list(side.settings), "runs": runs}
 
@@ -224,5 +144,8 @@ def format_snippet(settings: Sequence[str]) -> str:
         lines += ["", f"# {_FILE_BY_SERVERS.get(servers, f'config file of {servers}')}"]
         for table, keys in groupby(of_servers, key=lambda key: key[1]):
             lines += [f"[{table}]"] if table else []
-            lines += [f"{key[2]} = {json.dumps(values[key])}" for key in keys]
+            for key in keys:
+                if comment := _COMMENT_BY_KEY.get(f"{table}.{key[2]}"):
+                    lines.append(f"# {comment}")
+                lines.append(f"{key[2]} = {json.dumps(values[key])}")
     return "\n".join(lines[1:])

@@ -104,3 +104,20 @@ def find_role(cluster: Cluster, component: str) -> Role:
     if store is not None and store.pd is not None:
         return Role.STORE
     return guess_role(component)
+
+
+def guess_target_roles(target: str) -> set[Role]:
+    """Return the roles that a target can select, judging by its text alone."""
+    target = target.strip().partition("@")[0]
+    if ALL_BUT_PATTERN.fullmatch(target) or SHARE_PATTERN.fullmatch(target):
+        return {Role.STORE}  # unless the fault cannot target stores
+    if target in ROLES_BY_SELECTOR:
+        return set(ROLES_BY_SELECTOR[target])
+    if sides := SIDES_PATTERN.fullmatch(target):
+        return guess_target_roles(sides["near"]) | guess_target_roles(sides["far"])
+    if (chosen := RANDOM_PATTERN.fullmatch(target)) and chosen["role"]:
+        return {Role(chosen["role"])}
+    if REGION_PATTERN.fullmatch(target):
+        return {Role.STORE}
+    roles = {guess_role(name.strip().rstrip("*?")) for name in target.split(",")}
+    return set(SERVER_ROLES) if Role.OTHER in roles else roles

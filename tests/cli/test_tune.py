@@ -18,9 +18,14 @@ from console.cli.common import CommandError
 from console.cli.main import run
 from console.demo.tape.virtual_session import open_virtual_session, run_in_virtual_time
 from console.experiments import chaoslib_runner
+from console.experiments.runs import experiment as experiment_runner
+from console.experiments.runs import tuning_cost
 from console.faults.scratch.lifecycle import ScratchRequest
+from console.model.crash import Crash, CrashLog
 from console.model.election_settings import RaftSettings
 from console.model.exit_codes import ExitCode
+from console.model.experiment import Step
+from console.model.session_api import RefusedError
 from console.session.live import Session
 from console.session.options import Options
 from console.sim.physics.kernel.kernel import ClusterSpec
@@ -107,7 +112,41 @@ def test_a_candidate_identical_to_the_baseline_is_no_improvement(
 ) -> None:
     code = run(["experiment", "tune", "domain-n-1", "--set", "raftstore.raft-base-tick-interval=1s"])
     output = capsys.readouterr()
-    assert (code, len(labs)) == (1, 6), output.err
+    assert (code, len(labs)) == (1, 6 + 2 * output.err.count("adding one run per side")), output.err
     assert "No significant difference" in output.out
     assert "[raftstore]" not in output.out
     assert re.search(r"^baseline +[▇█]{3,}.*_{8,}", output.out, re.MULTILINE)
+
+
+@pytest.mark.parametrize(
+    ("target", "roles"),
+    [
+        *((target, ["pd"]) for target in ("pd", "pd1", "pd-leader", "all-pd", "random:pd:2@7", "majority")),
+        *((target, ["store"]) for target in ("n-1", "tikv*", "tikv0,tikv1", "hottest-store", "store-of-region:4")),
+        *((target, ["store", "pd"]) for target in ("all", "random", "tikv0~pd1", "zone:a")),
+    ],
+)
+def test_a_target_selects_the_settings_of_its_role(target: str, roles: list[str]) -> None:
+    assert tune._list_target_roles(Step("kill", {}, "kill", target)) == roles
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("step", ["run_experiment", "measure_pauses"])
+def test_a_candidate_that_crashes_a_store_is_unsafe_although_later_steps_are_refused(
+    labs: list[tuple[str, ...]], tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch, step: str
+) -> None:
+    module = experiment_runner if step == "run_experiment" else tuning_cost
+    run_step = getattr(module, step)
+
+    async def crash_and_run(harness, *args, **options):
+        crash = Crash("tikv2", harness.clock.now(), CrashLog("assertion failed"))
+        monkeypatch.setattr(Session, "list_crashes", mock.AsyncMock(return_value=(crash,)))
+        monkeypatch.setattr(tuning_cost, "_pause", mock.AsyncMock(side_effect=RefusedError("quorum would be lost")))
+        return await run_step(harness, *args, **options)
+
+    monkeypatch.setattr(module, step, crash_and_run)
+    page = tmp_path / "tune.html"
+    code = run(["experiment", "tune", "domain-n-1", "--set", TICK, "--set", LEASE, "--html", str(page)])
+    assert (code, len(labs)) == (1, 1)
+    assert "Unsafe: a server crashed" in capsys.readouterr().out
+    assert "Unsafe" in page.read_text()

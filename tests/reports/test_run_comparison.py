@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-import statistics
 from pathlib import Path
-from random import Random
 
 import pytest
 
@@ -14,7 +12,7 @@ from console.experiments.chaoslib_journal import build_journal
 from console.model.campaign import Budget, Campaign, CampaignItem, CampaignState
 from console.model.experiment import Run
 from console.model.session_api import UnavailableError
-from console.reports.run_comparison import is_beyond_noise, to_markdown
+from console.reports.run_comparison import to_markdown
 from console.session.run_reports import Reports
 from console.storage import Database, campaigns, runs, started_runs
 from console.storage.campaigns import StoredCampaign
@@ -89,13 +87,6 @@ def test_upgrade_is_evaluated_by_differences_beyond_the_noise(
     assert compare("slow0", "old0")[0] == 0
     assert compare("old0,old1", "slow0")[0] == 6
     assert compare("old0", "old1")[0] == 6
-
-
-def test_noise_alone_is_seldom_called_a_difference() -> None:
-    """docs/experiment-files.md gives this share."""
-    random = Random(1)
-    draws = [[[random.gauss(20, 3) for _ in range(3)] for _ in range(2)] for _ in range(10_000)]
-    assert 0.005 < statistics.mean(is_beyond_noise(first, second, 0.0) for first, second in draws) < 0.02
 
 
 async def test_the_list_is_newest_first_and_a_lost_file_is_one_line(tmp_path: Path) -> None:

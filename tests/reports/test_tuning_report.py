@@ -16,7 +16,8 @@ from console.model.experiment import Status
 from console.model.tuning import PauseResult, TuningCost
 from console.reports.result_page import build_page
 from console.reports.results import Results
-from console.reports.tuning_report import TuningSide, build_report, format_snippet
+from console.reports.tuning_report import build_report, format_snippet
+from console.reports.tuning_verdict import TuningSide
 from console.storage import runs
 from console.storage.database import open_database
 from console.util.structs import replace
@@ -54,6 +55,7 @@ async def test_an_improvement_has_its_factor_cost_snippet_and_rollout(build_side
     assert (report.verdict, report.speedup, report.verdict.exit_code) == ("improved", 3.0, 0)
     assert tomllib.loads(report.snippet)["raftstore"]["raft-base-tick-interval"] == "200ms"
     assert "lease to all stores first" in report.rollout[0]
+    assert "# requires a restart; do not change it online\nraft-store-max-leader-lease" in report.snippet
     assert (report.cost_rows[1].first, report.cost_rows[1].second) == ("0 of 12 leaders", "3 of 12 leaders")
     page = build_page(Results("tune", tuning=report))
     assert page.count("<polyline") == 2

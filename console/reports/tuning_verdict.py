@@ -1,0 +1,171 @@
+"""The verdict of `experiment tune`: whether a candidate is safe and shortens the outage, or needs more runs."""
+
+from __future__ import annotations
+
+import math
+import statistics
+from collections.abc import Sequence
+
+from msgspec import Struct
+
+from console.model.consistency import Verdict
+from console.model.exit_codes import ExitCode
+from console.model.experiment import Status
+from console.model.labeled_enum import LabeledEnum
+from console.model.tuning import TuningCost
+from console.storage.runs import StoredRun
+
+from .run_comparison import (
+    MIN_RUNS,
+    OUTAGE_FIGURE,
+    TSO_STALL_FIGURE,
+    WRITE_STALL_FIGURE,
+    Figure,
+    compare_runs,
+    find_obstacle,
+    find_resolution,
+    list_figures,
+)
+from .significance import calculate_p_value, is_beyond_noise
+
+MAX_UNCLEAR_RUNS = 8  # per side; runs are added up to this number while the verdict is unclear
+OUTAGE_FIGURES = (OUTAGE_FIGURE, WRITE_STALL_FIGURE, TSO_STALL_FIGURE)
+RELEVANT_RATIO = 2.0  # runs are added until a change of this size is either found or ruled out
+SUSPICION_LEVEL = 0.1  # a two-sided p-value below this justifies more runs, but no verdict
+
+
+class TuningVerdict(LabeledEnum):
+    """The conclusion about a candidate."""
+
+    IMPROVED = "improved"
+    NO_DIFFERENCE = "no-significant-difference", "no significant difference"
+    WORSE = "worse"
+    UNSAFE = "unsafe"  # it violated consistency, crashed a server, or has incompatible leases
+    INCONCLUSIVE = "inconclusive"
+
+    @property
+    def exit_code(self) -> ExitCode:
+        """The exit code of the command."""
+        if self is TuningVerdict.INCONCLUSIVE:
+            return ExitCode.NOT_RUN
+        return ExitCode.OK if self is TuningVerdict.IMPROVED else ExitCode.CHECK_FAILED
+
+
+class TuningSide(Struct, frozen=True):
+    """The runs of the baseline or the candidate, each with the cost measured in its lab.
+
+    An unsafe candidate ends the comparison early, so a side can have no runs, or a last cost without its run.
+    """
+
+    name: str
+    settings: tuple[str, ...]  # of the candidate, only those that it adds to the baseline
+    runs: Sequence[StoredRun]
+    costs: Sequence[TuningCost]
+
+    @property
+    def median_run(self) -> StoredRun:
+        """The run with the median outage, whose throughput is shown. The side must have a run."""
+        runs = sorted(self.runs, key=lambda run: max(run.outage_s or 0.0, run.facts.get("tso_stall_s") or 0.0))
+        return runs[(len(runs) - 1) // 2]
+
+    @property
+    def consistency(self) -> list[str]:
+        """The verdict of each run's consistency check."""
+        return [str((run.facts.get("consistency") or {}).get("verdict", Verdict.UNKNOWN.value)) for run in self.runs]
+
+
+class Evaluation(Struct, frozen=True):
+    """A verdict with its reason."""
+
+    verdict: TuningVerdict
+    reason: str
+    speedup: float | None = None  # the ratio of the median outages; None unless it is an improvement
+    is_unclear: bool = False  # more runs could change the verdict
+
+
+def evaluate_candidate(baseline: TuningSide, candidate: TuningSide) -> Evaluation:
+    """Return the verdict on the runs so far. Safety comes first, then regressions, then gains."""
+    if danger := find_danger(candidate):
+        return Evaluation(TuningVerdict.UNSAFE, danger)
+    if obstacle := _find_missing_evidence(baseline, candidate):
+        return Evaluation(TuningVerdict.INCONCLUSIVE, obstacle)
+
+    rows = compare_runs(baseline.runs, candidate.runs).rows
+    worse = [row.name for row in rows if row.better is False]
+    if "status" in worse:
+        rejected = next(run for run in candidate.runs if run.status != Status.CONFIRMED)
+        return Evaluation(TuningVerdict.WORSE, f"only the candidate failed the experiment: {rejected.why}")
+    if worse:
+        return Evaluation(TuningVerdict.WORSE, f"the candidate is worse in {worse[0]}")
+
+    better = {row.name for row in rows if row.better}
+    improved = [figure for figure in OUTAGE_FIGURES if figure.name in better]
+    if not improved:
+        is_unclear = any(_may_differ(figure, baseline, candidate) for figure in OUTAGE_FIGURES)
+        reason = "the outages differ by no more than run-to-run noise"
+        return Evaluation(TuningVerdict.NO_DIFFERENCE, reason, is_unclear=is_unclear)
+    for figure in list_figures(baseline.runs[0]):
+        if _may_be_worse(figure, baseline, candidate):
+            reason = f"the candidate is better in {improved[0].name}, but may be worse in {figure.name}"
+            return Evaluation(TuningVerdict.INCONCLUSIVE, reason, is_unclear=True)
+    # Samples of one second can understate a short outage, so the smallest gain is reported.
+    gains = [_describe_gain(figure, baseline, candidate) for figure in improved]
+    return min(gains, key=lambda gain: gain.speedup or math.inf)
+
+
+def find_danger(candidate: TuningSide) -> str:
+    """Return why the candidate is unsafe, or an empty string. One run is enough to show that."""
+    if Verdict.VIOLATED in candidate.consistency:
+        return "the candidate violated consistency"
+    if any(run.facts.get("crashes") for run in candidate.runs) or any(cost.crashes for cost in candidate.costs):
+        return "a server crashed with the candidate's settings"
+    # These stores were started with their leases, so the reported values are the effective ones.
+    if any(cost.settings.has_lease_conflict for cost in candidate.costs):
+        return "one store's lease outlasts another store's election timeout, which allows stale reads"
+    return ""
+
+
+def _find_missing_evidence(baseline: TuningSide, candidate: TuningSide) -> str:
+    if obstacle := find_obstacle(baseline.runs, candidate.runs):
+        return obstacle
+    if any(verdict != Verdict.VALID for verdict in candidate.consistency):
+        return "a consistency check of the candidate was inconclusive"
+    if any(run.outage_s is None for run in (*baseline.runs, *candidate.runs)):
+        return "the outage of a run was not measured"
+    return ""
+
+
+def _may_differ(figure: Figure, baseline: TuningSide, candidate: TuningSide) -> bool:
+    """Return whether a duration may have changed: the test is nearly significant, or cannot rule out a large gain."""
+    before = figure.list_values(baseline.runs)
+    after = figure.list_values(candidate.runs)
+    if min(len(before), len(after)) < MIN_RUNS:
+        return False
+    resolution = find_resolution(figure.unit, [*before, *after])
+    if is_beyond_noise(before, after, resolution, SUSPICION_LEVEL):
+        return True
+    return calculate_p_value(before, after, resolution, RELEVANT_RATIO) >= SUSPICION_LEVEL / 2
+
+
+def _may_be_worse(figure: Figure, baseline: TuningSide, candidate: TuningSide) -> bool:
+    """Return whether a figure is nearly significantly worse, or its median is much worse despite the noise."""
+    before = figure.list_values(baseline.runs)
+    after = figure.list_values(candidate.runs)
+    if figure.more_is_better is None or min(len(before), len(after)) < MIN_RUNS:
+        return False
+    resolution = find_resolution(figure.unit, [*before, *after])
+    smaller, larger = (after, before) if figure.more_is_better else (before, after)
+    if statistics.median(larger) <= statistics.median(smaller) + resolution:
+        return False
+    is_much_worse = statistics.median(larger) >= RELEVANT_RATIO * max(*smaller, resolution)
+    return is_much_worse or is_beyond_noise(before, after, resolution, SUSPICION_LEVEL)
+
+
+def _describe_gain(figure: Figure, baseline: TuningSide, candidate: TuningSide) -> Evaluation:
+    before = statistics.median(figure.list_values(baseline.runs))
+    after = statistics.median(figure.list_values(candidate.runs))
+    reason = f"{figure.name} fell from {before:.1f}s to {after:.1f}s"
+    if not after:
+        return Evaluation(TuningVerdict.IMPROVED, reason)
+    speedup = round(before / after, 1)
+    return Evaluation(TuningVerdict.IMPROVED, f"{reason}, {speedup:g}x shorter", speedup)

@@ -1,0 +1,96 @@
+"""Test the significance test, and the error rates of the verdict of `experiment tune` (docs/tuning.md)."""
+
+from __future__ import annotations
+
+import statistics
+from collections import Counter
+from random import Random
+
+import pytest
+
+from console.model.election_advice import ElectionSettings
+from console.model.tuning import TuningCost
+from console.reports.run_comparison import MIN_RUNS
+from console.reports.significance import calculate_t_tail, is_beyond_noise
+from console.reports.tuning_verdict import MAX_UNCLEAR_RUNS, TuningSide, TuningVerdict, evaluate_candidate
+from console.storage.runs import StoredRun
+
+TRIALS = 1000
+
+
+def build_side(name: str, outages: list[float], write_stalls: list[float], recoveries=None) -> TuningSide:
+    runs = []
+    for number, (outage, stall) in enumerate(zip(outages, write_stalls, strict=True)):
+        facts = {"outage_s": outage, "consistency": {"verdict": "valid", "longest_gap_s": stall}}
+        recovery = 5 if recoveries is None else recoveries[number]
+        labels = (f"{name}{number}", "e", "", "", "", 1, "CONFIRMED", "COMPLETE", "", "lab", "LIVE")
+        runs.append(StoredRun(*labels, 0, 1, 1, recovery, "", {"chaos-console": facts}))
+    return TuningSide(name, (), runs, [TuningCost(ElectionSettings(), 10.0, ())] * len(runs))
+
+
+def draw_run(random: Random, speedup: float) -> tuple[float, float, float]:
+    """Draw an outage, a write stall and a recovery time. Real default outages ranged from 8 to 25s."""
+    election = min(25.0, max(8.0, random.lognormvariate(2.6, 0.3))) / speedup
+    return round(election + random.uniform(-1, 1)), election + random.uniform(0, 2), random.uniform(2, 12)
+
+
+def simulate_tuning(random: Random, speedup: float) -> tuple[TuningVerdict, int]:
+    baseline, candidate = [], []
+    while True:
+        baseline.append(draw_run(random, 1.0))
+        candidate.append(draw_run(random, speedup))
+        if len(baseline) < MIN_RUNS:
+            continue
+        sides = (
+            build_side(name, *map(list, zip(*runs, strict=True))) for name, runs in (("b", baseline), ("c", candidate))
+        )
+        evaluation = evaluate_candidate(*sides)
+        if not evaluation.is_unclear or len(baseline) == MAX_UNCLEAR_RUNS:
+            return evaluation.verdict, len(baseline)
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(("speedup", "lowest", "highest"), [(1, 0.0, 0.05), (2, 0.8, 1.0), (3, 0.95, 1.0)])
+def test_the_rate_of_improved_verdicts(speedup: float, lowest: float, highest: float) -> None:
+    random = Random(speedup)
+    results = [simulate_tuning(random, speedup) for _ in range(TRIALS)]
+    verdicts = Counter(verdict for verdict, _ in results)
+    print(speedup, dict(verdicts), "mean runs per side:", statistics.mean(runs for _, runs in results))
+    assert lowest <= verdicts[TuningVerdict.IMPROVED] / TRIALS <= highest
+    assert verdicts[TuningVerdict.WORSE] / TRIALS <= 0.05
+
+
+@pytest.mark.parametrize(
+    ("t", "degrees_of_freedom", "tail"),
+    [(12.706, 1, 0.05), (9.925, 2, 0.01), (3.182, 3, 0.05), (4.604, 4, 0.01), (3.499, 7, 0.01), (1.697, 30, 0.1)],
+)
+def test_the_t_distribution_matches_its_table(t: float, degrees_of_freedom: int, tail: float) -> None:
+    assert calculate_t_tail(t, degrees_of_freedom) == pytest.approx(tail, rel=0.002)
+
+
+@pytest.mark.thorough
+def test_more_runs_make_a_gain_easier_to_detect_and_noise_no_more_likely() -> None:
+    random = Random(1)
+
+    def measure_rate(runs: int, low: float, high: float) -> float:
+        def draw(low: float, high: float) -> list[float]:
+            return [random.uniform(low, high) for _ in range(runs)]
+
+        return statistics.mean(is_beyond_noise(draw(10, 20), draw(low, high), 1.0) for _ in range(TRIALS))
+
+    assert measure_rate(3, 5, 10) < measure_rate(5, 5, 10) <= measure_rate(10, 5, 10) == 1
+    assert all(measure_rate(runs, 10, 20) < 0.02 for runs in (3, 5, 10))
+
+
+def test_an_outage_that_was_too_short_to_measure_does_not_hide_a_gain() -> None:
+    baseline = build_side("b", [8, 12, 15.1], [9.8, 13.8, 17.6])
+    assert evaluate_candidate(baseline, build_side("c", [0, 2.7, 3], [2.7, 3.5, 3.9])).verdict == "improved"
+
+
+@pytest.mark.parametrize(
+    ("write_stalls", "verdict"), [([40, 41, 42], "worse"), ([16, 45, 90], "inconclusive"), ([14, 15, 17], "improved")]
+)
+def test_a_shorter_outage_is_no_improvement_beside_a_longer_write_stall(write_stalls: list, verdict: str) -> None:
+    baseline = build_side("b", [14, 15, 16], [14, 15, 16])
+    evaluation = evaluate_candidate(baseline, build_side("c", [3, 3.1, 3.2], write_stalls))
+    assert (evaluation.verdict, evaluation.is_unclear) == (verdict, verdict == "inconclusive")
