@@ -97,7 +97,7 @@ DEFAULTS_BY_ACT = {
     ChapterAct.TUNE: ActDefaults(
         ChapterFocus.TOPOLOGY,
         "Tuning",
-        "Set raft-base-tick-interval=200ms and raft-store-max-leader-lease=1800ms. "
+        "Restart with raft-store-max-leader-lease=1800ms, then with raft-base-tick-interval=200ms. "
         "The cost: short pauses now trigger elections.",
     ),
     ChapterAct.REVERT: ActDefaults(

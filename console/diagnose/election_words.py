@@ -32,7 +32,8 @@ def describe_raft_wait(settings: RaftSettings) -> str:
 def describe_pd_wait(settings: PdSettings) -> str:
     """Return the sentence on how long PD has no leader."""
     wait = format_range(settings.min_failover_s, settings.max_failover_s)
-    causes = f"{format_setting(settings.election_s)} election interval, {format_setting(settings.lease_s)} lease"
+    lease = format_setting(settings.effective_lease_s)
+    causes = f"{format_setting(settings.election_s)} election interval, {lease} lease"
     return f"PD takes {wait} to elect a new leader ({causes})."
 
 

@@ -46,6 +46,7 @@ KNOWN_FIELDS = {
     "consistency",
     "widens",
     "lab",
+    "set_online",
 }
 FILL_IN = "FILL IN"  # the value of fields that an import could not fill
 STALE_READS = "stale-reads"  # a value of `consistency`

@@ -4,7 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from console.model.election_advice import ElectionSettings, format_range, recommend_for_pd, recommend_for_stores
+from console.model.election_advice import (
+    ElectionSettings,
+    advise_on_leases,
+    format_range,
+    recommend_for_pd,
+    recommend_for_stores,
+)
 from console.model.experiment import ERROR_CLASSES, TIMED_OUT, CriterionVerdict, Sample
 
 from .application_advice import advise_on_data
@@ -57,6 +63,7 @@ def list_advice(
     recommendations += [by_metric[metric] for metric in failed_metrics if metric in by_metric]
     if state.deviated:
         recommendations.append(f"investigate why the hypothesis failed after the method: {state.deviated}")
+    recommendations += advise_on_leases(elections)
     recommendations += _advise_on_run_outage(state, recommendations, elections)
     if find_outage(state.fault_samples) and any(ERROR_CLASSES[c.error] == TIMED_OUT for c in state.effects.connections):
         recommendations.append(_ADVICE_BY_METRIC["latency"])
@@ -103,7 +110,7 @@ def advise_on_tso_stall(stall_s: float | None, elections: ElectionSettings) -> l
     pd = elections.pd
     recommendation = recommend_for_pd(elections)
     # A PD leader that did not lead etcd is replaced as soon as its lease expires.
-    if pd is None or recommendation is None or not pd.lease_s <= (stall_s or 0.0) <= pd.max_outage_s:
+    if pd is None or recommendation is None or not pd.effective_lease_s <= (stall_s or 0.0) <= pd.max_outage_s:
         return []
     return [f"{recommendation.describe()}. {_TUNE_HINT}"]
 

@@ -17,6 +17,7 @@ from console.model.experiment import Experiment, PlayedActivity, RunMark, Step
 from console.model.fault import InjectionRequest, Outcome, Refusal
 from console.model.measures import describe_load
 from console.model.oracles import Oracle
+from console.model.platform import PlatformError
 from console.model.refusal_code import RefusalCode
 from console.model.run_values import RunEvent
 from console.observe.supervised_source import run_meanwhile
@@ -344,13 +345,23 @@ class Execution:
     async def _run_method(self) -> None:
         """Run all steps with their controls, then wait for the rest of the fault's duration."""
         state = self.state
-        if not await self._apply_controls("method", "before"):
+        if not await self._apply_online_settings() or not await self._apply_controls("method", "before"):
             return
         async with asyncio.TaskGroup() as beside:
             await self._run_steps(beside)
         if state.began is not None and not state.broken and state.refusal is None:
             await self._wait_for(state.began + state.experiment.duration_s - self._context.now())
         await self._apply_controls("method", "after")
+
+    async def _apply_online_settings(self) -> bool:
+        for setting in self.state.experiment.online_settings:
+            change = f"set {setting.servers}:{setting.key}={setting.value} online"
+            try:
+                await self._context.set_online(setting)
+            except PlatformError as error:
+                return self._report_failure(change, str(error))
+            self._add_mark(RunEvent.ACTIVITY, change)
+        return True
 
     async def _run_steps(self, background_tasks: asyncio.TaskGroup) -> None:
         """Run every step in turn. A step with `background` runs beside the following ones, until the end at most."""

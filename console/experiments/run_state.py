@@ -36,6 +36,7 @@ from console.model.health.health_problems import find_health_problems, is_leavin
 from console.model.incident import Incident
 from console.model.measures import measure_store_cpu
 from console.model.run_values import RunEvent
+from console.model.scratch import ServerSetting
 from console.model.vocabulary import ClientErrorKind
 from console.util.quantity import parse_size
 from console.util.structs import replace
@@ -205,6 +206,9 @@ class RunContext(Protocol):
         """Start the consistency check, and wait until it records."""
 
     def set_stale_reads(self, on: bool) -> None: ...
+
+    async def set_online(self, setting: ServerSetting) -> None:
+        """Change a raftstore setting of running stores in the run's own scratch lab. Raises PlatformError."""
 
     async def stop_check(self) -> CheckState | None:
         """End the check, and return its state once it has read and removed its keys."""

@@ -22,7 +22,7 @@ from console.model.experiment import (
 )
 from console.model.experiment_titles import resolve_title
 from console.model.fault_catalogue import FAULTS
-from console.model.scratch import ScratchSpec, ScratchSpecError, parse_lab_block
+from console.model.scratch import ScratchSpec, ScratchSpecError, ServerSetting, parse_lab_block, parse_online_settings
 from console.util.formatting import find_nearest
 
 from . import criteria
@@ -151,6 +151,7 @@ class _Validator:
         self._check_abort_conditions()
         self._check_limits()
         self._read_lab()
+        self._read_online_settings()
         for n, file in enumerate(self._read_texts("files")):
             if not text_file.has_file(Path(self.document.source).parent / file):
                 self.add_problem("files", f"entry {n + 1}: {file} does not exist")
@@ -228,6 +229,14 @@ class _Validator:
             self.add_problem("lab", str(error))
             return None
 
+    def _read_online_settings(self) -> tuple[ServerSetting, ...]:
+        texts = self._read_texts("set_online")
+        try:
+            return parse_online_settings(texts, self._read_lab()) if texts else ()
+        except ScratchSpecError as error:
+            self.add_problem("set_online", str(error))
+            return ()
+
     def _read_max_targets(self) -> int | None:
         blast = self.own_block.get("blast_radius")
         if isinstance(blast, dict) and not set(blast) <= {"max_targets"}:
@@ -272,6 +281,7 @@ class _Validator:
             stale_reads=own_block.get("consistency") == STALE_READS,
             widens=resolve_title(str(own_block.get("widens") or "")),
             lab=self._read_lab(),
+            online_settings=self._read_online_settings(),
             runtime=self.runtime,
             context={name: tuple(own_block[name]) for name in CONTEXT_LABELS if own_block.get(name)},
         )

@@ -89,8 +89,8 @@ def find_cluster_return(cluster_outages: Iterable[Period], period: Period) -> fl
 
 
 def find_lease(cluster: Cluster) -> float:
-    """Return the longest leader lease of the stores in seconds, or TiKV's default if none could be read."""
-    return max((each.lease_s for each in read_raft_settings(cluster).values()), default=RaftSettings().lease_s)
+    """Return the longest leader lease that a store can hold, or TiKV's default if none could be read."""
+    return max((each.max_lease_s for each in read_raft_settings(cluster).values()), default=RaftSettings().lease_s)
 
 
 def find_lag(cluster_outages: Iterable[Period], outage: Period, lease_s: float) -> Period:

@@ -7,9 +7,17 @@ from collections.abc import Mapping
 from msgspec import Struct
 
 from console.util.formatting import join_words
+from console.util.structs import replace
 
 from .cluster import Cluster
-from .election_settings import PdSettings, RaftSettings, find_slowest, read_pd_settings, read_raft_settings
+from .election_settings import (
+    PdSettings,
+    RaftSettings,
+    find_deciding,
+    find_slowest,
+    read_pd_settings,
+    read_raft_settings,
+)
 
 TARGET_ELECTION_MS = 2000
 MIN_TICK_MS = 100  # every awake region is ticked, so a shorter interval costs too much CPU
@@ -19,14 +27,22 @@ TARGET_PD_LEASE_S = 2  # etcd's minimum lease is 1.5 election intervals, rounded
 PD_TICKS_PER_ELECTION = 10  # etcd requires at least 5
 TICK_KEY = "raftstore.raft-base-tick-interval"
 LEASE_KEY = "raftstore.raft-store-max-leader-lease"
+HEARTBEATS_PER_ELECTION = 2  # during a rollout, an unchanged leader must send this many within a new election timeout
+MAX_STEP_RATIO = 0.9  # between the tick intervals of two steps of a rollout
 STALE_READ_WARNING = (
     "No store's lease may outlast another store's election timeout, or it can serve stale reads (`finding-stale-read`)."
 )
+RESTART_WARNING = (
+    "Changing the lease requires a restart: TiKV accepts and reports an online change (SET CONFIG), but existing "
+    "regions keep the old lease (`finding-online-lease`)."
+)
 SHORTER_ROLLOUT = (
-    "Roll out the shorter lease to all stores first, then the shorter election timeout. Reverse the order to roll back."
+    "Roll out the lease to all stores first, with a rolling restart, and only then the shorter election timeout. "
+    "Reverse the order to roll back."
 )
 LONGER_ROLLOUT = (
-    "Roll out the longer election timeout to all stores first, then the longer lease. Reverse the order to roll back."
+    "Roll out the longer election timeout to all stores first, with a rolling restart, and only then the lease. "
+    "Reverse the order to roll back."
 )
 PD_ROLLOUT = "Restart one PD member at a time, with all keys changed together."
 
@@ -44,14 +60,24 @@ class ElectionSettings(Struct, frozen=True):
 
     @property
     def slowest_store(self) -> RaftSettings | None:
-        """The settings of the store with the longest election timeout."""
+        """The settings that decide the longest election after one store fails."""
         return find_slowest(self.stores)
 
     @property
     def has_lease_conflict(self) -> bool:
-        """Whether one store can still serve reads under its lease after the others have elected a new leader."""
-        longest_lease_s = max((each.lease_s for each in self.stores.values()), default=0.0)
-        return any(longest_lease_s >= each.min_election_s for each in self.stores.values())
+        """Whether a reported lease outlasts an election timeout, so that a deposed leader can still serve reads.
+
+        False proves safety only for stores that were started with these settings; see `may_have_lease_conflict`.
+        """
+        return any(self._outlasts_election(each.lease_s) for each in self.stores.values())
+
+    @property
+    def may_have_lease_conflict(self) -> bool:
+        """Whether there is a lease conflict, or would be one if a reported lease was changed online."""
+        return any(self._outlasts_election(each.max_lease_s) for each in self.stores.values())
+
+    def _outlasts_election(self, lease_s: float) -> bool:
+        return any(lease_s >= each.min_election_s for each in self.stores.values())
 
 
 class Recommendation(Struct, frozen=True):
@@ -74,23 +100,35 @@ def recommend_for_stores(settings: ElectionSettings) -> Recommendation | None:
     Only the tick interval changes, because TiKV requires the same number of election ticks on all stores. It refuses
     a lease longer than the election timeout minus one tick, so the lease shrinks too.
     """
-    slowest = settings.slowest_store
-    if slowest is None:
+    current = find_deciding(settings.stores)
+    if current is None:
         return None
-    tick_ms = max(MIN_TICK_MS, TARGET_ELECTION_MS // slowest.min_election_ticks)
-    if _to_ms(slowest.tick_s) < MIN_SPEEDUP * tick_ms:
+    tick_ms = max(MIN_TICK_MS, TARGET_ELECTION_MS // current.min_election_ticks)
+    if _to_ms(current.tick_s) < MIN_SPEEDUP * tick_ms:
         return None
     stores = settings.stores.values()
     lease_ms = min(min(_to_ms(each.lease_s), (each.election_ticks - 1) * tick_ms) for each in stores)
-    shortest_s = tick_ms * slowest.min_election_ticks / 1000
-    before = format_range(slowest.min_election_s, slowest.max_election_s)
-    after = format_range(shortest_s, tick_ms * slowest.max_election_ticks / 1000)
+    tuned = replace(current, tick_s=tick_ms / 1000, lease_s=lease_ms / 1000)
+    before = format_range(current.min_election_s, current.max_election_s)
+    after = format_range(tuned.min_election_s, tuned.max_election_s)
+    pause = f"{tuned.min_election_s:g}s"
     return Recommendation(
         settings=(f"{TICK_KEY}={tick_ms}ms", f"{LEASE_KEY}={lease_ms}ms"),
         effect=f"shorten Raft elections from {before} to {after}",
-        trade_off=f"a pause of about {shortest_s:g}s can cause an election, and more frequent ticks use more CPU",
-        rollout=f"{SHORTER_ROLLOUT} {STALE_READ_WARNING}",
+        trade_off=f"a pause of about {pause} can cause an election, and more frequent ticks use more CPU",
+        rollout=" ".join(_describe_store_rollout(current, tuned)),
     )
+
+
+def advise_on_leases(settings: ElectionSettings) -> list[str]:
+    """Return advice if the stores' leases allow stale reads, or might after an online change."""
+    if settings.has_lease_conflict:
+        problem = "shorten the longest leader lease"
+    elif settings.may_have_lease_conflict:
+        problem = "election timeouts differ between stores, so check that each store was started with its lease"
+    else:
+        return []
+    return [f"{problem}. {STALE_READ_WARNING} {RESTART_WARNING.removesuffix('.')}"]
 
 
 def recommend_for_pd(settings: ElectionSettings) -> Recommendation | None:
@@ -120,11 +158,49 @@ def recommend_for_pd(settings: ElectionSettings) -> Recommendation | None:
 def describe_rollout(before: ElectionSettings, after: ElectionSettings) -> list[str]:
     """Return how to change a running cluster from one set of settings to the other; empty if they are the same."""
     sentences = list[str]()
-    old = before.slowest_store
-    new = after.slowest_store
-    if old is not None and new is not None and (old.min_election_s, old.lease_s) != (new.min_election_s, new.lease_s):
-        sentences += [LONGER_ROLLOUT if new.lease_s > old.lease_s else SHORTER_ROLLOUT, STALE_READ_WARNING]
-    return [*sentences, PD_ROLLOUT] if before.pd != after.pd else sentences
+    if set(before.stores.values()) != set(after.stores.values()):
+        old = find_deciding(before.stores)
+        new = _find_earliest_election(after)
+        if old is not None and new is not None:
+            sentences += _describe_store_rollout(old, new)
+    if before.pd != after.pd:
+        sentences.append(PD_ROLLOUT)
+    return sentences
+
+
+def _find_earliest_election(settings: ElectionSettings) -> RaftSettings | None:
+    return min(settings.stores.values(), key=lambda each: each.min_election_s, default=None)
+
+
+def _describe_store_rollout(old: RaftSettings, new: RaftSettings) -> list[str]:
+    sentences = list[str]()
+    if new.min_election_s < old.min_election_s:
+        sentences.append(SHORTER_ROLLOUT)
+    elif new.min_election_s > old.min_election_s:
+        sentences.append(LONGER_ROLLOUT)
+    sentences += [RESTART_WARNING, STALE_READ_WARNING]
+    if steps := list_intermediate_ticks(old, new):
+        ticks = ", then ".join(f"{tick_ms}ms" for tick_ms in steps)
+        sentences.append(
+            f"Roll out an intermediate tick interval ({ticks}) before the final one, or followers time out between "
+            "the heartbeats of unchanged leaders and start unnecessary elections."
+        )
+    return sentences
+
+
+def list_intermediate_ticks(old: RaftSettings, new: RaftSettings) -> list[int]:
+    """Return the tick intervals in milliseconds that a rollout must pass through to avoid elections, in order."""
+    slow, fast = sorted((old, new), key=lambda each: each.tick_s, reverse=True)
+    min_ratio = HEARTBEATS_PER_ELECTION * slow.heartbeat_ticks / fast.min_election_ticks
+    if min_ratio >= MAX_STEP_RATIO:
+        return []  # heartbeats are so rare that no practical number of steps helps
+    steps = list[int]()
+    tick_ms = _to_ms(slow.tick_s)
+    while _to_ms(fast.tick_s) < round(min_ratio * tick_ms):
+        tick_ms = round(max(0.5, min_ratio) * tick_ms)
+        if tick_ms > _to_ms(fast.tick_s):
+            steps.append(tick_ms)
+    return steps if slow is old else steps[::-1]
 
 
 def format_range(shortest_s: float, longest_s: float) -> str:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Mapping
 
 from msgspec import Struct
@@ -30,7 +31,15 @@ class RaftSettings(Struct, frozen=True):
     election_ticks: int = 10
     min_election_ticks: int = 10
     max_election_ticks: int = 20
-    lease_s: float = 9.0
+    lease_s: float = 9.0  # as reported; existing peers keep the old lease after an online change
+
+    @property
+    def max_lease_s(self) -> float:
+        """The longest lease that the store's peers can hold, even if the reported lease was changed online.
+
+        TiKV starts only with a lease of at most the election timeout minus one tick. Neither can be changed online.
+        """
+        return max(self.lease_s, self.tick_s * (self.election_ticks - 1))
 
     @property
     def heartbeat_s(self) -> float:
@@ -66,18 +75,25 @@ class PdSettings(Struct, frozen=True):
     lease_s: float = 5.0
 
     @property
+    def effective_lease_s(self) -> float:
+        """The lease that etcd grants, which is at least 1.5 election intervals, rounded up to seconds."""
+        election_ticks = round(1000 * self.election_s) // max(1, round(1000 * self.tick_s))
+        min_lease_s = math.ceil(round(3 * election_ticks // 2 * self.tick_s, 3))
+        return max(self.lease_s, min_lease_s)
+
+    @property
     def min_failover_s(self) -> float:
         """The shortest time to replace a lost leader that also led etcd.
 
         etcd elects a leader after one to two election intervals. That leader extends every lease by one more interval,
         and a new PD leader is elected when the old one's lease expires.
         """
-        return 2 * self.election_s + self.lease_s
+        return 2 * self.election_s + self.effective_lease_s
 
     @property
     def max_failover_s(self) -> float:
         """The longest such time, unless a vote is split."""
-        return 3 * self.election_s + self.lease_s
+        return 3 * self.election_s + self.effective_lease_s
 
     @property
     def min_outage_s(self) -> float:
@@ -101,9 +117,27 @@ def read_raft_settings(cluster: Cluster) -> dict[str, RaftSettings]:
     return settings
 
 
+def find_deciding(settings: Mapping[str, RaftSettings]) -> RaftSettings | None:
+    """Return the settings of the stores that start elections, or None if none were read.
+
+    Multi-site clusters give remote stores more election ticks, so that the others time out first. Stores that differ
+    only in their tick interval are in the middle of a rollout, and the slowest of them is returned.
+    """
+    return min(
+        settings.values(),
+        key=lambda each: (each.min_election_ticks, each.max_election_ticks, -each.tick_s),
+        default=None,
+    )
+
+
 def find_slowest(settings: Mapping[str, RaftSettings]) -> RaftSettings | None:
-    """Return the settings with the longest election, or None if none were read."""
-    return max(settings.values(), key=lambda each: each.max_election_s, default=None)
+    """Return the settings that decide the longest election after one store fails, or None if none were read."""
+    deciding = find_deciding(settings)
+    if deciding is None:
+        return None
+    failed_store = next(name for name, each in settings.items() if each is deciding)
+    successor = find_deciding({name: each for name, each in settings.items() if name != failed_store})
+    return max(deciding, successor or deciding, key=lambda each: each.max_election_s)
 
 
 def read_pd_settings(cluster: Cluster) -> PdSettings | None:

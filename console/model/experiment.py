@@ -16,7 +16,7 @@ from .crash import Crash
 from .exit_codes import ExitCode
 from .fault import Outcome
 from .run_values import RunEvent
-from .scratch import ScratchSpec
+from .scratch import ScratchSpec, ServerSetting
 from .vocabulary import ClientErrorKind
 
 FAILED_AT_ONCE = "failed at once"
@@ -247,6 +247,7 @@ class Experiment(Struct, frozen=True):
     stale_reads: bool = False  # whether that check reads from followers during the fault, so that it has to fail
     widens: str = ""  # title of the smaller experiment that must be confirmed first
     lab: ScratchSpec | None = None  # the scratch lab that it needs; None if it runs on any cluster
+    online_settings: tuple[ServerSetting, ...] = ()  # applied to the running stores of that lab before the method
     runtime: Runtime = Runtime()
     context: Mapping[str, tuple[str, ...]] = field(default_factory=lambda: EMPTY_MAPPING)  # by `CONTEXT_LABELS`
 

@@ -6,12 +6,13 @@ import json
 import math
 import re
 import tomllib
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from msgspec import Struct
 
 from console.util.safe_output import clean_line
+from console.util.structs import replace
 
 from .lab_sizing import DEFAULT_BUDGET, MemoryBudget, build_member_defaults, build_store_defaults
 
@@ -164,6 +165,18 @@ def parse_lab_block(block: object) -> ScratchSpec:
     spec = ScratchSpec(stores, str(block.get("version", "")), tuple(settings))
     spec.check()
     return spec
+
+
+def parse_online_settings(texts: Sequence[str], lab: ScratchSpec | None) -> tuple[ServerSetting, ...]:
+    """Read the field `set_online` of an experiment. Raises ScratchSpecError."""
+    if lab is None:
+        raise ScratchSpecError("online changes are not reverted, so they require a `lab` section")
+    replace(lab, settings=tuple(texts)).check()
+    settings = tuple(map(parse_setting, texts))
+    for setting in settings:
+        if not setting.servers.startswith("tikv") or not setting.key.startswith("raftstore."):
+            raise ScratchSpecError(f"{setting.servers}:{setting.key} is not a raftstore setting of a store")
+    return settings
 
 
 def convert_config(tables: Mapping[str, object], kind: str) -> ConvertedConfig:

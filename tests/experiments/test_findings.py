@@ -44,3 +44,19 @@ def test_an_archived_file_describes_the_lab_of_its_run() -> None:
     spec = ScratchSpec(4, "v8.5.7", ("pd:lease=3",))
     text = yaml.safe_dump(add_lab(load_experiment("domain-n-1").raw, spec))
     assert check_experiment(parse_document(text.encode(), "experiment.yaml")).lab == spec
+
+
+@pytest.mark.parametrize(
+    ("changes", "message"),
+    [
+        ({"lab": None}, "require a `lab` section"),
+        ({"set_online": ["pd:lease=3"]}, "not a raftstore setting"),
+        ({"set_online": ["tikv7:raftstore.raft-store-max-leader-lease=1s"]}, "tikv7"),
+    ],
+)
+def test_online_changes_are_limited_to_the_stores_of_a_scratch_lab(changes: dict, message: str) -> None:
+    document = dict(load_experiment("finding-online-lease").raw)
+    block = {**document["extensions"][0], **changes}
+    document["extensions"] = [{key: value for key, value in block.items() if value is not None}]
+    (problem,) = check_experiment(parse_document(yaml.safe_dump(document).encode(), "experiment.yaml"))
+    assert message in problem.message

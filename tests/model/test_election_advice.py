@@ -9,9 +9,12 @@ import pytest
 
 from console.model.election_advice import (
     LONGER_ROLLOUT,
+    RESTART_WARNING,
     SHORTER_ROLLOUT,
     ElectionSettings,
+    advise_on_leases,
     describe_rollout,
+    list_intermediate_ticks,
     recommend_for_pd,
     recommend_for_stores,
 )
@@ -72,3 +75,40 @@ def test_the_order_of_a_rollout_depends_on_its_direction() -> None:
     assert describe_rollout(DEFAULTS, TUNED)[0] == SHORTER_ROLLOUT
     assert describe_rollout(TUNED, DEFAULTS)[0] == LONGER_ROLLOUT
     assert describe_rollout(DEFAULTS, DEFAULTS) == []
+
+
+def test_a_lease_change_always_names_the_restart() -> None:
+    lease_only = ElectionSettings({"tikv0": RaftSettings(lease_s=1.8)}, PdSettings())
+    assert describe_rollout(DEFAULTS, lease_only)[0] == RESTART_WARNING
+    # The short lease may have been set online, so the advice still includes it.
+    assert RESTART_WARNING in recommend_for_stores(lease_only).rollout
+
+
+def test_a_reported_lease_does_not_prove_that_mixed_timeouts_are_safe() -> None:
+    new = TUNED.stores["tikv0"]
+    (advice,) = advise_on_leases(ElectionSettings({"a": RaftSettings(lease_s=1.8), "b": new}))
+    assert "was started with its lease" in advice
+    assert advise_on_leases(ElectionSettings({"a": RaftSettings(), "b": new}))[0].startswith("shorten")
+    assert advise_on_leases(DEFAULTS) == advise_on_leases(TUNED) == []
+
+
+@pytest.mark.parametrize("remote_stores", [1, 2, 3])
+def test_stores_that_are_configured_not_to_lead_do_not_decide_the_advice(remote_stores: int) -> None:
+    remote = RaftSettings(min_election_ticks=50, max_election_ticks=60)
+    stores = {f"remote{n}": remote for n in range(remote_stores)} | {"a": RaftSettings(), "b": RaftSettings()}
+    assert recommend_for_stores(ElectionSettings(stores)) == recommend_for_stores(DEFAULTS)
+    assert ElectionSettings(stores).slowest_store == RaftSettings()
+    del stores["b"]
+    assert ElectionSettings(stores).slowest_store == remote, "if the only local store fails, a remote one must lead"
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "steps"), [(1, 0.2, [500]), (1, 0.5, []), (5, 0.2, [2500, 1250, 625, 312]), (0.2, 1, [500])]
+)
+def test_a_rollout_keeps_heartbeats_within_the_election_timeout(old: float, new: float, steps: list[int]) -> None:
+    assert list_intermediate_ticks(RaftSettings(tick_s=old), RaftSettings(tick_s=new)) == steps
+
+
+def test_etcd_raises_a_short_pd_lease() -> None:
+    assert (PdSettings(lease_s=3).min_failover_s, PdSettings(lease_s=3).max_failover_s) == (11, 14)
+    assert (TUNED.pd.effective_lease_s, PdSettings(lease_s=8).effective_lease_s) == (2, 8)

@@ -205,7 +205,7 @@ def _add_topology(lines: _Lines, cluster: Cluster, zero: float) -> None:
 
 def _add_election_settings(lines: _Lines, cluster: Cluster) -> None:
     distinct = sorted(set(read_raft_settings(cluster).values()), key=lambda each: (each.max_election_s, each.lease_s))
-    facts = [f"{describe_raft_wait(each)} The leader lease is {format_setting(each.lease_s)}." for each in distinct]
+    facts = [f"{describe_raft_wait(each)} The reported lease is {format_setting(each.lease_s)}." for each in distinct]
     if (pd := read_pd_settings(cluster)) is not None:
         facts.append(describe_pd_wait(pd))
     if facts:

@@ -27,6 +27,7 @@ from console.faults.guard import describe_disarmed
 from console.faults.lab import Lab
 from console.faults.pd.admin import expect_cluster
 from console.faults.scratch.evidence import read_destroyed_logs
+from console.faults.store_status import write_raft_settings
 from console.model.client_stats import measure_timestamp_stall
 from console.model.cluster import Cluster
 from console.model.consistency import CheckRequest, CheckState
@@ -39,6 +40,7 @@ from console.model.incident import Incident
 from console.model.platform import PlatformError
 from console.model.refusal_code import RefusalCode
 from console.model.run_values import RunEvent
+from console.model.scratch import ServerSetting
 from console.model.session_api import RefusedError
 from console.model.session_events import RunEnded
 from console.observe.instance_facts import ENVIRONMENT_LABEL
@@ -193,6 +195,14 @@ class SessionContext:
 
     def set_stale_reads(self, on: bool) -> None:
         self._session.consistency.set_stale_reads(on)
+
+    async def set_online(self, setting: ServerSetting) -> None:
+        stores = [name for name in self.cluster().stores if setting.servers in ("tikv", name)]
+        value = setting.value if isinstance(setting.value, str) else json.dumps(setting.value)
+        await self._actor.record_action("set online", stores=stores, key=setting.key, value=value)
+        await write_raft_settings(
+            self.lab, {store: {setting.key.removeprefix("raftstore."): value} for store in stores}
+        )
 
     async def stop_check(self) -> CheckState | None:
         return await self._session.consistency.stop()
