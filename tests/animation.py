@@ -24,7 +24,9 @@ Frame = tuple[float, str]  # the time, and what is written to the terminal then
 def record_frames(views: Sequence[View]) -> list[Frame]:
     """Return the frames of a played demo, from the moment at which the map and the chart are full."""
     running = [
-        view for view in views if view.cluster.region_list.regions and build_cluster_status(view).series.baseline_ops
+        view
+        for view in views
+        if view.cluster.region_list.regions and build_cluster_status(view).client_impact.is_traffic_live
     ]
 
     async def record() -> list[Frame]:

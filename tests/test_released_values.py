@@ -43,7 +43,7 @@ def test_status_state_is_unchanged(value: str, released: str) -> None:
 def test_lost_operations_are_read_from_old_and_new_ticket_entries() -> None:
     assert parse_lost_operations("recovered after 12.0 s, 3400 operations lost") == 3400
     assert parse_lost_operations(format_end(12.0, 3400)) == 3400
-    assert parse_lost_operations(format_end(12.0, None, stalled_s=5)) is None
+    assert parse_lost_operations(format_end(12.0, None, "read probes stalled 5s")) is None
 
 
 @pytest.mark.parametrize("is_correct", [True, False])

@@ -7,8 +7,10 @@ from itertools import pairwise
 
 import msgspec
 
+from console.impact.thresholds import (
+    MAX_APP_SILENCE_S,
+)
 from console.model.application import ApplicationReport, ApplicationState, DataStatus, Panic, Period, Verification
-from console.model.application_stats import MIN_STALL_S
 from console.model.cluster import Cluster, Interval, SummaryCounters, Workload
 from console.model.observation import Observation
 from console.util.structs import replace
@@ -76,7 +78,7 @@ def _add_report(before: ApplicationState | None, report: ApplicationReport, t: f
     before = before or ApplicationState(report.phase, report.within_s, t, t)
     new_passes = sorted(t - age for age in report.passed)
     passes = new_passes if before.last_pass is None else [before.last_pass, *new_passes]
-    if report.paused and passes and before.t - passes[-1] <= MIN_STALL_S:
+    if report.paused and passes and before.t - passes[-1] <= MAX_APP_SILENCE_S:
         passes = [t]  # A pause starts no stall, and ends none.
     gaps = (Period(began, ended) for began, ended in pairwise(passes))
     # Before it was ready for the first time, a failed probe is no outage.
@@ -87,7 +89,7 @@ def _add_report(before: ApplicationState | None, report: ApplicationReport, t: f
         t=t,
         decided_until=t - report.waited_s,
         last_pass=max(passes, default=None),
-        stalls=(*before.stalls, *(gap for gap in gaps if gap.seconds > MIN_STALL_S))[-MAX_STALLS:],
+        stalls=(*before.stalls, *(gap for gap in gaps if gap.seconds > MAX_APP_SILENCE_S))[-MAX_STALLS:],
         failures=tuple(sorted([*before.failures, *new_failures])[-MAX_PROBES:]),
         error=report.error or before.error,
         panics=(*before.panics, *(Panic(t, text) for text in report.panics))[-MAX_PANICS:],

@@ -63,7 +63,10 @@ def _fold_probe(cluster: Cluster, obs: Observation) -> Cluster:
             return pd.fold_response(cluster, obs, obs.kind)[0]
         if role not in PLAIN_ROLES:
             cluster = add_store(cluster, cluster.stores.get(obs.src) or Store(obs.src))
-    return add_answer(cluster, obs, obs.kind, response)
+    cluster = add_answer(cluster, obs, obs.kind, response)
+    if obs.src in cluster.sql_traffic.servers and response.reach is not Reach.OK:
+        return servers.add_sql_intervals(cluster, obs.t)  # if all TiDB servers are down, no scrape advances the time
+    return cluster
 
 
 def _fold_tick(cluster: Cluster, obs: Observation) -> Cluster:
@@ -186,6 +189,8 @@ def fold(cluster: Cluster, obs: Observation) -> Cluster:
     if handler is not None and not _is_from_non_member(cluster, obs):
         folded = handler(cluster, obs)
         cluster = folded if obs.src == APPLICATION else application.keep_application_count(cluster, folded)
+    if cluster.workload.skips_empty_reports:
+        cluster = workload.add_skipped_report(cluster, obs.t)
     return cluster if obs.t <= cluster.t else replace(cluster, t=obs.t)
 
 

@@ -7,13 +7,13 @@ import math
 
 import msgspec
 
+from console.impact.sources import find_traffic_source, is_steady_traffic
 from console.model.cluster import Cluster, Instance, Interval, SummaryCounters, Workload
 from console.model.component import Role
 from console.model.observation import Observation
 from console.model.own_load import LOAD_COMPONENT, LoadPhase, LoadTick, OwnLoadState, is_load_run
 from console.util.structs import replace
 
-from .servers import MIN_SERVED
 from .workload import MAX_INTERVALS, start_anew
 
 MAX_FIGURE = 2**63
@@ -62,9 +62,9 @@ def has_client(cluster: Cluster) -> bool:
 
 
 def is_serving_load(cluster: Cluster) -> bool:
-    """Return whether the newest interval has requests of any client, also of one that the console does not know."""
-    load = cluster.workload
-    return not load.finished and any(interval.ops >= MIN_SERVED or interval.errors for interval in load.intervals[-1:])
+    """Return whether any client has steady traffic, including one that the console does not know."""
+    source = find_traffic_source(cluster)
+    return source is not None and not cluster.workload.finished and is_steady_traffic(cluster.workload.intervals)
 
 
 def _end_load(load: Workload) -> Workload:

@@ -9,6 +9,7 @@ from statistics import fmean
 
 from console.boundary import caps
 from console.boundary.shapes import read_mapping
+from console.impact.sources import has_tidb, is_steady_traffic
 from console.model.cluster import (
     MAX_UNREAD_LINES,
     NEVER_PROBED,
@@ -18,7 +19,6 @@ from console.model.cluster import (
     SqlServer,
     Store,
     StoreMetrics,
-    Workload,
 )
 from console.model.component import Role
 from console.model.consistency import CheckPhase, CheckState
@@ -28,11 +28,11 @@ from console.tikv.address import name_by_address
 from console.tikv.names import guess_role
 from console.util.structs import replace
 
+from . import sql_traffic
 from .workload import MAX_INTERVALS, start_anew
 
 # TiKV lists these counters only from their first event on, so a missing one is zero.
 _EVENT_COUNTERS = frozenset(("pd_failures", "errors", "disk_full_errors"))
-_SQL_COUNTERS = ("sql_n", "sql_errors", "sql_timed_n", "sql_s")
 
 
 def fold_metrics(cluster: Cluster, obs: Observation) -> Cluster:
@@ -48,8 +48,13 @@ def fold_sql_metrics(cluster: Cluster, obs: Observation) -> Cluster:
     if not isinstance(obs.data, Mapping) or (obs.src not in cluster.sql_servers and obs.src not in cluster.instances):
         return cluster
     server = cluster.sql_servers.get(obs.src) or SqlServer()
-    server = replace(server, metrics=_read_metrics(server.metrics, obs))
-    return add_served_interval(replace(cluster, sql_servers={**cluster.sql_servers, obs.src: server}), obs.t)
+    metrics = _read_metrics(server.metrics, obs)
+    cluster = replace(
+        cluster,
+        sql_servers={**cluster.sql_servers, obs.src: replace(server, metrics=metrics)},
+        sql_traffic=sql_traffic.add_scrape(cluster.sql_traffic, obs.src, server.metrics, metrics),
+    )
+    return add_sql_intervals(cluster, obs.t)
 
 
 def fold_sql_servers(cluster: Cluster, obs: Observation) -> Cluster:
@@ -103,11 +108,27 @@ CLIENT_SILENT_S = 30.0  # a client prints every ten seconds at the latest, and t
 SCRAPED_S = 15.0  # of a session: after it, each store that can be asked has been scraped twice
 MIN_SERVED = 1.0  # requests/s, from which on a load is taken to be there although the known client has ended
 MIN_TICK_S = 0.5  # the first tick of a check may be shorter, and tells no rate
-SQL_SILENT_S = 660.0  # longer than any fault; after so long without a statement the stores count again
+
+
+def add_sql_intervals(cluster: Cluster, t: float) -> Cluster:
+    """Add the statements that the TiDB servers have counted by now, unless a client reports its own."""
+    traffic, totals = sql_traffic.take_totals(cluster, t)
+    load = cluster.workload
+    for total in totals:
+        seconds = total.ended - total.began
+        counts = total.counts
+        if not load.by_sql:
+            if counts.statements < MIN_SERVED * seconds or (not load.by_stores and _is_client_heard(cluster, t)):
+                continue
+            load = start_anew(load, by_stores=True, by_sql=True)
+        mean_us = 1e6 * counts.spent_s / counts.timed if counts.timed else None
+        interval = _build_interval(total.ended, seconds, counts.statements / seconds, counts.errors / seconds, mean_us)
+        load = replace(load, intervals=(*load.intervals, interval)[-MAX_INTERVALS:])
+    return replace(cluster, workload=load, sql_traffic=traffic)
 
 
 def add_served_interval(cluster: Cluster, t: float) -> Cluster:
-    """Add an interval with what TiDB or else the stores served, unless a client is heard.
+    """Add an interval with what the stores served, unless a client or TiDB reports traffic.
 
     Args:
         t: Time of a scrape.
@@ -115,14 +136,11 @@ def add_served_interval(cluster: Cluster, t: float) -> Cluster:
     load = cluster.workload
     if not load.by_stores and _is_client_heard(cluster, t):
         return cluster
+    has_lost_client = not load.by_stores and not load.finished and bool(load.intervals)
+    if load.by_sql or (has_lost_client and has_tidb(cluster)):
+        return cluster  # TiDB's background requests must not replace traffic that has stopped
     latest = load.intervals[-1].t if load.by_stores and load.intervals else None
     if latest is not None and t - latest < MIN_INTERVAL_S:
-        return cluster
-    if (statements := _count_statements(cluster, t, latest)) is not None:
-        load = load if load.by_sql else start_anew(load, by_stores=True, by_sql=True)
-        statements = replace(statements, scraped_at=t)
-        return replace(cluster, workload=replace(load, intervals=(*load.intervals, statements)[-MAX_INTERVALS:]))
-    if _has_served_sql(load, t):
         return cluster
     counted_metrics = _list_counted(cluster, t)
     if not counted_metrics or (t < SCRAPED_S and len(counted_metrics) < len(cluster.stores)):
@@ -132,7 +150,7 @@ def add_served_interval(cluster: Cluster, t: float) -> Cluster:
     )
     if len(counted_metrics) == sum(store.metrics is not None for store in cluster.stores.values()):
         interval = replace(interval, scraped_at=fmean(metrics.at for metrics in counted_metrics))
-    if not load.by_stores or load.by_sql:
+    if not load.by_stores:
         if load.last_summary is not None and interval.ops < MIN_SERVED:
             return cluster
         load = start_anew(load, by_stores=True)
@@ -142,6 +160,11 @@ def add_served_interval(cluster: Cluster, t: float) -> Cluster:
 def add_check_interval(cluster: Cluster, check: CheckState, t: float) -> Cluster:
     """Add an interval with what the clients of the consistency check got, unless a load generator is heard."""
     load = cluster.workload
+    was_recording = cluster.consistency is not None and cluster.consistency.phase is CheckPhase.RECORDING
+    if load.by_sql and _has_sql_client(cluster):
+        # The user's traffic comes first. TiDB also counts the check's statements, which changes the baseline.
+        has_changed = was_recording != (check.phase is CheckPhase.RECORDING)
+        return replace(cluster, workload=start_anew(load, by_stores=True, by_sql=True)) if has_changed else cluster
     if check.phase is not CheckPhase.RECORDING:
         return replace(cluster, workload=replace(load, finished=True)) if load.by_check else cluster
     tick = check.ticks[-1] if check.ticks else None
@@ -159,30 +182,12 @@ def add_check_interval(cluster: Cluster, check: CheckState, t: float) -> Cluster
     return replace(cluster, workload=load)
 
 
-def _count_statements(cluster: Cluster, t: float, latest_time: float | None) -> Interval | None:
-    """Return what the TiDBs served; None without a load of SQL, or while a live one has no fresh figures.
-
-    A lost one serves nothing.
-    """
-    live = [h.name for h in evaluate_components(cluster, Role.TIDB) if h.condition is not Condition.LOST]
-    known_metrics = (cluster.sql_servers[name].metrics for name in live if name in cluster.sql_servers)
-    counted_metrics = [m for m in known_metrics if m is not None and _is_current(m, t, "sql_n")]
-    load = cluster.workload
-    if not counted_metrics and (live or not load.by_sql):
-        return None
-    seconds = (
-        t - latest_time
-        if latest_time is not None
-        else max((m.seconds for m in counted_metrics), default=MIN_INTERVAL_S)
-    )
-    asked, failed, timed, spent_s = (sum(m.rates.get(name, 0.0) for m in counted_metrics) for name in _SQL_COUNTERS)
-    if asked < MIN_SERVED and not _has_served_sql(load, t):
-        return None
-    return _build_interval(t, seconds, asked, failed, 1e6 * spent_s / timed if timed > 0 else None)
-
-
-def _has_served_sql(load: Workload, t: float) -> bool:
-    return load.by_sql and any(i.ops >= MIN_SERVED or i.errors for i in load.intervals if t - i.t < SQL_SILENT_S)
+def _has_sql_client(cluster: Cluster) -> bool:
+    """Return whether TiDB had steady traffic before the check began. Later, the check's own statements hide that."""
+    check = cluster.consistency
+    if check is not None and check.phase is CheckPhase.RECORDING:
+        return True  # the check would otherwise have replaced TiDB as the source
+    return is_steady_traffic(cluster.workload.intervals)
 
 
 def _is_client_heard(cluster: Cluster, t: float) -> bool:
@@ -205,8 +210,8 @@ def _list_counted(cluster: Cluster, t: float) -> list[StoreMetrics]:
     return [metrics for metrics in known_metrics if metrics is not None and _is_current(metrics, t)]
 
 
-def _is_current(metrics: StoreMetrics, t: float, counter: str = "grpc_n") -> bool:
-    return counter in metrics.rates and t - metrics.at <= 2 * metrics.seconds
+def _is_current(metrics: StoreMetrics, t: float) -> bool:
+    return "grpc_n" in metrics.rates and t - metrics.at <= 2 * metrics.seconds
 
 
 def _sum_up(counted_metrics: list[StoreMetrics], t: float, seconds: float) -> Interval:

@@ -6,9 +6,9 @@ import re
 from collections.abc import Iterable, Sequence
 from statistics import median
 
-from console.model.client_stats import BASELINE_INTERVALS, MIN_BASELINE_INTERVALS, RECENT_INTERVALS
 from console.model.cluster import ClientErrorBurst, Cluster, Instance, Interval, Workload
-from console.model.observation import Observation
+from console.model.component import Role
+from console.model.observation import YCSB, Observation
 from console.model.vocabulary import ClientErrorKind
 from console.tikv.address import resolve_component
 from console.tikv.ycsb_output import (
@@ -25,7 +25,13 @@ from console.util.structs import replace
 
 from .summary_reader import SummaryReader
 
-MAX_INTERVALS = 600
+MAX_INTERVALS = 900  # of one second: the longest fault, with its baseline and recovery
+# Windows of the detectors and the diagnosis, in intervals.
+BASELINE_INTERVALS = 120
+MIN_BASELINE_INTERVALS = 8
+RECENT_INTERVALS = 3
+MAX_REPORT_DELAY_S = 2.0
+MIN_REPORTS_FOR_PERIOD = 2  # the first report is shorter than the others
 MAX_COMPLAINTS = 200
 _STORE_ADDRESS = re.compile(r"\[(?:target|store|addr)=([\w.-]+:\d+)\]")
 _PROPERTY_LINE = re.compile(r'^"([\w.-]+)"="(.*)"$')
@@ -51,7 +57,7 @@ _KNOWN_PREFIXES = (
     *("YCSB Client", "Command line:", "Loading workload", "Starting test", "DBWrapper:"),
 )
 _OTHER_FIGURES = re.compile(r"Takes\(s\)|\b(?:tps|qps|tpm|ops/sec):?", re.IGNORECASE)  # of another load client
-_SAME_INTERVAL_S = 1.0  # a client prints a line for each operation of an interval, all at once
+_SAME_INTERVAL_S = 0.5  # a client prints a line for each operation of an interval, all at once
 _MAX_INTERVAL_S = 300.0
 _BURST_S = 5.0  # after so long a silence the same complaint is a new one
 
@@ -81,7 +87,7 @@ def fold_line(cluster: Cluster, obs: Observation) -> Cluster:
 def start_anew(load: Workload, *, by_stores: bool, by_sql: bool = False) -> Workload:
     """Return the workload without its past, because the figures of two sources cannot be compared."""
     counters = replace(load.counters, restarts=load.counters.restarts + 1)
-    load = replace(load, by_stores=by_stores, by_sql=by_sql, by_check=False)
+    load = replace(load, by_stores=by_stores, by_sql=by_sql, by_check=False, skips_empty_reports=False)
     return replace(load, intervals=(), counters=counters, finished=False)
 
 
@@ -129,30 +135,79 @@ def _add_interval(load: Workload, t: float, row: IntervalRow) -> Workload:
     """Add an interval that the client has measured itself, or another of its operations to the latest."""
     if load.counted_by != "client":
         load = start_anew(load, by_stores=False)
-    latest = load.intervals[-1] if load.intervals else None
-    kept_intervals = load.intervals
-    if latest is not None and row.elapsed_s is None and t - latest.t < _SAME_INTERVAL_S:
-        kept_intervals = load.intervals[:-1]
+    intervals = list(load.intervals)
+    is_same_report = load.last_summary is not None and t - load.last_summary < _SAME_INTERVAL_S
+    if intervals and row.elapsed_s is None and is_same_report:
+        interval = intervals.pop()
     else:
-        seconds = row.seconds or (t - latest.t if latest is not None else row.elapsed_s) or 0.0
-        latest = Interval(
-            t=t, seconds=min(_MAX_INTERVAL_S, seconds), count=0, ops=0.0, mean_us=None, errors=0, p99_us=None
-        )
-    seconds = latest.seconds
-    count = round(row.ops * seconds)
-    spent_us = latest.spent_us + round(count * 1000 * (row.mean_ms or 0.0))
-    total = latest.count + count
-    interval = replace(
-        latest,
-        count=total,
-        ops=latest.ops + row.ops,
-        mean_us=spent_us / total if total and spent_us else None,
-        errors=latest.errors + round(row.errors * seconds),
-        spent_us=spent_us,
-    )
+        if row.active_s is not None:
+            _drop_assumed_reports(intervals, after=t - row.active_s + _SAME_INTERVAL_S)
+        interval = _start_interval(load, intervals[-1] if intervals else None, t, row)
     return replace(
-        load, intervals=(*kept_intervals, interval)[-MAX_INTERVALS:], last_summary=t, finished=False, not_understood=0
+        load,
+        intervals=(*intervals, _add_row(interval, row))[-MAX_INTERVALS:],
+        last_summary=t,
+        finished=False,
+        not_understood=0,
+        skips_empty_reports=row.active_s is not None,
     )
+
+
+def _drop_assumed_reports(intervals: list[Interval], after: float) -> None:
+    """Remove the empty intervals that a late report contradicts."""
+    while intervals and not intervals[-1].count and not intervals[-1].errors and intervals[-1].t > after:
+        intervals.pop()
+
+
+def _start_interval(load: Workload, previous: Interval | None, t: float, row: IntervalRow) -> Interval:
+    """Return an empty interval from the previous report until `t`. A restarted tool begins with its own time."""
+    own_s = row.active_s or row.elapsed_s or 0.0
+    seconds = own_s if previous is None or load.finished else t - previous.t
+    if row.elapsed_s is not None:
+        seconds = min(seconds, row.elapsed_s)
+    elif previous is not None and seconds > own_s + previous.seconds + MAX_REPORT_DELAY_S:
+        seconds = own_s  # it was not running, or empty reports would have been assumed
+    seconds = min(_MAX_INTERVAL_S, max(seconds, row.active_s or 0.0))
+    idle_s = 0.0 if row.active_s is None else seconds
+    return Interval(t=t, seconds=seconds, count=0, ops=0.0, mean_us=None, errors=0, p99_us=None, idle_s=idle_s)
+
+
+def _add_row(interval: Interval, row: IntervalRow) -> Interval:
+    active_s = interval.seconds if row.active_s is None else row.active_s
+    count = round(row.ops * active_s)
+    total = interval.count + count
+    spent_us = interval.spent_us + round(count * 1000 * (row.mean_ms or 0.0))
+    ops = row.ops * active_s / interval.seconds if interval.seconds else row.ops
+    return replace(
+        interval,
+        count=total,
+        ops=interval.ops + ops,
+        mean_us=spent_us / total if total and spent_us else None,
+        errors=interval.errors + round(row.errors * active_s),
+        spent_us=spent_us,
+        idle_s=min(interval.idle_s, interval.seconds - active_s) if count else interval.idle_s,
+    )
+
+
+def add_skipped_report(cluster: Cluster, now: float) -> Cluster:
+    """Add an empty interval if a running tool that skips empty reports has missed one."""
+    load = cluster.workload
+    if load.finished or len(load.intervals) < MIN_REPORTS_FOR_PERIOD:
+        return cluster
+    period_s = max(1.0, median(interval.seconds for interval in load.intervals[-MIN_BASELINE_INTERVALS:]))
+    due = load.intervals[-1].t + period_s
+    if not due + MAX_REPORT_DELAY_S < now <= due + period_s + MAX_REPORT_DELAY_S or not _can_report(cluster):
+        return cluster
+    empty = Interval(t=due, seconds=period_s, count=0, ops=0.0, mean_us=None, errors=0, p99_us=None)
+    load = replace(load, intervals=(*load.intervals, empty)[-MAX_INTERVALS:], last_summary=due)
+    return replace(cluster, workload=load)
+
+
+def _can_report(cluster: Cluster) -> bool:
+    """Return whether the load tool is running, and the console can read its output."""
+    source = cluster.sources.get(YCSB)
+    tools = [instance for instance in cluster.instances.values() if instance.role is Role.LOAD]
+    return (source is None or source.ok) and (not tools or any(tool.state == "running" for tool in tools))
 
 
 def compare_throughput(load: Workload, since: float) -> tuple[float, float] | None:

@@ -13,12 +13,12 @@ from msgspec import Struct
 
 from console import __version__
 from console.experiments.chaoslib_journal import build_journal
-from console.experiments.criteria import RunMeasures, is_load_heard, parse_criterion
+from console.experiments.criteria import RunMeasures, parse_criterion
 from console.experiments.hardening import advise_on_outage
 from console.experiments.outage import describe_outage, summarize_outage
 from console.experiments.runs.experiment import create_run_id, write_run_files
 from console.faults.revert_procedure import find_worst_outcome
-from console.model.client_stats import measure_read_stall
+from console.impact.attribution import ImpactSummary
 from console.model.election_advice import ElectionSettings
 from console.model.experiment import CriterionVerdict, Experiment, Run, RunMark, Sample, Status
 from console.model.fault import Revert
@@ -86,7 +86,7 @@ def _build_samples(view: View, record: FaultRecord | None) -> tuple[Sample, ...]
         return tuple(sorted({c for i in at_the_time for c in i.components}))
 
     load = view.cluster.workload
-    samples = [
+    return tuple(
         Sample(
             interval.t,
             find_phase(interval.t),
@@ -96,14 +96,7 @@ def _build_samples(view: View, record: FaultRecord | None) -> tuple[Sample, ...]
             counted_by=load.counted_by,
         )
         for interval in load.intervals
-    ]
-    if is_load_heard(samples):
-        return tuple(samples)
-    rounds = view.cluster.reads.rounds
-    for count, result in enumerate(rounds, 1):
-        stalled_s = measure_read_stall(rounds[:count]).present_s if result.is_stall else 0.0
-        samples.append(Sample(result.t, find_phase(result.t), deviating=list_deviating(result.t), stalled_s=stalled_s))
-    return tuple(sorted(samples, key=lambda sample: sample.t))
+    )
 
 
 def _evaluate_criteria(
@@ -141,7 +134,8 @@ async def store_demo_run(db: Database, session: Session, home: Path, demo: DemoR
     length_s = max(0.0, session.now() - demo.marks[0].t) if demo.marks else 0.0
     recent = [incident for incident in view.incidents if incident.ended is None or incident.ended >= zero]
     failing_components = {component for incident in recent for component in incident.components}
-    outage_s, outage = summarize_outage(samples)
+    impact = None if record is None else record.impact
+    outage_s, outage = summarize_outage(impact)
     run = Run(
         id=create_run_id(demo.began_wall),
         experiment=Experiment(
@@ -171,14 +165,15 @@ async def store_demo_run(db: Database, session: Session, home: Path, demo: DemoR
         marks=_build_marks(demo, record),
         intended=tuple(sorted({c for r in reverts for c in r.component.split(",")})),
         deviated=tuple(sorted(failing_components)) if record is not None else (),
-        unexpected=(*demo_end.deviations, *demo_end.skipped, *describe_outage(samples)),
+        unexpected=(*demo_end.deviations, *demo_end.skipped, *describe_outage(impact)),
         detection_s=detection_s,
         seen=detection_times,
         explained=diagnosis.score.format_marks() if diagnosis is not None and diagnosis.score is not None else "",
-        advice=tuple(advise_on_outage(samples, ElectionSettings.read(view.cluster))),
+        advice=tuple(advise_on_outage(impact or ImpactSummary(), ElectionSettings.read(view.cluster))),
         recovery_s=recovery_s,
         outage_s=outage_s,
         outage=outage,
+        periods=() if impact is None else impact.periods,
         steady_before=record is not None or None,
         steady_after=None if record is None else record.healthy is not None,
         reverts=tuple(f"{r.kind} on {r.component}: {r.outcome.value}, {r.detail}" for r in reverts),

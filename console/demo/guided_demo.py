@@ -7,8 +7,13 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from console.cluster.own_load import has_client, is_serving_load
+from console.impact.lag import (
+    describe_lag,
+    find_cluster_return,
+    is_serving,
+    list_cluster_outages,
+)
 from console.model.application import Period
-from console.model.application_stats import describe_lag, find_cluster_return, is_serving, list_cluster_outages
 from console.model.cluster import name_vantage
 from console.model.component import SERVER_ROLES, Role
 from console.model.diagnosis import DiagnosisRun, format_confidence

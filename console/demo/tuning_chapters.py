@@ -65,10 +65,10 @@ class TuningChapters:
     def _measure_stall(self) -> float | None:
         """Return the length of the latest fault's stall, or None until it is over."""
         record = self._session.tracker.latest_injected
-        if record is None or not record.impact:
+        if record is None or record.impact.recovered is None:
             return None
-        settled_at = max(period.ended for period in record.impact) + SETTLED_S
-        return (record.clients.stalled_s or None) if self._session.now() >= settled_at else None
+        is_settled = self._session.now() >= record.impact.recovered + SETTLED_S
+        return (record.impact.stalled_s or None) if is_settled else None
 
     async def tune_stores(self, part: ScriptChapter) -> None:
         """Change the settings, and wait until the stores report them and the first target has leaders again."""

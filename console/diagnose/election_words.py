@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from console.model.client_stats import ClientStats, Stall
+from console.impact.attribution import ImpactSummary
+from console.impact.periods import ImpactPeriod, ImpactType
 from console.model.cluster import Cluster
 from console.model.election_advice import format_range
 from console.model.election_settings import (
@@ -42,40 +43,42 @@ def format_setting(seconds: float) -> str:
     return f"{seconds * 1000:g}ms" if seconds < 1 else f"{seconds:g}s"
 
 
-def explain_outage(fault: str, names: Sequence[str], incident: Incident, cluster: Cluster, stats: ClientStats) -> str:
+def explain_outage(
+    fault: str, names: Sequence[str], incident: Incident, cluster: Cluster, impact: ImpactSummary
+) -> str:
     """Return what the election settings say about an incident's outage, or an empty string if no election ends it."""
     if fault not in _LEADER_LOSS_FAULTS or len(names) != 1 or find_lost_majority(cluster) is not None:
         return ""
     if names[0] in cluster.stores:
-        return _explain_store_outage(names[0], incident, cluster, stats)
+        return _explain_store_outage(names[0], incident, cluster, impact)
     was_pd_leader = any(f.symptom is Symptom.LEADER_LOST and f.component == names[0] for f in incident.findings)
     if not was_pd_leader or (pd := read_pd_settings(cluster)) is None:
         return ""
-    return _compare(describe_pd_wait(pd), stats.timestamp_stall, incident, pd)
+    return _compare(describe_pd_wait(pd), impact.select(ImpactType.BLOCKED), incident, pd)
 
 
-def _explain_store_outage(name: str, incident: Incident, cluster: Cluster, stats: ClientStats) -> str:
+def _explain_store_outage(name: str, incident: Incident, cluster: Cluster, impact: ImpactSummary) -> str:
     # The followers run the election, and the first one to time out starts it.
     followers = [settings for store, settings in read_raft_settings(cluster).items() if store != name]
     raft = min(followers, key=lambda settings: settings.max_election_s, default=None)
-    load = stats.load
-    source = load if load is not None and load.is_by_client and load.stall.has_happened else stats.reads
-    if raft is None or source is None:
+    if raft is None:
         return ""
-    return _compare(describe_raft_wait(raft), source.stall, incident, raft)
+    return _compare(describe_raft_wait(raft), impact.select(ImpactType.STALLED), incident, raft)
 
 
-def _compare(wait: str, stall: Stall, incident: Incident, settings: RaftSettings | PdSettings) -> str:
+def _compare(wait: str, stalls: Sequence[ImpactPeriod], incident: Incident, settings: RaftSettings | PdSettings) -> str:
     """Return the sentence `wait`, and once the stall has ended, whether that wait accounts for it."""
-    if not stall.has_happened or not stall.periods:
+    if not stalls:
         return ""
-    if stall.present_s:
+    if stalls[-1].is_ongoing:
         return wait if incident.cause_ended is None else ""
-    outage = f"this {format_duration(stall.longest_s)} outage"
-    if stall.longest_s > settings.max_outage_s:
+    stall = max(stalls, key=lambda period: period.seconds)
+    outage = f"this {format_duration(stall.seconds)} outage"
+    if stall.seconds > settings.max_outage_s:
         return f"{wait} That does not account for {outage}."
-    ended = max(stall.periods, key=lambda period: period.seconds).ended
-    has_cause_ended_first = incident.cause_ended is not None and incident.cause_ended <= ended + MEASUREMENT_ERROR_S
-    if has_cause_ended_first or stall.longest_s < settings.min_outage_s:
+    has_cause_ended_first = (
+        incident.cause_ended is not None and incident.cause_ended <= stall.ended + MEASUREMENT_ERROR_S
+    )
+    if has_cause_ended_first or stall.seconds < settings.min_outage_s:
         return ""
     return f"{wait} That accounts for {outage}."

@@ -8,7 +8,10 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 
 from console.detect.symptoms import MOMENT_S, SYMPTOMS, EvidenceStrength, describe_finding
-from console.model.client_stats import ClientStats, build_client_stats
+from console.impact.attribution import ImpactSummary, summarize_span
+from console.impact.measurement import list_fault_times, measure_impact
+from console.impact.periods import Source
+from console.impact.words import describe_impact
 from console.model.cluster import Cluster
 from console.model.component import SERVER_ROLES, Role, natural_sort_key
 from console.model.diagnosis import Ambiguity, Diagnosis, Hypothesis
@@ -22,7 +25,6 @@ from console.tikv.names import find_role
 from console.tikv.server_ends import is_silent_end
 from console.util.formatting import format_duration, join_words, pluralize
 
-from .client_words import describe_client_stats
 from .commands import fill_commands, find_component
 from .election_words import explain_outage
 from .evidence import UNKNOWN_COMPONENT, list_findings, read_findings
@@ -30,7 +32,6 @@ from .rules import is_stop_unsettled
 from .signatures import Signature, load_signatures
 
 UNKNOWN_FAULT = FaultWord.UNKNOWN
-FELT_ELSEWHERE = "Client impact is reported under another incident."
 MIN_RIVAL_CONFIDENCE = 0.1  # a less likely rival does not count
 MIN_CERTAIN_CONFIDENCE = 0.6  # below this the first sentence says that the name is uncertain
 MAX_NAMED = 3  # components in a message
@@ -96,15 +97,13 @@ def diagnose(
     hypotheses: tuple[Hypothesis, ...],
     *,
     known_start: float | None = None,
-    is_felt_elsewhere: bool = False,
-    stats: ClientStats | None = None,
+    impact: ImpactSummary | None = None,
 ) -> Diagnosis:
     """Return the diagnosis of an incident at `cluster.t`, from its ranked explanations.
 
     Args:
         known_start: The beginning of an incident from before the session.
-        is_felt_elsewhere: Clients have suffered meanwhile, and detection gave that to another incident alone.
-        stats: The client impact to report, in place of the one measured during the incident.
+        impact: Its client impact. By default, it is measured as if there were no other incident.
     """
     best, *rivals = hypotheses
     names = sorted(incident.components, key=natural_sort_key) or [best.component]
@@ -116,14 +115,15 @@ def diagnose(
     headline = (signature.after if is_over else signature.during).format(**words)
     if best.confidence < MIN_CERTAIN_CONFIDENCE and fault != FaultWord.UNKNOWN:
         headline = "Most likely " + (headline if signature.during.startswith("{") else _lower_first(headline))
-    stats = stats or build_client_stats(cluster, incident.began, incident.ended)
-    clients = FELT_ELSEWHERE if is_felt_elsewhere else _describe_clients(incident, stats, cluster.t)
+    if impact is None:
+        impact = summarize_span(measure_impact(cluster, list_fault_times([incident])), incident.began, incident.ended)
+    clients = _describe_clients(incident, impact, cluster.t)
     sentences = (
         headline,
         *_describe_reasons(best, names, incident, cluster.traits.noun, signature),
         # The speed of clients says nothing about wrong data.
         "" if fault == FaultWord.INCONSISTENCY else clients,
-        "" if is_felt_elsewhere else explain_outage(fault, names, incident, cluster, stats),
+        explain_outage(fault, names, incident, cluster, impact),
         *_describe_response(best, names, incident, cluster),
         _describe_rivals(best, rivals if fault == best.fault else hypotheses),
     )
@@ -140,18 +140,18 @@ def diagnose(
         commands=tuple(
             dict.fromkeys(c for name in names[:MAX_NAMED] for c in fill_commands(repair, find_component(name, cluster)))
         ),
-        severity=_evaluate_severity(best, incident, cluster, stats, signature.severity),
+        severity=_evaluate_severity(best, incident, cluster, impact, signature.severity),
         risks=signature.risks,
         affected=incident.components,
         onset=incident.began if known_start is None else known_start,
         ambiguity=None if is_over else find_ambiguity(hypotheses),
         is_over=is_over,
-        stalled_s=None if stats.stalled_s is None else round(stats.stalled_s, 1),
+        stalled_s=None if impact.stalled_s is None else round(impact.stalled_s, 1),
     )
 
 
 def _evaluate_severity(
-    best_hypothesis: Hypothesis, incident: Incident, cluster: Cluster, stats: ClientStats, baseline: str
+    best_hypothesis: Hypothesis, incident: Incident, cluster: Cluster, impact: ImpactSummary, baseline: str
 ) -> str:
     """Return the severity by what clients and data suffer.
 
@@ -160,13 +160,14 @@ def _evaluate_severity(
     """
     if _is_harmless(best_hypothesis, incident, cluster):
         return "info"
-    is_stalled = bool(stats.stalled_s) and any(f.symptom in STALL_SYMPTOMS for f in incident.findings)
+    has_stall_symptom = any(f.symptom in STALL_SYMPTOMS for f in incident.findings)
+    is_stalled = bool(impact.stalled_s) and (has_stall_symptom or impact.source is Source.TIDB)
     if is_stalled or best_hypothesis.fault in (FaultWord.INCONSISTENCY, FaultWord.QUORUM_LOSS):
         return "critical"
     if any(f.alone and f.symptom in CLIENT_SYMPTOMS for f in incident.findings):
         return "warning"
     may_yet_be_measured = cluster.t - incident.began < MOMENT_S and not incident.began_before_session
-    is_unmeasured = stats.stalled_s is None and not may_yet_be_measured
+    is_unmeasured = impact.stalled_s is None and not may_yet_be_measured
     return "warning" if baseline == "critical" and not is_unmeasured else baseline
 
 
@@ -253,21 +254,24 @@ def _describe_finding(finding: Finding, incident: Incident, noun: str, *, is_nam
     return f"{text if starts_with_name else text[:1].upper() + text[1:]}.{count}"
 
 
-def _describe_clients(incident: Incident, stats: ClientStats, now: float) -> str:
+def _describe_clients(incident: Incident, impact: ImpactSummary, now: float) -> str:
     """Return what the clients feel now and felt at worst, as far as that was measured."""
-    if any(f.symptom is Symptom.NO_LINES or f.fault is FaultWord.CLIENT_PAUSED for f in incident.findings):
+    is_silent = any(f.symptom is Symptom.NO_LINES or f.fault is FaultWord.CLIENT_PAUSED for f in incident.findings)
+    if is_silent:
         return "Throughput at the time is unknown." if incident.cause_ended else "Throughput is unknown."
     is_open = incident.ended is None
-    if is_open and now - incident.began < MOMENT_S and (stats.load is None or not stats.load.is_by_client):
+    if is_open and now - incident.began < MOMENT_S and not impact.periods:
         return ""  # no stall can have been measured yet
     has_errors = any(f.symptom in _CONNECTION_ERRORS and not f.is_left_over for f in incident.findings)
-    is_felt = bool(stats.stalled_s) or any(f.symptom in CLIENT_SYMPTOMS for f in incident.findings)
+    is_felt = (
+        bool(impact.periods) or impact.is_elsewhere or any(f.symptom in CLIENT_SYMPTOMS for f in incident.findings)
+    )
     errors = (
         "The client logged connection errors, but throughput held."
         if has_errors and not is_felt and not is_open
         else ""
     )
-    return " ".join(filter(None, (describe_client_stats(stats, is_open=is_open), errors)))
+    return " ".join(filter(None, (describe_impact(impact, is_open=is_open), errors)))
 
 
 def _describe_response(

@@ -7,6 +7,9 @@ import math
 from msgspec import Struct
 
 from console.detect import Detection
+from console.impact.attribution import FaultSpan, ImpactSummary, is_settled, summarize_faults
+from console.impact.measurement import ClientImpact, list_fault_times, measure_impact
+from console.impact.periods import ImpactPeriod
 from console.model.cluster import Cluster
 from console.model.diagnosis import SEVERITIES, Diagnosis, Hypothesis
 from console.model.health.cluster_level import CLIENT_SYMPTOMS
@@ -23,9 +26,10 @@ class DiagnosedIncident(Struct, frozen=True):
 
     incident: Incident
     diagnosis: Diagnosis
-    is_felt_elsewhere: bool = False  # clients have suffered meanwhile, from another incident alone
+    impact: ImpactSummary = ImpactSummary()
 
 
+IMPACT_LOG_PERIOD_S = 300.0  # without an incident; the cluster keeps its samples for three times as long
 CROWD_SIZE = 50  # open incidents; with more, unchanged ones are diagnosed less often
 
 
@@ -72,6 +76,9 @@ class DiagnosisPipeline:
         self.detection = Detection(blind=blind, sparse=sparse)
         self._diagnosed_incidents: dict[str, DiagnosedIncident] = {}
         self._open_incidents = 0  # of the evaluated ones
+        self._unsettled = set[str]()  # incidents that have ended, but whose client impact can still change
+        self._periods: tuple[ImpactPeriod, ...] = ()
+        self._measured_at = 0.0
         self._evaluated_at = self._all_evaluated_at = -1.0
         self._known_starts: dict[str, float] = {}
         self._last_counts: tuple[object, ...] = ()
@@ -85,6 +92,11 @@ class DiagnosisPipeline:
     def diagnosed(self) -> tuple[DiagnosedIncident, ...]:
         """All incidents with their diagnoses, oldest first."""
         return tuple(self._diagnosed_incidents.values())
+
+    def list_impact_periods(self) -> tuple[ImpactPeriod, ...]:
+        """Return the client impact since the first observation, oldest first."""
+        self._measure_impact()
+        return self._periods
 
     def feed(self, obs: Observation) -> bool:
         """Process one observation; return whether an incident or its diagnosis changed."""
@@ -106,7 +118,9 @@ class DiagnosisPipeline:
         # The figures of an open incident are those of the newest interval and the newest reads, as in the header.
         counts = (self.cluster.workload.last_summary, *self.cluster.reads.rounds[-1:])
         is_due = self.cluster.t - self._evaluated_at >= 1.0 or counts != self._last_counts
-        if not changed and not (open_ones and is_due):
+        if not changed and not (is_due and (open_ones or self._unsettled)):
+            if self.cluster.t - self._measured_at >= IMPACT_LOG_PERIOD_S:
+                self._measure_impact()
             return False
         self._evaluated_at = self.cluster.t
         self._last_counts = counts
@@ -119,22 +133,42 @@ class DiagnosisPipeline:
         # With many open incidents, unchanged ones are diagnosed less often, since only time may add evidence to them.
         everyone = self.cluster.t - self._all_evaluated_at >= open_ones / CROWD_SIZE or open_ones <= CROWD_SIZE
         self._all_evaluated_at = self.cluster.t if everyone else self._all_evaluated_at
-        felt = [incident for incident in self.detection.incidents if _affects_clients(incident)]
+        impacts = self._summarize_impacts()
         for incident in self.detection.incidents:
             previous = self._diagnosed_incidents.get(incident.id)
-            if previous and previous.incident is incident and (incident.ended is not None or not everyone):
+            impact = impacts[incident.id]
+            if previous is None or previous.incident is not incident or (incident.ended is None and everyone):
+                hypotheses = self._rank_hypotheses(incident, previous)
+            elif incident.ended is not None and impact != previous.impact:
+                hypotheses = previous.diagnosis.hypotheses
+            else:
                 continue
-            hypotheses = self._rank_hypotheses(incident, previous)
             start = self._known_starts.get(incident.id)
-            is_elsewhere = not _affects_clients(incident) and any(
-                _affects_clients_during(other_incident, incident) for other_incident in felt
-            )
-            diagnosis = diagnose(incident, self.cluster, hypotheses, known_start=start, is_felt_elsewhere=is_elsewhere)
-            diagnosed_incident = DiagnosedIncident(incident, diagnosis, is_elsewhere)
-            has_changed = has_changed or diagnosed_incident != previous
-            self._diagnosed_incidents[incident.id] = diagnosed_incident
+            diagnosis = diagnose(incident, self.cluster, hypotheses, known_start=start, impact=impact)
+            has_changed |= previous is None or (incident, diagnosis) != (previous.incident, previous.diagnosis)
+            self._diagnosed_incidents[incident.id] = DiagnosedIncident(incident, diagnosis, impact)
         self._open_incidents = sum(j.incident.ended is None for j in self._diagnosed_incidents.values())
         return has_changed
+
+    def _measure_impact(self) -> ClientImpact:
+        impact = measure_impact(self.cluster, list_fault_times(self.detection.incidents))
+        self._periods = impact.add_expired(self._periods)
+        self._measured_at = self.cluster.t
+        return impact
+
+    def _summarize_impacts(self) -> dict[str, ImpactSummary]:
+        """Return the client impact of each incident, and note those whose impact can still change."""
+        now = self.cluster.t
+        impact = self._measure_impact()
+        spans = [_build_span(incident) for incident in self.detection.incidents]
+        summaries = dict[str, ImpactSummary]()
+        for span in spans:
+            previous = self._diagnosed_incidents.get(span.key)
+            if previous is not None and is_settled(previous.impact, span, impact):
+                summaries[span.key] = previous.impact
+        unsettled = [span for span in spans if span.key not in summaries]
+        self._unsettled = {span.key for span in unsettled if span.ended <= now}
+        return summaries | summarize_faults(impact, unsettled, rivals=spans, periods=self._periods)
 
     def _rank_hypotheses(self, incident: Incident, previous_result: DiagnosedIncident | None) -> tuple[Hypothesis, ...]:
         """Rank the explanations anew.
@@ -160,15 +194,14 @@ class DiagnosisPipeline:
         return before.hypotheses if before.confidence >= SURE_CONFIDENCE and is_weaker else hypotheses
 
 
-def _affects_clients(incident: Incident) -> bool:
+def affects_clients(incident: Incident) -> bool:
+    """Return whether detection has attached a client symptom to an incident."""
     return any(finding.symptom in CLIENT_SYMPTOMS and not finding.is_left_over for finding in incident.findings)
 
 
-def _affects_clients_during(other_incident: Incident, incident: Incident) -> bool:
-    """Return whether clients suffered from another incident while this one was open."""
-    ended_at = math.inf if incident.ended is None else incident.ended
-    symptoms = (f for f in other_incident.findings if f.alone and f.symptom in CLIENT_SYMPTOMS)
-    return any(f.onset < ended_at and (f.cleared is None or f.cleared > incident.began) for f in symptoms)
+def _build_span(incident: Incident) -> FaultSpan:
+    ended = math.inf if incident.ended is None else incident.ended
+    return FaultSpan(incident.id, incident.began, ended, rank=(not incident.flicker, affects_clients(incident)))
 
 
 def _list_evidence(incident: Incident) -> tuple[bool, set[object]]:

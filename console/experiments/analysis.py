@@ -7,6 +7,7 @@ from collections.abc import Sequence
 
 from msgspec import Struct
 
+from console.impact.attribution import ImpactSummary
 from console.model.application import NOT_VERIFIED
 from console.model.consistency import Verdict
 from console.model.correct_diagnosis import format_answer_word
@@ -67,7 +68,7 @@ def evaluate_run(state: RunState, setting: RunSetting) -> Run:
     ending = RunEnding(setting.environments, _find_stop_reason(state), setting.rerun_command, setting.record)
     gates = evaluate_all_gates(state, verdicts, ending)
     status, why = _evaluate_status(state, verdicts, gates)
-    outage_s, outage = summarize_outage(state.fault_samples)
+    outage_s, outage = summarize_outage(state.impact)
     pd_advice = advise_on_tso_stall(setting.tso_stall_s, setting.elections)
     return Run(
         id=setting.id,
@@ -93,6 +94,7 @@ def evaluate_run(state: RunState, setting: RunSetting) -> Run:
         outage_s=outage_s,
         outage=outage,
         tso_stall_s=setting.tso_stall_s,
+        periods=() if state.impact is None else state.impact.periods,
         unexpected=_list_surprises(state, unintended_components),
         advice=(*list_advice(state, verdicts, unintended_components, setting.elections), *pd_advice),
         reverts=tuple(f"{r.kind} on {r.component}: {r.outcome.value}, {r.detail}" for r in state.reverts),
@@ -129,6 +131,7 @@ def measure_run(state: RunState) -> tuple[float | None, float | None, tuple[Crit
     unintended_components = [c for c in deviated if c not in intended]
     measures = criteria.RunMeasures(
         samples=state.samples,
+        impact=state.impact or ImpactSummary(),
         detection_s=detection,
         recovery_s=recovery,
         incidents=len(incidents),
@@ -261,7 +264,7 @@ def _find_stop_reason(state: RunState) -> str:
 
 
 def _list_surprises(state: RunState, unintended_components: Sequence[str]) -> tuple[str, ...]:
-    surprises = [*describe_outage(state.fault_samples), *state.minor_failures]
+    surprises = [*describe_outage(state.impact), *state.minor_failures]
     if state.failed_verification is not None:
         surprises += [f"verify output: {line}" for line in state.failed_verification.output]
     if state.check is not None and state.check.error:

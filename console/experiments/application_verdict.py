@@ -6,10 +6,7 @@ from collections.abc import Sequence
 
 from msgspec import Struct
 
-from console.model.application import NOT_VERIFIED, ApplicationState, DataStatus, Period, ProbeErrorKind, Verification
-from console.model.application_stats import (
-    MIN_STALL_S,
-    clip_periods,
+from console.impact.lag import (
     find_cluster_return,
     find_lag,
     find_lease,
@@ -19,6 +16,11 @@ from console.model.application_stats import (
     list_stalls,
     measure_lag,
 )
+from console.impact.periods import clip_periods
+from console.impact.thresholds import (
+    MAX_APP_SILENCE_S,
+)
+from console.model.application import NOT_VERIFIED, ApplicationState, DataStatus, Period, ProbeErrorKind, Verification
 from console.model.cluster import Cluster
 from console.model.exit_codes import ExitCode
 from console.model.fault import Outcome
@@ -220,7 +222,7 @@ def _find_matching_return(cluster_outages: Sequence[Period], outage: Period | No
     if outage is None:
         return max(cluster_outages, key=lambda each: each.seconds, default=Period(0.0, 0.0)).ended
     lag = find_lag(cluster_outages, outage, lease_s)
-    limit = lag.ended if lag.seconds > MIN_STALL_S and lag.began > outage.began else outage.ended
+    limit = lag.ended if lag.seconds > MAX_APP_SILENCE_S and lag.began > outage.began else outage.ended
     return max((each.ended for each in cluster_outages if each.began < limit), default=0.0)
 
 
@@ -281,9 +283,9 @@ def _find_dependence(
     cluster_down: Period | None,
 ) -> bool | None:
     """Return whether the probe depends on the cluster, or None if this fault does not show it."""
-    if cluster_down is not None and cluster_down.seconds > MIN_STALL_S:
+    if cluster_down is not None and cluster_down.seconds > MAX_APP_SILENCE_S:
         # A response that was already on its way may arrive just after the servers stop.
-        return not count_probes(application, Period(cluster_down.began + MIN_STALL_S, cluster_down.ended)).passed
+        return not count_probes(application, Period(cluster_down.began + MAX_APP_SILENCE_S, cluster_down.ended)).passed
     return any(clip_periods(cluster_outages, outage) for outage in outages) or None
 
 

@@ -8,10 +8,11 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from msgspec import Struct
 
+from console.impact.attribution import ImpactSummary
+from console.impact.periods import ImpactType, Source
 from console.model import measures
 from console.model.application import NOT_VERIFIED, DataStatus, Verification
-from console.model.client_stats import measure_present_stall
-from console.model.cluster import BEST_COUNTERS, Cluster
+from console.model.cluster import Cluster
 from console.model.consistency import CheckState, Verdict
 from console.model.election_settings import RaftSettings
 from console.model.experiment import CriterionVerdict, MeasuredLoad, RunEffects, Sample, SteadyStateLimits
@@ -26,7 +27,7 @@ _CRITERION_PATTERN = re.compile(
 )
 _LEVEL_ORDER = ("GREEN", "YELLOW", "ORANGE", "RED")
 _NO_EFFECTS = RunEffects()
-_NO_CLIENT = "server-side metrics cannot show worst-case client impact; `y` starts a workload"
+_NO_CLIENT = "store metrics cannot show worst-case client impact; `y` starts a workload"
 LAG_METRIC = "app_lag"
 VERIFY_METRIC = "verify_failures"
 _FAILURES_BY_DATA_STATUS = {DataStatus.PASSED: 0.0, DataStatus.FAILED: 1.0}
@@ -55,7 +56,6 @@ def take_sample(cluster: Cluster, t: float, phase: str, incidents: Sequence[Inci
         outdated_percent=measures.measure_outdated_coverage(cluster),
         bad_sight=describe_bad_sight(cluster),
         counted_by=cluster.workload.counted_by,
-        stalled_s=measure_present_stall(cluster),
     )
 
 
@@ -88,6 +88,7 @@ class RunMeasures(Struct, frozen=True):
     check: CheckState | None = None
     application_lag_s: float | None = None
     verification: Verification = NOT_VERIFIED
+    impact: ImpactSummary = ImpactSummary()
     raft: RaftSettings | None = None  # of the store with the longest election; None if they were not read
 
 
@@ -388,21 +389,14 @@ _DATA_CRITERION = Criterion(VERIFY_METRIC, "=", 0.0)
 
 
 def is_counted_by_client(samples: Sequence[Sample]) -> bool:
-    """Return whether every throughput in these samples is a client's own count."""
-    return all(sample.is_by_client for sample in samples if sample.ops is not None)
-
-
-def is_load_heard(samples: Sequence[Sample]) -> bool:
-    """Return whether the count is that of the application or of a load generator: the best sources on clients."""
-    counting_sources = [sample.counted_by for sample in samples if sample.ops is not None]
-    return bool(counting_sources) and all(counted_by in BEST_COUNTERS for counted_by in counting_sources)
+    """Return whether every throughput in these samples can show the worst that a client saw."""
+    return all(sample.counted_by != Source.STORES for sample in samples if sample.ops is not None)
 
 
 def _find_deciding_stall(measures: RunMeasures) -> float | None:
-    """Return the longest stall of the console's own reads during the fault, unless a load generator is heard."""
-    if is_load_heard(measures.samples):
-        return None
-    return _build_fault_reader("stalled_s", max)(measures)
+    """Return the longest stall of the read probes, which counts only where client traffic can miss one."""
+    stalls = measures.impact.select(ImpactType.STALLED)
+    return max((stall.seconds for stall in stalls if stall.source is Source.PROBES), default=None)
 
 
 def parse_criterion(text: str) -> Criterion:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from console.impact.attribution import ImpactSummary
+from console.impact.periods import ImpactPeriod, ImpactType
 from console.model.election_advice import (
     ElectionSettings,
     advise_on_leases,
@@ -11,10 +13,10 @@ from console.model.election_advice import (
     recommend_for_pd,
     recommend_for_stores,
 )
-from console.model.experiment import ERROR_CLASSES, TIMED_OUT, CriterionVerdict, Sample
+from console.model.experiment import ERROR_CLASSES, TIMED_OUT, CriterionVerdict
 
 from .application_advice import advise_on_data
-from .outage import MIN_OUTAGE_S, RunOutage, find_outage
+from .outage import find_outage
 from .run_state import RunState
 
 _ADVICE_BY_METRIC = {
@@ -54,10 +56,11 @@ def list_advice(
     elections: ElectionSettings,
 ) -> tuple[str, ...]:
     """Return recommendations; empty if everything held."""
+    impact = state.impact or ImpactSummary()
     recommendations = _advise_on_crashes(state) or _advise_on_stop(state)
     if state.failed_verification is not None:
         recommendations.append(advise_on_data(state.failed_verification).removesuffix("."))
-    stall_advice = _advise_on_stall(find_outage(state.fault_samples), elections)
+    stall_advice = _advise_on_stall(find_outage(impact), elections)
     by_metric = _ADVICE_BY_METRIC | dict.fromkeys(_ELECTION_METRICS, stall_advice)
     failed_metrics = [verdict.criterion.split()[0] for verdict in verdicts if verdict.passed is False]
     recommendations += [by_metric[metric] for metric in failed_metrics if metric in by_metric]
@@ -65,7 +68,7 @@ def list_advice(
         recommendations.append(f"investigate why the hypothesis failed after the method: {state.deviated}")
     recommendations += advise_on_leases(elections)
     recommendations += _advise_on_run_outage(state, recommendations, elections)
-    if find_outage(state.fault_samples) and any(ERROR_CLASSES[c.error] == TIMED_OUT for c in state.effects.connections):
+    if find_outage(impact) and any(ERROR_CLASSES[c.error] == TIMED_OUT for c in state.effects.connections):
         recommendations.append(_ADVICE_BY_METRIC["latency"])
     if unintended_components and _ADVICE_BY_METRIC["affected"] not in recommendations:
         recommendations.append(_ADVICE_BY_METRIC["affected"])
@@ -76,15 +79,14 @@ def list_advice(
     return tuple(dict.fromkeys(recommendations))
 
 
-def advise_on_outage(samples: Sequence[Sample], elections: ElectionSettings) -> list[str]:
-    """Return what shortens the outage that these samples show, or an empty list."""
-    outage = find_outage(samples)
-    if outage is None:
-        return []
-    return [_advise_on_stall(outage, elections) if outage.none_s >= MIN_OUTAGE_S else _ADVICE_BY_METRIC["throughput"]]
+def advise_on_outage(impact: ImpactSummary, elections: ElectionSettings) -> list[str]:
+    """Return what shortens the outage or slowdown, or an empty list if there was none."""
+    if (outage := find_outage(impact)) is not None:
+        return [_advise_on_stall(outage, elections)]
+    return [_ADVICE_BY_METRIC["throughput"]] if impact.select(ImpactType.DEGRADED) else []
 
 
-def _advise_on_stall(outage: RunOutage | None, elections: ElectionSettings) -> str:
+def _advise_on_stall(outage: ImpactPeriod | None, elections: ElectionSettings) -> str:
     """Return advice on a stall. Settings are recommended only if the current ones account for it."""
     store = elections.slowest_store
     if store is None:
@@ -95,7 +97,7 @@ def _advise_on_stall(outage: RunOutage | None, elections: ElectionSettings) -> s
             f"the stall outlasted the election timeout ({timeout}), so shorter elections would not end it: check that "
             "each region keeps a quorum that clients can reach"
         )
-    if outage is not None and outage.longest_s < store.min_outage_s:
+    if outage is not None and outage.seconds < store.min_outage_s:
         return (
             f"the stall was shorter than the election timeout ({timeout}): check the client's retry and backoff times"
         )
@@ -117,7 +119,7 @@ def advise_on_tso_stall(stall_s: float | None, elections: ElectionSettings) -> l
 
 def _advise_on_run_outage(state: RunState, given_advice: Sequence[str], elections: ElectionSettings) -> list[str]:
     """Return advice on an outage, unless a criterion has already led to it."""
-    recommendations = advise_on_outage(state.fault_samples, elections)
+    recommendations = advise_on_outage(state.impact or ImpactSummary(), elections)
     if not recommendations:
         return []
     has_criterion = any(c.split()[0].startswith("throughput") for c in state.experiment.criteria)

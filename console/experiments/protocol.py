@@ -6,11 +6,16 @@ The protocol reaches the cluster only through `RunContext`; it has no clock, no 
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Callable
 
+from console.impact.attribution import summarize_span
+from console.impact.lag import (
+    measure_lag,
+)
+from console.impact.measurement import list_fault_times, measure_impact
 from console.model import abort_conditions
 from console.model.application import Period
-from console.model.application_stats import measure_lag
 from console.model.consistency import CHECKED_COMPONENT, CheckState, format_counts
 from console.model.election_settings import find_slowest, read_raft_settings
 from console.model.experiment import Experiment, PlayedActivity, RunMark, Step
@@ -194,6 +199,8 @@ class Execution:
         if state.began is not None:
             state.raft = find_slowest(read_raft_settings(cluster))
             state.incidents |= {i.id: i for i in incidents if i.ended is None or i.opened >= state.began}
+            fault_times = list_fault_times(incidents, [Period(state.began, math.inf)])
+            state.impact = summarize_span(measure_impact(cluster, fault_times), state.began)
             if cluster.workload.by_application and cluster.reads.find_present_round(cluster.t) is not None:
                 state.application_lag_s = measure_lag(cluster, Period(state.began, cluster.t))
         watch = self._watches.get(state.phase)

@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from typing import Any, Protocol
 
 from console.detect.crashes import OrderedEnd, list_ordered_ends
+from console.impact.attribution import ImpactSummary
 from console.model.application import DataStatus, Verification
 from console.model.cluster import ClientErrorBurst, Cluster, Store
 from console.model.component import Role
@@ -255,6 +256,7 @@ class RunState:
     effect_watch: EffectWatch = field(default_factory=EffectWatch)
     check: CheckState | None = None  # the consistency check of this run
     raft: RaftSettings | None = None  # of the store with the longest election; None if they were not read
+    impact: ImpactSummary | None = None  # since the first injection; None before it
     application_lag_s: float | None = None  # the longest so far; None unless both it and the cluster are measured
     verification: Verification | None = None  # of the app's data after the recovery; None without an app
     crashes: tuple[Crash, ...] = ()  # known at the end of the run
@@ -295,11 +297,6 @@ class RunState:
     def effects(self) -> RunEffects:
         """The effects on stores and connections so far; none where nothing was injected."""
         return RunEffects() if self.began is None else self.effect_watch.summarize_effects(self.began)
-
-    @property
-    def fault_samples(self) -> Sequence[Sample]:
-        """All samples, or none where nothing was injected: what they show then is no effect of a fault."""
-        return self.samples if self.began is not None else ()
 
     @property
     def toolkit_status(self) -> str:

@@ -10,6 +10,7 @@ from types import MappingProxyType
 from typing import Any
 
 from msgspec import Struct
+from msgspec.structs import astuple
 
 from .application import ApplicationState
 from .component import Role
@@ -197,6 +198,43 @@ class Store(Struct, frozen=True):
     metrics: StoreMetrics | None = None
 
 
+class SqlCounts(Struct, frozen=True):
+    """The statements that TiDB servers handled in some time."""
+
+    statements: float = 0.0
+    errors: float = 0.0  # of those statements
+    timed: float = 0.0  # the statements in the latency histogram
+    spent_s: float = 0.0  # their total latency
+
+    def add(self, other: SqlCounts, factor: float = 1.0) -> SqlCounts:
+        """Return these counts plus a multiple of the others. No count falls below zero."""
+        pairs = zip(astuple(self), astuple(other), strict=True)
+        return SqlCounts(*(max(0.0, own + factor * added) for own, added in pairs))
+
+
+class SqlSpan(Struct, frozen=True):
+    """The traffic of one TiDB server between two times."""
+
+    began: float
+    ended: float
+    counts: SqlCounts
+    is_down: bool = False
+
+
+class SqlHistory(Struct, frozen=True):
+    """The traffic of one TiDB server that has not been added to the workload yet."""
+
+    spans: tuple[SqlSpan, ...]  # consecutive; the last one is always kept, and ends where its traffic is known
+    estimated: SqlCounts = SqlCounts()  # assumed between its last scrape and its failure
+
+
+class SqlTraffic(Struct, frozen=True):
+    """Combines the scrapes of the TiDB servers, which happen at different times (`cluster/sql_traffic.py`)."""
+
+    servers: Mapping[str, SqlHistory] = EMPTY_MAPPING
+    summed_until: float = 0.0
+
+
 class SqlServer(Struct, frozen=True):
     """One TiDB. Without a platform, PD's etcd tells its addresses and whether it still renews its lease there."""
 
@@ -233,7 +271,7 @@ class Regions(Struct, frozen=True):
 
 
 class Interval(Struct, frozen=True):
-    """One reporting interval of the workload: the differences of go-ycsb's cumulative columns."""
+    """One sample of client traffic, from any source. It covers the `seconds` that end at `t`."""
 
     t: float
     seconds: float
@@ -245,6 +283,7 @@ class Interval(Struct, frozen=True):
     spent_us: int = 0  # sum of this interval's latencies; inexact, because go-ycsb rounds Avg
     # Of the servers' counters: the mean time of the scrapes, which lies before `t`. None if a store was left out.
     scraped_at: float | None = None
+    idle_s: float = 0.0  # at its start, in which nothing completed; only go-tpc reports this
 
 
 class ClientErrorBurst(Struct, frozen=True):
@@ -284,10 +323,6 @@ class SummaryCounters(Struct, frozen=True):
 MAX_UNREAD_LINES = 20  # of a client in a row, without a summary between them: its output is not understood
 
 
-BEST_COUNTERS = ("application", "client")  # their count says more of what clients felt than the console's own reads
-COUNTING_CLIENTS = (*BEST_COUNTERS, "check")  # those that count their own operations
-
-
 class Workload(Struct, frozen=True):
     """The load generator, as its output describes it; where no client is heard, what the servers count themselves."""
 
@@ -302,6 +337,7 @@ class Workload(Struct, frozen=True):
     secret_lines: int = 0  # lines from which a secret was redacted
     properties: Mapping[str, str] = EMPTY_MAPPING
     finished: bool = False
+    skips_empty_reports: bool = False  # the tool prints nothing while no operation completes, as go-tpc does
     by_stores: bool = False  # the intervals are of the servers' counters, and a count is of requests
     by_sql: bool = False  # those servers are the TiDBs, and a request is a statement
     by_check: bool = False  # the intervals are of the clients of the consistency check
@@ -396,6 +432,7 @@ class Cluster(Struct, frozen=True):
     regions: Regions = Regions()
     region_list: RegionList = RegionList()  # asked for around incidents, and while somebody looks at it
     workload: Workload = Workload()
+    sql_traffic: SqlTraffic = SqlTraffic()
     reads: OwnReads = OwnReads()
     application: ApplicationState | None = None
     events: tuple[EngineEvent, ...] = ()

@@ -8,9 +8,10 @@ from typing import Any, NamedTuple
 
 from msgspec import Struct, field
 
+from console.impact.periods import ImpactPeriod
 from console.util.structs import replace
 
-from .cluster import COUNTING_CLIENTS, EMPTY_MAPPING
+from .cluster import EMPTY_MAPPING
 from .consistency import CheckState
 from .crash import Crash
 from .exit_codes import ExitCode
@@ -287,12 +288,6 @@ class Sample(Struct, frozen=True):
     outdated_percent: float = 0.0  # the part of `coverage_percent` whose leaders PD counts on lost stores
     bad_sight: str = ""  # why the console could not see the cluster well
     counted_by: str = "client"  # the source of `ops`, `latency_ms` and `errors_percent`, as `Workload.counted_by`
-    stalled_s: float | None = None  # for how long the console's own reads have been stalled; None if it does not read
-
-    @property
-    def is_by_client(self) -> bool:
-        """Whether a client has counted its own operations. The servers' counters cannot know how long one waits."""
-        return self.counted_by in COUNTING_CLIENTS
 
 
 class MeasuredLoad(Struct, frozen=True):
@@ -394,6 +389,7 @@ class Run(Struct, frozen=True):
     manual_steps: tuple[str, ...] = ()  # of the rollback plan, which a person still has to do
     outage_s: float | None = None  # the longest time without any operation; None: not measured
     outage: str = ""  # the sentence that stands beside the verdict, such as "Nothing was served for 10 s"
+    periods: tuple[ImpactPeriod, ...] = ()  # of client impact
     tso_stall_s: float | None = None  # the longest time in which transactions were blocked; None: not measured
     check: CheckState | None = None  # the consistency check, with its verdict on the time of the fault
     crashes: tuple[Crash, ...] = ()  # of servers; any of them rejects the run

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from msgspec import Struct
 
+from console.impact.words import summarize_impact
+
 from .fault_record import FaultRecord, RecordedIncident
 from .vocabulary import FaultWord, Symptom
 
 NOT_INJECTED = "not injected here"
 REVERTED_FIRST = "reverted before PD noticed"
 OVER_FIRST = "ended before PD noticed"  # of a fault that ends by itself
-DURING_ANOTHER = "during another fault"
 _NAME_BY_SYMPTOM = {Symptom.HELD_AS_SLOW: "slow-store eviction", Symptom.SNAPSHOTS_NEEDED: "snapshot catch-up"}
 
 
@@ -73,6 +74,4 @@ def name_side_effect(side_effect: RecordedIncident) -> str:
 
 
 def _summarize_clients(record: FaultRecord, *, names_clients: bool = True) -> str:
-    if record.is_felt_elsewhere:
-        return DURING_ANOTHER
-    return record.clients.summarize(is_final=not record.running, names_clients=names_clients)
+    return summarize_impact(record.impact, is_final=not record.running, names_clients=names_clients)

@@ -6,10 +6,14 @@ every time and duration.
 
 from __future__ import annotations
 
+import math
+from collections.abc import Iterable
+
 from msgspec import Struct
 
-from .client_impact import ImpactPeriod
-from .client_stats import ClientStats
+from console.impact.attribution import ImpactSummary
+
+from .application import Period
 from .diagnosis import Diagnosis
 from .fault import Injection
 from .fault_catalogue import FAULTS
@@ -48,14 +52,11 @@ class FaultRecord(Struct, frozen=True):
     verified: float | None = None
     ended: float | None = None  # when the fault was removed from its last target, or completed like a restart
     healthy: float | None = None  # when the fault had ended, and its targets and the clients had recovered
-    clients: ClientStats = ClientStats()
-    impact: tuple[ImpactPeriod, ...] = ()  # oldest first
+    impact: ImpactSummary = ImpactSummary()
     running: bool = True  # the fault is active, or one of its incidents is open
     before: bool = False  # it began before the session, so no source was first
     pd_sees: bool = True  # False for a fault type that PD cannot notice
     is_unnamed: bool = False  # the diagnosis is unknown, or is not the injected fault
-    is_felt_elsewhere: bool = False  # the client impact during it belongs to another fault
-    is_lagging: bool = False  # clients have high latency now, even if their throughput is at its baseline
     is_external: bool = False  # another process injected it
 
     @property
@@ -101,10 +102,14 @@ class FaultRecord(Struct, frozen=True):
     @property
     def clients_recovered(self) -> float | None:
         """The end of the client impact; None while it lasts, or if there was none."""
-        if self.is_lagging or any(period.is_ongoing for period in self.impact):
-            return None
-        return max((period.ended for period in self.impact), default=None)
+        return self.impact.recovered
 
     def has_incident(self, incident: str) -> bool:
         """Return whether an incident is one of its own, which excludes side effects."""
         return any(each.incident.id == incident for each in self.incidents)
+
+
+def list_injected_spans(records: Iterable[FaultRecord]) -> list[Period]:
+    """Return when each injected fault was active. One that still is lasts until infinity."""
+    injected = (record for record in records if record.injections)
+    return [Period(record.began, math.inf if record.ended is None else record.ended) for record in injected]

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
+from console.impact.sources import find_traffic_source
 from console.util.formatting import format_quantity
 
 from .cluster import Cluster, Interval, Store, is_instance_source
@@ -154,7 +155,7 @@ class Measure(Struct, frozen=True):
 
 def find_last_interval(cluster: Cluster) -> Interval | None:
     """Return the client's newest interval; None if the client has been silent since."""
-    if not cluster.workload.intervals:
+    if find_traffic_source(cluster) is None:
         return None
     last = cluster.workload.intervals[-1]
     return None if cluster.t - last.t > 3 * max(last.seconds, 1.0) else last
@@ -173,7 +174,7 @@ def measure_cluster(name: str, cluster: Cluster) -> float | None:
 
 def _measure_throughput(cluster: Cluster) -> float | None:
     work = cluster.workload
-    if not work.intervals or work.finished:
+    if find_traffic_source(cluster) is None or work.finished:
         return None
     # A client whose calls all hang prints no interval: its silence then means no throughput.
     last = find_last_interval(cluster)

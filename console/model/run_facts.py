@@ -63,6 +63,7 @@ class RunFacts(TypedDict, total=False):
     outage: str  # the sentence about the longest one
     outage_s: float | None
     tso_stall_s: float | None  # the longest time in which transactions were blocked
+    periods: list[dict[str, object]]  # of client impact (docs/clients.md); missing before version 0.7.0
     criteria: list[CriterionFacts]
     gates: list[GateFacts]
     behaviour: list[BehaviourFacts]

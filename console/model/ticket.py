@@ -17,8 +17,7 @@ from .vocabulary import Symptom
 
 WHOLE_CLUSTER = "cluster"
 # Stored format: KPIs read the count back from history entries, including those of earlier releases.
-_LOST_SUFFIX = "operations lost"
-_LOST_PATTERN = re.compile(rf", (\d{{1,15}}) {_LOST_SUFFIX}\b")
+_MISSED_PATTERN = re.compile(r", (\d{1,15}) operations (?:lost|missed)\b")
 # Facts from the engine first, clients' symptoms last.
 _SYMPTOM_ORDER = {symptom: n for n, symptom in enumerate(Symptom)}
 # One cause shows as either symptom of a pair, and has one ticket: a console that opens later sees no lowered limit.
@@ -124,23 +123,22 @@ class Ticket(Struct, frozen=True):
         )
 
 
-def format_end(lasted_s: float, lost_operations: float | None, stalled_s: float = 0.0) -> str:
+def format_end(lasted_s: float, missed_operations: float | None, impact: str = "") -> str:
     """Return the history entry for the end of an incident.
 
     Args:
-        lasted_s: The duration of the incident.
-        lost_operations: The operations that a client missed, by its own count.
-        stalled_s: For how long the console's own reads stalled.
+        missed_operations: The operations that clients did not get to run. These are not lost writes.
+        impact: The client impact in a few words.
     """
-    entry = f"recovered after {lasted_s:.1f}s"
-    if lost_operations:
-        return f"{entry}, {lost_operations:.0f} {_LOST_SUFFIX}"
-    return f"{entry}, read probes stalled for {stalled_s:.0f}s" if stalled_s else entry
+    parts = [f"recovered after {lasted_s:.1f}s", impact]
+    if missed_operations:
+        parts.append(f"{missed_operations:.0f} operations missed")
+    return ", ".join(filter(None, parts))
 
 
 def parse_lost_operations(entry: str) -> float | None:
     """Return the operations that an entry of `format_end` counts as lost; None if it counts none."""
-    match = _LOST_PATTERN.search(entry)
+    match = _MISSED_PATTERN.search(entry)
     return float(match[1]) if match else None
 
 

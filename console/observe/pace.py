@@ -126,6 +126,7 @@ class Poll(Enum):
     ONLY_PORT = auto()  # the published port of a process that cannot be reached at its own address
     OWN_ADDRESS = auto()
     STORE_METRICS = auto()
+    SQL_METRICS = auto()  # of a TiDB server while any has clients, often enough to time an outage
     PD_MEMBER = auto()  # what a PD member knows by itself: its leader and its etcd
     PD_STORES = auto()  # stores, members and their health; in polls, as the settings define them
     PD_DETAILS = auto()  # region checks, operators and configuration; in polls
@@ -148,6 +149,7 @@ PERIODS: dict[Poll, Periods] = {
     Poll.ONLY_PORT: Periods(0.25, 0.25, 0.25, 0.5),
     Poll.OWN_ADDRESS: Periods(0.5, 1.0, 1.0, 2.0),
     Poll.STORE_METRICS: Periods(5.0, 5.0, 5.0, 10.0),
+    Poll.SQL_METRICS: Periods(1.0, 1.0, 1.0, 2.0),
     Poll.PD_MEMBER: Periods(0.5, 1.0, 2.0, 4.0),
     Poll.PD_STORES: Periods(1, 1, 2, 4),
     Poll.PD_DETAILS: Periods(2.5, 2.5, 2.5, 5),
@@ -177,6 +179,7 @@ class Pace:
         ] = {}  # moving average of each process's responses, and their number
         self._turns = RequestQueue()
         self._operator_idle = False
+        self.last_statement_at = -math.inf  # session time at which any TiDB server last showed a client's statement
         self._delayed_until: dict[str, float] = {}  # monotonic, by process
 
     async def repeat(

@@ -1,7 +1,7 @@
 """The metrics of a store or a TiDB: the status port's `/metrics`, limited in size, reduced to the few numbers in use.
 
 Names and meanings: docs/facts/tikv.md 3.2 (v8.5.5). TiKV updates them every 1 to 10 s, so they are read every 5 s. A
-store that serves none (404) is asked once a minute.
+TiDB server with clients is read every second. A store that serves none (404) is asked once a minute.
 """
 
 from __future__ import annotations
@@ -27,6 +27,7 @@ from .pace import FIXED_PACE, PERIODS, Pace, Poll
 from .supervised_source import Emit, HealthReporter, SourceError, repeat_every
 
 UNSERVED_PERIOD_S = 60.0
+SQL_CLIENT_MEMORY_S = 660.0  # longer than any fault, so that the end of a stall is timed as well as its start
 DEADLINE_S = 4.0  # a store on a busy host needs as long, and writes the page even if nobody waits for it
 PAGE_DEADLINE_FACTOR = 2  # deadlines that a slowly arriving page may take
 MAX_PEERS = 64
@@ -267,6 +268,7 @@ class StoreMetricsSource:
         self._clock = clock
         self._emit = emit
         self._tls = tls
+        self._statements = 0.0  # at the last scrape of a TiDB server
         self.health = HealthReporter(f"{name} metrics", emit, clock, PERIODS[Poll.STORE_METRICS].full)
 
     async def run(self) -> None:
@@ -279,7 +281,16 @@ class StoreMetricsSource:
             await connections.close()
 
     def _get_period(self) -> float:
-        return self._pace.get_period(Poll.STORE_METRICS, share=self._pace.get_share())
+        poll = Poll.STORE_METRICS
+        if self._kind == SQL_METRICS_KIND and self._clock.now() - self._pace.last_statement_at < SQL_CLIENT_MEMORY_S:
+            poll = Poll.SQL_METRICS
+        return self._pace.get_period(poll, share=self._pace.get_share())
+
+    def _note_statements(self, statements: float) -> None:
+        """Speed up the scrapes of all TiDB servers while one has clients."""
+        if statements and statements != self._statements:
+            self._pace.last_statement_at = self._clock.now()
+        self._statements = statements
 
     async def _observe_once(self, connections: HttpConnections) -> None:
         await self._clock.sleep(SCRAPE_DELAY_S)
@@ -298,6 +309,8 @@ class StoreMetricsSource:
             await self._clock.sleep(UNSERVED_PERIOD_S)
             return
         values = self._reduce(text) if text else {}
+        if self._kind == SQL_METRICS_KIND and values:
+            self._note_statements(values["sql_n"])
         if values:
             self._emit(Observation(self._clock.now(), self.name, self._kind, values))
         self.health.period_s = self._get_period()

@@ -2,18 +2,15 @@
 
 from __future__ import annotations
 
-import heapq
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from datetime import datetime
-from statistics import median
 
 from msgspec import Struct
 
-from console.cluster import fold
 from console.diagnose.pipeline import DiagnosedIncident, DiagnosisPipeline
+from console.impact.attribution import ImpactSummary
 from console.model.application import APPLICATION
-from console.model.client_stats import ClientStats, build_client_stats
-from console.model.cluster import Cluster, Interval, name_vantage
+from console.model.cluster import name_vantage
 from console.model.diagnosis import Diagnosis
 from console.model.incident import Finding, Vantage
 from console.model.observation import CONSOLE, DOCKER, LAB, OWN_LOAD, YCSB, Observation
@@ -23,9 +20,7 @@ from console.observe.record import FlightRecord
 from console.observe.record_truth import list_injections
 
 _PROBE_KINDS = ("status", "direct", "tcp", "ping", "metrics", "sql-metrics")
-BASELINE_S = 60.0  # before the incident began
 MAX_RECOVERY_S = 120.0  # the longest time for clients to return to their usual throughput
-RECOVERED_SHARE = 0.9  # of the usual throughput
 SAME_INCIDENT_S = 30.0  # the times of a ticket and of its record differ by less
 
 
@@ -72,32 +67,16 @@ def evaluate_record(
     return pipeline
 
 
-class ClientImpact(Struct, frozen=True):
-    """The effect on clients."""
-
-    baseline_ops: float  # median operations/s of the minute before
-    lost: float  # operations missing against that rate until it was reached again
-    lowest_ops: float  # during the incident
-    reduced_s: float  # how long the rate was below nine tenths of the usual
-    errors: int  # failed operations
-
-    @property
-    def outage_s(self) -> float:
-        """The duration of a complete outage with the same loss, in seconds."""
-        return self.lost / self.baseline_ops if self.baseline_ops else 0.0
-
-
 class IncidentReport(Struct, frozen=True):
     """The report of an incident."""
 
     began_wall: float  # Unix seconds
     lasted_s: float | None
-    detected: tuple[tuple[str, float], ...]  # the same by vantage point; `impact` None: no client was measured
+    detected: tuple[tuple[str, float], ...]  # the same by vantage point
     findings: tuple[tuple[float, Finding], ...]  # with their detection times, in seconds after the beginning
     diagnosis: Diagnosis
-    impact: ClientImpact | None
+    impact: ImpactSummary
     injector: tuple[tuple[float, str], ...] = ()  # the injector's own records of that time, with the same times
-    stats: ClientStats = ClientStats()
     platform: str = DOCKER  # the name of the platform's vantage point
 
 
@@ -133,9 +112,8 @@ def build_incident_report(
         ),
         findings=tuple(sorted(((f.seen - incident.began, f) for f in incident.findings), key=lambda f: f[0])),
         diagnosis=nearest.diagnosis,
-        impact=measure_impact(list_client_intervals(record), incident.began, incident.ended),
+        impact=nearest.impact,
         injector=tuple(_list_injector_acts(record, incident.began, incident.ended)),
-        stats=build_client_stats(pipeline.cluster, incident.began, incident.ended),
         platform=name_vantage(DOCKER, pipeline.cluster),
     )
 
@@ -167,51 +145,3 @@ def _read_start_time(record: FlightRecord) -> float | None:
         return datetime.fromisoformat(str(record.header.get("started_at"))).timestamp()
     except ValueError:
         return None
-
-
-def list_client_intervals(record: FlightRecord) -> list[Interval]:
-    """Return all intervals that the client reported, including those that a `Cluster` no longer keeps."""
-    cluster = Cluster(sparse=record.sparse)
-    intervals = list[Interval]()
-    for obs in heapq.merge(record.iterate_source(YCSB), record.iterate_source(OWN_LOAD), key=lambda obs: obs.t):
-        cluster = fold(cluster, obs)
-        newest = cluster.workload.intervals[-1:]
-        if newest and intervals[-1:] != [*newest]:
-            intervals += newest
-    return intervals
-
-
-def measure_impact(intervals: Sequence[Interval], began: float, ended_at: float | None) -> ClientImpact | None:
-    """Measure the effect from the client's own intervals (seconds on one clock); None if there are too few before the
-    incident to know the usual rate.
-
-    A time without any report of the client counts as a time without operations.
-    """
-    before = [i.ops for i in intervals if began - BASELINE_S <= i.t <= began]
-    if len(before) < 2 or not median(before):
-        return None
-    baseline = median(before)
-    lost_ops = 0.0
-    reduced_s = 0.0
-    errors = 0
-    lowest = baseline
-    last = began
-    for i in (i for i in intervals if i.t > began):
-        silent = max(0.0, i.t - i.seconds - last)
-        if silent > i.seconds / 2:
-            lost_ops = lost_ops + baseline * silent
-            reduced_s = reduced_s + silent
-            lowest = 0.0
-        last = i.t
-        seconds = min(i.seconds, i.t - began)
-        is_recovered = i.ops >= RECOVERED_SHARE * baseline
-        if is_recovered and ended_at is not None and i.t >= ended_at:
-            break
-        if not is_recovered:
-            lost_ops = lost_ops + (baseline - i.ops) * seconds
-            reduced_s = reduced_s + seconds
-            lowest = min(lowest, i.ops)
-        errors += i.errors
-        if ended_at is not None and i.t > ended_at + MAX_RECOVERY_S:
-            break
-    return ClientImpact(baseline, lost_ops, lowest, reduced_s, errors)

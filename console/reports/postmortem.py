@@ -10,7 +10,7 @@ from collections.abc import Sequence
 
 from msgspec import Struct
 
-from console.diagnose.client_words import describe_client_stats
+from console.impact.words import describe_impact
 from console.model.diagnosis import Hypothesis
 from console.model.incident import Vantage
 from console.model.observation import DOCKER
@@ -109,21 +109,21 @@ def _build_summary(case: PostmortemCase) -> list[str]:
 
 def _build_impact(case: PostmortemCase) -> list[str]:
     lines = ["## Impact", ""]
-    impact = case.report.impact if case.report is not None else None
-    if case.report is not None and impact is None and case.report.stats.reads is not None:
-        return [*lines, describe_client_stats(case.report.stats, is_open=case.report.lasted_s is None), ""]
-    if impact is None:
+    if case.report is None or case.report.impact.source is None:
         return [*lines, "Not measured: no client throughput was recorded around the incident.", ""]
-    if impact.lost < 1 and not impact.errors:
-        return [*lines, f"No client impact: throughput held at {impact.baseline_ops:,.0f} ops/s.", ""]
-    share = 100 * impact.outage_s / BUDGET_S
+    impact = case.report.impact
+    lines += [describe_impact(impact, is_open=case.report.lasted_s is None), ""]
+    missed_operations = impact.missed_operations
+    baseline_ops = max((period.baseline_ops or 0.0 for period in impact.periods), default=0.0)
+    if missed_operations is None or not baseline_ops:
+        return lines
+    outage_s = missed_operations / baseline_ops
+    share = 100 * outage_s / BUDGET_S
     return [
         *lines,
-        f"- Missed operations: {impact.lost:,.0f}, at a baseline of {impact.baseline_ops:,.0f} ops/s",
-        f"- Lowest throughput: {impact.lowest_ops:,.0f} ops/s; below 90% of baseline for "
-        f"{_format_duration(impact.reduced_s)}",
+        f"- Missed operations: {missed_operations:,.0f}, at a baseline of {baseline_ops:,.0f} ops/s",
         f"- Failed operations: {impact.errors:,}",
-        f"- Error budget: equivalent to a full outage of {_format_duration(impact.outage_s)}, {share:.2g}% of the "
+        f"- Error budget: equivalent to a full outage of {_format_duration(outage_s)}, {share:.2g}% of the "
         f"budget for {TARGET_UPTIME:g}% over {BUDGET_DAYS} days",
         "",
     ]
@@ -236,7 +236,7 @@ def _build_questions(case: PostmortemCase) -> list[str]:
 
 
 def _is_impact_unknown(case: PostmortemCase) -> bool:
-    return case.report is None or case.report.impact is None
+    return case.report is None or case.report.impact.source is None
 
 
 def _build_sources(case: PostmortemCase) -> list[str]:

@@ -8,6 +8,7 @@ from typing import Any
 
 import msgspec
 
+from console.impact.periods import Source
 from console.model.consistency import format_counts
 from console.model.experiment import CONTEXT_LABELS, ERROR_CLASSES, Run, Status, StoreEffect
 from console.model.health.component_health import Condition
@@ -309,7 +310,7 @@ def _build_behaviour(run: Run) -> list[str]:
 def _describe_gap(run: Run) -> list[str]:
     """Return what a median hides: the lowest throughput, if a client counted."""
     fault = [s for s in run.samples if s.phase == "fault" and s.ops is not None]
-    if not fault or not all(sample.is_by_client for sample in fault):
+    if not fault or not all(sample.counted_by != Source.STORES for sample in fault):
         return []
     lowest = min(s.ops for s in fault if s.ops is not None)
     return [f"Lowest throughput during the fault: {format_number(lowest)} ops/s.", ""]

@@ -10,8 +10,11 @@ import msgspec
 
 from console.application.logs import ApplicationLogs
 from console.application.verify_command import VerifyAttempt, VerifyCommand
+from console.impact.lag import (
+    is_serving,
+    measure_silence,
+)
 from console.model.application import APPLICATION, VERIFY_KIND, DataStatus, ProbeErrorKind, Verification
-from console.model.application_stats import is_serving, measure_silence
 from console.model.observation import Observation
 from console.observe.supervised_source import Emit, Tasks
 from console.util.structs import replace

@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from statistics import fmean, median
 
+from console.cluster.workload import BASELINE_INTERVALS, MIN_BASELINE_INTERVALS
 from console.faults.load_generator import MAX_STUCK_SHARE, MIN_STUCK_S, Summary, limit_to_average
-from console.model.client_stats import BASELINE_INTERVALS, MIN_BASELINE_INTERVALS
 from console.model.cluster import Cluster
 from console.model.component import SERVER_ROLES
 from console.model.health.component_health import evaluate_components

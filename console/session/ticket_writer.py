@@ -16,7 +16,7 @@ from msgspec import Struct
 
 from console.detect.crashes import list_incident_crashes
 from console.diagnose.pipeline import DiagnosedIncident
-from console.model.client_stats import build_client_stats
+from console.impact.words import summarize_impact
 from console.model.cluster import Cluster, name_vantage
 from console.model.diagnosis import Diagnosis, DiagnosisRun, DiagnosisStatus
 from console.model.fault import Injection
@@ -255,18 +255,15 @@ class TicketWriter:
             await acquire_lease(db, self.lab, self._lease_name, self.who, 0.0)  # valid while this process runs
         name = await tickets.record_incident(db, self.who, snapshot)
         if incident.ended is not None:
-            entry = self._describe_end(incident.began, incident.ended)
+            entry = self._describe_end(diagnosed, incident.ended)
             await tickets.record_end(db, self.who, name, self._to_wall_time(incident.ended), entry)
         self._written[incident.id] = self._build_written_state(name, diagnosed)
         self._ticket_book.incidents[name] = incident.id
 
-    def _describe_end(self, began: float, ended: float) -> str:
-        from console.reports.incident_report import measure_impact  # it can replay records, which no start needs
-
-        cluster = self._resources.pipeline.cluster
-        impact = None if cluster.workload.by_stores else measure_impact(cluster.workload.intervals, began, ended)
-        reads = build_client_stats(cluster, began, ended).reads
-        return format_end(ended - began, None if impact is None else impact.lost, reads.stall.total_s if reads else 0.0)
+    def _describe_end(self, diagnosed: DiagnosedIncident, ended: float) -> str:
+        impact = diagnosed.impact
+        words = summarize_impact(impact) if impact.periods else ""
+        return format_end(ended - diagnosed.incident.began, impact.missed_operations, words)
 
     async def _end_merged(self) -> None:
         """Close the tickets of incidents that turned out to be part of another one."""

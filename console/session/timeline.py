@@ -7,8 +7,10 @@ from collections import deque
 from collections.abc import Sequence
 
 from console.boundary.shapes import read_mapping
+from console.impact.lag import (
+    describe_lag,
+)
 from console.model.application import APPLICATION, ApplicationPhase, ApplicationState, DataStatus
-from console.model.application_stats import describe_lag
 from console.model.cluster import Cluster, EngineEvent
 from console.model.crash import CRASH_LOG_KIND
 from console.model.failure_words import describe_failure

@@ -20,6 +20,9 @@ from console.boundary import caps, json_text
 _SYSBENCH_LINE = re.compile(
     r"^\[\s*(\d+)s\s*\] (?:thds|threads): \d+,? tps: ([\d.]+)(?:.*?(?:err/s|errors):?\s+([\d.]+))?"
 )
+_OLD_SYSBENCH_QUERIES = re.compile(r"reads(?:/s)?: ([\d.]+), writes(?:/s)?: ([\d.]+)")
+_SYSBENCH_RECONNECTS = re.compile(r"(?:reconn/s|reconnects):?\s+([\d.]+)")
+_MIN_GO_TPC_TAKES_S = 0.05  # it rounds to tenths of a second
 _GO_TPC_LINE = re.compile(r"^\[Current\] ([A-Z_\d]{2,40}) - Takes\(s\): ([\d.]+), Count: (\d+), .*?Avg\(ms\): ([\d.]+)")
 _JAVA_LINE = re.compile(r"(?:^|\s)(\d+) sec: \d+ operations;(?: ([\d.,]+) current ops/sec;)?(.*)$")
 _JAVA_OPERATION = re.compile(r"\[([A-Z][A-Z_]+(?:-[A-Z_]+)?): Count=(\d+),[^\]]*?Avg=([\d.,]+), ")
@@ -34,7 +37,7 @@ class IntervalRow(Struct, frozen=True):
 
     ops: float
     errors: float = 0.0  # a second, too
-    seconds: float | None = None
+    active_s: float | None = None  # go-tpc's rates cover only the time since the interval's first completion
     elapsed_s: float | None = None  # the client's own time, if it tells that in place of the interval's length
     mean_ms: float | None = None
 
@@ -42,17 +45,24 @@ class IntervalRow(Struct, frozen=True):
 def parse_interval(line: str) -> IntervalRow | None:
     """Return the figures of a line; None if it holds none of an interval."""
     if (match := _SYSBENCH_LINE.match(line)) is not None:
-        elapsed, ops, errors = (_read_figure(text or "0") for text in match.groups())
-        return IntervalRow(ops, errors, elapsed_s=elapsed)
+        return _build_sysbench_row(line, *(_read_figure(text or "0") for text in match.groups()))
     if (match := _GO_TPC_LINE.match(line)) is not None:
         seconds, count, mean_ms = (_read_figure(text) for text in match.groups()[1:])
-        rate = count / seconds if seconds > 0 else 0.0
+        active_s = max(seconds, _MIN_GO_TPC_TAKES_S)
         if match[1].endswith(_ERROR_SUFFIX):
-            return IntervalRow(0.0, rate, seconds)
-        return IntervalRow(rate, seconds=seconds, mean_ms=mean_ms if count else None)
+            return IntervalRow(0.0, count / active_s, active_s)
+        return IntervalRow(count / active_s, active_s=active_s, mean_ms=mean_ms if count else None)
     if "operations;" in line and (match := _JAVA_LINE.search(line)) is not None:
         return _build_java_row(_read_figure(match[1]), _read_java_decimal(match[2] or "0"), match[3])
     return None
+
+
+def _build_sysbench_row(line: str, elapsed_s: float, tps: float, errors: float) -> IntervalRow:
+    """Build the row of an interval. A reconnect follows an error that `errors` does not count."""
+    if not tps and (queries := _OLD_SYSBENCH_QUERIES.search(line)):
+        tps = sum(map(_read_figure, queries.groups()))  # sysbench 0.5 counts only explicit transactions
+    reconnects = _SYSBENCH_RECONNECTS.search(line)
+    return IntervalRow(tps, errors + (_read_figure(reconnects[1]) if reconnects else 0.0), elapsed_s=elapsed_s)
 
 
 def _build_java_row(elapsed_s: float, rate: float, operations: str) -> IntervalRow:

@@ -18,6 +18,7 @@ from rich.console import Console
 from rich.terminal_theme import TerminalTheme
 from rich.text import Text
 
+from console.impact.periods import Source
 from console.model.application import DataStatus
 from console.model.cluster import Cluster
 from console.model.component import SERVER_ROLES, Role
@@ -43,6 +44,12 @@ from .widgets.time_axis import fit_time_axis
 
 CARD_COLUMNS = 100
 CHART_ROWS = 9
+_CHART_TITLE_BY_SOURCE = {
+    Source.PROBES: "available regions (read probes)",
+    Source.STORES: "requests/s (store metrics)",
+    Source.TIDB: "QPS (TiDB metrics)",
+    Source.APPLICATION: "successful app probes per second",
+}
 MIN_CHART_ROWS = 4
 MAX_CHART_ROWS = 18
 LABEL_WIDTH = 12
@@ -139,7 +146,7 @@ class ClosingCard:
             numbered_rows = [(str(number), *row) for number, row in zip(self._faults, faults.rows, strict=True)]
             faults = Table(("#", *faults.titles), numbered_rows)
         outcomes = (build_outcome(record) for record in self._incidents)
-        incidents = [(self._hide_names(outcome.title), _describe_clients(outcome)) for outcome in outcomes]
+        incidents = [(self._hide_names(outcome.title), outcome.client_effect) for outcome in outcomes]
         return [table for table in (faults, Table(_INCIDENT_TITLES, incidents)) if table.rows]
 
     def _build_fault_row(self, record: FaultRecord) -> tuple[str, ...]:
@@ -151,7 +158,7 @@ class ClosingCard:
             duration_text,
             _describe_detection(outcome),
             _describe_notice(outcome, record),
-            _describe_clients(outcome),
+            outcome.client_effect,
         )
 
     def _list_facts(self) -> list[tuple[str, str]]:
@@ -241,18 +248,17 @@ class ClosingCard:
     def _draw_chart(self, columns: int, rows: int) -> list[Line]:
         """Return the chart under its heading. Several faults are marked by their numbers."""
         view = self._view
-        series = build_cluster_status(view).series
-        if not series.intervals:
+        impact = build_cluster_status(view).client_impact
+        # A client that has finished still shows more of the session than the probes do.
+        has_client = impact.traffic is not None and impact.traffic.source.is_conclusive
+        shown = impact.traffic if has_client else impact.shown
+        if shown is None:
             return []
-        axis = fit_time_axis(series.intervals, view.marks, columns - AXIS_WIDTH)
-        subject = "available regions (read probes)" if series.is_by_reads else "throughput (ops/s)"
-        if view.cluster.workload.by_stores and not series.is_by_reads:
-            subject = "requests/s (server metrics)"
-        elif view.cluster.workload.by_application:
-            subject = "successful app probes per second"
+        axis = fit_time_axis(shown.samples, view.marks, columns - AXIS_WIDTH)
+        subject = _CHART_TITLE_BY_SOURCE.get(shown.source, "throughput (ops/s)")
         numbered_marks = [(record.began, str(number)) for number, record in self._faults.items()]
         marks = numbered_marks if self._fault_count > 1 else view.marks
-        lines = [EMPTY_LINE, line((subject, "dim")), *draw_chart(series, marks, axis, rows)]
+        lines = [EMPTY_LINE, line((subject, "dim")), *draw_chart(shown, impact.periods, marks, axis, rows)]
         if (check := view.cluster.consistency) is not None:
             lines += [draw_check_line(check, axis), line(" " * AXIS_WIDTH, *draw_check_legend(check))]
         return lines
@@ -277,10 +283,6 @@ def _describe_notice(outcome: FaultOutcome, record: FaultRecord) -> str:
     if outcome.is_in_force:
         return "not yet"
     return OVER_FIRST if record.reverted is None else REVERTED_FIRST
-
-
-def _describe_clients(outcome: FaultOutcome) -> str:
-    return outcome.client_effect
 
 
 def _describe_reads(check: CheckState) -> str:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from enum import StrEnum
 
+from console.impact.sources import has_tidb
 from console.model.cluster import MAX_UNREAD_LINES, Interval, SourceHealth
 from console.model.fault import Injection, InjectionState
 from console.model.health.cluster_status import Impact
@@ -38,12 +39,13 @@ class LoadState(StrEnum):
     UNREAD = "unrecognized workload output"
     ZERO = "no successful ops"
     IDLE = "no store requests"
+    NO_SQL = "no SQL traffic"
     FLOWS = "load on"
     SERVED = "from store metrics"
     SQL = "from TiDB metrics"
 
 
-UNIT_BY_STATE = {LoadState.FLOWS: "ops/s", LoadState.SERVED: "req/s", LoadState.SQL: "statements/s"}
+UNIT_BY_STATE = {LoadState.FLOWS: "ops/s", LoadState.SERVED: "req/s", LoadState.SQL: "QPS"}
 
 
 def find_last_interval(view: View) -> Interval | None:
@@ -65,6 +67,8 @@ def find_load_state(view: View) -> LoadState:
     if work.by_stores and last is not None:
         if work.by_sql:
             return LoadState.SQL
+        if has_tidb(view.cluster):
+            return LoadState.NO_SQL
         return LoadState.SERVED if last.count or _has_lost_requests(view) else LoadState.IDLE
     if work.finished:
         return LoadState.DONE

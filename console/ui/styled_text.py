@@ -20,7 +20,7 @@ STYLE_NAMES = (
     "t", "strong", "dim", "faint", "accent", "head", "ok", "warn", "bad", "act", "info",
     "title", "title-focus", "frame", "frame-focus", "cursor", "cursor-blur", "field", "key", "key-off",
     "badge", "badge-quiet", "chip-ok", "chip-warn", "chip-bad", "chip-act", "chip-info", "chip-quiet",
-    "kill", "kill-idle", "selected", "area", "area-zero", "area-fill", "curve",
+    "kill", "kill-idle", "selected", "area", "area-zero", "curve",
     "notice-good", "notice-warn", "notice-bad", "notice-info", "alarm",
 )  # fmt: skip
 

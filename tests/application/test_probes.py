@@ -15,8 +15,8 @@ from console.application.program import ProgramError
 from console.application.real import RealApplication
 from console.cluster.fold import fold_all
 from console.demo.tape.virtual_session import LoopClock, run_in_virtual_time
+from console.impact.lag import list_stalls
 from console.model.application import ProbeResult
-from console.model.application_stats import list_stalls
 from console.model.cluster import Cluster
 from console.observe.supervised_source import run_meanwhile
 from console.settings import ApplicationSettings

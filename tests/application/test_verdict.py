@@ -19,6 +19,8 @@ from console.experiments.application_verdict import (
     evaluate_trial,
     withhold_untested_pass,
 )
+from console.impact.lag import describe_lag
+from console.impact.words import summarize_impact
 from console.model.application import (
     APPLICATION,
     REPORT_KIND,
@@ -28,12 +30,11 @@ from console.model.application import (
     ProbeErrorKind,
     Verification,
 )
-from console.model.application_stats import describe_lag, is_failing
-from console.model.client_stats import build_client_stats
 from console.model.cluster import Cluster
 from console.model.fault import Outcome
 from console.model.observation import YCSB, Observation
 from console.model.reads import READER, ROUND_KIND
+from tests.impact.clusters import summarize
 
 PAUSE, RESTART = (next(f for f in APPLICATION_FAULTS if f.name == n) for n in ("pd-leader-pause", "cluster-restart"))
 INJECTED = Period(20.0, 70.0)
@@ -139,15 +140,15 @@ def test_the_application_is_called_late_only_while_the_cluster_is_known_to_serve
     assert late == "the cluster has recovered, but the app is still down after 30s"
     assert not describe_lag(fold_seconds(50, no_timestamps=range(21, 45), silent=silent))
     assert not describe_lag(fold_seconds(50, unread=range(1, 51), silent=silent))
-    assert is_failing(fold_seconds(50, failing=silent).application)
+    assert summarize(fold_seconds(50, failing=silent), 20).errors
 
 
 def test_the_application_is_the_source_on_clients_beside_a_load_generator() -> None:
     line = "TOTAL  - Takes(s): 10.0, Count: 1000, OPS: 100.0, Avg(us): 500, Min(us): 1, Max(us): 9, 99th(us): 8"
     cluster = fold_seconds(50, silent=range(21, 33))
     assert fold(cluster, Observation(50, YCSB, "line", line)).workload == cluster.workload
-    stats = build_client_stats(cluster, 20, None)
-    assert (stats.stalled_s, stats.summarize()) == (13, "app stalled 13s")
+    stats = summarize(cluster, 20, None)
+    assert (stats.stalled_s, summarize_impact(stats)) == (13, "app stalled 13s")
 
 
 @pytest.mark.parametrize(
@@ -160,7 +161,7 @@ def test_an_impossible_report_is_left_out(fields: dict) -> None:
 def test_a_pause_for_verification_starts_no_stall_and_ends_none() -> None:
     paused = fold_seconds(60, paused=range(30, 45))
     assert not evaluate_trial(PAUSE, paused, INJECTED).stalls
-    assert not build_client_stats(paused, 20, None).stalled_s
+    assert not summarize(paused, 20, None).stalled_s
     stuck = fold_seconds(60, silent=range(21, 61), paused=range(30, 45))
     assert evaluate_trial(PAUSE, stuck, INJECTED).stalls == (Period(0, 40),)
 

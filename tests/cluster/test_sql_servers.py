@@ -8,8 +8,9 @@ from typing import Any
 import pytest
 
 from console.cluster.fold import fold, fold_all
+from console.cluster.own_load import is_serving_load
 from console.diagnose.pipeline import DiagnosisPipeline
-from console.model.cluster import Cluster
+from console.model.cluster import Cluster, SqlServer
 from console.model.component import Role
 from console.model.health.cluster_level import list_reasons
 from console.model.health.component_health import evaluate_components
@@ -123,9 +124,9 @@ def test_the_load_is_that_of_tidb_while_it_serves_and_after_its_death() -> None:
     assert [measure_cluster(name, cluster) for name in ("throughput", "latency", "errors")] == pytest.approx(
         [200, 4, 20]
     )
-    cluster = _scrape(fold(cluster, Observation(27, "a", "status", REFUSED)), range(6, 9), None)
+    cluster = fold_all([Observation(t, "a", "status", REFUSED) for t in range(27, 45)], cluster)
     assert (cluster.workload.counted_by, measure_cluster("throughput", cluster)) == ("tidb", 0)
-    assert _scrape(cluster, range(9, 150), None).workload.counted_by == "stores"
+    assert _scrape(cluster, range(9, 150), None).workload.counted_by == "tidb", "background requests are no client"
 
 
 def test_idle_tidb_and_client_output_take_precedence_over_tidb_counters() -> None:
@@ -134,3 +135,22 @@ def test_idle_tidb_and_client_output_take_precedence_over_tidb_counters() -> Non
     line = "[ 10s ] thds: 4 tps: 50.00 qps: 900.00 (r/w/o: 1/1/1) lat (ms,95%): 9.00 err/s: 0.00 reconn/s: 0.00"
     heard = fold_all([Observation(26, YCSB, "line", line)], _scrape(start, range(6), 500))
     assert _scrape(heard, range(6, 9), 500).workload.counted_by == "client"
+
+
+def test_the_requests_of_an_idle_tidb_are_no_client() -> None:
+    idle = _scrape(fold(Cluster(), _list_container(Role.TIDB)), range(8), 0)
+    assert (measure_cluster("throughput", idle), is_serving_load(idle)) == (None, False)
+    assert is_serving_load(_scrape(Cluster(), range(8), None)), "without TiDB, the same requests are a client's"
+
+
+def test_a_hung_tidb_serves_nothing_until_it_returns_with_its_backlog() -> None:
+    cluster = Cluster(sql_servers=dict.fromkeys("ab", SqlServer()))
+    for t in range(1, 41):
+        is_hung = 10 < t <= 30
+        cluster = fold(cluster, Observation(t, "a", "sql-metrics", {"sql_n": 50.0 * t}))
+        cluster = fold(cluster, Observation(t, "b", "status", REFUSED if is_hung else OK))
+        if not is_hung:
+            cluster = fold(cluster, Observation(t + 0.3, "b", "sql-metrics", {"sql_n": 50.0 * (t - 20 * (t > 30))}))
+    rates = {round(each.t): round(each.ops) for each in cluster.workload.intervals}
+    assert [rates[t] for t in (8, 15, 29, 35)] == [100, 50, 50, 100]
+    assert sum(each.count for each in cluster.workload.intervals) == pytest.approx(50 * 39 + 50 * 19, abs=40)

@@ -7,7 +7,7 @@ import pytest
 
 from console.demo.tape.virtual_session import get_world_lab, open_virtual_session, run_in_virtual_time
 from console.diagnose.llm.bundle import build_bundle
-from console.model.application_stats import find_lease, list_cluster_outages
+from console.impact.lag import find_lease, list_cluster_outages
 from console.model.election_settings import PdSettings, RaftSettings
 from console.model.fault import InjectionRequest
 from console.model.view import View
@@ -92,4 +92,4 @@ def test_short_outage_is_measured(seed: int) -> None:
     cluster = played.view.cluster
     assert find_lease(cluster) == TUNED.raft.lease_s
     assert list_cluster_outages(cluster)[-1].seconds == pytest.approx(played.leaderless_s, abs=1.0)
-    assert played.view.latest_record.clients.stalled_s == pytest.approx(played.client_stall_s, abs=1.0)
+    assert played.view.latest_record.impact.stalled_s == pytest.approx(played.client_stall_s, abs=1.0)

@@ -8,16 +8,24 @@ from console.experiments.criteria import RunMeasures, parse_criterion
 from console.experiments.outage import summarize_outage
 from console.model.experiment import Sample
 from console.util.formatting import compact_units
+from tests.impact.clusters import build_cluster, build_stall, fold_rounds, summarize
 
-NO_READS = [None] * 10
-NO_STALL = [0.0] * 10
-STALL = [0.0, 0.0, 2.0, 3.0, 4.0, 5.0, 6.0, 0.0, 0.0, 0.0]
+NO_READS = {}
+NO_STALL = {t: {} for t in range(1, 41)}
+STALL = NO_STALL | build_stall(32, 37)
+LOAD_BY_SOURCE = {
+    "client": {},
+    "check": {"by_check": True},
+    "stores": {"by_stores": True},
+    "tidb": {"by_stores": True, "by_sql": True},
+}
 
 
-def build_samples(counted_by: str, stalls: list[float | None], ops: float = 90.0) -> list[Sample]:
-    before = [Sample(t, "baseline", 100.0, 5.0, counted_by=counted_by) for t in range(5)]
-    during = [Sample(5 + t, "fault", ops, 5.0, counted_by=counted_by, stalled_s=s) for t, s in enumerate(stalls)]
-    return before + during
+def build_measures(counted_by: str, rounds: dict, ops: float = 90.0) -> RunMeasures:
+    before = [Sample(t, "baseline", 100.0, 5.0, counted_by=counted_by) for t in range(25, 30)]
+    during = [Sample(t, "fault", ops, 5.0, counted_by=counted_by) for t in range(30, 40)]
+    cluster = fold_rounds(rounds, build_cluster([ops] * 10, **LOAD_BY_SOURCE[counted_by]))
+    return RunMeasures(before + during, None, None, 0, 0, impact=summarize(cluster))
 
 
 @pytest.mark.parametrize("criterion", ["throughput_min >= 50%", "latency < 100 ms"])
@@ -29,20 +37,20 @@ def build_samples(counted_by: str, stalls: list[float | None], ops: float = 90.0
         ("check", NO_STALL, True),
         ("check", STALL, False),
         ("stores", NO_READS, None),
-        ("tidb", NO_READS, None),
+        ("tidb", STALL, True),
         ("stores", NO_STALL, None),
         ("stores", STALL, False),
     ],
 )
 def test_the_worst_case_passes_only_by_a_count_of_clients(
-    criterion: str, counted_by: str, stalls: list[float | None], passed: bool | None
+    criterion: str, counted_by: str, stalls: dict, passed: bool | None
 ) -> None:
-    measures = RunMeasures(build_samples(counted_by, stalls), None, None, 0, 0)
+    measures = build_measures(counted_by, stalls)
     assert parse_criterion(criterion).evaluate(measures).passed is passed
 
 
 def test_counters_that_fall_far_enough_fail_the_lowest_throughput() -> None:
-    measures = RunMeasures(build_samples("stores", NO_READS, ops=30.0), None, None, 0, 0)
+    measures = build_measures("stores", NO_READS, ops=30.0)
     assert parse_criterion("throughput_min >= 50%").evaluate(measures).passed is False
 
 
@@ -50,8 +58,8 @@ def test_counters_that_fall_far_enough_fail_the_lowest_throughput() -> None:
     ("stalls", "seconds", "words"),
     [(STALL, 6.0, "probes stalled for 6s"), (NO_STALL, None, "did not stall"), (NO_READS, None, "not measured")],
 )
-def test_counters_never_give_the_outage(stalls: list[float | None], seconds: float | None, words: str) -> None:
-    outage_s, message = summarize_outage(build_samples("stores", stalls))
+def test_counters_never_give_the_outage(stalls: dict, seconds: float | None, words: str) -> None:
+    outage_s, message = summarize_outage(build_measures("stores", stalls).impact)
     assert outage_s == seconds
     assert words in message
 

@@ -6,33 +6,34 @@ import pytest
 
 from console.experiments.chaoslib_journal import build_journal
 from console.experiments.outage import summarize_outage
-from console.model.experiment import Sample
+from console.impact.attribution import ImpactSummary
 from console.reports.run_report import build_report
 from tests.experiments.test_protocol import FakeWorld, run_experiment
+from tests.impact.clusters import build_cluster, summarize
 
 
 @pytest.mark.parametrize(
     ("later", "seconds", "message"),
     [
-        ([], None, ""),
         ([90, 80, 100], 0, ""),
-        ([40, 40, 100], 0, "Throughput was below 50% of baseline for 2s"),
-        ([0, 0, 0, 40, 100], 3, "Clients stalled for 3s"),
-        ([0, 0, 100, 100, 100, 0, 0, 0, 100], 3, "Clients stalled for 3s (5s in total)"),
-        ([0, 0, 100, 0, 0, 0, 100], 6, "The longest outage lasted 6s; the longest full stall lasted 3s"),
-        ([1, 1, 1, 100], 3, "The longest outage lasted 3s"),
-        ([0, 40, 40, 100], 1.6, "Clients stalled for 2s; throughput was below 50% of baseline for 3s"),
-        ([None, None], None, "Throughput was not measured, so an outage would go undetected"),
+        ([0, 0, 0, 100, 100], 3, "Clients stalled for 3s"),
+        ([0, 0, 100, 100, 100, 0, 0, 0, 100], 3, "Clients stalled for 3s (5s total)"),
+        ([0, 0, 100, 0, 0, 0, 100], 6, "Clients stalled for 6s (longest gap 3s)"),
+        ([45, 35, 40, 100, 100, 100, 100], 3, "Clients dropped to 40 ops/s (baseline 100) for 3s"),
+        ([*[40] * 20, 100, 100, 100, 100], 0, "Clients dropped to 40 ops/s (baseline 100) for 20s"),
     ],
 )
-def test_the_longest_outage_is_named(later: list[float | None], seconds: float | None, message: str) -> None:
-    samples = [Sample(0, "baseline", 100), *(Sample(t, "fault", ops) for t, ops in enumerate(later, 1))]
-    assert summarize_outage(samples) == (seconds, message)
+def test_the_longest_outage_is_named(later: list[float], seconds: float | None, message: str) -> None:
+    assert summarize_outage(summarize(build_cluster(later))) == (seconds, message)
+
+
+def test_an_outage_that_was_not_measured_is_not_zero() -> None:
+    assert summarize_outage(ImpactSummary()) == (None, "Client impact was not measured")
 
 
 async def test_report_shows_the_outage_beside_the_verdict() -> None:
     run = await run_experiment(FakeWorld(loss=1.0))
-    assert run.outage.startswith("Clients stalled for 4")
+    assert run.outage.startswith("Clients stalled for 39s")
     assert build_report(run).splitlines()[4] == f"**{run.outage}.**"
     facts = build_journal(run)["chaos-console"]
     assert (facts["outage"], facts["outage_s"]) == (run.outage, run.outage_s)

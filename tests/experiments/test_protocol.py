@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import itertools
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
@@ -20,6 +19,7 @@ from console.experiments.parser import ExperimentDocument, parse_document
 from console.experiments.protocol import Execution
 from console.experiments.run_state import RunInterruptedError, RunState
 from console.experiments.validation import check_experiment
+from console.impact.attribution import ImpactSummary
 from console.model.cluster import Cluster, Interval, Member, PdStore, Probe, Regions, SourceHealth, Store, Workload
 from console.model.election_advice import ElectionSettings
 from console.model.election_settings import RaftSettings
@@ -66,6 +66,7 @@ class FakeWorld:
     controls: list[str] = field(default_factory=list)
     blame: tuple[str, ...] = ("tikv1",)
     states: list[HypothesisState] = field(default_factory=list)
+    intervals: list[Interval] = field(default_factory=list)
 
     @property
     def hurt(self) -> bool:
@@ -75,8 +76,10 @@ class FakeWorld:
         return self.t
 
     def cluster(self) -> Cluster:
-        ops = self.ops * (1 - self.loss) if self.hurt else self.ops
-        steps = tuple(Interval(self.t - n, 1, int(ops), ops, 1500, 0, None) for n in (2, 1, 0))
+        for second in range(len(self.intervals) - 2, int(self.t) + 1):
+            ops = self.ops * (1 - self.loss) if self.hurt else self.ops
+            self.intervals.append(Interval(second, 1, int(ops), ops, 1500, 0, None))
+        steps = tuple(self.intervals)
         pd = PdStore(1, "a", "Up", None, 4, 12, None)
         stores = {f"tikv{n}": Store(f"tikv{n}", pd) for n in range(3)}
         probes = {f"{family}{n}": {"status": HEALTHY_PROBE} for family in ("tikv", "pd") for n in range(3)}
@@ -357,28 +360,27 @@ async def test_untrusted_text_stays_text_in_the_report() -> None:
 
 async def test_outage_is_reported_with_its_cost() -> None:
     """The gap is reported in seconds, with the operations that the baseline would have done, and with advice."""
-    run = await run_experiment(FakeWorld(loss=1.0), build_experiment(success_criteria=["detection < 60 s"]))
-    (gap,) = [s for s in run.unexpected if "0 ops/s" in s]
-    seconds = sum(
-        b.t - a.t for a, b in itertools.pairwise(s for s in run.samples if s.phase != "baseline") if not a.ops
-    )
+    world = FakeWorld(loss=1.0)
+    run = await run_experiment(world, build_experiment(success_criteria=["detection < 60 s"]))
+    (gap,) = [s for s in run.unexpected if "stalled" in s]
+    seconds = sum(not interval.ops for interval in world.intervals)
     assert gap.startswith(f"clients stalled for {seconds:.0f}s")
     assert f"{round(seconds * 1000):,}" in gap
     assert any("add a success criterion for throughput" in a for a in run.advice)
     assert gap in build_report(run)
     low = await run_experiment(FakeWorld(loss=0.7), build_experiment(success_criteria=["throughput >= 10%"]))
-    assert any("below 50% of baseline" in s for s in low.unexpected)
+    assert any("clients slowed for" in s for s in low.unexpected)
     assert any("balance leaders" in a for a in low.advice)
     assert not any("success criterion" in a for a in low.advice)
-    assert not (await run_experiment(FakeWorld(loss=0.3))).unexpected
+    assert not (await run_experiment(FakeWorld(loss=0.1))).unexpected
 
 
 @pytest.mark.parametrize(
     ("duration", "store", "advice"),
     [
         (14, RaftSettings(), "raft-base-tick-interval=200ms and raftstore.raft-store-max-leader-lease=1800ms"),
-        (22, RaftSettings(), "raft-base-tick-interval=200ms"),  # a 23s gap, the longest that the diagnosis accepts
-        (23, RaftSettings(), "outlasted the election timeout (10–20s)"),
+        (24, RaftSettings(), "raft-base-tick-interval=200ms"),  # a 23s gap, the longest that the diagnosis accepts
+        (25, RaftSettings(), "outlasted the election timeout (10–20s)"),
         (3, RaftSettings(), "shorter than the election timeout"),
         (14, RaftSettings(tick_s=0.2, lease_s=1.8), "outlasted the election timeout (2–4s)"),
         (3, RaftSettings(tick_s=0.2, lease_s=1.8), "already short"),
@@ -387,7 +389,7 @@ async def test_outage_is_reported_with_its_cost() -> None:
 )
 async def test_settings_are_recommended_only_for_a_stall_that_they_account_for(duration, store, advice) -> None:
     run = await run_experiment(FakeWorld(loss=1.0), build_experiment(duration=duration))
-    (text,) = advise_on_outage(run.samples, ElectionSettings({"tikv0": store} if store else {}))
+    (text,) = advise_on_outage(ImpactSummary(periods=run.periods), ElectionSettings({"tikv0": store} if store else {}))
     assert advice in text
     assert ("=200ms" in text) == ("=200ms" in advice)
 

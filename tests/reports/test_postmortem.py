@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from console.impact.attribution import ImpactSummary
+from console.impact.periods import ImpactPeriod, ImpactType, Source
 from console.model.diagnosis import Diagnosis, Hypothesis
 from console.model.incident import Finding, Vantage
 from console.model.ticket import Ticket, TicketEntry, TicketState
 from console.model.vocabulary import Symptom
-from console.reports.incident_report import ClientImpact, IncidentReport
+from console.reports.incident_report import IncidentReport
 from console.reports.postmortem import PostmortemCase, build_postmortem
 from console.util.structs import replace
 
@@ -35,11 +37,12 @@ HISTORY = [
 ]
 KILL_HYPOTHESIS = Hypothesis("kill", "tikv1", 0.9, ("exited",), (), "docker inspect")
 OOM_HYPOTHESIS = Hypothesis("memory", "tikv1", 0.05, (), ("OOMKilled is false",))
+STALL = ImpactPeriod(ImpactType.STALLED, Source.CLIENT, 0.0, 12.345, baseline_ops=1000.0)
 INCIDENT_REPORT = IncidentReport(
     INCIDENT_START, 30.0, (("docker", 0.0), ("workload", 1.0)),
     ((0.0, Finding(Vantage.DOCKER, Symptom.EXITED, "tikv1", 0, 0, "container tikv1 exited")),),
     Diagnosis("kill", "tikv1", 0.9, "killed", (KILL_HYPOTHESIS, OOM_HYPOTHESIS), "Start it again."),
-    ClientImpact(1000.0, 12_345.0, 0.0, 12.0, 7), ((-0.1, "kill on tikv1: injected"),),
+    ImpactSummary(Source.CLIENT, (STALL,)), ((-0.1, "kill on tikv1: injected"),),
 )  # fmt: skip
 
 

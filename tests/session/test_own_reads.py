@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from console.model.client_stats import measure_present_stall, measure_present_timestamp_stall
+from console.model.cluster import Cluster
 from console.session.factory import open_session
 from console.session.live import Session
 from console.session.options import Options
@@ -35,12 +35,22 @@ async def run_session(options: Options) -> AsyncIterator[Session]:
         await session.close("the test is over")
 
 
+def is_read_stalled(cluster: Cluster) -> bool | None:
+    latest = cluster.reads.find_present_round(cluster.t)
+    return latest and latest.is_stall
+
+
+def is_tso_stalled(cluster: Cluster) -> bool | None:
+    latest = cluster.reads.find_present_round(cluster.t)
+    return None if latest is None or latest.timestamp_waited_s is None else latest.is_timestamp_stall
+
+
 async def wait_for_round(session: Session) -> bool:
-    return await session.wait_until(lambda: measure_present_stall(session.view().cluster) == 0, TIMEOUT_S)
+    return await session.wait_until(lambda: is_read_stalled(session.view().cluster) is False, TIMEOUT_S)
 
 
 async def wait_for_timestamp(session: Session) -> bool:
-    return await session.wait_until(lambda: measure_present_timestamp_stall(session.view().cluster) == 0, TIMEOUT_S)
+    return await session.wait_until(lambda: is_tso_stalled(session.view().cluster) is False, TIMEOUT_S)
 
 
 async def wait_for_pause(session: Session, reason: str) -> bool:
@@ -53,7 +63,7 @@ async def test_own_reads_run_where_faults_are_allowed_and_see_a_frozen_store(tmp
             assert await wait_for_round(session)
             assert len({read.store for read in session.view().cluster.reads.rounds[-1].served}) == 3
             await session.operations.actor.lab.find_control("").pause(session.view().cluster.instances["tikv1"].id)
-            assert await session.wait_until(lambda: bool(measure_present_stall(session.view().cluster)), TIMEOUT_S)
+            assert await session.wait_until(lambda: bool(is_read_stalled(session.view().cluster)), TIMEOUT_S)
             cluster = session.view().cluster
             assert set(cluster.reads.rounds[-1].stalled) == {cluster.stores["tikv1"].pd.id}
         assert server.call(lambda world: world.raw.committed) == {}
@@ -89,9 +99,7 @@ async def test_timestamps_stall_until_a_frozen_pd_leader_is_replaced(tmp_path: P
             assert await session.wait_until(lambda: session.view().cluster.leader is not None, TIMEOUT_S)
             cluster = session.view().cluster
             await session.operations.actor.lab.find_control("").pause(cluster.instances[cluster.leader].id)
-            assert await session.wait_until(
-                lambda: bool(measure_present_timestamp_stall(session.view().cluster)), TIMEOUT_S
-            )
+            assert await session.wait_until(lambda: bool(is_tso_stalled(session.view().cluster)), TIMEOUT_S)
             assert await wait_for_timestamp(session)
 
 

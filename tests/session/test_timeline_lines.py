@@ -30,8 +30,8 @@ def test_a_long_injection_has_its_line_from_its_beginning_and_has_it_once() -> N
 @pytest.mark.thorough
 def test_a_stall_that_goes_on_after_a_short_return_is_one_stall() -> None:
     for view in play(4, "crash-loop tikv1", 45):
-        series = build_cluster_status(view).series
-        assert sum(event.text == "clients stalled" for event in view.timeline) <= len(series.losses)
+        stalls = [each for each in build_cluster_status(view).client_impact.periods if each.type == "stalled"]
+        assert sum(event.text == "clients stalled" for event in view.timeline) <= len(stalls)
 
 
 @pytest.mark.thorough

@@ -8,10 +8,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from console.impact.measurement import list_fault_times, measure_impact
+from console.impact.periods import ImpactPeriod, ImpactType, Source
 from console.model.cluster import Cluster, Interval, Workload
 from console.model.consistency import CELLS_PER_TICK, CheckState, CheckTick
 from console.model.incident import Incident
-from console.model.throughput_series import build_throughput_series
 from console.model.view import ChartMark
 from console.ui.panes.check_line import draw_check_legend, draw_check_line
 from console.ui.styled_text import get_plain_text, measure_width
@@ -27,10 +28,12 @@ def build_intervals(values: list[float], start: int = 0) -> tuple[Interval, ...]
     return tuple(Interval(start + n + 1.0, 1.0, int(v), v, 800.0, 0, 3000) for n, v in enumerate(values))
 
 
-def draw_lines(intervals, *, now=None, width=WIDTH, rows=8, marks=(), incidents=(), by_stores=False):
+def draw_lines(intervals, *, now=None, width=WIDTH, rows=8, marks=(), incidents=(), by_stores=False, periods=()):
     now = intervals[-1].t if now is None else now
-    series = build_throughput_series(Cluster(t=now, workload=Workload(intervals, by_stores=by_stores)), incidents)
-    return draw_chart(series, marks, scroll_time_axis(intervals, marks, now, width), rows)
+    cluster = Cluster(t=now, workload=Workload(intervals, by_stores=by_stores))
+    impact = measure_impact(cluster, list_fault_times(incidents))
+    axis = scroll_time_axis(intervals, marks, now, width)
+    return draw_chart(impact.shown, (*impact.periods, *periods), marks, axis, rows)
 
 
 def draw_rows(values: list[float], **options) -> list[str]:
@@ -42,14 +45,14 @@ def test_a_steady_load_is_a_flat_line_with_headroom(rows: int) -> None:
     *area, _ = draw_rows([2_950.0, 3_050.0] * 50, rows=rows)
     baseline = area.index("  3k ┤" + "─" * WIDTH)
     assert {row[AXIS_WIDTH:] for row in area[:baseline]} == {" " * WIDTH}
-    assert {row[AXIS_WIDTH:] for row in area[baseline + 1 :]} == {"·" * WIDTH}
+    assert {row[AXIS_WIDTH:] for row in area[baseline + 1 :]} == {" " * WIDTH}
 
 
 @pytest.mark.parametrize("seconds", [45, 100, 117, 130])
 def test_the_window_scrolls_without_rescaling(seconds: int) -> None:
     *area, axis = draw_rows([3_000.0] * 32 + [0.0] * 8 + [3_000.0] * (seconds - 40))
-    assert area[2].count("░") == 8
-    assert area[2].index("░") == axis.index("┴00:30") + 2
+    assert area[2].count("▒") == 8
+    assert area[2].index("▒") == axis.index("┴00:30") + 2
     assert axis.index("┴01:00") - axis.index("┴00:30") == 30
 
 
@@ -60,13 +63,13 @@ def test_a_summary_shows_the_whole_session() -> None:
 
 def test_a_stall_is_filled_and_has_its_length_on_it() -> None:
     _, _, *area, _ = draw_rows([3_000.0] * 50 + [0.0] * 20 + [3_000.0] * 30)
-    assert area[0][AXIS_WIDTH:] == "─" * 49 + "╮" + "░" * 20 + "╭" + "─" * 29
-    assert sum("░ stalled 20s ░" in row for row in area) == 1
+    assert area[0][AXIS_WIDTH:] == "─" * 49 + "╮" + "▒" * 20 + "╭" + "─" * 29
+    assert sum("▒ stalled 20s ▒" in row for row in area) == 1
 
 
 def test_a_catch_up_is_clipped_at_the_top() -> None:
     _, headroom, *_ = draw_rows([3_000.0] * 70 + [0.0] * 20 + [10_000.0] * 10)
-    assert headroom[AXIS_WIDTH:] == " " * 90 + "↑catch-up↑"
+    assert headroom[AXIS_WIDTH:] == " " * 90 + "╭" + "─" * 9
 
 
 def test_every_glyph_has_an_ascii_form() -> None:
@@ -95,7 +98,7 @@ def test_a_new_load_has_its_own_baseline_rate() -> None:
 
 
 def test_store_counters_show_no_loss() -> None:
-    assert "░" not in "".join(draw_rows([3_000.0] * 50 + [0.0] * 20, by_stores=True))
+    assert "▒" not in "".join(draw_rows([3_000.0] * 50 + [0.0] * 20, by_stores=True))
 
 
 def test_two_operations_in_a_second_are_not_drawn_as_nothing() -> None:
@@ -126,11 +129,23 @@ def test_a_low_chart_shortens_the_label_of_the_cluster_recovery() -> None:
     assert "■ cluster up   ✓ recovered" in draw_rows([3_000.0] * 100, rows=3, marks=marks)[0]
 
 
-def test_a_crowded_label_moves_below_its_glyph() -> None:
-    marks = ((50.0, ChartMark.RECOVERED), (50.0, ChartMark.REVERTED), (45.0, ChartMark.DETECTED))
-    first, second, *_ = draw_rows([3_000.0] * 100, marks=marks)
-    assert "detected ▲    ●✓ recovered" in first
-    assert second.index("╰ reverted") == first.index("●")
+def test_a_stall_is_red_and_a_slowdown_is_amber() -> None:
+    lines = draw_lines(
+        build_intervals([3_000.0] * 30 + [0.0] * 20 + [1_200.0] * 20 + [3_000.0] * 30),
+        incidents=(Incident("i1", 30.0, 31.0, ()),),
+    )
+    assert {(text.strip(), style) for row in lines for text, style in row if "ed" in text} == {
+        ("stalled 20s", "chip-bad"),
+        ("slowed 20s", "chip-warn"),
+    }
+
+
+def test_errors_and_blocked_transactions_are_a_band_on_the_axis() -> None:
+    blocked = ImpactPeriod(ImpactType.BLOCKED, Source.PROBES, 20.0, 31.0)
+    errors = ImpactPeriod(ImpactType.FAILING, Source.CLIENT, 62.0, 80.0, errors=12)
+    axis = draw_rows([3_000.0] * 100, periods=(blocked, errors))[-1][AXIS_WIDTH:]
+    assert axis[20:49] == "▀" * 11 + " txns blocked 11s "
+    assert axis[60:80] == "──▀▀▀ 12 errors ▀▀▀▀"
 
 
 @pytest.mark.thorough
@@ -179,9 +194,9 @@ def test_a_column_stays_within_what_it_covers(values: list[float], columns: int)
 
 def test_no_label_of_a_loss_overprints_another() -> None:
     rows = draw_rows([100] * 60 + ([0] * 2 + [100] * 7) * 6 + [100] * 6)
-    labels = re.findall(r"[a-z][a-z0-9 ]*", "\n".join(rows[:-1]))
+    labels = re.findall(r"[a-z0-9][a-z0-9 ]*", "\n".join(row[AXIS_WIDTH:] for row in rows[:-1]))
     assert labels
-    assert {label.strip() for label in labels} == {"stalled 2s"}
+    assert {label.strip() for label in labels} == {"stalled 2s", "2s"}
 
 
 @pytest.mark.parametrize(("cells", "glyph"), [("rww", "▪"), ("rwx", "x"), ("x  ", "x"), ("r-w", "─"), ("rr?", "?")])

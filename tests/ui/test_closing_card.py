@@ -110,7 +110,7 @@ async def test_one_key_saves_a_picture_and_a_page(tmp_path) -> None:
     page, picture = sorted((tmp_path / "cards").iterdir())
     assert f"]({picture.name})" in page.read_text()
     assert "| 1 | kill tikv1 | 22s | 0.1s |" in page.read_text()
-    assert "░" in "".join(ET.parse(picture).getroot().itertext())
+    assert "▒" in "".join(ET.parse(picture).getroot().itertext())
     assert 'url("http' not in picture.read_text()
 
 

@@ -337,4 +337,4 @@ def test_a_fault_with_an_unknown_cause_does_not_take_over_the_next_one() -> None
     first, second = views[-1].fault_records
     assert (first.diagnosis.fault, second.diagnosis.fault) == ("isolate-clients", "crash-loop")
     assert views[-1].diagnosis.incident == second.incident
-    assert first.clients.stalled_s == pytest.approx(first.reverted - first.began, abs=1.5)
+    assert first.impact.stalled_s == pytest.approx(first.reverted - first.began, abs=1.5)

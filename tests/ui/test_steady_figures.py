@@ -1,6 +1,6 @@
 """Test that a figure on the screen ignores its own noise and shows a real change at once."""
 
-from console.model.client_stats import round_rate
+from console.impact.words import round_rate
 from console.ui.formatting import ROUND_TRIP_NOISE, SteadyFigures
 
 

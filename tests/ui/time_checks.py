@@ -29,7 +29,7 @@ def check_times(view: View) -> None:
             lines = (f"{event.t:.1f} {event.text}" for event in view.timeline)
             error.add_note("\n".join([f"{record.title} at {view.now:.1f}s", *lines]))
             raise
-    stalls = [period for record in view.fault_records for period in record.impact]
+    stalls = [period for record in view.fault_records for period in record.impact.periods]
     assert len(set(stalls)) == len(stalls), "a period of client impact belongs to one fault"
 
 
@@ -63,7 +63,7 @@ def check_milestones(record: FaultRecord, view: View) -> None:
     patterns = {
         "diagnosed": "diagnosed: ",
         "PD noticed": "PD",
-        "recovered": r"\w[\w ]* (resumed after|recovered after|back to baseline)",
+        "recovered": r"\w[\w ]* (resumed after|succeeding again|back to baseline)",
         "reverted": "reverted ",
         "healthy": r".+ (is|are) healthy$",
         "verified": r".*(COMPLETE|revert verified)",
@@ -83,12 +83,12 @@ def check_durations(record: FaultRecord, view: View) -> None:
     outcome = build_outcome(record)
     narrative = view.verdicts[record.incident].narrative if view.find_record(record.incident) is record else ""
     stalled = re.search(f"stalled {DURATION}", outcome.clients)
-    if stalled and record.impact and record.clients_recovered is not None:
+    if stalled and record.clients_recovered is not None:
         assert any(re.search(f"(resumed|recovered) after {stalled[1]}$", event.text) for event in view.timeline)
         assert re.findall(f"(?:Clients|app) stalled for {DURATION}", narrative) in ([], [stalled[1]])
     if "unaffected" in outcome.clients:
         assert not re.search("Clients (stalled|have been stalled|dropped)", narrative)
-        assert all(period.subject == "transactions" for period in record.impact)
+        assert all(period.type == "transactions-blocked" for period in record.impact.periods)
     state = build_cluster_status(view).client_state
     in_header = re.search(r"clients stalled for (\d+)s", state.summary) if state else None
     in_diagnosis = re.search(r"Clients have been stalled for (\d+)s", narrative)

@@ -9,7 +9,11 @@ from statistics import median
 from console.detect.baseline import Baseline, Tuning
 from console.detect.ledger import Detector, Ledger
 from console.detect.symptoms import Signal
-from console.model.client_stats import MAX_STALLED_SHARE, MIN_DELAY_MS, MIN_RESUMED_SHARE, MIN_SLOWDOWN
+from console.impact.thresholds import (
+    HIGH_LATENCY_MARGIN_MS,
+    HIGH_LATENCY_RATIO,
+    STALL_SHARE,
+)
 from console.model.cluster import Cluster, Interval, Workload
 from console.model.component import SERVER_ROLES, Role
 from console.model.consistency import CHECKED_COMPONENT
@@ -17,10 +21,13 @@ from console.model.observation import name_engine_source
 from console.model.vocabulary import SYMPTOM_BY_COMPLAINT, ClientErrorKind, FaultWord, Symptom
 from console.tikv.names import find_role
 
+MAX_STALLED_SHARE = 0.02  # for the symptom; the signatures of slow links expect a trickle to be FALLEN
 THROUGHPUT_TUNING = Tuning(ratio=0.55, run=5, warm_up=8, window=120, adapts=True)
 MIN_OWN_AVERAGE = 0.9  # a client with a target works faster after an outage, and then at its average again
 # The fastest of a run counts, because a short stall of the host spares one interval.
-LATENCY_TUNING = Tuning(ratio=MIN_SLOWDOWN, least=MIN_DELAY_MS, run=6, warm_up=20, window=120, adapts=True)
+LATENCY_TUNING = Tuning(
+    ratio=HIGH_LATENCY_RATIO, least=HIGH_LATENCY_MARGIN_MS, run=6, warm_up=20, window=120, adapts=True
+)
 MIN_OPS_PER_S = 10  # the mean latency of fewer says little
 
 
@@ -66,7 +73,7 @@ class ThroughputDetector(_IntervalDetector):
         # The client's own total tells what it did before the session.
         average = (load.counters.count or 0) / max(1.0, load.counters.takes_s) if load.counted_by == "client" else 0.0
         baseline = series.expected or average
-        low = list(takewhile(lambda i: i.ops < MIN_RESUMED_SHARE * baseline, reversed(load.intervals)))
+        low = list(takewhile(lambda i: i.ops < STALL_SHARE * baseline, reversed(load.intervals)))
         stalled_count = sum(i.ops <= MAX_STALLED_SHARE * baseline for i in low)
         if stalled_count:
             subject = "the clients" if is_standalone else "the servers"

@@ -6,6 +6,7 @@ redacted, and fenced by `prompt.py`. The same evidence gives the same text, with
 
 from __future__ import annotations
 
+import math
 import re
 from collections import deque
 from collections.abc import Iterable, Iterator, Mapping
@@ -13,10 +14,13 @@ from dataclasses import dataclass, field
 from secrets import token_hex
 from statistics import median
 
-from console.diagnose.client_words import describe_client_stats
 from console.diagnose.commands import KnownComponent, find_component
 from console.diagnose.election_words import describe_pd_wait, describe_raft_wait, format_setting
-from console.model.client_stats import build_client_stats, find_shown_round
+from console.impact.attribution import summarize_span
+from console.impact.measurement import measure_impact
+from console.impact.periods import Source
+from console.impact.words import describe_impact
+from console.model.application import Period
 from console.model.cluster import Cluster, Probe, name_vantage
 from console.model.component import natural_sort_key
 from console.model.election_settings import read_pd_settings, read_raft_settings
@@ -219,10 +223,11 @@ def _add_load(lines: _Lines, cluster: Cluster, zero: float, baseline: Mapping[st
     before = [i.ops for i in cluster.workload.intervals if i.t < zero][-BASELINE_SAMPLES:]
     baseline_ops = baseline.get("throughput", median(before) if before else None)
     since = " ".join(f"{i.ops:.0f}" for i in cluster.workload.intervals[-10:] if i.t >= zero) or "none yet"
-    by_servers = " by the servers' counters, which cannot show a stall," if cluster.workload.by_stores else ""
+    by_servers = " by the servers' counters" if cluster.workload.by_stores else ""
     lines.add_evidence(f"throughput in ops/s{by_servers}{_format_baseline(baseline_ops)}, last intervals: {since}")
-    if find_shown_round(cluster) is not None or cluster.workload.by_stores:
-        lines.add_evidence(describe_client_stats(build_client_stats(cluster, zero, None), is_open=True))
+    impact = summarize_span(measure_impact(cluster, (Period(zero, math.inf),)), zero)
+    if impact.source is not Source.CLIENT and (description := describe_impact(impact, is_open=True)):
+        lines.add_evidence(description)
     for name in sorted(cluster.instances, key=natural_sort_key):
         stats = cluster.instances[name].stats
         if stats and stats.cpu_pct is not None and cluster.instances[name].state == "running":

@@ -14,8 +14,10 @@ from console.experiments.application_verdict import (
     withhold_untested_pass,
 )
 from console.faults.revert_procedure import find_worst_outcome
+from console.impact.lag import (
+    is_serving,
+)
 from console.model.application import DataStatus, Period, ProbeErrorKind
-from console.model.application_stats import is_serving
 from console.model.fault import Injection, InjectionRequest, Outcome, Refusal
 from console.model.refusal_code import RefusalCode
 from console.model.run_values import RunEvent

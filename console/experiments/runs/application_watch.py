@@ -6,16 +6,18 @@ from collections import deque
 from collections.abc import Callable
 
 from console.experiments.application_verdict import ProbeBaseline
-from console.model.application import ApplicationState, Period, ProbeErrorKind
-from console.model.application_stats import (
-    MIN_STALL_S,
-    clip_periods,
+from console.impact.lag import (
     find_cluster_return,
     is_serving,
     list_cluster_outages,
     list_outages,
     list_stalls,
 )
+from console.impact.periods import clip_periods
+from console.impact.thresholds import (
+    MAX_APP_SILENCE_S,
+)
+from console.model.application import ApplicationState, Period, ProbeErrorKind
 from console.model.component import SERVER_ROLES
 from console.model.health.cluster_level import list_open
 from console.model.health.component_health import evaluate_components
@@ -95,12 +97,12 @@ class ApplicationWatch:
         if counts.failed and application.error_kind is ProbeErrorKind.RATE_LIMITED:
             return "it rate-limits the probes; allow four requests per second"
         mean_s = self._measure_latency(Period(0.0, window.ended))  # An overloaded app may no longer pass any probe.
-        if late_s - early_s > MAX_LATENCY_GROWTH_S or (has_stalled and mean_s > MIN_STALL_S):
+        if late_s - early_s > MAX_LATENCY_GROWTH_S or (has_stalled and mean_s > MAX_APP_SILENCE_S):
             latency = f"{max(mean_s, late_s):.1f}s"
             return f"its probe is too slow ({latency}) to keep up with one request per second; use a faster request"
         if counts.error_rate > MAX_BASELINE_ERROR_RATE:
             return f"{counts.error_rate:.0%} of its probes fail with no active fault"
-        return f"it stalls for over {MIN_STALL_S:g}s with no active fault" if has_stalled else ""
+        return f"it stalls for over {MAX_APP_SILENCE_S:g}s with no active fault" if has_stalled else ""
 
     def _find_last_window(self, since: float) -> Period | None:
         """Return the latest `STEADY_S` in which every probe has finished, or None if that started before `since`."""
@@ -150,7 +152,7 @@ class ApplicationWatch:
             return f"cluster availability is unknown: {cluster.reads.pause_reason}"
         if self.measure_service(since) < CALM_S:
             return "the cluster is unstable"
-        if self._measured.passes[-1] < cluster.t - MIN_STALL_S or not is_serving(self.application):
+        if self._measured.passes[-1] < cluster.t - MAX_APP_SILENCE_S or not is_serving(self.application):
             return f"the app is unstable ({self._measured.error or 'no probe passes'})"
         return ""
 
@@ -174,7 +176,7 @@ class ApplicationWatch:
         returned_at = self._session.cluster.t - served_s
         decided_until = application.decided_until
         # Requests that were in flight during the outage may fail just after it.
-        recent = Period(max(returned_at + MIN_STALL_S, decided_until - STEADY_S), decided_until)
+        recent = Period(max(returned_at + MAX_APP_SILENCE_S, decided_until - STEADY_S), decided_until)
         has_extra_errors = count_probes(self._measured, recent).count_excess(self.baseline.counts) > 0
         return decided_until - returned_at >= CALM_S and not has_extra_errors
 
@@ -185,7 +187,7 @@ class ApplicationWatch:
 
     def describe_state(self) -> str:
         """Return whether the cluster and the app are available now."""
-        cluster = "available" if self.measure_service(0.0) > MIN_STALL_S else "unavailable"
+        cluster = "available" if self.measure_service(0.0) > MAX_APP_SILENCE_S else "unavailable"
         if end := self._measured.end:
             return f"cluster {cluster}; app exited with {end}"
         return f"cluster {cluster}; app {'available' if is_serving(self.application) else 'down'}"

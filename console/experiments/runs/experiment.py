@@ -28,7 +28,7 @@ from console.faults.lab import Lab
 from console.faults.pd.admin import expect_cluster
 from console.faults.scratch.evidence import read_destroyed_logs
 from console.faults.store_status import write_raft_settings
-from console.model.client_stats import measure_timestamp_stall
+from console.impact.attribution import ImpactSummary
 from console.model.cluster import Cluster
 from console.model.consistency import CheckRequest, CheckState
 from console.model.crash import Crash
@@ -348,7 +348,7 @@ async def _run_and_store(
         how=describe_conditions(harness),
         record=str(harness.record_path or ""),
         elections=ElectionSettings.read(session.cluster),
-        tso_stall_s=None if state.began is None else _measure_tso_stall(session.cluster, state.began),
+        tso_stall_s=_read_tso_stall(session.cluster, state.impact),
     )
     run = replace(evaluate_run(state, setting), versions=versions, repeats=repeats)
     journal = build_journal(run)
@@ -363,9 +363,9 @@ async def _run_and_store(
     return run
 
 
-def _measure_tso_stall(cluster: Cluster, since: float) -> float | None:
-    rounds = [result for result in cluster.reads.rounds if result.t > since and result.timestamp_waited_s is not None]
-    return round(measure_timestamp_stall(rounds).longest_s, 1) if rounds else None
+def _read_tso_stall(cluster: Cluster, impact: ImpactSummary | None) -> float | None:
+    is_measured = any(each.timestamp_waited_s is not None for each in cluster.reads.rounds)
+    return round(impact.blocked_s, 1) if impact is not None and is_measured else None
 
 
 async def store_run(db: Database, run: Run, folder: Path, journal: dict[str, Any]) -> None:

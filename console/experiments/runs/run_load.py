@@ -7,6 +7,8 @@ from collections.abc import Callable
 from console.cluster.own_load import has_client, is_serving_load
 from console.experiments.protocol import MAX_WARM_UP_S
 from console.faults.own_load import OWN_LOAD_KINDS, read_own_load
+from console.impact.thresholds import STEADY_S
+from console.model.cluster import Cluster
 from console.model.experiment import Experiment
 from console.model.fault import Refusal
 from console.model.own_load import LoadRequest
@@ -29,8 +31,15 @@ async def needs_own_load(harness: RunHarness, experiment: Experiment) -> bool:
         return True
     if experiment.consistency:  # The clients of the check are its load.
         return False
-    await session.wait_until(lambda: bool(session.view().cluster.workload.intervals), MAX_WARM_UP_S)
+    await session.wait_until(lambda: _has_seen_traffic(session.view().cluster), MAX_WARM_UP_S)
     return not is_serving_load(session.view().cluster)
+
+
+def _has_seen_traffic(cluster: Cluster) -> bool:
+    """Return whether the servers' counters cover enough time to tell a client from a burst of queries."""
+    workload = cluster.workload
+    min_seconds = STEADY_S / 2 if workload.by_sql else 0.0
+    return sum(interval.seconds for interval in workload.intervals) > min_seconds
 
 
 async def start_own_load(session: Session, emit: Callable[[str, str], None]) -> Refusal | None:

@@ -10,16 +10,20 @@ from enum import IntEnum, auto
 
 from msgspec import Struct
 
+from console.impact.lag import (
+    describe_lag,
+)
+from console.impact.measurement import ClientImpact, list_fault_times, measure_impact
+from console.impact.periods import ImpactType, Source
+from console.impact.sources import has_tidb
 from console.model.application import ApplicationState
-from console.model.application_stats import describe_lag, is_failing, measure_silence
-from console.model.client_stats import measure_present_timestamp_stall
 from console.model.cluster import Cluster
 from console.model.component import SERVER_ROLES, Role
 from console.model.consistency import Verdict
 from console.model.diagnosis import SEVERITIES, Diagnosis
 from console.model.fault_catalogue import FAULTS
+from console.model.fault_record import list_injected_spans
 from console.model.incident import Incident
-from console.model.throughput_series import ThroughputSeries, build_throughput_series, is_lagging
 from console.model.view import View
 from console.model.vocabulary import FaultWord
 from console.util.formatting import format_duration
@@ -60,6 +64,16 @@ class Impact(IntEnum):
     VIOLATED = auto()
 
 
+# The first type with an ongoing period decides the state.
+_STATE_BY_IMPACT_TYPE = {
+    ImpactType.STALLED: (Impact.STALLED, StateValue.STALLED, "stalled for {duration}"),
+    ImpactType.DEGRADED: (Impact.SLOWED, StateValue.SLOWED, "slowed"),
+    ImpactType.NO_TRAFFIC: (Impact.SLOWED, StateValue.NO_TRAFFIC, "silent for {duration}"),
+    ImpactType.FAILING: (Impact.SLOWED, StateValue.FAILING, "failing"),
+    ImpactType.HIGH_LATENCY: (Impact.SLOWED, StateValue.HIGH_LATENCY, "lagging"),
+}
+
+
 class State(Struct, frozen=True):
     """The one state of the cluster."""
 
@@ -89,7 +103,7 @@ class ClusterStatus(Struct, frozen=True):
 
     causes: tuple[OpenCause, ...]
     unhealthy_components: Mapping[str, ComponentStatus]  # by component; one that is well has none
-    series: ThroughputSeries
+    client_impact: ClientImpact
     client_state: State | None  # None while no measured client suffers
     state: State
     lost: frozenset[str]  # the servers that take no part in their Raft groups
@@ -118,9 +132,9 @@ def build_cluster_status(view: View) -> ClusterStatus:
     is_unknown = view.level is Level.BLIND
     causes = () if is_unknown else _list_open_causes(view)
     unhealthy_components = {} if is_unknown else _find_unhealthy_components(view.cluster, causes)
-    series = build_throughput_series(view.cluster, view.incidents)
-    client_state = None if is_unknown else _evaluate_clients(view.cluster, series, causes)
-    transaction_state = None if is_unknown else _evaluate_transactions(view.cluster, client_state)
+    impact = measure_impact(view.cluster, list_fault_times(view.incidents, list_injected_spans(view.fault_records)))
+    client_state = None if is_unknown else _evaluate_clients(view.cluster, impact)
+    transaction_state = None if is_unknown else _evaluate_transactions(view.cluster, impact, client_state)
     state = _evaluate_state(view, causes, unhealthy_components, client_state, transaction_state)
     lost_components = frozenset(
         name
@@ -130,7 +144,7 @@ def build_cluster_status(view: View) -> ClusterStatus:
     status = ClusterStatus(
         causes=causes,
         unhealthy_components=unhealthy_components,
-        series=series,
+        client_impact=impact,
         client_state=client_state,
         state=state,
         lost=lost_components,
@@ -200,54 +214,50 @@ def _choose_status(cause: OpenCause, name: str, shown_status: ComponentStatus | 
     return component_status
 
 
-def _evaluate_clients(cluster: Cluster, series: ThroughputSeries, causes: Sequence[OpenCause]) -> State | None:
+def _evaluate_clients(cluster: Cluster, impact: ClientImpact) -> State | None:
+    """Return the state for the worst ongoing period of client impact."""
     if cluster.application is not None and (cluster.workload.by_application or cluster.application.end):
-        return _evaluate_application(cluster, cluster.application)
-
-    def build_state(impact: Impact, template: StateValue, effect: str, seconds: float = 0.0) -> State:
-        value = template.fill_impact(seconds, is_by_reads=series.is_by_reads)
-        if series.is_by_reads:
-            return State(impact, value, f"reads {effect}")
-        return State(impact, value, f"clients {effect}", effect=effect)
-
-    loss = series.present_loss
-    if loss is not None and (stalled_s := loss.stall.present_s):
-        return build_state(Impact.STALLED, StateValue.STALLED, f"stalled for {format_duration(stalled_s)}", stalled_s)
-    began = min((cause.incident.began for cause in causes), default=None)
-    if loss is not None:
-        return build_state(Impact.SLOWED, StateValue.SLOWED, "slowed")
-    if began is not None and is_lagging(cluster, series, began):
-        return build_state(Impact.SLOWED, StateValue.HIGH_LATENCY, "lagging")  # at the usual rate
+        return _evaluate_application(cluster, cluster.application, impact)
+    for impact_type, (level, template, effect) in _STATE_BY_IMPACT_TYPE.items():
+        if (period := impact.find_ongoing(impact_type)) is not None:
+            is_by_reads = period.source is Source.PROBES
+            value = template.fill_impact(period.seconds, is_by_reads=is_by_reads)
+            words = effect.format(duration=format_duration(period.seconds))
+            if is_by_reads:
+                return State(level, value, f"reads {words}")
+            return State(level, value, f"clients {words}", effect=words)
     return None
 
 
-def _evaluate_application(cluster: Cluster, application: ApplicationState) -> State | None:
+def _evaluate_application(cluster: Cluster, application: ApplicationState, client_impact: ClientImpact) -> State | None:
     def build_state(impact: Impact, value: str, summary: str, effect: str) -> State:
         return State(impact, value, summary, brief=f"app {effect}", effect=effect)
 
     if application.end:
         value = StateValue.APP_ENDED.format(end=application.end)
         return build_state(Impact.STALLED, value, f"app exited with {application.end}", "exited")
-    if stalled_s := measure_silence(application):
+    if (stall := client_impact.find_ongoing(ImpactType.STALLED)) is not None:
+        stalled_s = stall.seconds
         value = StateValue.APP_STALLED.fill_impact(stalled_s)
         duration = format_duration(stalled_s)
         if lag := describe_lag(cluster):
             return build_state(Impact.STALLED, value, lag, f"stuck for {duration}")
         return build_state(Impact.STALLED, value, f"app stalled for {duration}", f"stalled for {duration}")
-    if is_failing(application):
+    if client_impact.find_ongoing(ImpactType.FAILING) is not None:
         return build_state(Impact.SLOWED, StateValue.APP_FAILING, "app partly failing", "partly failing")
     return None
 
 
-def _evaluate_transactions(cluster: Cluster, client_state: State | None) -> State | None:
-    stalled_s = measure_present_timestamp_stall(cluster)
-    if not stalled_s:
+def _evaluate_transactions(cluster: Cluster, impact: ClientImpact, client_state: State | None) -> State | None:
+    blocked = impact.find_ongoing(ImpactType.BLOCKED)
+    if blocked is None:
         return None
+    stalled_s = blocked.seconds
     value = StateValue.TRANSACTIONS_BLOCKED.fill_impact(stalled_s)
     # Read probes are RawKV requests, so they measure this even without a workload.
     reads = cluster.reads.find_present_round(cluster.t)
     is_raw_served = client_state is None and reads is not None and bool(reads.served) and not reads.is_stall
-    details = ("RawKV unaffected", "RawKV OK") if is_raw_served else ()
+    details = ("RawKV unaffected", "RawKV OK") if is_raw_served and not has_tidb(cluster) else ()
     return State(Impact.STALLED, value, f"transactions blocked {format_duration(stalled_s)}", details=details)
 
 

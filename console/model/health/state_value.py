@@ -34,6 +34,8 @@ class StateValue(StrEnum):
     STALLED = "{subject} stalled for {duration}"
     SLOWED = "{subject} slowed"
     HIGH_LATENCY = "{subject} wait longer"
+    FAILING = "{subject} get errors"
+    NO_TRAFFIC = "no client traffic"
     TRANSACTIONS_BLOCKED = "no transaction can begin for {duration}"
     APP_ENDED = "the application has ended with {end}"
     APP_STALLED = "the application is stalled for {duration}"

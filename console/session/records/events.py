@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from console.model.client_impact import APP_SUBJECT, ImpactPeriod, ImpactType
+from console.impact.periods import ImpactPeriod, ImpactType, Source
 from console.model.correct_diagnosis import is_usually_invisible
 from console.model.fault import HIDDEN_TITLE, Injection, InjectionState
 from console.model.fault_outcome import name_side_effect
@@ -12,12 +12,21 @@ from console.model.fault_record import FaultRecord
 from console.model.incident import Finding, Vantage
 from console.model.view import TimelineEvent
 from console.model.vocabulary import FaultWord, Symptom
-from console.util.formatting import format_duration, join_words
+from console.util.formatting import format_duration, join_words, pluralize
 
 from .injected_fault import MAX_NAMED_TARGETS
 
 FINDING_SOURCE = "detected"
 SAME_EVENT_S = 1.0  # a platform event this close to the detection is the detection
+# The tone of a period's start, and the words for its start and end.
+_WORDS_BY_IMPACT_TYPE = {
+    ImpactType.STALLED: ("bad", "stalled", "resumed after {duration}"),
+    ImpactType.BLOCKED: ("bad", "blocked", "resumed after {duration}"),
+    ImpactType.DEGRADED: ("warn", "slowed", "back to baseline throughput"),
+    ImpactType.HIGH_LATENCY: ("warn", "lagging", "back to baseline latency"),
+    ImpactType.FAILING: ("warn", "failing", "succeeding again after {errors}"),
+    ImpactType.NO_TRAFFIC: ("warn", "stopped sending requests", "active again after {duration}"),
+}
 
 
 def list_record_events(record: FaultRecord, platform_events: Sequence[TimelineEvent]) -> Iterator[TimelineEvent]:
@@ -33,8 +42,8 @@ def list_record_events(record: FaultRecord, platform_events: Sequence[TimelineEv
     diagnosis = record.model_diagnosis or record.diagnosis
     if record.diagnosed is not None and diagnosis is not None and not record.is_unnamed:
         yield TimelineEvent(record.diagnosed, "diagnosis", f"diagnosed: {diagnosis.fault} on {diagnosis.component}")
-    for period in record.impact:
-        yield from _list_impact_events(period, record.impact)
+    for period in record.impact.periods:
+        yield from _list_impact_events(period, record.impact.periods)
     if record.cluster_recovered is not None:
         yield TimelineEvent(record.cluster_recovered, "console", "cluster recovered; app still down", "warn")
     for each in record.side_effects:
@@ -64,7 +73,7 @@ def _list_detection_events(record: FaultRecord, platform_events: Sequence[Timeli
     ]
     is_reported = any(abs(event.t - detected) <= SAME_EVENT_S for event in platform_events)
     if not is_reported and detected != record.pd_noticed and (first := _find_nearest(findings, detected)):
-        is_in_impact = first.vantage is Vantage.WORKLOAD and bool(record.impact)
+        is_in_impact = first.vantage is Vantage.WORKLOAD and bool(record.impact.periods)
         yield TimelineEvent(detected, FINDING_SOURCE, "client impact detected" if is_in_impact else first.text, "bad")
     statements = [f for each in record.incidents for f in each.incident.keep_pd_statements().findings]
     if record.pd_noticed is not None and (statement := _find_nearest(statements, record.pd_noticed)):
@@ -83,22 +92,16 @@ def _find_nearest(findings: Sequence[Finding], t: float) -> Finding | None:
 
 
 def _list_impact_events(period: ImpactPeriod, impact: Sequence[ImpactPeriod]) -> Iterator[TimelineEvent]:
-    is_app = period.subject == APP_SUBJECT
-    source = "app" if is_app else "clients"
-    if period.type is ImpactType.SLOWDOWN:
-        tone = "warn"
-        start = "partly failing" if is_app else "slowed"
-        end = "back to baseline" if is_app else "back to baseline throughput"
-    else:
-        tone = "bad"
-        start = "blocked" if period.type is ImpactType.TSO_STALL else "stalled"
-        end = f"{'recovered' if is_app else 'resumed'} after {format_duration(period.seconds)}"
+    source = "app" if period.source is Source.APPLICATION else "clients"
+    subject = "transactions" if period.type is ImpactType.BLOCKED else period.source.subject
+    tone, start, end = _WORDS_BY_IMPACT_TYPE[period.type]
+    values = {"duration": format_duration(period.seconds), "errors": pluralize(period.errors, "error")}
     # Where a slowdown adjoins a stall, the stall's own line marks the change.
-    stalls = [each for each in impact if each.type is ImpactType.STALL and period.type is ImpactType.SLOWDOWN]
+    stalls = [each for each in impact if each.type is ImpactType.STALLED and period.type is ImpactType.DEGRADED]
     if all(stall.ended != period.began for stall in stalls):
-        yield TimelineEvent(period.began, source, f"{period.subject} {start}", tone)
+        yield TimelineEvent(period.began, source, f"{subject} {start}", tone)
     if not period.is_ongoing and all(stall.began != period.ended for stall in stalls):
-        yield TimelineEvent(period.ended, source, f"{period.subject} {end}", "good")
+        yield TimelineEvent(period.ended, source, f"{subject} {end.format(**values)}", "good")
 
 
 def _list_end_events(record: FaultRecord) -> Iterator[TimelineEvent]:

@@ -146,7 +146,7 @@ def add_healthy_time(record: FaultRecord) -> FaultRecord:
     ends = [each.incident.ended for each in (*record.incidents, *on_targets)]
     if record.injections:
         ends.append(record.ended)
-    if record.impact:
+    if record.impact.periods:
         ends.append(record.clients_recovered)
     known_ends = [t for t in ends if t is not None]
     has_recovered = bool(record.incidents) and len(known_ends) == len(ends)

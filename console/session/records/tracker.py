@@ -6,19 +6,21 @@ import math
 from collections.abc import Iterator, Mapping, Sequence
 
 from console.diagnose.pipeline import DiagnosedIncident
+from console.impact.attribution import ImpactSummary, is_settled, summarize_faults
+from console.impact.measurement import list_fault_times, measure_impact
+from console.impact.periods import ImpactPeriod
 from console.model.cluster import Cluster
 from console.model.consistency import CHECKED_COMPONENT
 from console.model.diagnosis import DiagnosisRun
 from console.model.fault import Injection, Outcome, group_by_request
-from console.model.fault_record import FaultRecord, RecordedIncident
+from console.model.fault_record import FaultRecord, RecordedIncident, list_injected_spans
 from console.model.incident import Incident
 from console.model.session_events import FaultRemoved, Injected, RevertBegun, Reverted, SessionEvent
-from console.model.throughput_series import build_throughput_series
 from console.session.diagnosis_policy import SETTLE_S
 from console.util.structs import replace
 
 from .attribution import MAX_RESPONSE_DELAY_S, is_response, is_side_effect, list_own_incidents
-from .impact import ImpactAssignment, reword_diagnoses
+from .impact import add_impact, build_spans, reword_diagnoses
 from .injected_fault import InjectedFault, InjectionTimes
 from .milestones import add_diagnosis_time, add_healthy_time, build_injected_record, build_observed_record
 
@@ -34,6 +36,7 @@ class FaultTracker:
     def __init__(self) -> None:
         self.records: tuple[FaultRecord, ...] = ()  # oldest first
         self._times: dict[str, InjectionTimes] = {}  # by injection
+        self._periods: tuple[ImpactPeriod, ...] = ()  # including those whose samples have expired
         self._inputs: tuple[object, ...] = ()  # of the last update
 
     @property
@@ -78,7 +81,7 @@ class FaultTracker:
         cluster: Cluster,
     ) -> None:
         """Rebuild the records that can still change. This is cheap while the inputs are the same."""
-        samples = (cluster.workload.intervals[-1:], cluster.reads.rounds[-1:], cluster.application)
+        samples = (cluster.workload.intervals[-1:], cluster.reads.rounds[-1:], cluster.application, int(cluster.t))
         settled_count = sum(cluster.t - each.incident.opened >= SETTLE_S for each in diagnosed)
         inputs = (injections, diagnosed, run, samples, cluster.region_list, settled_count)
         if inputs == self._inputs:
@@ -94,14 +97,33 @@ class FaultTracker:
             previous,
         )
         if records:
-            series = build_throughput_series(cluster, [each.incident for each in diagnosed])
-            unfelt = {each.incident.id for each in diagnosed if each.is_felt_elsewhere}
-            assignment = ImpactAssignment(records, cluster, series, unfelt)
+            impacts = self._summarize_impacts(records, list(closed.values()), previous, diagnosed, cluster)
             for number, record in enumerate(records):
-                records[number] = _complete_record(record, previous.get(record.key), assignment, run, cluster)
+                records[number] = _complete_record(record, previous.get(record.key), impacts[record.key], run, cluster)
         updated = tuple(sorted((*closed.values(), *records), key=lambda record: record.began))
         if updated != self.records:
             self.records = updated
+
+    def _summarize_impacts(
+        self,
+        records: Sequence[FaultRecord],
+        closed: Sequence[FaultRecord],
+        previous: Mapping[str, FaultRecord],
+        diagnosed: Sequence[DiagnosedIncident],
+        cluster: Cluster,
+    ) -> dict[str, ImpactSummary]:
+        """Return the client impact of each record. Closed records still compete for periods."""
+        all_records = [*closed, *records]
+        fault_times = list_fault_times((each.incident for each in diagnosed), list_injected_spans(all_records))
+        impact = measure_impact(cluster, fault_times)
+        self._periods = impact.add_expired(self._periods)
+        spans = build_spans(all_records)
+        settled = dict[str, ImpactSummary]()
+        for key in (record.key for record in records if record.key in previous):
+            if not previous[key].running and is_settled(previous[key].impact, spans[key], impact):
+                settled[key] = previous[key].impact
+        unsettled = [spans[record.key] for record in records if record.key not in settled]
+        return settled | summarize_faults(impact, unsettled, rivals=list(spans.values()), periods=self._periods)
 
     def _list_faults(self, injections: Sequence[Injection]) -> Iterator[InjectedFault]:
         """Yield the requests of which an injection has been called, oldest first."""
@@ -120,12 +142,12 @@ def _date_injection(injection: Injection, times: InjectionTimes) -> Injection:
 def _complete_record(
     record: FaultRecord,
     before: FaultRecord | None,
-    assignment: ImpactAssignment,
+    impact: ImpactSummary,
     run: DiagnosisRun | None,
     cluster: Cluster,
 ) -> FaultRecord:
     """Return the record with its client impact, its remaining milestones, and the diagnoses that use them."""
-    record = assignment.add_impact(record, before)
+    record = add_impact(record, before, impact, cluster)
     record = add_healthy_time(add_diagnosis_time(record, before, run, cluster.t))
     if before is not None and not record.running and _has_same_facts(record, before):
         return before  # the cluster's present state says nothing about a fault that has ended
@@ -152,7 +174,11 @@ def _find_closed(
     for record in records:
         fault = fault_by_key.get(record.key)
         incidents = [each.incident for each in (*record.incidents, *record.side_effects)]
-        is_open = record.running or any(each.ended is None or each.id in open_ids for each in incidents)
+        is_open = (
+            record.running
+            or record.impact.is_ongoing
+            or any(each.ended is None or each.id in open_ids for each in incidents)
+        )
         is_live = fault is not None and any(injection.state.live for injection in fault.injections)
         is_forgotten = bool(record.injections) and fault is None
         changed_at = max([record.ended or record.began, *(each.ended or 0.0 for each in incidents)])

@@ -38,6 +38,7 @@ def build_report(
         "incidents": incidents,
         "flickers": [_build_incident(j) for j in pipeline.diagnosed if j.incident.flicker],
         "throughput": _summarize_throughput(pipeline.cluster.workload),
+        "periods": [period.to_data() for period in pipeline.list_impact_periods()],
     }
     if record.bad_lines:
         answer["skipped_lines"] = record.bad_lines
@@ -77,6 +78,7 @@ def _build_incident(diagnosed: DiagnosedIncident) -> dict[str, Any]:
             for h in d.hypotheses
         ],
         "stalled_s": d.stalled_s,
+        "periods": [period.to_data() for period in diagnosed.impact.periods],
         "narrative": d.narrative,
         "action": d.action,
     }

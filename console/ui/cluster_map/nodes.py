@@ -8,6 +8,7 @@ from collections.abc import Mapping, Sequence
 
 from msgspec import Struct
 
+from console.impact.periods import ImpactType, Source
 from console.model.application import ApplicationPhase
 from console.model.cluster import Cluster
 from console.model.component import Role, natural_sort_key
@@ -413,19 +414,20 @@ def _find_place(cluster: Cluster, name: str) -> str:
 
 def _describe_service(view: View, status: ClusterStatus) -> Span:
     """Return what clients get, as far as that is measured."""
-    series = status.series
+    shown = status.client_impact.shown
     if status.is_unknown:
         return ("unknown", "dim")
     if status.client_state is not None:
         clients = status.client_state
         words = clients.effect if clients.effect and not clients.brief else clients.summary
-        if series.present_loss is not None and not series.present_loss.stall.present_s:
-            words = f"{format_count(round_to_two_digits(series.intervals[-1].ops))} ops/s, {words}"
+        if shown is not None and status.client_impact.find_ongoing(ImpactType.DEGRADED) is not None:
+            unit = "QPS" if shown.source is Source.TIDB else "ops/s"
+            words = f"{format_count(round_to_two_digits(shown.latest.ops))} {unit}, {words}"
         return (words, IMPACT_TONES[status.client_state.impact])
-    if series.is_by_reads:
+    if shown is not None and shown.source is Source.PROBES:
         return ("read probes OK", "dim")
     state = find_load_state(view)
-    if state is LoadState.FLOWS:
+    if state is LoadState.FLOWS or (state is LoadState.SQL and status.client_impact.is_traffic_live):
         return ("active", "dim")
     if state is LoadState.ZERO:
         return ("0 ops/s", "warn")

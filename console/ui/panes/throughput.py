@@ -3,10 +3,16 @@
 from __future__ import annotations
 
 from collections import Counter, deque
-from statistics import median
 
-from console.model.application_stats import is_serving
-from console.model.client_stats import RECENT_INTERVALS, find_shown_round, round_rate
+from console.impact.lag import (
+    is_serving,
+)
+from console.impact.measurement import ClientImpact
+from console.impact.periods import ImpactType, Source
+from console.impact.thresholds import (
+    CATCH_UP_S,
+)
+from console.impact.words import round_rate
 from console.model.cluster import Cluster, Interval
 from console.model.experiment import ERROR_CLASSES, FAILED_AT_ONCE, OTHER_ERROR, TIMED_OUT
 from console.model.health.cluster_status import build_cluster_status
@@ -38,6 +44,7 @@ from console.ui.widgets.chart import (
     is_catching_up,
     read_mean_ms,
 )
+from console.ui.widgets.chart_periods import AREA_STYLES
 from console.ui.widgets.listing import Row
 from console.ui.widgets.time_axis import MIN_WINDOW_S, scroll_time_axis
 from console.util.formatting import format_duration, pluralize
@@ -47,7 +54,6 @@ from .base import Pane
 from .check_line import describe_check, draw_check_line
 
 PRESENT_ERRORS_S = 10.0  # for so long after its last line, a burst of the client's errors is shown
-MAX_CATCH_UP_S = 120.0  # after a loss; a later peak has another cause
 MIN_TWO_CHART_ROWS = 20  # rows from which latency gets its own chart
 MIN_CHART_COLUMNS = 20
 TITLE_WIDTH = 18  # of the pane's name in its frame
@@ -88,36 +94,50 @@ class Throughput(Pane):
         self._steady = SteadyFigures()
         self._p99 = StoreLatencies()
 
+    @property
+    def _impact(self) -> ClientImpact:
+        return build_cluster_status(self.view).client_impact
+
+    def _find_shown_round(self) -> ReadRound | None:
+        """Return the latest round of read probes if the chart shows those."""
+        shown = self._impact.shown
+        return self.view.cluster.reads.rounds[-1] if shown is not None and shown.source is Source.PROBES else None
+
+    def _find_baseline_ops(self) -> float | None:
+        traffic = self._impact.traffic
+        return traffic.baseline_ops if traffic is not None and traffic is self._impact.shown else None
+
     def rebuild(self) -> None:
         self._p99.add_sample(self.view.cluster)
         super().rebuild()
 
     def build_rows(self, columns: int) -> list[Row]:
         view = self.view
-        series = build_cluster_status(view).series
-        if not series.intervals or columns < MIN_CHART_COLUMNS:
+        impact = self._impact
+        shown = impact.shown
+        if shown is None or columns < MIN_CHART_COLUMNS:
             return [Row(), Row(line(("No throughput data yet.", "dim"))), Row(self._build_load_hint())]
         check = view.cluster.consistency
         rows = self.body_height if check is None else self.body_height - 1
         latency_rows = rows // 3 if rows >= MIN_TWO_CHART_ROWS else 0
-        history_s = view.now - series.intervals[0].t
+        history_s = view.now - shown.samples[0].t
         window_s = max(MIN_WINDOW_S, history_s) if latency_rows else MIN_WINDOW_S  # Full screen shows all history.
-        axis = scroll_time_axis(series.intervals, view.marks, view.now, columns - AXIS_WIDTH, window_s)
-        lines = draw_chart(series, view.marks, axis, rows - latency_rows)
+        axis = scroll_time_axis(shown.samples, view.marks, view.now, columns - AXIS_WIDTH, window_s)
+        lines = draw_chart(shown, impact.periods, view.marks, axis, rows - latency_rows)
         if check is not None:
             lines.append(draw_check_line(check, axis))
         if latency_rows:
             points = self._p99.list_until(view.cluster)
             legend = (("  ━", "info"), (" store p99", "dim")) if points else ()
             lines.append(line(("latency (ms): ", "dim"), ("─", "curve"), (" mean", "dim"), *legend))
-            lines += draw_latencies(series.intervals, points, axis, latency_rows - 1)
+            lines += draw_latencies(shown.samples, points, axis, latency_rows - 1)
         return [Row(each) for each in lines]
 
     # figures
 
     def _list_figures(self) -> list[Line]:
         """Return the present figures of the best source, the most important first."""
-        if (latest := find_shown_round(self.view.cluster)) is not None:
+        if (latest := self._find_shown_round()) is not None:
             return self._list_read_figures(latest)
         last = self._read_last_interval()
         state = find_load_state(self.view)
@@ -140,20 +160,18 @@ class Throughput(Pane):
     def _build_rate(self, last: Interval, unit: str) -> Line:
         """Return the last rate, beside the usual one where it is far from that."""
         status = build_cluster_status(self.view)
-        baseline_ops = status.series.baseline_ops
+        impact = status.client_impact
+        baseline_ops = self._find_baseline_ops()
         rate = format_count(last.ops)
-        if not baseline_ops:
+        if not baseline_ops or impact.traffic is None:
             return line((rate, "strong"), f" {unit}")
         baseline_rate = format_count(round_to_two_digits(baseline_ops))
-        if status.client_state is not None and status.series.present_loss is not None:
-            rate = format_count(round_to_two_digits(status.series.intervals[-1].ops))  # as in map and diagnosis
+        losses = [period for period in impact.periods if period.type in AREA_STYLES]
+        if status.client_state is not None and any(period.is_ongoing for period in losses):
+            rate = format_count(round_to_two_digits(impact.traffic.latest.ops))  # as in the map and the diagnosis
             return line((f"{rate} {unit}, baseline {baseline_rate}", IMPACT_TONES[status.client_state.impact]))
         if is_catching_up(last.ops, baseline_ops):
-            word = (
-                "catching up"
-                if status.series.losses and status.series.losses[-1].ended > last.t - MAX_CATCH_UP_S
-                else "now"
-            )
+            word = "catching up" if losses and losses[-1].ended > last.t - CATCH_UP_S else "now"
             return line(f"{word} at {rate} {unit}", (f", baseline {baseline_rate}", "dim"))
         return line((rate, "strong"), f" {unit}")
 
@@ -185,14 +203,11 @@ class Throughput(Pane):
         last = find_last_interval(self.view)
         if last is None or not last.count:
             return last
-        status = build_cluster_status(self.view)
-        series = status.series
-        ops = round_rate(last.ops, None if series.is_by_reads else series.baseline_ops)
+        ops = round_rate(last.ops, self._find_baseline_ops())
         mean_ms = read_mean_ms(last)
         mean_us = None if mean_ms is None else 1000 * self._steady(("mean",), mean_ms, last.t, LATENCY_NOISE)
-        if mean_us is not None and status.client_state is not None:  # the diagnosis quotes this figure
-            recent = self.view.cluster.workload.intervals[-RECENT_INTERVALS:]
-            mean_us = median(each.mean_us for each in recent if each.mean_us is not None)
+        if (slow := self._impact.find_ongoing(ImpactType.HIGH_LATENCY)) is not None and slow.latency_ms is not None:
+            mean_us = 1000 * round_rate(slow.latency_ms)  # the diagnosis quotes this figure
         return replace(last, ops=ops, mean_us=mean_us)
 
     def _build_load_hint(self) -> Line:
@@ -225,7 +240,7 @@ class Throughput(Pane):
         load = cluster.workload
         if cluster.application is not None and cluster.application.error and not is_serving(cluster.application):
             return [line(("last failed probe: ", "dim"), (clean_text(cluster.application.error), "warn"))]
-        if find_shown_round(cluster) is not None:
+        if self._find_shown_round() is not None:
             last = self._read_last_interval()
             state = find_load_state(self.view)
             if last is None or not (state is LoadState.SERVED or (state is LoadState.SQL and last.count)):
@@ -242,9 +257,11 @@ class Throughput(Pane):
         return [line(("client errors: ", "dim"), (words, "warn"))] if counts else []
 
     def build_summary(self) -> list[Line]:
-        series = build_cluster_status(self.view).series
+        impact = self._impact
         first, *rest = self._list_figures()
-        spark = line(*draw_throughput_line(series, self.view.now, SPARKLINE_WIDTH), " ") if series.intervals else ()
+        spark = EMPTY_LINE
+        if impact.shown is not None:
+            spark = line(*draw_throughput_line(impact.shown, impact.periods, self.view.now, SPARKLINE_WIDTH), " ")
         check = self.view.cluster.consistency
         return [line(*spark, *first), *(describe_check(check)[:1] if check is not None else ()), *rest]
 

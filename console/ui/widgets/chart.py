@@ -1,28 +1,25 @@
-"""Draw throughput and latency as line charts. Throughput is scaled to its baseline, and what is lost of that is red."""
+"""Draw throughput and latency as line charts. Throughput is scaled to its baseline, and losses are filled."""
 
 from __future__ import annotations
 
 import math
 from collections.abc import Callable, Mapping, Sequence
-from itertools import groupby
 
-from console.model.client_stats import MIN_NORMAL_SHARE
+from console.impact.measurement import Measurement
+from console.impact.periods import ImpactPeriod, Source
+from console.impact.thresholds import (
+    DEGRADED_SHARE,
+)
 from console.model.cluster import Interval
-from console.model.throughput_series import Loss, ThroughputSeries
 from console.ui.formatting import format_axis_number, round_to_two_digits
 from console.ui.styled_text import Line, Span, merge_spans
-from console.util.formatting import format_duration
 
-from .chart_marks import BLANK_CELL, draw_annotations
+from .chart_marks import BLANK_CELL, draw_marks
+from .chart_periods import draw_band, label_areas, map_fills
 from .time_axis import Marks, TimeAxis, draw_ticks, scroll_time_axis
 
 BLOCK_GLYPHS = " ▁▂▃▄▅▆▇█"
-FILL_CELL: Span = ("·", "area-fill")
 FLOOR_CELL: Span = ("▁", "curve")  # a value that rounds to the zero line
-LOSS_CELL: Span = ("░", "area-zero")
-CATCH_UP_CELL: Span = ("↑", "curve")
-CATCH_UP_LABEL = "catch-up"
-LABEL_STYLE = "chip-bad"
 MIN_MARK_ROW_ROWS = 6  # a lower chart has no row for the marks, and draws them in its headroom
 BASELINE_HEIGHT_SHARE = 0.8  # the rest is headroom
 AXIS_WIDTH = 6  # cells of the scale at the left, including its line
@@ -56,18 +53,18 @@ def draw_sparkline(values: Sequence[float | None]) -> str:
     return "".join(level)
 
 
-def draw_throughput_line(series: ThroughputSeries, now: float, columns: int) -> Line:
-    """Draw the last throughput in one row, from zero to the usual rate; a loss has another glyph and colour."""
-    axis = scroll_time_axis(series.intervals, (), now, columns, columns * SPARKLINE_STEP_S)
-    values = fill_columns(series.intervals, axis)
-    top = _choose_reference(series, values)
-    lost_columns = {column for loss in series.losses for column in _find_columns(loss, axis)}
+def draw_throughput_line(shown: Measurement, periods: Sequence[ImpactPeriod], now: float, columns: int) -> Line:
+    """Draw the latest throughput in one row, from zero to the baseline. A loss has its period's fill."""
+    axis = scroll_time_axis(shown.samples, (), now, columns, columns * SPARKLINE_STEP_S)
+    values = fill_columns(shown.samples, axis)
+    top = _choose_reference(shown, values)
+    fills = map_fills(periods, axis)
     cells: list[Span] = []
     for column, value in enumerate(values):
-        if value is None:
+        if column in fills:
+            cells.append(fills[column])
+        elif value is None:
             cells.append(("·", "faint"))
-        elif column in lost_columns:
-            cells.append(LOSS_CELL)
         else:
             cells.append((BLOCK_GLYPHS[1 + round(5 * min(1.0, value / top))], "area"))
     return merge_spans(cells)
@@ -111,36 +108,32 @@ def fill_columns(
 
 def is_catching_up(ops: float, baseline_ops: float | None) -> bool:
     """Return whether a rate is as far above the usual one as a loss is below it."""
-    return baseline_ops is not None and 0 < baseline_ops < MIN_NORMAL_SHARE * ops
+    return baseline_ops is not None and 0 < baseline_ops < DEGRADED_SHARE * ops
 
 
-def draw_chart(series: ThroughputSeries, marks: Marks, axis: TimeAxis, rows: int) -> list[Line]:
-    """Draw `rows` lines: the marks, the curve with headroom above its baseline, and the time axis."""
+def draw_chart(
+    shown: Measurement, periods: Sequence[ImpactPeriod], marks: Marks, axis: TimeAxis, rows: int
+) -> list[Line]:
+    """Draw `rows` lines: one row of marks, the curve with the periods of impact, and the time axis."""
     has_mark_row = rows >= MIN_MARK_ROW_ROWS
     height = rows - (2 if has_mark_row else 1)
     if height < 1:
         return []
-    values = fill_columns(series.intervals, axis)
-    reference = _choose_reference(series, values)
+    values = fill_columns(shown.samples, axis)
+    reference = _choose_reference(shown, values)
     baseline_level = max(1, min(height - 1, round(BASELINE_HEIGHT_SHARE * height)))
     levels = _find_levels(values, reference / baseline_level, height)
-    canvas = _draw_curve_with_losses(series, values, levels, axis, baseline_level=baseline_level, height=height)
-    annotations = draw_annotations(marks, axis, has_second_row=has_mark_row)
-    covered_columns = _find_covered_columns(annotations[-1])
-    for column, value in enumerate(values):
-        if value is not None and levels[column] == height and is_catching_up(value, series.baseline_ops):
-            is_under_label = column in covered_columns and height > 1
-            canvas[1 if is_under_label else 0][column] = CATCH_UP_CELL
+    canvas = _draw_curve_with_fills(values, levels, map_fills(periods, axis), baseline_level, height)
+    label_areas(canvas[height - baseline_level :], periods, axis)
     if has_mark_row:
-        canvas.insert(0, [BLANK_CELL] * axis.columns)
-    for y, mark_row in enumerate(annotations):
-        canvas[y] = _overlay_row(canvas[y], mark_row)
-    canvas = [_label_catch_ups(row) for row in canvas]
-    unit = "%" if series.is_by_reads else ""
+        canvas.insert(0, draw_marks(marks, axis))
+    elif height > baseline_level:
+        canvas[0] = _overlay_row(canvas[0], draw_marks(marks, axis))
+    unit = "%" if shown.source is Source.PROBES else ""
     scale = {baseline_level: format_axis_number(reference) + unit}
     if baseline_level % 2 == 0:
         scale[baseline_level // 2] = format_axis_number(reference / 2) + unit
-    return _add_axes(canvas, scale, draw_ticks(axis, values))
+    return _add_axes(canvas, scale, draw_band(draw_ticks(axis, values), periods, axis))
 
 
 def draw_latencies(intervals: Sequence[Interval], points: Points, axis: TimeAxis, rows: int) -> list[Line]:
@@ -157,10 +150,10 @@ def draw_latencies(intervals: Sequence[Interval], points: Points, axis: TimeAxis
     return _add_axes(canvas, {height: format_axis_number(top)}, draw_ticks(axis, values))
 
 
-def _choose_reference(series: ThroughputSeries, values: Sequence[float | None]) -> float:
+def _choose_reference(shown: Measurement, values: Sequence[float | None]) -> float:
     """Return the rate that sets the scale: the baseline, or the highest rate while there is none."""
     highest = max((value for value in values if value is not None), default=0.0)
-    return round_to_two_digits(series.baseline_ops or highest) or 1.0
+    return round_to_two_digits(shown.baseline_ops or highest) or 1.0
 
 
 def _round_up_scale(value: float) -> float:
@@ -184,9 +177,9 @@ def _find_levels(values: Sequence[float | None], value_per_row: float, height: i
 
 
 def _draw_curve(levels: Levels, height: int) -> list[list[Span]]:
-    """Return the cells of a line over a faint fill, top row first.
+    """Return the cells of a line, top row first.
 
-    A step is drawn in the higher of its two columns, which leaves the full width of a dip to its red area.
+    A step is drawn in the higher of its two columns, which leaves the full width of a dip to its fill.
     """
     canvas = [[BLANK_CELL] * len(levels) for _ in range(height)]
     for column, (before, level, after) in enumerate(zip((None, *levels), levels, (*levels[1:], None), strict=False)):
@@ -197,98 +190,34 @@ def _draw_curve(levels: Levels, height: int) -> list[list[Span]]:
         left = level if before is None else min(level, before)
         right = level if after is None else min(level, after)
         lowest = min(left, right)
-        for y in range(1, level + 1):
-            if y < lowest:
-                canvas[height - y][column] = FILL_CELL
-            else:
-                sides = "l" * (y == left) + "r" * (y == right) + "u" * (y < level) + "d" * (y > lowest)
-                canvas[height - y][column] = (_GLYPH_BY_SIDES[sides], "curve")
+        for y in range(max(1, lowest), level + 1):
+            sides = "l" * (y == left) + "r" * (y == right) + "u" * (y < level) + "d" * (y > lowest)
+            canvas[height - y][column] = (_GLYPH_BY_SIDES[sides], "curve")
     return canvas
 
 
-def _draw_curve_with_losses(
-    series: ThroughputSeries,
-    values: Sequence[float | None],
-    levels: Levels,
-    axis: TimeAxis,
-    *,
-    baseline_level: int,
-    height: int,
+def _draw_curve_with_fills(
+    values: Sequence[float | None], levels: Levels, fills: Mapping[int, Span], baseline_level: int, height: int
 ) -> list[list[Span]]:
-    """Return the cells of the curve, with a red area between it and the baseline during each loss."""
-    lost_columns = {column for loss in series.losses for column in _find_columns(loss, axis)}
-    shown_levels = [  # Rounding must not hide a small loss.
-        min(level, baseline_level - 1) if level is not None and column in lost_columns else level
-        for column, level in enumerate(levels)
-    ]
+    """Return the cells of the curve, with the given columns filled between it and the baseline."""
+    shown_levels = list(levels)
+    for column in fills:
+        if (level := levels[column]) is not None:
+            shown_levels[column] = min(level, baseline_level - 1)  # rounding must not hide a small loss
     canvas = _draw_curve(shown_levels, height)
-    below_baseline = canvas[height - baseline_level :]
-    for row in below_baseline:
-        for column in lost_columns:
-            if row[column] == BLANK_CELL or (row[column] == FLOOR_CELL and not values[column]):
-                row[column] = LOSS_CELL
-    for loss in reversed(series.losses):  # Where room is short, the latest loss keeps its label.
-        _label_loss(below_baseline, loss, _find_columns(loss, axis), is_present=loss is series.present_loss)
+    for column, fill in fills.items():
+        for row in canvas[height - baseline_level :]:
+            is_empty_floor = row[column] == FLOOR_CELL and not values[column]
+            if row[column] != BLANK_CELL and not is_empty_floor:
+                break
+            row[column] = fill
     return canvas
-
-
-def _find_columns(loss: Loss, axis: TimeAxis) -> range:
-    """Return the columns of a loss that are still in sight; the shortest has one."""
-    first = axis.find_column(loss.began + axis.step_s / 2)
-    last = max(first, axis.find_column(loss.ended - axis.step_s / 2))
-    return range(max(0, first), last + 1)
-
-
-def _find_covered_columns(mark_row: Sequence[Span]) -> set[int]:
-    return {column + offset for column, cell in enumerate(mark_row) if cell != BLANK_CELL for offset in (-1, 0, 1)}
 
 
 def _overlay_row(row: Sequence[Span], mark_row: Sequence[Span]) -> list[Span]:
-    """Return a row with annotations over it, and a blank cell on each side of them."""
-    covered_columns = _find_covered_columns(mark_row)
-    return [mark_row[column] if column in covered_columns else cell for column, cell in enumerate(row)]
-
-
-def _label_catch_ups(row: Sequence[Span]) -> list[Span]:
-    """Return a row of the chart with a word in each run of arrows that has room for it."""
-    label_spans = list[Span]()
-    for cell, group in groupby(row):
-        width = len(list(group))
-        if cell == CATCH_UP_CELL and width > len(CATCH_UP_LABEL):
-            glyph, style = cell
-            label_spans += [(character, style) for character in CATCH_UP_LABEL.center(width, glyph)]
-        else:
-            label_spans += [cell] * width
-    return label_spans
-
-
-def _label_loss(canvas: list[list[Span]], loss: Loss, columns: range, *, is_present: bool) -> None:
-    """Write the length of a loss on it, or beside it where it is too narrow, but never over a label or another loss."""
-    if not columns:
-        return
-    stall = loss.stall
-    is_stall = bool(stall.present_s) or stall.has_happened
-    stalled_s = stall.present_s if is_present and stall.present_s else stall.longest_s
-    seconds = format_duration(stalled_s if is_stall else loss.ended - loss.began)
-    text = f" {'stalled' if is_stall else 'slowed'} {seconds} "
-    if len(text.strip()) <= len(columns) < len(text):
-        text = text.strip().center(len(columns))
-    elif len(seconds) < len(columns) < len(text):
-        text = seconds.center(min(len(columns), len(seconds) + 2))
-    depth = max(sum(row[column] == LOSS_CELL for row in canvas) for column in columns)
-    middle = max(0, depth - 1) // 2
-    is_inside = len(text) <= len(columns)
-    centred_start = columns.start + (len(columns) - len(text)) // 2
-    starts = (centred_start,) if is_inside else (columns.stop, columns.start - len(text))
-    for left in starts:
-        if left < 0 or left + len(text) > len(canvas[0]):
-            continue
-        if not is_inside and LOSS_CELL in canvas[0][left : left + len(text)]:
-            continue
-        for row in sorted(range(len(canvas)), key=lambda y: abs(y - middle)):
-            if all(style != LABEL_STYLE for _, style in canvas[row][max(0, left - 1) : left + len(text) + 1]):
-                canvas[row][left : left + len(text)] = [(character, LABEL_STYLE) for character in text]
-                return
+    """Return a row with the marks over it, and a blank cell on each side of them."""
+    covered = {column + offset for column, cell in enumerate(mark_row) if cell != BLANK_CELL for offset in (-1, 0, 1)}
+    return [mark_row[column] if column in covered else cell for column, cell in enumerate(row)]
 
 
 def _add_axes(canvas: Sequence[Sequence[Span]], scale: Mapping[int, str], ticks: Sequence[Span]) -> list[Line]:

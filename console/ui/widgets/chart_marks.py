@@ -27,29 +27,24 @@ def draw_mark(mark: str) -> Span:
     return _CELL_BY_MARK.get(ChartMark.FAULT if mark.isdecimal() else mark, ("·", "info"))
 
 
-def draw_annotations(marks: Marks, axis: TimeAxis, *, has_second_row: bool) -> list[list[Span]]:
-    """Return a row with the glyphs. A label goes beside its glyph, or else below it in the second row.
+def draw_marks(marks: Marks, axis: TimeAxis) -> list[Span]:
+    """Return a row with the glyphs, and a label beside each.
 
     A label without room is omitted, because anywhere else it would point to the wrong time.
     """
-    rows = [[BLANK_CELL] * axis.columns for _ in range(2 if has_second_row else 1)]
+    row = [BLANK_CELL] * axis.columns
     placed_marks = _place_marks(marks, axis)
     for column, mark in placed_marks:
-        rows[0][column] = draw_mark(mark)
+        row[column] = draw_mark(mark)
     for column, mark in placed_marks:
-        label = ChartMark.find_label(mark)
         glyph, style = draw_mark(mark)
         gap = "" if mark.isdecimal() else " "
-        forms = [(rows[0], f"{glyph}{gap}{label}", f"{label}{gap}{glyph}")]
-        forms += [(row, f"╰ {label}", f"{label} ╯") for row in rows[1:]]
-        if short_label := _SHORT_LABEL_BY_MARK.get(mark):
-            forms.append((rows[0], f"{glyph} {short_label}", f"{short_label} {glyph}"))
-        for row, rightward, leftward in forms:
-            if _try_label(row, column, (rightward, style), column):
+        for label in filter(None, (ChartMark.find_label(mark), _SHORT_LABEL_BY_MARK.get(mark))):
+            if _try_label(row, column, (f"{glyph}{gap}{label}", style), column):
                 break
-            if _try_label(row, column, (leftward, style), column + 1 - len(leftward)):
+            if _try_label(row, column, (f"{label}{gap}{glyph}", style), column - len(label + gap)):
                 break
-    return rows
+    return row
 
 
 def _try_label(row: list[Span], column: int, label: Span, start: int) -> bool:

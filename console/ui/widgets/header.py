@@ -12,7 +12,7 @@ from textual import events
 from textual.message import Message
 from textual.reactive import reactive
 
-from console.model.client_stats import round_rate
+from console.impact.words import round_rate
 from console.model.health.cluster_status import Impact, build_cluster_status
 from console.model.view import Mode, View
 from console.ui.formatting import format_age, format_clock, shorten_number
@@ -152,13 +152,17 @@ def _build_load(view: View) -> Line:
         return line(("no output", "warn"))
     if state in (LoadState.OFF, LoadState.DONE):
         return line(("load off", "dim"))
+    if state is LoadState.NO_SQL:
+        return line(("0 QPS", "dim"))
     if last is None:
         return ()
     unit = _UNITS.get(state, "ops/s")
-    if status.series.is_by_reads and status.client_state is not None:
+    impact = status.client_impact
+    is_traffic_shown = impact.traffic is not None and impact.shown is impact.traffic
+    if status.client_state is not None and not is_traffic_shown:
         return line((f"— {unit}", "dim"))
     style = {LoadState.ZERO: "bad", LoadState.IDLE: "dim"}.get(state, "t")
-    ops = round_rate(last.ops, None if status.series.is_by_reads else status.series.baseline_ops)
+    ops = round_rate(last.ops, impact.traffic.baseline_ops if impact.traffic and is_traffic_shown else None)
     return line((f"{shorten_number(ops)} {unit}", style))
 
 

@@ -7,18 +7,16 @@ import math
 
 import pytest
 
-from console.diagnose.client_words import describe_client_stats
-from console.model.client_impact import ImpactType, list_impact_periods
-from console.model.client_stats import build_client_stats, measure_present_stall, measure_present_timestamp_stall
+from console.impact.measurement import measure_impact
+from console.impact.words import describe_impact, summarize_impact
 from console.model.health.cluster_status import build_cluster_status
 from console.model.observation import Observation, is_urgent
 from console.model.reads import READER
-from console.model.throughput_series import build_throughput_series
 from console.ui.closing_card import ClosingCard
 from tests.ui.playing import play
 from tests.ui.test_map import read_map
 
-from .test_client_stats import build_stall, fold_rounds
+from .clusters import build_stall, fold_rounds, summarize
 
 
 def build_rounds(until: int, stalled: range = range(0)) -> dict[int, dict]:
@@ -27,10 +25,10 @@ def build_rounds(until: int, stalled: range = range(0)) -> dict[int, dict]:
 
 def test_a_present_stall_is_told_apart_from_the_reads() -> None:
     cluster = fold_rounds(build_rounds(20, range(15, 21)))
-    stats = build_client_stats(cluster, 10.0, None)
-    assert (measure_present_timestamp_stall(cluster), measure_present_stall(cluster), stats.stalled_s) == (6, 0, 0)
-    assert stats.summarize(is_final=False) == "transactions blocked for 6s or more, read probes did not stall"
-    words = describe_client_stats(stats, is_open=True)
+    stats = summarize(cluster, 10.0, None)
+    assert (stats.blocked_s, stats.stalled_s) == (6, 0)
+    assert summarize_impact(stats, is_final=False) == "transactions blocked for 6s or more, read probes did not stall"
+    words = describe_impact(stats, is_open=True)
     assert words.startswith("TSO is unavailable")
     assert "transactions have been blocked for 6s. RawKV requests do not need TSO. Read probes are succeeding." in words
 
@@ -38,20 +36,20 @@ def test_a_present_stall_is_told_apart_from_the_reads() -> None:
 def test_past_stalls_of_timestamps_and_reads_have_their_own_lengths() -> None:
     rounds = build_rounds(40, range(15, 29))
     rounds |= {t: rounds[t] | fields for t, fields in build_stall(20, 23).items()}
-    stats = build_client_stats(fold_rounds(rounds), 10.0, 35.0)
-    assert stats.summarize() == "transactions blocked for 14s, read probes stalled 4s"
-    words = describe_client_stats(stats, is_open=False)
+    stats = summarize(fold_rounds(rounds), 10.0, 35.0)
+    assert summarize_impact(stats) == "transactions blocked for 14s, read probes stalled 4s"
+    words = describe_impact(stats, is_open=False)
     assert words.startswith("TSO was unavailable, blocking transactions for 14s")
     assert "for 14s. Read probes stalled for 4s" in words
 
 
 def test_one_slow_timestamp_is_no_stall() -> None:
-    stats = build_client_stats(fold_rounds(build_rounds(40, range(15, 16))), 10.0, 35.0)
-    assert stats.summarize() == "read probes did not stall"
+    stats = summarize(fold_rounds(build_rounds(40, range(15, 16))), 10.0, 35.0)
+    assert summarize_impact(stats) == "read probes did not stall"
 
 
 def test_a_round_without_the_figure_measures_no_timestamps() -> None:
-    assert measure_present_timestamp_stall(fold_rounds({1: {}})) is None
+    assert not measure_impact(fold_rounds({t: {} for t in range(1, 9)}), ()).periods
 
 
 @pytest.mark.parametrize("figure", [-1, math.inf, math.nan, "long"])
@@ -65,16 +63,17 @@ def test_only_a_wait_for_a_timestamp_is_urgent() -> None:
 
 
 def test_a_stall_that_is_no_longer_measured_has_not_ended() -> None:
-    cluster = fold_rounds(build_rounds(8, range(5, 9)) | {9: {}})
-    (period,) = list_impact_periods(cluster, build_throughput_series(cluster, ()))
-    assert (period.type, period.is_ongoing) == (ImpactType.TSO_STALL, True)
+    (period,) = measure_impact(fold_rounds(build_rounds(8, range(5, 9)) | {9: {}}), ()).periods
+    assert (period.type, period.is_ongoing) == ("transactions-blocked", True)
 
 
 @pytest.mark.thorough
 async def test_a_frozen_pd_leader_stalls_transactions_and_no_raw_client() -> None:
     leader = (await asyncio.to_thread(play, 1))[-1].cluster.leader
     views = await asyncio.to_thread(play, f"pause {leader}", 20, "revert", 8)
-    stalled_view = next(view for view in views if measure_present_timestamp_stall(view.cluster) == 6)
+    stalled_view = next(
+        view for view in views if view.cluster.reads.rounds and view.cluster.reads.rounds[-1].timestamp_waited_s == 6
+    )
     status = build_cluster_status(stalled_view)
     assert (status.state.summary, status.client_state) == ("transactions blocked 6s", None)
     assert "clients: transactions blocked 6s" in await read_map(stalled_view, (44, 24))

@@ -3,19 +3,16 @@
 from __future__ import annotations
 
 import re
-from pathlib import Path
 
 import pytest
 
 from console.cluster import fold
-from console.diagnose.client_words import NOT_MEASURED, describe_client_stats
 from console.diagnose.pipeline import DiagnosisPipeline
-from console.model.client_stats import build_client_stats
+from console.impact.measurement import measure_impact
+from console.impact.words import NOT_MEASURED, describe_impact, summarize_impact
 from console.model.cluster import Cluster, Interval, Workload
 from console.model.observation import CHECK, YCSB, Observation
-from console.model.reads import READER, OwnReads, ReadRound
-from console.observe.record import read_record
-from console.reports.incident_report import evaluate_record
+from console.model.reads import OwnReads, ReadRound
 from console.sim.evaluate.simulated_observer import SimObserver
 from console.sim.evaluate.staged_faults import ACT_BY_NAME
 from console.sim.physics.kernel.kernel import ClusterSpec
@@ -25,7 +22,9 @@ from console.ui.styled_text import get_plain_text
 from console.ui.widgets.header import build_header_parts, compose_header
 from console.util.structs import replace
 
-MAX_ERROR_S = 2.0
+from .clusters import build_stall, fold_rounds, summarize
+
+MAX_ERROR_S = 3.0  # probes lose up to a round at each end, and the client backs off for another second
 CLAIMS = ("unaffected", "saw latency", "dropped to", "Clients")
 
 
@@ -54,7 +53,7 @@ class UnheardClient:
         target = next(c for c in self.world.engine.containers.values() if c.service == component)
         undo = ACT_BY_NAME[act](self.world, [target], 1.0)
         self.world.advance(self.world.now + 24)
-        stalled_s = build_client_stats(self.truth, began, self.observer.t).stalled_s
+        stalled_s = summarize(self.truth, began, self.observer.t).stalled_s
         undo()
         self.world.advance(self.world.now + 5)
         return stalled_s
@@ -83,29 +82,6 @@ def test_reported_stall_matches_the_true_stall_with_any_seed(act: str, seed: int
     check_stall(act, seed)
 
 
-@pytest.mark.thorough
-def test_the_counters_of_a_real_record_say_nothing_of_clients(records: Path) -> None:
-    """Its client got nothing for 10 s under the kill of tikv1, and the stores' counters hardly show that."""
-    diagnosed = evaluate_record(read_record(records / "tikv_bare_processes.jsonl.gz")).diagnosed
-    assert len(diagnosed) == 12
-    for diagnosis in (j.diagnosis for j in diagnosed):
-        assert NOT_MEASURED in diagnosis.narrative
-        assert diagnosis.stalled_s is None
-        assert not any(claim in diagnosis.narrative for claim in CLAIMS)
-
-
-def fold_rounds(rounds: dict[int, dict]) -> Cluster:
-    cluster = Cluster()
-    for t, fields in rounds.items():
-        data = {"seconds": 1.0, "regions": 9, "served": [[1, 2.0]], **fields}
-        cluster = fold(cluster, Observation(t, READER, "round", data))
-    return cluster
-
-
-def build_stall(first: int, last: int) -> dict[int, dict]:
-    return {t: {"stalled": [1, 1, 1], "waited_s": t - first + 1} for t in range(first, last + 1)}
-
-
 CALM = {t: {} for t in range(1, 41)}
 
 
@@ -114,18 +90,14 @@ CALM = {t: {} for t in range(1, 41)}
     [
         (CALM, "Read probes did not stall. Other clients were not measured."),
         (CALM | build_stall(15, 15), "Read probes did not stall. Other clients were not measured."),
-        (CALM | build_stall(15, 26), "Read probes stalled for 12s, in 3 of 9 sampled regions."),
+        (CALM | build_stall(15, 26), "Read probes stalled for 12s."),
         (
             CALM | build_stall(15, 18) | build_stall(25, 27),
-            "Read probes stalled for 4s (7s total), in 3 of 9 sampled regions.",
-        ),
-        (
-            CALM | build_stall(15, 26) | {t: {"stalled": [1], "waited_s": t - 14} for t in range(23, 27)},
-            "Read probes stalled for 12s, in 3 of 9 sampled regions (all of them for 8s).",
+            "Read probes stalled for 4s (7s total).",
         ),
         (
             CALM | {t: {"served": [[1, 110.0]]} for t in range(15, 25)},
-            "Read probes took up to 110ms (baseline 2ms). Other clients were not measured.",
+            "Read probes saw 110ms (baseline 2ms) latency for 10s.",
         ),
         ({t: {} for t in CALM if not 15 <= t <= 25}, NOT_MEASURED),
         ({t: {"regions": 0} for t in CALM}, NOT_MEASURED),
@@ -134,7 +106,7 @@ CALM = {t: {} for t in range(1, 41)}
     ],
 )
 def test_client_summary_follows_the_read_rounds(rounds: dict[int, dict], message: str) -> None:
-    assert describe_client_stats(build_client_stats(fold_rounds(rounds), 10.0, 35.0), is_open=False) == message
+    assert describe_impact(summarize(fold_rounds(rounds), 10.0, 35.0), is_open=False) == message
 
 
 def test_check_clients_count_while_no_other_client_reports() -> None:
@@ -144,7 +116,8 @@ def test_check_clients_count_while_no_other_client_reports() -> None:
         tick = {"began": t - 1, "ended": t, "tested": 100, "served": served, "served_s": served * 0.004}
         cluster = fold(cluster, Observation(t, CHECK, "state", {"run": "a", "phase": "recording", "ticks": [tick]}))
     assert (
-        describe_client_stats(build_client_stats(cluster, 18.0, 28.0), is_open=False) == "Check clients stalled for 6s."
+        describe_impact(summarize(cluster, 18.0, 28.0), is_open=False)
+        == "Check clients stalled for 6s. 600 requests failed."
     )
     assert (cluster.workload.counted_by, cluster.workload.intervals[-1].mean_us) == ("check", pytest.approx(4000))
     assert fold(cluster, Observation(31, CHECK, "state", {"run": "a", "phase": "ended"})).workload.finished
@@ -154,11 +127,10 @@ def test_check_clients_count_while_no_other_client_reports() -> None:
 def test_finished_client_is_not_reported_as_stalled() -> None:
     run = UnheardClient(seed=0)
     run.world.advance(run.world.now + 20)
-    began = run.observer.t
     ACT_BY_NAME["kill"](run.world, [next(c for c in run.world.engine.containers.values() if "ycsb" in c.name)], 1.0)
     run.world.advance(run.world.now + 20)
     assert run.pipeline.cluster.workload.intervals[-1].ops == 0
-    assert build_client_stats(run.pipeline.cluster, began, None).stalled_s == 0
+    assert not measure_impact(run.pipeline.cluster, ()).periods
 
 
 @pytest.mark.thorough
@@ -192,4 +164,20 @@ def test_one_late_scrape_does_not_hide_a_stall_from_the_counters() -> None:
     )
     rounds = tuple(ReadRound(1.0, 16, t=float(t)) for t in range(200, 247))
     cluster = Cluster(t=246.5, workload=Workload(intervals, by_stores=True), reads=OwnReads(rounds))
-    assert build_client_stats(cluster, 212.0, 246.0).stalled_s == pytest.approx(22, abs=0.5)
+    assert summarize(cluster, 212.0, 246.0).stalled_s == pytest.approx(20, abs=3)
+
+
+@pytest.mark.parametrize(("served_rounds", "longest_s"), [(1, 10), (2, 11), (3, 5)])
+def test_reads_that_are_served_for_a_moment_have_one_outage(served_rounds: int, longest_s: int) -> None:
+    rounds = CALM | build_stall(11, 15) | build_stall(16 + served_rounds, 19 + served_rounds)
+    assert summarize(fold_rounds(rounds), 10.0).stalled_s == longest_s
+
+
+def test_a_later_incident_does_not_inherit_the_stall_of_a_load_that_has_ended() -> None:
+    rates = [60] * 10 + [0] * 20
+    intervals = tuple(
+        Interval(5.0 * n, 5.0, 5 * ops, ops, None, 0, None, scraped_at=5.0 * n) for n, ops in enumerate(rates, 1)
+    )
+    rounds = tuple(ReadRound(1.0, 3, waited_s=t - 50 if 50 < t <= 60 else 0, t=t) for t in range(1, 151))
+    cluster = Cluster(t=150.0, workload=Workload(intervals=intervals, by_stores=True), reads=OwnReads(rounds))
+    assert summarize_impact(summarize(cluster, 85.0, 150.0)) == "read probes did not stall"

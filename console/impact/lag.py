@@ -7,53 +7,35 @@ longest part in which the cluster served.
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Sequence
-from itertools import pairwise
+from collections.abc import Iterable
 
+from console.model.application import ApplicationPhase, ApplicationState, Period
+from console.model.cluster import Cluster
+from console.model.election_settings import RaftSettings, read_raft_settings
 from console.util.formatting import format_duration
 
-from .application import ApplicationPhase, ApplicationState, Period
-from .cluster import Cluster
-from .election_settings import RaftSettings, read_raft_settings
-from .reads import ReadRound
+from .measurement import classify_application, classify_probes
+from .periods import ImpactType, clip_periods, merge_periods
+from .thresholds import MAX_APP_SILENCE_S, MAX_ERROR_GAP_S, MAX_MISSING_SAMPLES
 
-MIN_STALL_S = 2.0  # without a probe that passes; while one is open, the next follows after a second
-# So many failed probes are an outage although others pass between them, if each is sent so soon after the one before.
-MIN_FAILURES = 3
-MAX_FAILURE_GAP_S = 5.0
 LEASE_MARGIN_S = 1.0  # one round of read probes
-MAX_ROUND_GAP = 3  # rounds; if more are missing, it is not known that the cluster served meanwhile
 
 
 def list_stalls(application: ApplicationState) -> list[Period]:
-    """Return the periods in which no probe passed, oldest first, with the one that still goes on."""
-    last_pass = application.last_pass
-    if last_pass is None or application.t - last_pass <= MIN_STALL_S:
-        return list(application.stalls)
-    return [*application.stalls, Period(last_pass, application.t)]
+    """Return the periods in which no probe passed, oldest first, including an ongoing one."""
+    return [gap for period in classify_application(application, ()) for gap in period.gaps]
 
 
 def list_outages(application: ApplicationState) -> list[Period]:
     """Return the periods in which no probe passed, or probes kept failing, oldest first."""
-    runs = list[list[float]]()
-    for sent in application.failures:
-        if not runs or sent - runs[-1][-1] > MAX_FAILURE_GAP_S:
-            runs.append([])
-        runs[-1].append(sent)
-    failing = [Period(run[0], run[-1]) for run in runs if len(run) >= MIN_FAILURES]
-    return _merge_periods([*list_stalls(application), *failing])
+    failing = (each.span for each in classify_application(application, ()) if each.type is ImpactType.FAILING)
+    return merge_periods([*list_stalls(application), *failing])
 
 
 def measure_silence(application: ApplicationState) -> float:
-    """Return for how many seconds no probe has passed; 0 if that is no stall."""
-    stalls = list_stalls(application)
-    return stalls[-1].seconds if len(stalls) > len(application.stalls) else 0.0
-
-
-def is_failing(application: ApplicationState) -> bool:
-    """Return whether probes keep failing that were sent after the last stall."""
-    since = max(application.decided_until - MAX_FAILURE_GAP_S, *(stall.ended for stall in application.stalls[-1:]), 0.0)
-    return sum(sent > since for sent in application.failures) >= MIN_FAILURES
+    """Return for how many seconds no probe has passed; 0 if that is not a stall."""
+    ongoing = (each for each in classify_application(application, ()) if each.is_ongoing and each.gaps)
+    return next((each.gaps[-1].seconds for each in ongoing), 0.0)
 
 
 def is_serving(application: ApplicationState) -> bool:
@@ -61,7 +43,7 @@ def is_serving(application: ApplicationState) -> bool:
     if application.phase is not ApplicationPhase.RUNNING or measure_silence(application):
         return False
     outages = list_outages(application)
-    return not outages or application.decided_until - outages[-1].ended > MAX_FAILURE_GAP_S
+    return not outages or application.decided_until - outages[-1].ended > MAX_ERROR_GAP_S
 
 
 def list_cluster_outages(cluster: Cluster) -> list[Period]:
@@ -69,18 +51,12 @@ def list_cluster_outages(cluster: Cluster) -> list[Period]:
     rounds = cluster.reads.rounds
     if not rounds:
         return [Period(-math.inf, cluster.t)]
-    stalls = [
-        Period(result.t - max(result.waited_s, result.timestamp_waited_s or 0.0), result.t)
-        for result in rounds
-        if result.is_stall or result.is_timestamp_stall
-    ]
-    return _merge_periods([*stalls, *_list_unmeasured(rounds, cluster.t)])
-
-
-def _list_unmeasured(rounds: Sequence[ReadRound], now: float) -> list[Period]:
-    times = [-math.inf, *(result.t for result in rounds), now]
-    periods = (Period(began, ended) for began, ended in pairwise(times))
-    return [period for period in periods if period.seconds > MAX_ROUND_GAP * rounds[-1].seconds]
+    outages = [Period(-math.inf, rounds[0].t)]
+    for period in classify_probes(rounds):
+        outages += period.gaps or [period.span]
+    if cluster.t - rounds[-1].t > MAX_MISSING_SAMPLES * rounds[-1].seconds:
+        outages.append(Period(rounds[-1].t, cluster.t))
+    return merge_periods(outages)
 
 
 def find_cluster_return(cluster_outages: Iterable[Period], period: Period) -> float:
@@ -124,23 +100,10 @@ def describe_lag(cluster: Cluster) -> str:
     stall = Period(application.t - stalled_s, application.t)
     cluster_outages = list_cluster_outages(cluster)
     served_s = stall.ended - find_cluster_return(cluster_outages, stall)
-    if served_s < MIN_STALL_S or find_lag(cluster_outages, stall, find_lease(cluster)).seconds <= application.within_s:
+    if (
+        served_s < MAX_APP_SILENCE_S
+        or find_lag(cluster_outages, stall, find_lease(cluster)).seconds <= application.within_s
+    ):
         return ""
-    serves = "has recovered" if stalled_s - served_s > MIN_STALL_S else "is available"
+    serves = "has recovered" if stalled_s - served_s > MAX_APP_SILENCE_S else "is available"
     return f"the cluster {serves}, but the app is still down after {format_duration(stalled_s)}"
-
-
-def clip_periods(periods: Iterable[Period], limits: Period) -> list[Period]:
-    """Return the parts of these periods that lie within the limits."""
-    parts = (Period(max(period.began, limits.began), min(period.ended, limits.ended)) for period in periods)
-    return [part for part in parts if part.seconds > 0]
-
-
-def _merge_periods(periods: Iterable[Period]) -> list[Period]:
-    merged = list[Period]()
-    for period in sorted(periods):
-        if merged and period.began <= merged[-1].ended:
-            merged[-1] = Period(merged[-1].began, max(merged[-1].ended, period.ended))
-        else:
-            merged.append(period)
-    return merged

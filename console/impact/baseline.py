@@ -1,0 +1,161 @@
+"""Pairs each sample with the baseline of its time: the medians of the latest samples without a fault."""
+
+from __future__ import annotations
+
+import math
+from collections import deque
+from collections.abc import Sequence
+from statistics import median
+
+from msgspec import Struct
+
+from console.model.application import Period
+from console.model.cluster import Interval
+
+from .periods import Source
+from .thresholds import (
+    BASELINE_S,
+    CATCH_UP_S,
+    DEGRADED_SHARE,
+    MAX_MISSING_SAMPLES,
+    MIN_BASELINE_S,
+    MIN_BASELINE_SAMPLES,
+    MIN_CLIENT_OPS,
+    STALL_SHARE,
+)
+
+UPDATE_PERIOD_S = 5.0  # of the medians, which are too slow to compute for every sample
+
+
+class Baseline(Struct, frozen=True):
+    """Normal behavior. A value is None until enough has been measured."""
+
+    ops: float | None = None
+    latency_ms: float | None = None
+    errors_per_s: float | None = None
+
+
+class RatedSample(Struct, frozen=True):
+    """A sample with what the classifier needs to know about its time."""
+
+    began: float
+    ended: float
+    ops: float
+    errors: int
+    latency_ms: float | None
+    baseline: Baseline
+    share: float  # of the baseline throughput; without a baseline, 0 for a client that completed nothing, otherwise 1
+    is_in_fault: bool
+
+    @property
+    def seconds(self) -> float:
+        """Its length."""
+        return self.ended - self.began
+
+    @property
+    def missed_s(self) -> float:
+        """The time that the missing operations would have taken at the baseline rate."""
+        return self.seconds * max(0.0, 1 - self.share)
+
+
+class _BaselineLearner:
+    """Learns from the samples in order. It ignores faults, and their aftermath until throughput has returned."""
+
+    def __init__(self, source: Source) -> None:
+        self.baseline = Baseline()
+        self._source = source
+        self._samples = deque[RatedSample]()
+        self._updated_at = -math.inf
+        self._fault_ended = -math.inf
+        self._is_recovering = False
+
+    def add_sample(self, sample: RatedSample) -> None:
+        if self._is_abnormal(sample):
+            return
+        samples = self._samples
+        samples.append(sample)
+        if self._source.is_server_side and self.baseline.ops is None:
+            self._drop_idle_samples()
+        seconds = sample.ended - samples[0].began
+        has_enough = len(samples) >= MIN_BASELINE_SAMPLES or seconds >= MIN_BASELINE_S
+        is_due = seconds <= 2 * UPDATE_PERIOD_S or sample.ended - self._updated_at >= UPDATE_PERIOD_S
+        if has_enough and (is_due or self.baseline.ops is None):
+            self._update_baseline()
+
+    def _is_abnormal(self, sample: RatedSample) -> bool:
+        is_stalled = sample.share < STALL_SHARE and not self._source.is_server_side
+        if self.baseline.ops is None:
+            return is_stalled  # a session that begins during a fault has no better samples
+        if sample.is_in_fault:
+            self._fault_ended = sample.ended
+            self._is_recovering = True
+            return True
+        if sample.share > DEGRADED_SHARE:
+            self._is_recovering = False
+        is_catching_up = sample.share > 1 / DEGRADED_SHARE and sample.ended - self._fault_ended < CATCH_UP_S
+        return self._is_recovering or is_stalled or is_catching_up
+
+    def _drop_idle_samples(self) -> None:
+        """Keep only the latest unbroken traffic, so that a client gets a baseline soon after it starts."""
+        if self._samples[-1].ops < MIN_CLIENT_OPS:
+            last = self._samples.pop()
+            self._samples = deque([last])
+        elif self._samples[0].ops < MIN_CLIENT_OPS:
+            self._samples.popleft()
+
+    def _update_baseline(self) -> None:
+        samples = self._samples
+        seconds = sum(sample.seconds for sample in samples)
+        while len(samples) > MIN_BASELINE_SAMPLES and seconds - samples[0].seconds >= BASELINE_S:
+            seconds -= samples.popleft().seconds
+        self._updated_at = samples[-1].ended
+        ops = median(sample.ops for sample in samples)
+        if self._source.is_server_side and ops < MIN_CLIENT_OPS:
+            self.baseline = Baseline()
+            return
+        latencies = [sample.latency_ms for sample in samples if sample.latency_ms is not None]
+        errors = sum(sample.errors for sample in samples)
+        self.baseline = Baseline(ops, median(latencies) if latencies else None, errors / seconds)
+
+
+def rate_samples(
+    samples: Sequence[Interval], source: Source, faults: Sequence[Period], fixed_baseline: Baseline | None = None
+) -> list[list[RatedSample]]:
+    """Return the samples with their baselines, in runs without missing data.
+
+    Args:
+        faults: When faults or incidents were active, oldest first and not overlapping.
+        fixed_baseline: For samples that show only availability.
+    """
+    runs = list[list[RatedSample]]()
+    learner = _BaselineLearner(source)
+    pending_faults = deque(faults)
+    previous: RatedSample | None = None
+    for sample in samples:
+        began = sample.t - sample.seconds
+        while pending_faults and pending_faults[0].ended <= began:
+            pending_faults.popleft()
+        is_in_fault = bool(pending_faults) and pending_faults[0].began < sample.t
+        max_gap_s = 0.0 if fixed_baseline else (MAX_MISSING_SAMPLES - 1) * sample.seconds
+        if previous is not None and began - previous.ended <= max_gap_s + 1e-6:
+            began = previous.ended
+        else:
+            runs.append([])
+            if previous is not None and not previous.is_in_fault and not is_in_fault:
+                learner = _BaselineLearner(source)  # the client was restarted, perhaps with another rate
+        if sample.t <= began:
+            continue
+        baseline = fixed_baseline or learner.baseline
+        latency_ms = None if sample.mean_us is None else sample.mean_us / 1000
+        share = _calculate_share(sample.ops, baseline, source)
+        previous = RatedSample(began, sample.t, sample.ops, sample.errors, latency_ms, baseline, share, is_in_fault)
+        runs[-1].append(previous)
+        if fixed_baseline is None:
+            learner.add_sample(previous)
+    return [run for run in runs if run]
+
+
+def _calculate_share(ops: float, baseline: Baseline, source: Source) -> float:
+    if baseline.ops:
+        return ops / baseline.ops
+    return 1.0 if ops > 0 or source.is_server_side else 0.0

@@ -1,0 +1,306 @@
+"""Measures the client impact in a cluster snapshot, from the best source that covers each moment.
+
+Real traffic comes first. Read probes stand in where it was not measured, or where its source can miss a stall.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Iterable, Sequence
+from typing import Generic, ParamSpec, TypeVar
+
+from msgspec import Struct
+
+from console.model.application import PROBES_PER_S, ApplicationState, Period
+from console.model.cluster import Cluster, Interval
+from console.model.incident import Incident
+from console.model.reads import ReadRound
+from console.util.structs import replace
+
+from . import sources
+from .baseline import Baseline, RatedSample, rate_samples
+from .classifier import classify_samples
+from .periods import ImpactPeriod, ImpactType, Source, measure_overlap, merge_periods
+from .thresholds import (
+    GAP_SHARE,
+    HOLD_S,
+    MAX_DETECTION_LAG_S,
+    MAX_MISSING_SAMPLES,
+    MAX_RETURN_S,
+    MIN_MISSED_S,
+    MIN_RESUMED_S,
+)
+
+Faults = tuple[Period, ...]  # when faults or incidents were active, oldest first and not overlapping
+MAX_EXPIRED_PERIODS = 1000
+_AVAILABLE = Baseline(ops=sources.AVAILABLE_OPS, errors_per_s=0.0)
+_LOSS_TYPES = (ImpactType.STALLED, ImpactType.DEGRADED)
+_UNMEASURED_TYPES = (ImpactType.UNKNOWN, ImpactType.NO_TRAFFIC)
+P = ParamSpec("P")
+T = TypeVar("T")
+
+
+class Measurement(Struct, frozen=True):
+    """What one source measured."""
+
+    source: Source
+    samples: Sequence[Interval]  # for a chart; the rate of read probes is the percentage of available regions
+    periods: tuple[ImpactPeriod, ...]
+    span: Period  # from its first baseline to its last sample
+    latest: RatedSample
+
+    @property
+    def baseline_ops(self) -> float | None:
+        """The present baseline; None if there is none yet, or if the servers have no client."""
+        return self.latest.baseline.ops
+
+
+class ClientImpact(Struct, frozen=True):
+    """The client impact as far back as the cluster keeps samples."""
+
+    t: float = 0.0  # of the cluster snapshot
+    periods: tuple[ImpactPeriod, ...] = ()  # oldest first
+    traffic: Measurement | None = None
+    probes: Measurement | None = None
+    shown: Measurement | None = None  # the one that describes the present
+    is_traffic_live: bool = False  # a client is running, and its samples are fresh
+
+    def find_ongoing(self, impact_type: ImpactType) -> ImpactPeriod | None:
+        """Return the ongoing period of a type, if there is one."""
+        return next((each for each in reversed(self.periods) if each.is_ongoing and each.type is impact_type), None)
+
+    def add_expired(self, earlier: Iterable[ImpactPeriod]) -> tuple[ImpactPeriod, ...]:
+        """Return the periods, preceded by those of an earlier result whose samples the cluster has dropped."""
+        starts = {each.source: each.span.began for each in (self.traffic, self.probes) if each is not None}
+        expired = [
+            replace(each, is_ongoing=False) for each in earlier if each.began < starts.get(each.source, math.inf)
+        ]
+        until = max((each.ended for each in expired), default=-math.inf)
+        return (
+            *expired[-MAX_EXPIRED_PERIODS:],
+            *(each for each in self.periods if each.began >= until or each.is_ongoing),
+        )
+
+
+def list_fault_times(incidents: Iterable[Incident], injected: Iterable[Period] = ()) -> Faults:
+    """Return when any incident or injected fault was active. One that has not ended lasts until infinity."""
+    spans = [
+        Period(each.began, math.inf if each.ended is None else each.ended) for each in incidents if not each.flicker
+    ]
+    return tuple(merge_periods([*spans, *injected]))
+
+
+def measure_impact(cluster: Cluster, faults: Faults) -> ClientImpact:
+    """Return the client impact. Repeated calls with the same samples are cheap.
+
+    Example::
+
+        impact = measure_impact(cluster, list_fault_times(incidents))
+        stall = impact.find_ongoing(ImpactType.STALLED)
+
+    Args:
+        faults: These times are excluded from the baseline, and a smaller drop during them counts as impact.
+    """
+    probes = _measure_probes(cluster.reads.rounds, faults)
+    is_probing = cluster.reads.find_present_round(cluster.t) is not None
+    probe_periods = _end_unless(probes.periods if probes else (), is_live=is_probing)
+    traffic = _measure_traffic(cluster, faults, probe_periods)
+    if traffic is None:
+        return ClientImpact(cluster.t, probe_periods, probes=probes, shown=probes if is_probing else None)
+
+    silence_s = cluster.t - traffic.samples[-1].t
+    max_silence_s = MAX_MISSING_SAMPLES * max(1.0, *(sample.seconds for sample in traffic.samples[-3:]))
+    is_paused = cluster.application is not None and cluster.application.is_paused
+    is_reporting = not cluster.workload.finished and (silence_s <= max_silence_s or is_paused)
+    periods = list(_end_unless(traffic.periods, is_live=is_reporting))
+    if not is_reporting and not cluster.workload.finished:
+        periods.append(_describe_silence(traffic, cluster.t))
+    is_live = is_reporting and (traffic.baseline_ops is not None or not traffic.source.is_server_side)
+    covered = Period(traffic.span.began, math.inf) if is_live else traffic.span
+    periods = _add_probe_periods(periods, probe_periods, traffic.source, covered)
+
+    is_unresolved = any(each.is_ongoing and each.source is traffic.source for each in periods)
+    prefers_traffic = (is_live or is_unresolved) and traffic.source is not Source.STORES
+    shown = traffic if prefers_traffic or not is_probing else probes
+    periods.sort(key=lambda each: each.began)
+    return ClientImpact(cluster.t, tuple(periods), traffic=traffic, probes=probes, shown=shown, is_traffic_live=is_live)
+
+
+class _Memoized(Generic[P, T]):
+    """Remembers the latest results of a pure function. Its arguments are too large to hash, but compare quickly."""
+
+    SIZE = 3  # detection and the fault records pass different fault times
+
+    def __init__(self, function: Callable[P, T]) -> None:
+        self._function = function
+        self._results = list[tuple[object, T]]()
+
+    def __call__(self, *args: P.args, **kwargs: P.kwargs) -> T:
+        for key, result in self._results:
+            if key == (args, kwargs):
+                return result
+        result = self._function(*args, **kwargs)
+        self._results = [((args, kwargs), result), *self._results[: self.SIZE - 1]]
+        return result
+
+
+@_Memoized
+def classify_application(application: ApplicationState, faults: Faults) -> tuple[ImpactPeriod, ...]:
+    """Return the periods in which the app's probes stalled or failed."""
+    runs = rate_samples(sources.convert_application(application), Source.APPLICATION, faults, _AVAILABLE)
+    return tuple(classify_samples(runs, Source.APPLICATION))
+
+
+@_Memoized
+def classify_probes(rounds: Sequence[ReadRound]) -> tuple[ImpactPeriod, ...]:
+    """Return the periods in which reads stalled, transactions were blocked, or reads were not measured."""
+    reads = rate_samples(sources.convert_read_probes(rounds), Source.PROBES, (), _AVAILABLE)
+    timestamps = rate_samples(sources.convert_tso_probe(rounds), Source.PROBES, (), _AVAILABLE)
+    periods = classify_samples(reads, Source.PROBES)
+    for period in classify_samples(timestamps, Source.PROBES):
+        if period.type is ImpactType.STALLED:
+            is_fresh = rounds[-1].t - period.ended <= MAX_MISSING_SAMPLES * rounds[-1].seconds
+            periods.append(replace(period, type=ImpactType.BLOCKED, is_ongoing=period.is_ongoing and is_fresh))
+    return tuple(sorted(periods, key=lambda period: period.began))
+
+
+@_Memoized
+def _measure_probes(rounds: Sequence[ReadRound], faults: Faults) -> Measurement | None:
+    if not rounds:
+        return None
+    periods = list(classify_probes(rounds))
+    samples = sources.convert_read_latencies(rounds)
+    latencies = [sample for sample in samples if sample.ops == sources.AVAILABLE_OPS]
+    if faults and faults[-1].ended > rounds[0].t:  # latency counts only during a fault
+        for period in classify_samples(rate_samples(latencies, Source.PROBES, faults), Source.PROBES):
+            if period.type is ImpactType.HIGH_LATENCY:
+                periods.append(replace(period, is_ongoing=period.is_ongoing and latencies[-1] is samples[-1]))
+    ((latest,),) = rate_samples(samples[-1:], Source.PROBES, (), _AVAILABLE)
+    span = Period(rounds[0].t - rounds[0].seconds, rounds[-1].t)
+    return Measurement(Source.PROBES, samples, tuple(periods), span, latest)
+
+
+def _measure_traffic(cluster: Cluster, faults: Faults, probe_periods: Sequence[ImpactPeriod]) -> Measurement | None:
+    source = sources.find_traffic_source(cluster)
+    if source is None:
+        return None
+    intervals = cluster.workload.intervals
+    if source is Source.APPLICATION and cluster.application is not None:
+        return _measure_application(cluster.application, intervals, faults)
+    stall_types = (ImpactType.STALLED, ImpactType.BLOCKED) if source is Source.TIDB else (ImpactType.STALLED,)
+    probe_stalls = tuple(period.span for period in probe_periods if period.type in stall_types)
+    return _measure_intervals(intervals, source, faults, probe_stalls)
+
+
+def _measure_application(application: ApplicationState, intervals: Sequence[Interval], faults: Faults) -> Measurement:
+    # The console sets the rate, so only the late responses after a stall can exceed it.
+    baseline = Baseline(ops=min(max(each.ops for each in intervals), PROBES_PER_S) or None)
+    ((latest,),) = rate_samples(intervals[-1:], Source.APPLICATION, (), baseline)
+    span = Period(intervals[0].t - intervals[0].seconds, application.t)
+    periods = classify_application(application, faults)
+    return Measurement(Source.APPLICATION, intervals, periods, span, replace(latest, share=1.0))
+
+
+@_Memoized
+def _measure_intervals(
+    intervals: Sequence[Interval], source: Source, faults: Faults, probe_stalls: Sequence[Period]
+) -> Measurement | None:
+    convert = sources.convert_store_counters if source is Source.STORES else sources.convert_reports
+    samples = convert(intervals)
+    runs = rate_samples(samples, source, faults)
+    if not runs:
+        return None
+    periods = classify_samples(runs, source, () if source is Source.STORES else probe_stalls)
+    if source is Source.STORES:
+        periods = [period for period in periods if _is_seen_by_all_stores(period, samples)]
+    if source.is_server_side:
+        periods = [part for period in periods for part in _interpret_server_period(period, faults, probe_stalls)]
+    latest = runs[-1][-1]
+    rated = [sample for run in runs for sample in run if sample.baseline.ops is not None]
+    span = Period(rated[0].began, rated[-1].ended) if rated else Period(latest.ended, latest.ended)
+    return Measurement(source, samples, tuple(periods), span, latest)
+
+
+def _is_seen_by_all_stores(period: ImpactPeriod, samples: Sequence[Interval]) -> bool:
+    """Return whether it is a stall with a complete scrape in it. A store that was not scraped may have served."""
+    if period.type is not ImpactType.STALLED:
+        return False
+    complete = (each for each in samples if each.scraped_at is not None and period.began < each.t <= period.ended)
+    return any(each.ops <= GAP_SHARE * (period.baseline_ops or 0.0) for each in complete)
+
+
+def _interpret_server_period(
+    period: ImpactPeriod, faults: Faults, probe_stalls: Sequence[Period]
+) -> list[ImpactPeriod]:
+    """Return what a drop in the servers' counters says about clients, which may also have slowed down or finished."""
+    if period.type not in _LOSS_TYPES:
+        return [period]
+    causes = [each for each in faults if measure_overlap(each, period.span)]
+    if not causes or period.began < causes[0].began - MAX_DETECTION_LAG_S:
+        return []
+    overdue_s = period.ended - causes[0].ended
+    if period.type is ImpactType.DEGRADED or overdue_s <= (HOLD_S if period.is_ongoing else MAX_RETURN_S):
+        return [period]
+    # Only the part that the probes confirm is known to be a stall.
+    confirmed = (each.ended for each in probe_stalls if each.began < causes[0].ended and period.began < each.ended)
+    stalled_until = min(max(confirmed, default=period.began), period.ended)
+    no_traffic = replace(period, type=ImpactType.NO_TRAFFIC, began=stalled_until, gaps=())
+    if stalled_until - period.began <= MIN_MISSED_S:
+        return [no_traffic]
+    span = Period(period.began, stalled_until)
+    return [replace(period, ended=stalled_until, is_ongoing=False, gaps=(span,)), no_traffic]
+
+
+def _describe_silence(traffic: Measurement, now: float) -> ImpactPeriod:
+    """Return the period since the last sample. A client that falls silent during a fault has probably crashed."""
+    has_stopped = traffic.latest.is_in_fault and traffic.source is Source.CLIENT
+    impact_type = ImpactType.NO_TRAFFIC if has_stopped else ImpactType.UNKNOWN
+    return ImpactPeriod(impact_type, traffic.source, traffic.span.ended, now, is_ongoing=has_stopped)
+
+
+def _end_unless(periods: Sequence[ImpactPeriod], *, is_live: bool) -> tuple[ImpactPeriod, ...]:
+    return tuple(period if is_live else replace(period, is_ongoing=False) for period in periods)
+
+
+def _add_probe_periods(
+    periods: Sequence[ImpactPeriod], probe_periods: Sequence[ImpactPeriod], source: Source, covered: Period
+) -> list[ImpactPeriod]:
+    """Combine the periods of the traffic, which was measured during `covered`, with those of the probes."""
+    combined = list(periods)
+    for probed in probe_periods:
+        overlapping = [each for each in periods if measure_overlap(each.span, probed.span)]
+        losses = [each for each in overlapping if each.type in _LOSS_TYPES]
+        is_unmeasured = any(each.type in _UNMEASURED_TYPES and each.began <= probed.began for each in overlapping)
+        is_covered = measure_overlap(covered, probed.span) > 0 and not is_unmeasured
+        if probed.type is ImpactType.UNKNOWN:
+            continue
+        if not is_covered:
+            combined.append(probed)
+        elif probed.type is ImpactType.BLOCKED:
+            # SQL needs timestamps. If it continued, only the console could not reach PD.
+            if source is not Source.TIDB or losses or probed.is_ongoing:
+                combined.append(probed)
+        elif probed.type is ImpactType.HIGH_LATENCY:
+            if source is Source.STORES and not losses:
+                combined.append(probed)
+        elif not source.is_conclusive:
+            nearby = Period(probed.began - MIN_RESUMED_S, probed.ended)
+            losses = [each for each in combined if each.type in _LOSS_TYPES and measure_overlap(each.span, nearby)]
+            combined = [each for each in combined if each not in losses]
+            combined.append(_join_stalls(probed, [each for each in losses if each.type is ImpactType.STALLED]))
+    return combined
+
+
+def _join_stalls(probed: ImpactPeriod, counted: Sequence[ImpactPeriod]) -> ImpactPeriod:
+    """Return one period for a stall that both the probes and an inconclusive source show.
+
+    Writes stall a whole leader lease before reads do. A client that catches up hides the end of its stall in the
+    counters, but not from the probes.
+    """
+    if not counted:
+        return probed
+    began = min(probed.began, counted[0].began)
+    ended = max(probed.ended, counted[-1].ended)
+    if ended - began <= probed.seconds + MIN_MISSED_S:
+        return probed
+    return replace(counted[0], began=began, ended=ended, is_ongoing=probed.is_ongoing or counted[-1].is_ongoing)

@@ -1,0 +1,129 @@
+"""The sources of client measurements, and the periods of impact that they show."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from enum import StrEnum
+
+from msgspec import Struct
+
+from console.model.application import Period
+
+
+class Source(StrEnum):
+    """Who counted the operations. The values appear in JSON, as `counted_by` and `source`."""
+
+    APPLICATION = "application"  # probes of the user's app
+    CLIENT = "client"  # a load tool or the built-in workload
+    CHECK = "check"  # the clients of the consistency check
+    TIDB = "tidb"
+    STORES = "stores"
+    PROBES = "probes"  # read probes and the TSO probe
+
+    @property
+    def is_server_side(self) -> bool:
+        """Whether it counts requests at the servers, where a stalled client looks like a finished one."""
+        return self in (Source.TIDB, Source.STORES)
+
+    @property
+    def is_conclusive(self) -> bool:
+        """Whether it shows every stall of its clients, so that read probes add nothing.
+
+        Stores publish their counters in bursts, and the check abandons a request that a real client would wait for.
+        """
+        return self in (Source.APPLICATION, Source.CLIENT, Source.TIDB)
+
+    @property
+    def subject(self) -> str:
+        """Whose requests it measures, as the subject of a sentence."""
+        if self is Source.APPLICATION:
+            return "app"
+        return "read probes" if self is Source.PROBES else "clients"
+
+
+class ImpactType(StrEnum):
+    """How clients were affected. The values appear in JSON."""
+
+    STALLED = "stalled"
+    DEGRADED = "degraded"  # reduced throughput
+    HIGH_LATENCY = "high-latency"  # at normal throughput
+    FAILING = "failing"  # requests returned errors
+    BLOCKED = "transactions-blocked"  # PD gave no timestamps
+    NO_TRAFFIC = "no-traffic"  # traffic stopped during a fault and did not return: the client crashed or finished
+    UNKNOWN = "unknown"  # not measured
+
+
+class ImpactPeriod(Struct, frozen=True):
+    """One period of client impact, on the session clock. Failing and blocked periods can overlap the other types."""
+
+    type: ImpactType
+    source: Source
+    began: float
+    ended: float  # the latest measurement, if the period is ongoing
+    is_ongoing: bool = False
+    baseline_ops: float | None = None
+    mean_ops: float = 0.0
+    errors: int = 0
+    baseline_ms: float | None = None
+    latency_ms: float | None = None  # the median of the samples' means
+    gaps: tuple[Period, ...] = ()  # the parts of a stall in which nothing was served
+
+    @property
+    def seconds(self) -> float:
+        """Its length so far."""
+        return self.ended - self.began
+
+    @property
+    def span(self) -> Period:
+        """Its start and end."""
+        return Period(self.began, self.ended)
+
+    @property
+    def longest_gap_s(self) -> float:
+        """The longest time in which nothing was served."""
+        return max((gap.seconds for gap in self.gaps), default=0.0)
+
+    @property
+    def missed_operations(self) -> float:
+        """The operations that would have completed at the baseline rate, but did not."""
+        if self.type not in (ImpactType.STALLED, ImpactType.DEGRADED):
+            return 0.0
+        return max(0.0, (self.baseline_ops or 0.0) - self.mean_ops) * self.seconds
+
+    def to_data(self, zero: float = 0.0) -> dict[str, object]:
+        """Return the period for JSON (docs/clients.md), with its times counted from `zero`."""
+        has_rates = self.source not in (Source.PROBES, Source.APPLICATION) and self.baseline_ops is not None
+        return {
+            "type": self.type.value,
+            "source": self.source.value,
+            "began_s": round(self.began - zero, 1),
+            "ended_s": round(self.ended - zero, 1),
+            "duration_s": round(self.seconds, 1),
+            "ongoing": self.is_ongoing,
+            "baseline_ops": round(self.baseline_ops or 0.0, 1) if has_rates else None,
+            "mean_ops": round(self.mean_ops, 1) if has_rates else None,
+            "errors": self.errors,
+            "latency_ms": None if self.latency_ms is None else round(self.latency_ms, 1),
+        }
+
+
+def measure_overlap(first: Period, second: Period) -> float:
+    """Return the seconds that two periods share."""
+    return max(0.0, min(first.ended, second.ended) - max(first.began, second.began))
+
+
+def clip_periods(periods: Iterable[Period], limits: Period) -> list[Period]:
+    """Return the parts of these periods that lie within the limits."""
+    parts = (Period(max(period.began, limits.began), min(period.ended, limits.ended)) for period in periods)
+    return [part for part in parts if part.seconds > 0]
+
+
+def merge_periods(periods: Iterable[Period]) -> list[Period]:
+    """Return the periods oldest first, with those that overlap or touch joined."""
+    merged = list[Period]()
+    for period in sorted(periods):
+        if merged and period.began <= merged[-1].ended:
+            merged[-1] = Period(merged[-1].began, max(merged[-1].ended, period.ended))
+        else:
+            merged.append(period)
+    return merged

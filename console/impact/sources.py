@@ -1,0 +1,135 @@
+"""Converts the data of each source to samples. Time between samples was not measured.
+
+A sample is an `Interval`, which the fold already builds from load tools, the check and server counters. The app and
+the probes know exactly when they were not served, and the console sets their rate. Their samples therefore show only
+availability: `AVAILABLE_OPS` or zero.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from itertools import pairwise
+from statistics import median_low
+
+from console.model.application import ApplicationState, Period
+from console.model.cluster import Cluster, Interval
+from console.model.component import Role
+from console.model.reads import ReadRound
+from console.util.structs import replace
+
+from .periods import Source, clip_periods, merge_periods
+from .thresholds import MAX_APP_SILENCE_S, MAX_MISSING_SAMPLES, MIN_MISSED_S, MIN_STEADY_OPS, STEADY_S
+
+AVAILABLE_OPS = 100.0
+INSTANT_S = 0.001  # the length of a sample that holds one failed probe
+
+
+def find_traffic_source(cluster: Cluster) -> Source | None:
+    """Return the source of the workload's intervals, or None if they do not show clients."""
+    source = Source(cluster.workload.counted_by)
+    if not cluster.workload.intervals or (source is Source.STORES and has_tidb(cluster)):
+        return None  # an idle TiDB server sends the stores dozens of requests per second
+    return source
+
+
+def has_tidb(cluster: Cluster) -> bool:
+    """Return whether the cluster has TiDB servers, running or not."""
+    return bool(cluster.sql_servers) or any(instance.role is Role.TIDB for instance in cluster.instances.values())
+
+
+def is_steady_traffic(intervals: Sequence[Interval]) -> bool:
+    """Return whether the latest server-side samples have enough traffic to measure an outage with."""
+    recent = [each.ops for each in intervals if each.t > intervals[-1].t - STEADY_S]
+    return bool(recent) and median_low(recent) >= MIN_STEADY_OPS
+
+
+def convert_reports(intervals: Sequence[Interval]) -> list[Interval]:
+    """Return the samples of a client, from its reports.
+
+    Reports can arrive late and in bursts, so each is moved back to make room for the next. A report that says when
+    its first operation completed is split there.
+    """
+    samples = list[Interval]()
+    latest_end = intervals[-1].t
+    for interval in reversed(intervals):
+        sample = replace(interval, t=latest_end) if interval.t > latest_end + INSTANT_S else interval
+        latest_end = sample.t - sample.seconds
+        active_s = sample.seconds - sample.idle_s
+        if sample.idle_s > MIN_MISSED_S and active_s > 0:
+            samples.append(replace(sample, seconds=active_s, ops=sample.count / active_s, idle_s=0.0))
+            samples.append(_build_sample(Period(latest_end, sample.t - active_s), ops=0.0))
+        else:
+            samples.append(sample)
+    return samples[::-1]
+
+
+def convert_store_counters(intervals: Sequence[Interval]) -> list[Interval]:
+    """Return the samples of the stores' counters, moved back to the mean time of their scrapes."""
+    lags = [interval.t - interval.scraped_at for interval in intervals if interval.scraped_at is not None]
+    lag_s = sum(lags) / len(lags) if lags else 0.0
+    return [replace(interval, t=interval.t - lag_s) for interval in intervals]
+
+
+def convert_application(application: ApplicationState) -> list[Interval]:
+    """Return the samples of the app's probes. A failure is dated by when its probe was sent."""
+    if application.last_pass is None:
+        return []
+    stalls = list(application.stalls)
+    if application.t - application.last_pass > MAX_APP_SILENCE_S:
+        stalls.append(Period(application.last_pass, application.t))
+    failures = Counter(application.failures)
+    began = min(application.last_pass, *application.passes[:1], *(stall.began for stall in stalls), *failures)
+    cuts = [t - offset for t in failures for offset in (INSTANT_S, 0.0)]
+    samples = _build_availability(Period(began - 1.0, application.t), stalls, cuts)
+    return [replace(sample, errors=failures[sample.t]) if sample.t in failures else sample for sample in samples]
+
+
+def convert_read_probes(rounds: Sequence[ReadRound]) -> list[Interval]:
+    """Return the samples of the read probes. They are unavailable while any sampled region is."""
+    waits = [Period(each.t - each.waited_s, each.t) for each in rounds if each.is_stall]
+    return _convert_waits(rounds, waits)
+
+
+def convert_tso_probe(rounds: Sequence[ReadRound]) -> list[Interval]:
+    """Return the samples of the timestamp requests to PD."""
+    waits = [Period(each.t - (each.timestamp_waited_s or 0.0), each.t) for each in rounds if each.is_timestamp_stall]
+    return _convert_waits([each for each in rounds if each.timestamp_waited_s is not None], waits)
+
+
+def convert_read_latencies(rounds: Sequence[ReadRound]) -> list[Interval]:
+    """Return one sample per round of read probes, with the percentage of available regions and the slowest read."""
+    samples = list[Interval]()
+    for each in rounds:
+        slowest_ms = each.slowest_ms
+        mean_us = None if slowest_ms is None else 1000 * slowest_ms
+        samples.append(Interval(each.t, each.seconds, len(each.served), each.serving_percent, mean_us, 0, None))
+    return samples
+
+
+def _convert_waits(rounds: Sequence[ReadRound], waits: Sequence[Period]) -> list[Interval]:
+    measured = list[Period]()
+    for each in rounds:
+        if measured and each.t - measured[-1].ended <= MAX_MISSING_SAMPLES * each.seconds:
+            measured[-1] = Period(measured[-1].began, each.t)
+        else:
+            measured.append(Period(each.t, each.t))  # its reads show only that regions served by then
+    stalls = merge_periods(waits)
+    return [sample for span in merge_periods([*measured, *stalls]) for sample in _build_availability(span, stalls)]
+
+
+def _build_availability(span: Period, stalls: Sequence[Period], cuts: Iterable[float] = ()) -> list[Interval]:
+    """Return samples that cover a span, divided at the edges of the stalls and at the given times."""
+    stalls = clip_periods(stalls, span)
+    times = sorted({*span, *(t for stall in stalls for t in stall), *(t for t in cuts if span.began < t < span.ended)})
+    samples = list[Interval]()
+    for began, ended in pairwise(times):
+        while stalls and stalls[0].ended <= began:
+            del stalls[0]
+        is_stalled = bool(stalls) and stalls[0].began <= began
+        samples.append(_build_sample(Period(began, ended), ops=0.0 if is_stalled else AVAILABLE_OPS))
+    return samples
+
+
+def _build_sample(span: Period, ops: float) -> Interval:
+    return Interval(span.ended, span.seconds, round(ops * span.seconds), ops, mean_us=None, errors=0, p99_us=None)

@@ -1,0 +1,141 @@
+"""Finds stalls: the times in which clients completed next to nothing.
+
+Samples rarely begin and end with a stall, so its edges are dated by the operations that are missing. For example, 5s
+samples at 100%, 60%, 0%, 20% and 100% of the baseline lack 2s, 5s and 4s of work, which is a stall of 11s.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from itertools import groupby
+
+from msgspec import Struct
+
+from console.model.application import Period
+
+from .baseline import RatedSample
+from .periods import measure_overlap
+from .thresholds import (
+    DEGRADED_SHARE,
+    GAP_SHARE,
+    MAX_TRICKLE_S,
+    MIN_COARSE_SAMPLE_S,
+    MIN_MISSED_OPERATIONS,
+    MIN_MISSED_S,
+    MIN_RESUMED_S,
+    STALL_SHARE,
+)
+
+Samples = Sequence[RatedSample]
+
+
+class Stall(Struct, frozen=True):
+    """One outage. It can contain several gaps, with short returns between them."""
+
+    span: Period
+    gaps: tuple[Period, ...]
+
+
+def find_stalls(samples: Samples, probe_stalls: Sequence[Period]) -> list[Stall]:
+    """Return the stalls in consecutive samples, oldest first.
+
+    Args:
+        probe_stalls: When probes were not served. These locate a stall that is shorter than a sample.
+    """
+    stalls = list[Stall]()
+    previous = range(0)  # the low samples that the last stall ends with, if they include a gap
+    for low in _list_low_runs(samples):
+        gaps = _list_gaps(samples[low.start : low.stop])
+        span = _date_low_run(samples, low)
+        work_s = sum(each.seconds - each.missed_s for each in samples[previous.stop : low.start])
+        if previous and work_s < MIN_RESUMED_S:
+            stalls[-1] = Stall(Period(stalls[-1].span.began, span.ended), (*stalls[-1].gaps, *gaps))
+        elif gaps or _is_brief_dip(samples, low):
+            stalls.append(Stall(span, gaps))
+        previous = low if gaps else range(0)
+    for probe_stall in probe_stalls:
+        if not any(measure_overlap(stall.span, probe_stall) for stall in stalls):
+            stalls += _find_hidden_stall(samples, probe_stall)
+    return sorted((stall for stall in stalls if _is_significant(stall, samples)), key=lambda stall: stall.span)
+
+
+def _is_gap(sample: RatedSample) -> bool:
+    return sample.share <= GAP_SHARE
+
+
+def _find_runs(samples: Samples, indexes: range, is_member: Callable[[RatedSample], bool]) -> Iterator[range]:
+    for matches, group in groupby(indexes, key=lambda index: is_member(samples[index])):
+        if matches:
+            run = list(group)
+            yield range(run[0], run[-1] + 1)
+
+
+def _list_low_runs(samples: Samples) -> Iterator[range]:
+    """Yield the indexes of consecutive samples below `STALL_SHARE`, without the trickles that last too long."""
+    for low in _find_runs(samples, range(len(samples)), lambda sample: sample.share < STALL_SHARE):
+        start = low.start
+        for trickle in _find_runs(samples, low, lambda sample: not _is_gap(sample)):
+            if len(trickle) > 1 and samples[trickle[-1]].ended - samples[trickle[0]].began > MAX_TRICKLE_S:
+                if start < trickle.start:
+                    yield range(start, trickle.start)
+                start = trickle.stop
+        if start < low.stop:
+            yield range(start, low.stop)
+
+
+def _list_gaps(samples: Samples) -> tuple[Period, ...]:
+    runs = _find_runs(samples, range(len(samples)), _is_gap)
+    return tuple(Period(samples[run[0]].began, samples[run[-1]].ended) for run in runs)
+
+
+def _is_brief_dip(samples: Samples, low: range) -> bool:
+    """Return whether throughput was normal just before and after, so that only the sampling hides a gap."""
+    before = samples[max(0, low.start - 2) : low.start]
+    after = samples[low.stop : low.stop + 2]
+    return all(any(sample.share > DEGRADED_SHARE for sample in side) for side in (before, after))
+
+
+def _date_low_run(samples: Samples, low: range) -> Period:
+    """Return the time from the first gap to the last, extended by the work that is missing on each side."""
+    core = [index for index in low if _is_gap(samples[index])]
+    if core:
+        began = samples[core[0]].began
+    else:
+        core = [min(low, key=lambda index: samples[index].share)]
+        began = samples[core[0]].ended - samples[core[0]].missed_s
+    began -= sum(sample.missed_s for sample in samples[low.start : core[0]])
+    began -= _measure_edge(samples[max(0, low.start - 2) : low.start][::-1])
+    if low.stop == len(samples):
+        return Period(began, samples[-1].ended)
+    ended = samples[core[-1]].ended + sum(sample.missed_s for sample in samples[core[-1] + 1 : low.stop])
+    return Period(began, ended + _measure_edge(samples[low.stop : low.stop + 2]))
+
+
+def _measure_edge(outward: Samples) -> float:
+    """Return how much of the sample next to a stall was still stalled, compared with the sample beyond it."""
+    if not outward:
+        return 0.0
+    edge = outward[0]
+    level = min(1.0, outward[1].share) if len(outward) > 1 else 1.0
+    if level <= max(edge.share, STALL_SHARE):
+        return 0.0
+    return edge.seconds * (1 - edge.share / level)
+
+
+def _find_hidden_stall(samples: Samples, probe_stall: Period) -> list[Stall]:
+    """Return a stall if long samples lack about as much work as the probes' stall would have cost."""
+    overlapping = [each for each in samples if each.began < probe_stall.ended and probe_stall.began < each.ended]
+    if not overlapping or any(each.seconds < MIN_COARSE_SAMPLE_S for each in overlapping):
+        return []
+    missed_s = sum(each.missed_s for each in overlapping)
+    if missed_s < probe_stall.seconds / 2:
+        return []
+    ended = min(probe_stall.began + missed_s, overlapping[-1].ended)
+    return [Stall(Period(ended - missed_s, ended), gaps=())]
+
+
+def _is_significant(stall: Stall, samples: Samples) -> bool:
+    if stall.span.seconds <= MIN_MISSED_S:
+        return False
+    baseline_ops = next(sample.baseline.ops for sample in samples if sample.ended > stall.span.began)
+    return baseline_ops is None or baseline_ops * stall.span.seconds >= MIN_MISSED_OPERATIONS

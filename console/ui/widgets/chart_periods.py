@@ -1,0 +1,120 @@
+"""Draws the periods of client impact on a chart: one fill and at most one label for each."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from typing import NamedTuple
+
+from console.impact.periods import ImpactPeriod, ImpactType
+from console.impact.words import label_period
+from console.ui.styled_text import Span
+
+from .time_axis import TimeAxis
+
+Canvas = Sequence[list[Span]]  # rows of cells, top row first
+
+
+class PeriodStyle(NamedTuple):
+    """How one type of period is drawn."""
+
+    fill: Span
+    label_style: str
+
+
+# These fill the area between the curve and the baseline.
+AREA_STYLES = {
+    ImpactType.STALLED: PeriodStyle(("▒", "area-zero"), "chip-bad"),
+    ImpactType.DEGRADED: PeriodStyle(("░", "warn"), "chip-warn"),
+    ImpactType.NO_TRAFFIC: PeriodStyle(("░", "dim"), "chip-warn"),
+}
+# These do not show in the curve, so they form a band on the time axis. A later type is drawn over an earlier one.
+BAND_STYLES = {
+    ImpactType.HIGH_LATENCY: PeriodStyle(("━", "warn"), "chip-warn"),
+    ImpactType.BLOCKED: PeriodStyle(("▀", "bad"), "chip-bad"),
+    ImpactType.FAILING: PeriodStyle(("▀", "warn"), "chip-warn"),
+}
+_SHORT_WORDS = {"transactions blocked": "txns blocked", "high latency": "latency"}
+_LABEL_STYLES = ("chip-bad", "chip-warn")
+
+
+def find_columns(period: ImpactPeriod, axis: TimeAxis) -> range:
+    """Return the visible columns of a period. The shortest period has one."""
+    first = axis.find_column(period.began + axis.step_s / 2)
+    last = max(first, axis.find_column(period.ended - axis.step_s / 2))
+    return range(max(0, first), last + 1)
+
+
+def map_fills(periods: Iterable[ImpactPeriod], axis: TimeAxis) -> dict[int, Span]:
+    """Return the fill of each column in which throughput was lost. Where two periods meet, a stall wins."""
+    losses = [period for period in periods if period.type in AREA_STYLES]
+    losses.sort(key=lambda period: period.type is ImpactType.STALLED)
+    return {column: AREA_STYLES[period.type].fill for period in losses for column in find_columns(period, axis)}
+
+
+def label_areas(canvas: Canvas, periods: Sequence[ImpactPeriod], axis: TimeAxis) -> None:
+    """Label the filled areas. Where room is short, stalls and later periods keep their labels."""
+    losses = [period for period in reversed(periods) if period.type in AREA_STYLES]
+    for period in sorted(losses, key=lambda period: period.type is not ImpactType.STALLED):
+        _place_label(canvas, period, find_columns(period, axis), AREA_STYLES[period.type])
+
+
+def draw_band(axis_row: Sequence[Span], periods: Sequence[ImpactPeriod], axis: TimeAxis) -> list[Span]:
+    """Return the cells of the time axis with a band for errors, blocked transactions and high latency."""
+    row = list(axis_row)
+    banded = [period for impact_type in BAND_STYLES for period in periods if period.type is impact_type]
+    for period in banded:
+        for column in find_columns(period, axis):
+            row[column] = BAND_STYLES[period.type].fill
+    for period in reversed(banded):
+        _place_label([row], period, find_columns(period, axis), BAND_STYLES[period.type])
+    return _remove_cut_ticks(row, axis_row)
+
+
+def _remove_cut_ticks(row: list[Span], axis_row: Sequence[Span]) -> list[Span]:
+    """Remove what is left of each clock time that the band covers in part."""
+    for start in (column for column, (glyph, _) in enumerate(axis_row) if glyph == "┴"):
+        stop = start
+        while stop < len(axis_row) and axis_row[stop][1] == axis_row[start][1]:
+            stop += 1
+        if row[start:stop] != axis_row[start:stop]:
+            row[start:stop] = [("─", "faint") if row[n] == axis_row[n] else row[n] for n in range(start, stop)]
+    return row
+
+
+def _place_label(canvas: Canvas, period: ImpactPeriod, columns: range, style: PeriodStyle) -> None:
+    """Write a label inside its period, or else beside it. It never covers another label or period."""
+    if not columns or not canvas:
+        return
+    depth = max(sum(row[column] == style.fill for row in canvas) for column in columns)
+    middle = max(0, depth - 1) // 2
+    rows = [canvas[y] for y in sorted(range(len(canvas)), key=lambda y: abs(y - middle))]
+    for text, start in _list_placements(period, columns):
+        for row in rows:
+            if _has_room(row, range(start, start + len(text)), columns):
+                row[start : start + len(text)] = [(character, style.label_style) for character in text]
+                return
+
+
+def _list_placements(period: ImpactPeriod, columns: range) -> list[tuple[str, int]]:
+    """Return the possible texts of a label with their first columns, best first."""
+    label = label_period(period)
+    short_label = label
+    for words, short_words in _SHORT_WORDS.items():
+        short_label = short_label.replace(words, short_words)
+
+    def center(text: str) -> list[tuple[str, int]]:
+        return [(text, columns.start + (len(columns) - len(text)) // 2)] if len(text) <= len(columns) else []
+
+    padded = f" {short_label} "
+    beside = [(padded, columns.stop), (padded, columns.start - len(padded))]
+    duration = [] if period.type is ImpactType.FAILING else center(label.rpartition(" ")[2])
+    return [*center(f" {label} "), *center(padded), *center(short_label), *beside, *duration]
+
+
+def _has_room(row: Sequence[Span], wanted: range, own_columns: range) -> bool:
+    if wanted.start < 0 or wanted.stop > len(row):
+        return False
+    if any(style in _LABEL_STYLES for _, style in row[max(0, wanted.start - 1) : wanted.stop + 1]):
+        return False
+    foreign_fills = [style.fill for style in (*AREA_STYLES.values(), *BAND_STYLES.values())]
+    return all(row[column] not in foreign_fills for column in wanted if column not in own_columns)

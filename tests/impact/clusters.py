@@ -1,0 +1,61 @@
+"""Builds clusters from client samples, and measures their impact."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+
+from console.cluster import fold
+from console.impact.attribution import ImpactSummary, summarize_span
+from console.impact.measurement import ClientImpact, measure_impact
+from console.model.application import Period
+from console.model.cluster import Cluster, Interval, Workload
+from console.model.observation import Observation
+from console.model.reads import READER
+
+FAULT_AT = 30  # `build_cluster` has a calm baseline until then
+DURING_FAULT = (Period(FAULT_AT, math.inf),)
+
+
+def build_cluster(
+    percents: Sequence[float],
+    *,
+    seconds: int = 1,
+    latencies_ms: Sequence[float] = (),
+    errors: Sequence[int] = (),
+    **load,
+) -> Cluster:
+    """Return a cluster whose client ran at 100 ops/s and 1ms until `FAULT_AT`, and then at these values."""
+    calm = FAULT_AT // seconds
+    rates = [*[100] * calm, *percents]
+    latencies = [*[1.0] * calm, *(latencies_ms or [1.0] * len(percents))]
+    failures = [*[0] * calm, *(errors or [0] * len(percents))]
+    intervals = tuple(
+        Interval(number * seconds, seconds, round(ops * seconds), ops, 1000 * ms, failed, None)
+        for number, (ops, ms, failed) in enumerate(zip(rates, latencies, failures, strict=True), start=1)
+    )
+    return Cluster(t=intervals[-1].t, workload=Workload(intervals, **load))
+
+
+def list_periods(impact: ClientImpact) -> list[tuple[str, float, float]]:
+    """Return the type, start and length of each period, counted from `FAULT_AT`."""
+    return [(each.type.value, round(each.began - FAULT_AT, 1), round(each.seconds, 1)) for each in impact.periods]
+
+
+def summarize(cluster: Cluster, began: float = FAULT_AT, ended: float | None = None) -> ImpactSummary:
+    """Return the impact of one fault."""
+    return summarize_span(measure_impact(cluster, (Period(began, ended or math.inf),)), began, ended)
+
+
+def fold_rounds(rounds: dict[int, dict], cluster: Cluster | None = None) -> Cluster:
+    """Fold rounds of read probes, given by their times and the fields that differ from a healthy round."""
+    cluster = cluster or Cluster()
+    for t, fields in rounds.items():
+        data = {"seconds": 1.0, "regions": 9, "served": [[1, 2.0]], **fields}
+        cluster = fold(cluster, Observation(t, READER, "round", data))
+    return cluster
+
+
+def build_stall(first: int, last: int) -> dict[int, dict]:
+    """Return the rounds of a stall, for `fold_rounds`."""
+    return {t: {"stalled": [1, 1, 1], "waited_s": t - first + 1} for t in range(first, last + 1)}

@@ -1,0 +1,160 @@
+"""Test how samples become periods, and what the status says about them."""
+
+from __future__ import annotations
+
+import pytest
+
+from console.impact.measurement import measure_impact
+from console.impact.periods import ImpactType
+from console.impact.words import describe_impact, summarize_impact
+from console.model.application import Period
+from console.model.cluster import SqlServer
+from console.model.health.cluster_status import build_cluster_status
+from console.model.incident import Incident
+from console.ui.host import BLANK_VIEW
+from console.util.structs import replace
+
+from .clusters import DURING_FAULT, FAULT_AT, build_cluster, build_stall, fold_rounds, list_periods, summarize
+
+BY_TIDB = {"by_stores": True, "by_sql": True}
+NORMAL = [100] * 6
+
+
+# The first four series are from go-ycsb on a real TiKV, under a kill, a pause, a kill and flapping.
+@pytest.mark.parametrize(
+    ("percents", "summary"),
+    [
+        ([0] * 10 + [18, 0, 145, 23, 412, 510, 478], "clients stalled 14s"),
+        ([0] * 16 + [12, 62, 0, 0, 77, 227, 682], "clients stalled 20s"),
+        ([0] * 9 + [17, 2, 3, 25, 108, 0, 118, 727], "clients stalled 15s"),
+        ([0] * 4 + [182, 400, 333, 102, 88, 8] + [0] * 4 + [210, 483], "clients stalled 5s"),
+        ([0] * 9 + [40, 35, 60, 0, 0, 0, 0, 0, 300], "clients stalled 17s"),
+        ([0, 0, 0] + [10] * 60 + [100], "clients stalled 3s, slowed 60s"),
+        ([70, 0, 12, 100, 100], "clients stalled 2s"),
+        ([45, 15, 40, 100, 100], "clients stalled 2s"),
+        ([50] * 5 + NORMAL, "clients slowed by 50% for 5s"),
+        ([25, 35, 28, 32, 27, 33, 29, 31] * 3 + NORMAL, "clients slowed by 70% for 24s"),
+        ([100, 20, 100, 100, 100], "clients unaffected"),
+    ],
+)
+def test_throughput_is_classified(percents: list[int], summary: str) -> None:
+    assert summarize_impact(summarize(build_cluster(percents))) == summary
+
+
+def test_the_edges_of_a_stall_are_dated_by_the_missing_work() -> None:
+    cluster = build_cluster([100, 60, 0, 20, 100], seconds=5)
+    assert list_periods(measure_impact(cluster, DURING_FAULT)) == [("stalled", 8, 11)]
+
+
+def test_probes_locate_a_stall_that_is_shorter_than_two_samples() -> None:
+    cluster = build_cluster([100, 40, 40, 100, 100], seconds=5)
+    assert list_periods(measure_impact(cluster, DURING_FAULT)) == [("degraded", 5, 10)]
+    cluster = fold_rounds({t: {} for t in range(1, 56)} | build_stall(38, 44), cluster)
+    assert list_periods(measure_impact(cluster, DURING_FAULT)) == [("stalled", 7, 6)]
+
+
+def test_a_stall_continues_across_a_short_return() -> None:
+    summary = summarize(build_cluster([0] * 9 + [40, 135, 60, 0]))
+    assert describe_impact(summary, is_open=True) == "Clients have been stalled for 13s."
+    assert summarize_impact(summary, is_final=False) == "clients stalled 13s or more"
+    ended = summarize(build_cluster([0] * 9 + [40, 135, 60, 0, *NORMAL]))
+    assert describe_impact(ended, is_open=False) == "Clients stalled for 13s (longest gap 9s)."
+
+
+@pytest.mark.parametrize(("after", "stalled_s"), [([10], 4), ([10, 0], 5), ([50], None), ([10] * 6, None)])
+def test_a_brief_trickle_does_not_end_a_stall(after: list[int], stalled_s: int | None) -> None:
+    cluster = build_cluster([0, 0, 0, *after])
+    stall = measure_impact(cluster, DURING_FAULT).find_ongoing(ImpactType.STALLED)
+    assert (stall and stall.seconds) == stalled_s
+    assert summarize(cluster).recovered is None
+
+
+def test_a_rate_that_hovers_around_the_threshold_is_one_slowdown() -> None:
+    percents = [40, 40, 40, 60, 35, 35, 78, 90, 95, 70, 35, 35]
+    for count in range(3, len(percents) + 1):
+        (period,) = measure_impact(build_cluster(percents[:count]), ()).periods
+        assert (period.type, period.is_ongoing) == (ImpactType.DEGRADED, True)
+
+
+def test_a_slowdown_ends_after_a_hold_time_but_is_dated_by_its_last_low_sample() -> None:
+    assert summarize(build_cluster([40, 40, 40, 100, 100, 100])).recovered is None
+    assert summarize(build_cluster([40, 40, 40, 100, 100, 100, 100])).recovered == FAULT_AT + 3
+
+
+@pytest.mark.parametrize("percents", [[60, 70] * 5, [20, 100, 100, 100, 100, 20, 100]])
+def test_noise_without_a_fault_is_no_impact(percents: list[int]) -> None:
+    assert not measure_impact(build_cluster(percents), ()).periods
+
+
+def test_a_lasting_drop_is_a_change_of_load_unless_it_began_with_a_fault() -> None:
+    cluster = build_cluster([40] * 60)
+    assert measure_impact(cluster, ()).find_ongoing(ImpactType.DEGRADED) is None
+    assert measure_impact(cluster, (Period(FAULT_AT, FAULT_AT + 10),)).find_ongoing(ImpactType.DEGRADED)
+
+
+def test_catching_up_does_not_raise_the_baseline() -> None:
+    cluster = build_cluster([0] * 20 + [300] * 40 + [100] * 20)
+    assert list_periods(measure_impact(cluster, (Period(FAULT_AT, FAULT_AT + 22),))) == [("stalled", 0, 20)]
+
+
+@pytest.mark.parametrize(
+    ("latencies_ms", "is_expected"),
+    [((9, 9, 9), False), ((9, 9, 9, 9), True), ((9, 9, 9, 9, 1, 1, 1), True), ((9, 9, 9, 9, 1, 1, 1, 1), False)],
+)
+def test_high_latency_begins_and_ends_only_once_it_lasts(latencies_ms: tuple, is_expected: bool) -> None:
+    impact = measure_impact(build_cluster([100] * len(latencies_ms), latencies_ms=latencies_ms), DURING_FAULT)
+    assert (impact.find_ongoing(ImpactType.HIGH_LATENCY) is not None) is is_expected
+
+
+def test_errors_are_impact_at_any_throughput() -> None:
+    summary = summarize(build_cluster([95] * 12, errors=[0, 2, 0, 0, 1, *[0] * 7]))
+    assert (summarize_impact(summary), summary.recovered) == ("clients had 3 errors", FAULT_AT + 5)
+
+
+def test_the_usual_errors_of_a_benchmark_are_no_impact() -> None:
+    cluster = build_cluster([100] * 60, errors=[1, 0, 3, 2] * 15)
+    assert summarize_impact(summarize(cluster, FAULT_AT + 40)) == "clients unaffected"
+    cluster = build_cluster([100] * 60, errors=[1, 0, 3, 2] * 10 + [30] * 20)
+    assert summarize_impact(summarize(cluster, FAULT_AT + 40)) == "clients had 600 errors"
+
+
+def test_a_gap_in_the_reports_is_not_measured() -> None:
+    cluster = build_cluster([100] * 30)
+    intervals = tuple(each for each in cluster.workload.intervals if not FAULT_AT + 2 < each.t < FAULT_AT + 20)
+    summary = summarize(replace(cluster, workload=replace(cluster.workload, intervals=intervals)))
+    assert (summarize_impact(summary), summary.stalled_s) == ("clients not measured", None)
+
+
+def test_probes_are_not_client_impact_while_traffic_is_measured() -> None:
+    rounds = {t: {} for t in range(1, 51)} | build_stall(33, 45)
+    for load in ({}, BY_TIDB):
+        assert not measure_impact(fold_rounds(rounds, build_cluster([100] * 20, **load)), DURING_FAULT).periods
+    idle = build_cluster([100] * 20, by_stores=True)
+    with_tidb = replace(fold_rounds(rounds, idle), sql_servers={"tidb0": SqlServer()})
+    assert summarize_impact(summarize(with_tidb)) == "read probes stalled 13s"
+
+
+def read_state(cluster, *incidents: Incident) -> str:
+    view = replace(BLANK_VIEW, cluster=cluster, now=cluster.t, incidents=incidents, starting="")
+    state = build_cluster_status(view).client_state
+    return "" if state is None else state.summary
+
+
+def test_traffic_that_does_not_return_stays_visible() -> None:
+    incident = Incident("i1", FAULT_AT, FAULT_AT, (), ended=FAULT_AT + 20)
+    by_counters = build_cluster([0] * 90, **BY_TIDB)
+    by_reports = replace(build_cluster([100]), t=FAULT_AT + 91)
+    for cluster in (by_counters, by_reports):
+        summary = summarize(cluster, ended=incident.ended)
+        assert (summary.stalled_s, summary.recovered) == (None, None)
+        assert summarize_impact(summary) == "clients stopped and did not return"
+        assert read_state(cluster, incident) == "clients silent for 90s"
+
+
+def test_a_client_that_finishes_is_not_blamed() -> None:
+    incident = Incident("i1", FAULT_AT, FAULT_AT, (), ended=FAULT_AT + 20)
+    after_the_fault = build_cluster([100] * 30 + [0] * 60, **BY_TIDB)
+    said_so = replace(build_cluster([100] * 10, finished=True), t=FAULT_AT + 90)
+    for cluster in (after_the_fault, said_so):
+        assert not summarize(cluster, ended=incident.ended).periods
+        assert not read_state(cluster, incident)

@@ -1,0 +1,58 @@
+"""Test the periods of real recordings against the counts of clients that the console did not know of."""
+
+from __future__ import annotations
+
+import csv
+from itertools import groupby
+from pathlib import Path
+from statistics import median
+
+import pytest
+
+from console.impact.periods import ImpactType, measure_overlap
+from console.model.application import Period
+from console.observe.record import read_record
+from console.reports.incident_report import evaluate_record
+
+pytestmark = pytest.mark.thorough
+
+TOLERANCE_S = 3.0
+LOSS_TYPES = (ImpactType.STALLED, ImpactType.DEGRADED)
+
+
+def read_client_losses(path: Path) -> list[tuple[ImpactType, Period]]:
+    """Return the stretches of at least 4s below 65% of the client's rate. One with 2s below 30% is a stall."""
+    with path.open() as file:
+        rows = [(float(row[0]), sum(map(int, row[1:3]))) for row in list(csv.reader(file))[1:]]
+    baseline = median(ops for _, ops in rows)
+    losses = []
+    for is_low, group in groupby(rows, lambda row: row[1] < 0.65 * baseline):
+        run = list(group)
+        stalled = [t for t, ops in run if ops < 0.3 * baseline]
+        if is_low and len(stalled) >= 2:
+            losses.append((ImpactType.STALLED, Period(stalled[0] - 1, stalled[-1])))
+        elif is_low and len(run) >= 4:
+            losses.append((ImpactType.DEGRADED, Period(run[0][0] - 1, run[-1][0])))
+    return losses
+
+
+def test_tidb_counters_show_what_a_client_behind_haproxy_felt(records: Path) -> None:
+    expected = read_client_losses(records / "clients" / "tidb_behind_haproxy.csv")
+    diagnosed = evaluate_record(read_record(records / "tidb_behind_haproxy.jsonl.gz")).diagnosed
+    found = [period for each in diagnosed for period in each.impact.periods if period.type in LOSS_TYPES]
+    assert len(expected) == 7
+    assert [period.type for period in found] == [impact_type for impact_type, _ in expected]
+    for period, (_, truth) in zip(found, expected, strict=True):
+        assert (period.began, period.seconds) == pytest.approx((truth.began, truth.seconds), abs=TOLERANCE_S)
+
+
+def test_store_counters_invent_no_stall_and_never_call_clients_unaffected(records: Path) -> None:
+    """This recording has no read probes, and its stores publish their counters in bursts."""
+    expected = read_client_losses(records / "clients" / "tikv_bare_processes.csv")
+    diagnosed = evaluate_record(read_record(records / "tikv_bare_processes.jsonl.gz")).diagnosed
+    assert len(diagnosed) == 12
+    for each in diagnosed:
+        assert "unaffected" not in each.diagnosis.narrative
+        assert each.diagnosis.stalled_s != 0
+        for period in each.impact.periods:
+            assert any(measure_overlap(period.span, truth) > period.seconds / 2 for _, truth in expected)
