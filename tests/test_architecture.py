@@ -75,14 +75,14 @@ def read_layers() -> list[list[str]]:
         "contracts"
     ]
     (order,) = [c["layers"] for c in contracts if c.get("containers") == ["console"]]
-    return [[package.strip() for package in layer.split("|")] for layer in order]
+    return [[package.strip() for package in re.split(r"[|:]", layer)] for layer in order]
 
 
 def test_documented_layers_match_the_enforced_ones() -> None:
     text = (ROOT / ARCHITECTURE).read_text(encoding="utf-8")
     found = _ORDER.search(text)
     assert found is not None
-    reported = [[package.strip() for package in layer.split("|")] for layer in found[0].replace("`", "").split("/")]
+    reported = [[package.strip() for package in re.split(r"[|:]", layer)] for layer in found[0].replace("`", "").split("/")]
     assert reported == read_layers()
 
 
