@@ -44,6 +44,9 @@ UNIT_BY_FIELD = {
     ("schedule", "failure_modes"): "days",
     ("alerts", "unacknowledged"): "min",
 }
+MAX_PORT = 65535
+# The address is substituted into the user's commands, so it is limited to the characters of a host name.
+_SQL_ADDRESS = re.compile(r"(?:\w[\w.-]{0,252}|\[[0-9A-Fa-f:.]{2,45}\]):(\d{1,5})", re.ASCII)
 _ROLE_RULE = f"each role must be {', '.join(role for role in Role if role is not Role.OTHER)} or other"
 
 
@@ -140,7 +143,7 @@ class TlsSettings(msgspec.Struct, forbid_unknown_fields=True):
 
 
 class SqlSettings(msgspec.Struct, forbid_unknown_fields=True):
-    """The login at TiDB for the check and the load.
+    """The table `[sql]`: how clients connect to TiDB.
 
     `password` is a reference: `env:NAME`, `secret:PATH` or `vault:PATH#KEY`.
     """
@@ -149,6 +152,14 @@ class SqlSettings(msgspec.Struct, forbid_unknown_fields=True):
     password: str = ""
     tls: bool = False  # encrypt the connection
     ca: str = ""  # the file of the authority that has signed TiDB's certificate; it implies `tls`
+    address: str = ""  # `HOST:PORT` of the endpoint that the user's clients use, such as a load balancer
+
+    def find_mistake(self) -> str:
+        """Return why the address is invalid, or an empty string."""
+        match = _SQL_ADDRESS.fullmatch(self.address)
+        if not self.address or (match is not None and 1 <= int(match[1]) <= MAX_PORT):
+            return ""
+        return "must have the form HOST:PORT, such as 127.0.0.1:4000"
 
 
 class LoadSettings(msgspec.Struct, forbid_unknown_fields=True):
@@ -441,6 +452,8 @@ def check_settings(settings: Settings, location: str) -> None:
     _check_abort_conditions(settings.safety.abort_if, location)
     if mistake := settings.app.find_mistake():
         raise SettingsError(f"{location}: app.{mistake}")
+    if mistake := settings.sql.find_mistake():
+        raise SettingsError(f"{location}: sql.address {mistake}")
     for ok, message in problems:
         if not ok:
             raise SettingsError(f"{location}: {message}")

@@ -20,7 +20,7 @@ from console.model.component import SERVER_ROLES
 from console.model.exit_codes import ExitCode
 from console.model.observation import Reach
 from console.model.platform import ClusterOption, OpenError, list_platform_names, load_traits
-from console.settings import SettingsError, get_state_dir, load_settings
+from console.settings import Settings, SettingsError, get_state_dir, load_settings
 from console.util.formatting import describe_not_found
 from console.util.own_process import list_termination_signals, pause_garbage_collection
 from console.util.quantity import parse_quantity
@@ -194,6 +194,7 @@ def cluster_options(command: Callback) -> Callback:
             ),
             address_option,
             platform_options(),
+            click.option("--sql", metavar="HOST:PORT", help="SQL endpoint that clients use, such as a load balancer."),
             click.option("--sim/--live", "sim", default=None, help="Use a simulated cluster, or require a live one."),
             click.option(
                 "--seed",
@@ -266,9 +267,11 @@ def build_options(
         settings = load_settings()
     except SettingsError as error:
         raise CommandError(str(error), ExitCode.USAGE) from error
-    for name, value in (("--project", args.project), ("--docker-host", args.docker_host)):
+    for name, value in (("--project", args.project), ("--docker-host", args.docker_host), ("--sql", args.sql)):
         if value is not None and not value.strip():
             raise CommandError(f"{name} {value!r} must not be empty", ExitCode.USAGE)
+    if args.sql is not None:
+        _set_sql_address(settings, args.sql, is_simulated=bool(args.sim))
     address = build_platform_address(
         docker_host=args.docker_host, pd=args.pd, project=args.project, sim=args.sim, **args.platform
     )
@@ -287,7 +290,7 @@ def build_options(
         stores=stores,
         zones=zones,
         blind=args.blind,
-        simulate=simulate,
+        simulate=simulate and args.sql is None,
         settings=settings,
         read_only=read_only or settings.safety.read_only,
         detached=detached,
@@ -296,6 +299,15 @@ def build_options(
         record=record,
         brief=brief,
     )
+
+
+def _set_sql_address(settings: Settings, address: str, *, is_simulated: bool) -> None:
+    """Raises CommandError."""
+    if is_simulated:
+        raise CommandError("--sql cannot be combined with --sim: the simulator has no TiDB", ExitCode.USAGE)
+    settings.sql.address = address
+    if mistake := settings.sql.find_mistake():
+        raise CommandError(f"--sql {mistake}", ExitCode.USAGE)
 
 
 def build_not_found_failure(what: str, word: str, choices: Collection[str]) -> CommandError:

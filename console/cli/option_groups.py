@@ -18,6 +18,7 @@ class ClusterArgs(Struct, frozen=True, kw_only=True):
     pd: str | None = None
     docker_host: str | None = None
     platform: Mapping[str, PlatformValue] = {}  # options that the platforms declare, such as `--kube`, by name
+    sql: str | None = None
     sim: bool | None = None
     seed: int | None = None
     speed: float = 1.0

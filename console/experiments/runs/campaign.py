@@ -110,6 +110,7 @@ def build_reopen_options(options: Options, harness: RunHarness) -> dict[str, Any
         "sim": is_simulated,
         "project": None if is_simulated else harness.project,
         "docker_host": None if is_simulated else harness.actor.lab.address,
+        "sql": None if is_simulated else options.settings.sql.address or None,
         "seed": options.seed,
         "speed": options.speed,
         "blind": options.blind,

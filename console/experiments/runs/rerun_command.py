@@ -51,9 +51,12 @@ def list_cluster_options(harness: RunHarness, scratch: ScratchRecord | None, in_
     if scratch is not None and scratch.is_temporary:
         settings = scratch.spec.settings[len(in_file) :]
         return [format_place(scratch), *(f"--set {shlex.quote(setting)}" for setting in settings)]
-    if scratch is not None:
-        return ["--live"]
-    return ["--live", f"--project {shlex.quote(harness.project)}"]
+    words = ["--live"]
+    if scratch is None:
+        words.append(f"--project {shlex.quote(harness.project)}")
+    if harness.settings.sql.address:
+        words.append(f"--sql {shlex.quote(harness.settings.sql.address)}")
+    return words
 
 
 def list_runtime_options(experiment: Experiment) -> list[str]:
