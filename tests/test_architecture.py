@@ -82,7 +82,9 @@ def test_documented_layers_match_the_enforced_ones() -> None:
     text = (ROOT / ARCHITECTURE).read_text(encoding="utf-8")
     found = _ORDER.search(text)
     assert found is not None
-    reported = [[package.strip() for package in re.split(r"[|:]", layer)] for layer in found[0].replace("`", "").split("/")]
+    reported = [
+        [package.strip() for package in re.split(r"[|:]", layer)] for layer in found[0].replace("`", "").split("/")
+    ]
     assert reported == read_layers()
 
 

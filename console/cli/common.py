@@ -212,13 +212,13 @@ def cluster_options(command: Callback) -> Callback:
                 "--stores",
                 type=click.IntRange(3, MAX_SIMULATED_STORES),
                 metavar="N",
-                help="With --sim: number of stores.",
+                help="Number of stores, for --sim or a new scratch lab.",
             ),
             click.option(
                 "--zones",
                 type=click.IntRange(1, MAX_SIMULATED_ZONES),
                 metavar="N",
-                help="With --sim: number of zones.",
+                help="Number of zones, for --sim or a new scratch lab.",
             ),
             click.option(
                 "--blind",

@@ -152,7 +152,6 @@ def read_clean_text(path: Path) -> str:
 
 @experiment.command("run", cls=ApplicationCommand)
 @click.argument("name")
-@cluster_options
 @application_options
 @read_only_option
 @click.option(
@@ -176,6 +175,7 @@ def read_clean_text(path: Path) -> str:
 @click.option("--consistency", is_flag=True, help="Check for lost writes and stale reads during the run.")
 @raw_option
 @lab_options
+@cluster_options
 @click.option("--json", "as_json", is_flag=True, help="Print a JSON list with the journal of each run.")
 @result_options
 @runtime_options

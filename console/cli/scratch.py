@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import contextlib
 import time
-from collections.abc import AsyncIterator, Iterator, Sequence
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from functools import wraps
 from pathlib import Path
+from typing import Any
 
 import click
 from msgspec import Struct
@@ -19,18 +21,26 @@ from console.faults.scratch.record import ScratchRecord, check_records, find_run
 from console.model.exit_codes import ExitCode
 from console.model.experiment import Experiment
 from console.model.platform import DEFAULT_PLATFORM, PlatformError
-from console.model.scratch import CONFIG_OPTIONS, SETTING_FORM, ScratchSpec, ScratchSpecError, convert_config
+from console.model.scratch import (
+    CONFIG_OPTIONS,
+    DEFAULT_STORES,
+    SETTING_FORM,
+    ScratchSpec,
+    ScratchSpecError,
+    convert_config,
+)
 from console.session import scratch_labs
 from console.session.options import Options
 from console.settings import get_state_dir
 from console.storage import StorageError
+from console.tikv.address import split_address
 from console.util.data_folder import keep_owner
 from console.util.formatting import pluralize
 from console.util.safe_output import clean_line
 from console.util.structs import replace
 
 from .common import CommandError
-from .option_groups import Callback, group_options
+from .option_groups import Callback
 
 PROCESS_PLATFORM = "processes"
 MAX_KEY_LIST_LENGTH = 4000
@@ -41,6 +51,9 @@ class LabArgs(Struct, frozen=True, kw_only=True):
 
     programs: str | None = None
     in_docker: bool = False
+    stores: int | None = None
+    tidb: int | None = None
+    zones: int | None = None
     version: str = ""
     settings: tuple[str, ...] = ()
     store_files: tuple[str, ...] = ()
@@ -63,13 +76,24 @@ class LabArgs(Struct, frozen=True, kw_only=True):
             for file in files:
                 settings += read_config_file(Path(file), kind)
         spec = replace(spec, version=self.version or spec.version, settings=(*settings, *self.settings))
+        spec = self._resize(spec)
         if self.programs is not None:
             return build_request(spec, like=ScratchRequest(spec, PROCESS_PLATFORM, self.programs))
         return build_request(spec, like=ScratchRequest(spec, DEFAULT_PLATFORM if self.in_docker else ""))
 
+    def _resize(self, spec: ScratchSpec) -> ScratchSpec:
+        zones = spec.zones if self.zones is None else self.zones
+        stores = max(spec.stores, zones) if self.stores is None else self.stores
+        return replace(spec, stores=stores, zones=zones, tidb=spec.tidb if self.tidb is None else self.tidb)
 
+
+_SIZE_OPTIONS = (
+    click.option("--stores", type=int, metavar="N", help=f"Number of stores (default {DEFAULT_STORES})."),
+    click.option("--zones", type=int, metavar="N", help="Spread the servers across N labeled zones."),
+)
 _LAB_OPTIONS = (
-    click.option("--version", metavar="V", default="", help="PD and TiKV version of the scratch lab."),
+    click.option("--tidb", type=int, metavar="N", help="TiDB servers in the scratch lab. Several run behind HAProxy."),
+    click.option("--version", metavar="V", default="", help="Server version of the scratch lab."),
     click.option(
         "--set",
         "settings",
@@ -84,16 +108,35 @@ _LAB_OPTIONS = (
         metavar="[DIR]",
         is_flag=False,
         flag_value="",
-        help="Run the scratch lab as bare processes, using pd-server and tikv-server from DIR or TiUP.",
+        help="Run the scratch lab as bare processes, using the server binaries from DIR or TiUP.",
     ),
     click.option("--docker", "in_docker", is_flag=True, help="Run the scratch lab in Docker."),
 )
 
 
 def lab_options(command: Callback) -> Callback:
-    """Add the options that describe a scratch lab. The command receives them as `lab_args`."""
-    command = group_options("lab_args", LabArgs)(command)
-    for option in reversed(_LAB_OPTIONS):
+    """Add the options that describe a scratch lab. The command receives them as `lab_args`.
+
+    Place it above `cluster_options` or `lab_size_options`, which declare `--stores` and `--zones`. Those two describe
+    the lab unless `--sim` is given.
+    """
+
+    @wraps(command)
+    def invoke(*arguments: object, **values: Any) -> object:
+        simulator_names = ("stores", "zones") if values.get("sim") else ()
+        given = {name: values.pop(name) for name in LabArgs.__struct_fields__ if name not in simulator_names}
+        return command(*arguments, lab_args=LabArgs(**given), **values)
+
+    return _add_options(invoke, _LAB_OPTIONS)
+
+
+def lab_size_options(command: Callback) -> Callback:
+    """Declare `--stores` and `--zones` for a command that has `lab_options`, but no `cluster_options`."""
+    return _add_options(command, _SIZE_OPTIONS)
+
+
+def _add_options(command: Callback, options: Sequence[Callable[[Callback], Callback]]) -> Callback:
+    for option in reversed(options):
         command = option(command)
     return command
 
@@ -182,7 +225,13 @@ def build_progress_printer(*, err: bool = False) -> ProgressListener:
 def describe_lab(record: ScratchRecord) -> str:
     """Return a lab's name and what it consists of."""
     stores = pluralize(record.spec.stores, "store")
-    return clean_line(f"{record.name} ({stores} running {record.programs['tikv']}, PD at {record.pd_urls['pd0']})", 400)
+    parts = [f"{stores} running {record.programs['tikv']}", f"PD at {record.pd_urls['pd0']}"]
+    if record.spec.tidb:
+        proxy = " behind HAProxy" if record.spec.proxy_names else ""
+        parts.append(f"{pluralize(record.spec.tidb, 'TiDB server')}{proxy} at {record.sql_endpoint}")
+    if record.spec.zones:
+        parts.append(pluralize(record.spec.zones, "zone"))
+    return clean_line(f"{record.name} ({', '.join(parts)})", 500)
 
 
 async def start_kept_lab(request: ScratchRequest, timeout_s: float) -> int:
@@ -194,6 +243,9 @@ async def start_kept_lab(request: ScratchRequest, timeout_s: float) -> int:
         await scratch_labs.remove_abandoned_labs()
         record = await scratch_labs.start_lab(request, build_progress_printer(), timeout_s)
     click.echo(f"the scratch lab {describe_lab(record)} is ready")
+    if record.sql_endpoint:
+        host, port = split_address(record.sql_endpoint)
+        click.echo(f"connect with: mysql --host {host} --port {port} --user root test")
     click.echo("commands now use this lab by default; `chaos-console down` removes it and its data")
     return ExitCode.OK
 

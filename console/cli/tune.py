@@ -38,7 +38,7 @@ from .experiment_files import ask_for_approval, load_experiment
 from .option_groups import group_options
 from .result_output import collect_results
 from .run_harness import require_harness
-from .scratch import LabArgs, build_request, lab_options, open_own_lab
+from .scratch import LabArgs, build_request, lab_options, lab_size_options, open_own_lab
 from .tune_result import print_report
 
 if TYPE_CHECKING:
@@ -64,6 +64,7 @@ class _TuneArgs(Struct, frozen=True, kw_only=True):
 @click.argument("name")
 @click.option("--repeat", type=click.IntRange(MIN_RUNS, MAX_RUNS), default=MIN_RUNS, help=_REPEAT_HELP)
 @lab_options
+@lab_size_options
 @click.option("--json", "as_json", is_flag=True, help="Print only the result, as one JSON object.")
 @click.option("--html", type=click.Path(dir_okay=False, path_type=Path), help="Also write an HTML report.")
 @group_options("args", _TuneArgs)

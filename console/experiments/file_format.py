@@ -71,6 +71,7 @@ def add_approval(document: ExperimentDocument, approver: str) -> ExperimentDocum
 def add_lab(data: Mapping[str, Any], spec: ScratchSpec) -> dict[str, Any]:
     """Return a checked file so that it describes this scratch lab."""
     lab = {"stores": spec.stores, "version": spec.version, "set": list(spec.settings)}
+    lab |= {key: count for key, count in (("tidb", spec.tidb), ("zones", spec.zones)) if count}
     blocks = map(read_mapping, data["extensions"])
     return {**data, "extensions": [{**b, "lab": lab} if b.get("name") == EXTENSION_NAME else b for b in blocks]}
 

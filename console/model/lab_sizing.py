@@ -15,6 +15,8 @@ from console.util.quantity import parse_size
 IDLE_STORE_BYTES = 2 << 30
 SHARED_BYTES = 1 << 30  # three PD members, the workload and the operating system
 STORE_LIMIT_BYTES = 4 << 30
+IDLE_TIDB_BYTES = 512 << 20
+TIDB_LIMIT_BYTES = 4 << 30
 BLOCK_CACHE_BYTES = 128 << 20
 USAGE_RATIO = 0.75  # TiKV's default ratio of `memory-usage-limit` to the available memory
 USAGE_KEY = "memory-usage-limit"
@@ -32,6 +34,7 @@ class MemoryBudget(Struct, frozen=True):
 
     store_bytes: int = STORE_LIMIT_BYTES  # the limit of one store with default settings
     host_bytes: int = 0  # of the host or the Docker engine; 0 if unknown
+    tidb_bytes: int = TIDB_LIMIT_BYTES  # the limit of one TiDB server
 
     def compute_usage_limit(self, chosen: Settings) -> int:
         """Return `memory-usage-limit` for a store. TiKV rejects a value above the host's memory."""
@@ -48,9 +51,9 @@ class MemoryBudget(Struct, frozen=True):
 DEFAULT_BUDGET = MemoryBudget()
 
 
-def estimate_lab_memory(stores: int, store_bytes: int = IDLE_STORE_BYTES) -> int:
+def estimate_lab_memory(stores: int, store_bytes: int = IDLE_STORE_BYTES, *, tidb: int = 0) -> int:
     """Return the memory that an idle lab needs, by default with official releases."""
-    return stores * store_bytes + SHARED_BYTES
+    return stores * store_bytes + tidb * IDLE_TIDB_BYTES + SHARED_BYTES
 
 
 def format_megabytes(size_bytes: float) -> str:
@@ -94,6 +97,16 @@ def build_member_defaults(chosen: Settings, replicas: int) -> dict[str, object]:
     if chosen.keys().isdisjoint(_MERGE_KEYS):  # PD would merge the lab's empty regions.
         defaults |= dict.fromkeys(_MERGE_KEYS, 0)
     return defaults
+
+
+def build_tidb_defaults() -> dict[str, object]:
+    """Return the lab's TiDB defaults. TiDB's own would leave a socket and a directory in /tmp."""
+    return {
+        "enable-telemetry": False,
+        "socket": "",
+        "tmp-storage-path": "tmp",  # relative to the working directory
+        "tikv-client.copr-cache.capacity-mb": 64.0,
+    }
 
 
 def _read_size(chosen: Settings, key: str) -> int:

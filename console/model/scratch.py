@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import math
 import re
+import string
 import tomllib
 from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
@@ -14,13 +15,15 @@ from msgspec import Struct
 from console.util.safe_output import clean_line
 from console.util.structs import replace
 
-from .lab_sizing import DEFAULT_BUDGET, MemoryBudget, build_member_defaults, build_store_defaults
+from .lab_sizing import DEFAULT_BUDGET, MemoryBudget, build_member_defaults, build_store_defaults, build_tidb_defaults
 
 DEFAULT_STORES = 3
 MAX_STORES = 9
+MAX_TIDB_SERVERS = 9
 MAX_SETTINGS = 2000  # a file with every key of TiKV has about 700
 MAX_SETTING_LENGTH = 500
 MEMBER_NAMES = ("pd0", "pd1", "pd2")
+PROXY_NAME = "haproxy"
 MAX_REPLICAS = 3
 NIGHTLY = "nightly"
 SETTING_FORM = "[SERVER:]KEY=VALUE"
@@ -30,10 +33,12 @@ _SETTING_PATTERN = re.compile(r"(?:(\w+):)?([\w-]+(?:\.[\w-]+)*)=(.+)", re.ASCII
 _OUTWARD_KEY_PATTERN = re.compile(
     r"(?:^|[.-])(?:dir|dirname|directory|folder|home|path|file|filename|addr|address|host|urls?|endpoints?|join)$"
     r"|^(?:security|backup\.hadoop)\.|^initial-cluster|^(?:name|force-new-cluster|pd-server\.metric-storage)$"
+    r"|^(?:socket|store|port|status\.(?:status-port|report-status))$|plugin[.-]load$"
 )
 # A later version may have further such keys, so a value counts too if it looks like a path, a URL or `host:port`.
 _PLACE_PATTERN = re.compile(r"[/\\]|^(?:~|\.\.?$)|^(?:[\w.-]*[A-Za-z.][\w.-]*|\[.*\])?:\d+$")
-_LABEL_KEY_PATTERN = re.compile(r"server\.labels\.[^.]+|replication\.(?:location-labels|isolation-level)")
+_LABEL_KEY_PATTERN = re.compile(r"(?:server\.)?labels\.[^.]+|replication\.(?:location-labels|isolation-level)")
+_ZONE_KEY_BY_KIND = {"pd": "labels.zone", "tikv": "server.labels.zone", "tidb": "labels.zone"}
 _BARE_KEY_PATTERN = re.compile(r"[\w-]+", re.ASCII)
 CONFIG_OPTIONS = {"tikv": "--config", "pd": "--pd-config"}
 _OWN_TOP_KEYS = {
@@ -49,7 +54,7 @@ class ScratchSpecError(ValueError):
 class ServerSetting(NamedTuple):
     """One value of the configuration of some servers."""
 
-    servers: str  # the name of one server, or `tikv` or `pd` for all of that kind
+    servers: str  # the name of one server, or `pd`, `tikv` or `tidb` for all of that kind
     key: str  # with dots between its tables
     value: object
 
@@ -78,6 +83,8 @@ class ScratchSpec(Struct, frozen=True):
     stores: int = DEFAULT_STORES
     version: str = ""  # empty for whichever the platform has
     settings: tuple[str, ...] = ()  # each in the form of `SETTING_FORM`
+    tidb: int = 0  # the number of TiDB servers
+    zones: int = 0  # 0 leaves the servers unlabeled
 
     @property
     def store_names(self) -> tuple[str, ...]:
@@ -85,9 +92,29 @@ class ScratchSpec(Struct, frozen=True):
         return tuple(f"tikv{number}" for number in range(self.stores))
 
     @property
+    def tidb_names(self) -> tuple[str, ...]:
+        """The names of its TiDB servers."""
+        return tuple(f"tidb{number}" for number in range(self.tidb))
+
+    @property
     def server_names(self) -> tuple[str, ...]:
-        """The names of PD's members and of the stores."""
-        return (*MEMBER_NAMES, *self.store_names)
+        """The names of its PD members, stores and TiDB servers. The proxy is not a cluster member."""
+        return (*MEMBER_NAMES, *self.store_names, *self.tidb_names)
+
+    @property
+    def proxy_names(self) -> tuple[str, ...]:
+        """The name of its SQL proxy, which it has only with several TiDB servers."""
+        return (PROXY_NAME,) if self.tidb > 1 else ()
+
+    @property
+    def process_names(self) -> tuple[str, ...]:
+        """The names of its servers and its proxy."""
+        return (*self.server_names, *self.proxy_names)
+
+    @property
+    def kinds(self) -> tuple[str, ...]:
+        """The kinds of its servers: `pd`, `tikv`, and possibly `tidb`."""
+        return tuple(dict.fromkeys(map(get_kind, self.server_names)))
 
     @property
     def replicas(self) -> int:
@@ -103,6 +130,10 @@ class ScratchSpec(Struct, frozen=True):
         """Raise ScratchSpecError unless a lab can be made of this."""
         if not 1 <= self.stores <= MAX_STORES:
             raise ScratchSpecError(f"a scratch lab must have 1 to {MAX_STORES} stores, got {self.stores}")
+        if not 0 <= self.tidb <= MAX_TIDB_SERVERS:
+            raise ScratchSpecError(f"a scratch lab must have 0 to {MAX_TIDB_SERVERS} TiDB servers, got {self.tidb}")
+        if not 0 <= self.zones <= self.stores:
+            raise ScratchSpecError(f"every zone needs a store: use 1 to {self.stores} zones, got {self.zones}")
         if self.version and not VERSION_PATTERN.fullmatch(self.version):
             raise ScratchSpecError(
                 f"invalid version {clean_line(self.version, 60)!r}; use a version such as v8.5.5 or nightly"
@@ -114,9 +145,8 @@ class ScratchSpec(Struct, frozen=True):
                 raise ScratchSpecError(
                     f"{setting.key} cannot be set: a scratch lab manages its own paths and addresses"
                 )
-            if setting.servers not in ("tikv", "pd", *self.server_names):
-                names = ", ".join(self.server_names)
-                raise ScratchSpecError(f"unknown server {setting.servers!r}; available: tikv, pd, {names}")
+            if setting.servers not in (names := (*self.kinds, *self.server_names)):
+                raise ScratchSpecError(f"unknown server {setting.servers!r}; available: {', '.join(names)}")
         for name in self.server_names:
             try:
                 tomllib.loads(self.format_config(name))
@@ -129,17 +159,39 @@ class ScratchSpec(Struct, frozen=True):
         The stored lab of an earlier version may have a setting that `check` refuses. No server gets that.
         """
         parsed_settings = [setting for setting in map(parse_setting, self.settings) if not setting.leads_outside]
-        kind = "pd" if server in MEMBER_NAMES else "tikv"
+        kind = get_kind(server)
         return {s.key: s.value for servers in (kind, server) for s in parsed_settings if s.servers == servers}
 
     def list_defaults(self, server: str, budget: MemoryBudget = DEFAULT_BUDGET) -> dict[str, object]:
         """Return the lab's values for the keys that the user has not set."""
         chosen = self.list_chosen(server)
-        if server in MEMBER_NAMES:
+        kind = get_kind(server)
+        if kind == "pd":
             defaults = build_member_defaults(chosen, self.replicas)
+        elif kind == "tidb":
+            defaults = build_tidb_defaults()
         else:
             defaults = build_store_defaults(chosen, budget)
+        defaults |= self._list_zone_defaults(server)
         return {key: value for key, value in defaults.items() if key not in chosen}
+
+    def _list_zone_defaults(self, server: str) -> dict[str, object]:
+        """Assign the servers of each kind to the zones `a`, `b`, ... in turn."""
+        if not self.zones:
+            return {}
+        kind = get_kind(server)
+        zone = string.ascii_lowercase[int(server.removeprefix(kind)) % self.zones]
+        defaults: dict[str, object] = {_ZONE_KEY_BY_KIND[kind]: zone}
+        if kind == "pd":
+            defaults["replication.location-labels"] = ["zone"]
+        return defaults
+
+    def find_zone(self, server: str) -> str:
+        """Return the `zone` label that a server starts with, or an empty string."""
+        if server not in self.server_names:
+            return ""
+        values = self._list_zone_defaults(server) | self.list_chosen(server)
+        return str(values.get(_ZONE_KEY_BY_KIND[get_kind(server)], ""))
 
     def format_config(self, server: str, budget: MemoryBudget = DEFAULT_BUDGET) -> str:
         """Return the config file of one server."""
@@ -152,19 +204,30 @@ class ScratchSpec(Struct, frozen=True):
         return "".join(f"{line}\n" for table in sorted(lines_by_table) for line in lines_by_table[table])
 
 
+def get_kind(name: str) -> str:
+    """Return the program kind of one of `process_names`, such as `tikv` for `tikv2`."""
+    return name.rstrip(string.digits)
+
+
 def parse_lab_block(block: object) -> ScratchSpec:
     """Read the field `lab` of an experiment. Raises ScratchSpecError."""
-    if not isinstance(block, Mapping) or not set(block) <= {"stores", "version", "set"}:
-        raise ScratchSpecError("expected a mapping with stores, version or set, such as {stores: 3}")
-    stores = block.get("stores", DEFAULT_STORES)
+    if not isinstance(block, Mapping) or not set(block) <= {"stores", "tidb", "zones", "version", "set"}:
+        raise ScratchSpecError("expected a mapping with stores, tidb, zones, version or set, such as {stores: 3}")
+    zones = _read_count(block, "zones", 0)
+    stores = _read_count(block, "stores", max(DEFAULT_STORES, zones))
     settings = block.get("set", [])
-    if not isinstance(stores, int) or isinstance(stores, bool):
-        raise ScratchSpecError("stores must be an integer")
     if not isinstance(settings, list) or not all(isinstance(setting, str) for setting in settings):
         raise ScratchSpecError(f"set must be a list of {SETTING_FORM} strings")
-    spec = ScratchSpec(stores, str(block.get("version", "")), tuple(settings))
+    spec = ScratchSpec(stores, str(block.get("version", "")), tuple(settings), _read_count(block, "tidb", 0), zones)
     spec.check()
     return spec
+
+
+def _read_count(block: Mapping[str, object], key: str, default: int) -> int:
+    count = block.get(key, default)
+    if not isinstance(count, int) or isinstance(count, bool):
+        raise ScratchSpecError(f"{key} must be an integer")
+    return count
 
 
 def parse_online_settings(texts: Sequence[str], lab: ScratchSpec | None) -> tuple[ServerSetting, ...]:

@@ -16,6 +16,7 @@ ALLOW_LABEL = "chaos-console.allow"  # "true": faults may be injected here
 MISSING_PERMISSION = f"the container has no label {ALLOW_LABEL}=true"  # why nothing may be injected there
 ENVIRONMENT_LABEL = "chaos-console.environment"  # "production": faults are never injected here
 HELPER_LABEL = "chaos-console.injection"  # on every helper container: the injection that it belongs to
+ZONE_LABEL = "chaos-console.zone"  # on the containers of a scratch lab
 CONFIG_FILES_LABEL = "com.docker.compose.project.config_files"  # paths on the machine that started the project
 
 

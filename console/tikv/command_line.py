@@ -92,6 +92,9 @@ def list_advertised_addresses(command: Sequence[str]) -> tuple[str, ...]:
                 addresses.append(
                     join_address(host, STORE_PORT if port is None and flag == "--advertise-addr" else port)
                 )
+    sql_host = flags.get("--advertise-address", "")  # TiDB takes the port from another flag
+    if sql_host not in _ANY_HOST and "$" not in sql_host:
+        addresses.append(join_address(sql_host, find_bound_port(command, "-P") or Role.TIDB.traits.client_port))
     return tuple(dict.fromkeys(addresses))
 
 

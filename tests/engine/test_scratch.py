@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import io
+import socket
 import tarfile
 import uuid
 from collections.abc import Iterator
@@ -37,6 +38,10 @@ case $CONFIG in *leak*) exec dd if=/dev/zero of=/dev/null bs=400M count=1;; esac
 cd "$DATA"; [ -d snap ] || { mkdir snap raft-engine; seq 5000 >raft-engine/1.raftlog; }
 seq 5000 | cmp -s - raft-engine/1.raftlog || echo the log is damaged
 exec sleep 600"""
+# It sends the start of a MySQL greeting, followed by its name.
+SQL_SERVER = rb"""#!/bin/sh
+printf '\006\000\000\000\012%s' "${DATA##*/}" >/tmp/greeting
+exec nc -ll -p 4000 -e cat /tmp/greeting"""
 
 
 @pytest.fixture
@@ -49,10 +54,14 @@ def image(monkeypatch: pytest.MonkeyPatch) -> Iterator[str]:
         tree.add_shell()
         for program in ("pd-server", "tikv-server"):
             tree.add_content(program, SERVER, 0o755)
+        tree.add_content("tidb-server", SQL_SERVER, 0o755)
+        if haproxy := images._find_program("haproxy"):
+            tree.add_program(haproxy, "usr/sbin/haproxy")
     name = f"chaos-console-test-scratch-{uuid.uuid4().hex[:8]}"
     run_docker("import", "-", name, given=packed.getvalue())
-    for variable, value in (("PD_IMAGE", name), ("TIKV_IMAGE", name), ("DOCKER_HOST", ENGINE_URL)):
-        monkeypatch.setenv(variable, value)
+    for kind in ("PD", "TIKV", "TIDB", "HAPROXY"):
+        monkeypatch.setenv(f"{kind}_IMAGE", name)
+    monkeypatch.setenv("DOCKER_HOST", ENGINE_URL)
     monkeypatch.setattr("console.platforms.docker.scratch_host.provide_helper", be_ready)
     yield name
     run_docker("rmi", name)  # It fails while a container is left.
@@ -110,6 +119,39 @@ async def test_each_destructive_fault_works_and_leaves_nothing(image: str, monke
         await scratch_labs.remove_lab(record.name)
     assert not {first_volume, volume} & set(run_docker("volume", "ls", "-q").split())
     assert record.name not in run_docker("network", "ls") + run_docker("ps", "-a")
+
+
+@pytest.mark.skipif(not images._find_program("haproxy"), reason="it needs haproxy")
+@pytest.mark.parametrize("has_fixed_addresses", [True, False])
+async def test_sql_lab_has_a_proxy_that_is_not_a_target(
+    image: str, monkeypatch: pytest.MonkeyPatch, has_fixed_addresses: bool
+) -> None:
+    monkeypatch.setattr(lifecycle, "advance_lab", be_ready)
+    if not has_fixed_addresses:
+        monkeypatch.setattr("console.platforms.docker.fixed_addresses.MAX_PREFIX_BITS", 0)
+    request = lifecycle.ScratchRequest(ScratchSpec(2, tidb=2, zones=2), "docker")
+    record = await scratch_labs.start_lab(request, print, 60)
+    lab = load_platform("docker").open_lab(record.name, record.address, record.name, Settings())
+    try:
+        instances = {instance.service: instance for instance in await lab.list_instances()}
+        zones = dict(zip(record.spec.server_names, "abaabab", strict=True))
+        assert {name: instance.zone for name, instance in instances.items()} == zones
+        assert {find_backend(record.ports["haproxy"].client) for _ in range(10)} == {"tidb0", "tidb1"}
+        undo = await Partition().plan(lab, instances["tidb0"], InjectionSpec("test", {}, 60))
+        await Partition().apply(lab, undo)
+        await Partition().revert(lab, undo)
+        if has_fixed_addresses:
+            reconnected = await lab.inspect_instance(instances["tidb0"].id)
+            assert reconnected.own_addresses == instances["tidb0"].own_addresses
+    finally:
+        await lab.disconnect()
+        await scratch_labs.remove_lab(record.name)
+    assert record.name not in run_docker("network", "ls") + run_docker("ps", "-a")
+
+
+def find_backend(port: int) -> str:
+    with socket.create_connection(("127.0.0.1", port), timeout=30) as connection:
+        return connection.makefile("rb").read(10)[5:].decode()
 
 
 async def test_an_oom_kill_during_startup_is_reported_with_the_fix(image: str, monkeypatch: pytest.MonkeyPatch) -> None:

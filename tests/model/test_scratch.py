@@ -23,6 +23,10 @@ def test_a_server_gets_its_own_settings_over_those_of_its_kind() -> None:
     [
         ({"stores": 0}, "1 to 9 stores"),
         ({"stores": "3"}, "must be an integer"),
+        ({"tidb": True}, "tidb must be an integer"),
+        ({"tidb": -1}, "0 to 9 TiDB servers"),
+        ({"stores": 2, "zones": 3}, "every zone needs a store"),
+        *(({"tidb": 1, "set": [f"tidb:{key}=x"]}, "its own paths") for key in ("socket", "instance.plugin_load")),
         ({"store": 3}, "expected a mapping"),
         ({"version": "../../bin"}, "invalid version"),
         ({"set": "a=1"}, "must be a list of"),
@@ -39,6 +43,17 @@ def test_a_server_gets_its_own_settings_over_those_of_its_kind() -> None:
 def test_a_mistake_is_named(block: dict[str, object], message: str) -> None:
     with pytest.raises(ScratchSpecError, match=message):
         parse_lab_block(block)
+
+
+def test_zones_are_assigned_in_turn_unless_a_setting_overrides_them() -> None:
+    spec = parse_lab_block({"stores": 4, "tidb": 2, "zones": 3, "set": ["pd1:labels.zone=a"]})
+    configs = {name: tomllib.loads(spec.format_config(name)) for name in spec.server_names}
+    zones = [config.get("server", config)["labels"]["zone"] for config in configs.values()]
+    assert zones == list(map(spec.find_zone, spec.server_names)) == [*"aac", *"abca", *"ab"]
+    assert configs["pd1"]["replication"]["location-labels"] == ["zone"]
+    assert configs["tidb0"]["enable-telemetry"] is False
+    assert parse_lab_block({"zones": 5}).stores == 5
+    assert "zone" not in "".join(map(ScratchSpec(tidb=1).format_config, ("pd0", "tikv0", "tidb0")))
 
 
 def test_label_may_look_like_a_path() -> None:

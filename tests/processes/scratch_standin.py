@@ -1,18 +1,21 @@
 """Stand-ins for the servers of a scratch lab, on top of `standin.py`. They keep their state in their data folders.
 
 A store knows the settings below `raftstore`. It ends at its start if its log of Raft is not as it wrote it, or if
-`refuse` is set. `GET /write/NAME` makes it write a file, as a client's write would.
+`refuse` is set. `GET /write/NAME` makes it write a file, as a client's write would. TiDB only sends
+the start of a MySQL greeting, followed by its name.
 """
 
+import contextlib
 import json
 import os
+import socket
 import sys
 import tomllib
 from pathlib import Path
 
 import standin
 
-DATA = Path(standin.FLAGS.get("--data-dir", "."))
+DATA = Path(standin.FLAGS.get("--data-dir") or standin.FLAGS.get("--temp-dir", "."))
 REGIONS_FILE = DATA.parent / "pd0" / "regions.json"
 RAFT_LOG = bytes(range(256)) * 100
 STORE_KEYS = {"raftstore"}
@@ -89,6 +92,20 @@ def open_store():
         sys.exit(1)
 
 
+def serve_sql():
+    if reason := read_config().get("refuse"):
+        sys.exit(f"invalid config {reason}")
+    known_keys = {key: value for key, value in read_config().items() if key in ("labels", "token-limit")}
+    standin.answer = lambda path: known_keys if path.startswith("/config") else {"version": "8.0.11-TiDB-v8.5.4"}
+    standin.listen(f"{standin.FLAGS['--status-host']}:{standin.FLAGS['--status']}")
+    listener = socket.create_server((standin.FLAGS["--host"], int(standin.FLAGS["-P"])))
+    while True:
+        with listener.accept()[0] as connection, contextlib.suppress(OSError):
+            connection.sendall(b"\x06\0\0\0\x0a" + DATA.name.encode())
+
+
+if standin.PROGRAM == "tidb-server":
+    serve_sql()
 if "--version" in standin.FLAGS:
     print("TiKV\nRelease Version:   8.5.7")
     sys.exit()

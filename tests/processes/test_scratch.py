@@ -9,6 +9,7 @@ import os
 import re
 import shutil
 import signal
+import socket
 import subprocess
 import sys
 from collections.abc import AsyncIterator, Iterator
@@ -21,7 +22,7 @@ import pytest
 
 from console.cli.main import run
 from console.faults.scratch import lifecycle
-from console.faults.scratch.evidence import get_evidence_folder, read_destroyed_logs
+from console.faults.scratch.evidence import format_up_command, get_evidence_folder, read_destroyed_logs
 from console.faults.scratch.lifecycle import ScratchRequest
 from console.faults.scratch.record import (
     ScratchRecord,
@@ -35,7 +36,10 @@ from console.model.fault import InjectionRequest
 from console.model.fault_catalogue import FAULTS
 from console.model.platform import PlatformError
 from console.model.scratch import ScratchSpec
-from console.platforms.processes.scratch_host import ProcessScratchHost, build_command, get_data_folder
+from console.platforms.processes import scratch_programs
+from console.platforms.processes.scratch_host import ProcessScratchHost
+from console.platforms.processes.scratch_lab import ScratchLab
+from console.platforms.processes.scratch_programs import build_command, get_data_folder
 from console.platforms.processes.startup_monitor import MONITOR_NAME
 from console.session import scratch_labs
 from console.session.live import Session
@@ -75,7 +79,7 @@ def list_lab_processes() -> list[psutil.Process]:
 @pytest.fixture
 def programs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
     monkeypatch.setattr(lifecycle, "POLL_S", 0.05)
-    yield write_programs(tmp_path / "programs", "pd-server", "tikv-server")
+    yield write_programs(tmp_path / "programs", "pd-server", "tikv-server", "tidb-server")
     for process in list_lab_processes():
         process.kill()
 
@@ -127,15 +131,73 @@ def test_lab_starts_is_found_and_is_removed(programs: Path, capsys: pytest.Captu
         pytest.param("--set=raftstor.x=1", 6, "unknown setting tikv0:raftstor.x", marks=pytest.mark.thorough),
         ("--version=7.1.0", 6, "is 8.5.7, but the lab requires 7.1.0"),
         ("--set=storage.data-dir=/srv", 2, "manages its own paths"),
+        ("--tidb=10", 2, "0 to 9 TiDB servers"),
+        ("--zones=2", 2, "every zone needs a store"),
+        ("--set=tidb:token-limit=5", 2, "unknown server 'tidb'"),
+        pytest.param(
+            "--tidb=1 --set=tidb:refuse=x", 6, "tidb0 failed to start (exit code 1", marks=pytest.mark.thorough
+        ),
+        pytest.param("--tidb=1 --set=tidb:tokens=5", 6, "unknown setting tidb0:tokens", marks=pytest.mark.thorough),
         ("--docker", 2, "mutually exclusive"),
     ],
 )
 def test_a_lab_that_cannot_start_leaves_nothing(
     programs: Path, capsys: pytest.CaptureFixture[str], option: str, code: int, message: str
 ) -> None:
-    assert run(["up", "--scratch", "--programs", str(programs), "--stores", "1", option]) == code
+    assert run(["up", "--scratch", "--programs", str(programs), "--stores", "1", *option.split()]) == code
     assert message in capsys.readouterr().err
     assert (list_lab_processes(), list((get_state_dir() / "scratch").glob("*"))) == ([], [])
+
+
+def find_backend(record: ScratchRecord) -> str:
+    host, _, port = record.sql_endpoint.partition(":")
+    with socket.create_connection((host, int(port)), timeout=30) as connection:
+        return connection.makefile("rb").read()[5:].decode()
+
+
+@pytest.mark.thorough
+@pytest.mark.skipif(not shutil.which("haproxy", path=scratch_programs.SYSTEM_PATH), reason="it needs haproxy")
+def test_sql_lab_balances_through_haproxy_and_labels_zones(programs: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    options = ["--tidb", "2", "--zones", "3", "--set", "pd1:labels.zone=a", "--set", "tidb1:token-limit=5"]
+    assert run(["up", "--scratch", "--programs", str(programs), *options]) == 0
+    record = find_running_record()
+    assert f"mysql --host 127.0.0.1 --port {record.ports['haproxy'].client} --user root" in capsys.readouterr().out
+    assert {find_backend(record) for _ in range(10)} == {"tidb0", "tidb1"}
+    assert record.versions["tidb"].startswith("8.0.11-TiDB-v8.5.4")
+    assert format_up_command(record).startswith(f"chaos-console up --scratch --programs {programs} --stores 3 --tidb 2")
+
+    async def list_zones() -> dict[str, str]:
+        lab = ScratchLab(record.name)
+        try:
+            return {instance.service: instance.zone for instance in await lab.list_instances()}
+        finally:
+            await lab.disconnect()
+
+    expected = dict(zip(record.spec.server_names, "aacabcab", strict=True))
+    assert asyncio.run(list_zones()) == expected
+    rebuilt = asyncio.run(lifecycle.build_lab(record))
+    assert (rebuilt.sql_endpoint, find_backend(rebuilt)[:4]) == (record.sql_endpoint, "tidb")
+    assert len(list_lab_processes()) == len(expected) + 1
+    assert run(["down"]) == 0
+    assert list_lab_processes() == []
+
+
+async def test_only_several_tidb_servers_require_haproxy(programs: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("PATH", str(programs))
+    monkeypatch.setattr(scratch_programs, "SYSTEM_PATH", "")
+    with pytest.raises(PlatformError, match="apt install haproxy"):
+        await ProcessScratchHost().choose_place("", ScratchSpec(tidb=2), str(programs))
+    request = ScratchRequest(ScratchSpec(tidb=1), "processes", str(programs))
+    record = await lifecycle.plan_lab("scratch-000000", request, is_temporary=False)
+    assert record.sql_endpoint == f"127.0.0.1:{record.ports['tidb0'].client}"
+
+
+def test_record_without_tidb_fields_still_loads() -> None:
+    stored = {"name": "scratch-000000", "platform": "processes", "ports": {}, "programs": {}, "address": ""}
+    stored |= {"spec": {"stores": 4, "version": "", "settings": []}, "memory": {"store_bytes": 1, "host_bytes": 2}}
+    (make_lab_folder("scratch-000000") / "lab.json").write_text(json.dumps(stored))
+    record = read_record("scratch-000000")
+    assert (record.spec, record.sql_endpoint) == (ScratchSpec(4), "")
 
 
 async def test_the_programs_of_tiup_are_the_newest_or_those_of_the_version(
@@ -149,6 +211,8 @@ async def test_the_programs_of_tiup_are_the_newest_or_those_of_the_version(
     assert "/tikv/v8.5.9/" in (await host.choose_place("", ScratchSpec(version="8.5.9"), "")).programs["tikv"]
     with pytest.raises(PlatformError, match=r"tiup install pd:v8\.5\.11 tikv:v8\.5\.11"):
         await host.choose_place("", ScratchSpec(version="v8.5.11"), "")
+    with pytest.raises(PlatformError, match=r"PD, TiKV and TiDB .* `tiup install pd tikv tidb`"):
+        await host.choose_place("", ScratchSpec(tidb=1), "")
 
 
 async def test_nightly_builds_may_differ_and_come_after_releases(

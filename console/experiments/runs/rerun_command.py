@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Sequence
 
 from console import __version__
 from console.experiments import library
 from console.experiments.runtime_block import read_runtime
-from console.faults.scratch.evidence import format_place
+from console.faults.scratch.evidence import format_place, list_size_options
 from console.faults.scratch.record import ScratchRecord
 from console.model.experiment import Experiment
+from console.model.scratch import ScratchSpec
 
 from .harness import RunHarness
 from .session_application import list_application_options
@@ -28,8 +28,11 @@ def name_source(experiment: Experiment) -> str:
 
 def build_rerun_command(harness: RunHarness, experiment: Experiment, source: str, scratch: ScratchRecord | None) -> str:
     """Return the command that repeats the run on a cluster of the same kind: a simulated run is never repeated live."""
-    in_file = () if experiment.lab is None else experiment.lab.settings
-    words = ["chaos-console experiment run", shlex.quote(source), *list_cluster_options(harness, scratch, in_file)]
+    words = [
+        "chaos-console experiment run",
+        shlex.quote(source),
+        *list_cluster_options(harness, scratch, experiment.lab),
+    ]
     words += list_runtime_options(experiment)
     if experiment.consistency:
         words.append("--consistency")
@@ -40,17 +43,20 @@ def build_rerun_command(harness: RunHarness, experiment: Experiment, source: str
     return " ".join([*words, *list_application_options(harness.session.application.settings)])
 
 
-def list_cluster_options(harness: RunHarness, scratch: ScratchRecord | None, in_file: Sequence[str] = ()) -> list[str]:
+def list_cluster_options(
+    harness: RunHarness, scratch: ScratchRecord | None, in_file: ScratchSpec | None = None
+) -> list[str]:
     """Return the options that choose a cluster of the same kind as the session's.
 
     Args:
-        in_file: The scratch lab's first settings, which the experiment file provides.
+        in_file: The lab that the experiment file describes, which needs no options.
     """
     if harness.is_embedded:
         return ["--sim", *_build_seed_option(harness), f"--speed {harness.clock.speed:g}"]
     if scratch is not None and scratch.is_temporary:
-        settings = scratch.spec.settings[len(in_file) :]
-        return [format_place(scratch), *(f"--set {shlex.quote(setting)}" for setting in settings)]
+        base = in_file or ScratchSpec()
+        settings = [f"--set {shlex.quote(setting)}" for setting in scratch.spec.settings[len(base.settings) :]]
+        return [format_place(scratch), *list_size_options(scratch.spec, base), *settings]
     words = ["--live"]
     if scratch is None:
         words.append(f"--project {shlex.quote(harness.project)}")

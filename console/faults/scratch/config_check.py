@@ -1,4 +1,4 @@
-"""Finds settings that TiKV or PD would silently ignore."""
+"""Finds settings that a server would silently ignore."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import re
 
 from console.boundary.shapes import read_mapping
 from console.model.platform import PlatformError
-from console.model.scratch import MEMBER_NAMES
+from console.model.scratch import MEMBER_NAMES, get_kind
 from console.tikv.address import PD_API
 from console.tikv.pd_client import PdClient
 from console.util.formatting import join_words
@@ -38,16 +38,17 @@ async def check_settings(host: ScratchHost, record: ScratchRecord, pd: PdClient,
     """Raise PlatformError for unknown settings.
 
     `/config` omits aliases and deprecated keys, so the server's `--config-check` decides about the keys it lacks.
+    TiDB lists all its keys there.
     """
-    seen: set[tuple[bool, str]] = set()
+    seen: set[tuple[str, str]] = set()
     unknown: list[str] = []
     unlisted: list[str] = []
     for server in record.spec.server_names:
-        is_member = server in MEMBER_NAMES
-        keys = [key for key in await _list_unlisted_keys(record, pd, server) if (is_member, key) not in seen]
-        output = await host.run_config_check(record, server) if keys else ""
+        kind = get_kind(server)
+        keys = [key for key in await _list_unlisted_keys(record, pd, server) if (kind, key) not in seen]
+        output = await host.run_config_check(record, server) if keys and kind != "tidb" else ""
         for key in keys:
-            seen.add((is_member, key))
+            seen.add((kind, key))
             (unlisted if is_accepted(key, output) else unknown).append(f"{server}:{key}")
     if unknown:
         raise PlatformError(f"unknown setting {join_words(unknown[:MAX_NAMED_KEYS])}; correct or remove it")

@@ -10,6 +10,7 @@ from pathlib import Path
 from console.boundary import caps
 from console.boundary.text_file import read_file
 from console.model.platform import PlatformError
+from console.model.scratch import ScratchSpec
 from console.settings import get_state_dir
 from console.util.data_folder import make_private_folder, refuse_link
 from console.util.secrets import redact_secrets
@@ -51,10 +52,21 @@ def format_place(record: ScratchRecord) -> str:
     return f"{option} --version {record.spec.version}" if record.spec.version else option
 
 
+def list_size_options(spec: ScratchSpec, base: ScratchSpec) -> list[str]:
+    """Return the options that give a lab like `base` the servers and zones of `spec`."""
+    counts = {
+        "--stores": (spec.stores, base.stores),
+        "--tidb": (spec.tidb, base.tidb),
+        "--zones": (spec.zones, base.zones),
+    }
+    return [f"{option} {count}" for option, (count, default) in counts.items() if count != default]
+
+
 def format_up_command(record: ScratchRecord) -> str:
     """Return the command that starts a lab like this one."""
     settings = [f"--set {shlex.quote(setting)}" for setting in record.spec.settings]
-    return " ".join(["chaos-console up --scratch", format_place(record), f"--stores {record.spec.stores}", *settings])
+    size = list_size_options(record.spec, ScratchSpec(stores=0))
+    return " ".join(["chaos-console up --scratch", format_place(record), *size, *settings])
 
 
 async def read_lab_files(record: ScratchRecord) -> dict[str, str]:
@@ -63,7 +75,8 @@ async def read_lab_files(record: ScratchRecord) -> dict[str, str]:
     files = {"lab.txt": "\n".join([format_up_command(record), *versions, ""])}
     for server in record.spec.server_names:
         files[f"{server}.toml"] = record.format_config(server)
-        files[f"{server}.log"] = await _read_log(get_host(record), record, server)
+    for name in record.spec.process_names:
+        files[f"{name}.log"] = await _read_log(get_host(record), record, name)
     return {name: redact_secrets(text) for name, text in files.items()}
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
 from console.model.fault import Availability
@@ -22,7 +22,7 @@ class ScratchPlace(NamedTuple):
     """Where a new lab will run, and of what it is made."""
 
     address: str  # of the lab on its platform
-    programs: dict[str, str]  # the file or the image of `pd` and of `tikv`
+    programs: dict[str, str]  # the binary or image of each kind of server, and of `haproxy`
     memory: MemoryBudget
 
 
@@ -51,7 +51,14 @@ class ScratchHost(ABC):
 
     @abstractmethod
     async def start_servers(self, record: ScratchRecord) -> tuple[str, ...]:
-        """Start all servers without data, and return the ids of their instances. It waits for none of them."""
+        """Start the PD members and stores without data, and return the instance IDs of all `server_names`.
+
+        It does not wait for them to become ready.
+        """
+
+    @abstractmethod
+    async def start_sql_layer(self, record: ScratchRecord, names: Sequence[str]) -> None:
+        """Start TiDB servers or the proxy, after `start_servers`. It does not wait for them to become ready."""
 
     @abstractmethod
     async def destroy_servers(self, record: ScratchRecord) -> None:
@@ -63,7 +70,7 @@ class ScratchHost(ABC):
 
     @abstractmethod
     async def list_exits(self, record: ScratchRecord) -> list[ServerExit]:
-        """Return the servers that have exited since `start_servers`."""
+        """Return the `process_names` that have exited. The result for one that was not started is undefined."""
 
     async def finish_start(self, record: ScratchRecord) -> None:
         """Release whatever was only needed to monitor the startup."""
@@ -71,7 +78,7 @@ class ScratchHost(ABC):
 
     @abstractmethod
     async def run_config_check(self, record: ScratchRecord, server: str) -> str:
-        """Return the output of a server's binary with `--config-check`. The server may have exited."""
+        """Return the output of a PD or TiKV binary with `--config-check`. The server may have exited."""
 
     @abstractmethod
     async def read_outputs(self, record: ScratchRecord, server: str, lines: int) -> list[str]:

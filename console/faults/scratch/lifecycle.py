@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
 
 from msgspec import Struct
 
 from console.boundary import caps
 from console.model.platform import PlatformError, list_platform_names
-from console.model.scratch import MEMBER_NAMES, ScratchSpec
+from console.model.scratch import MEMBER_NAMES, PROXY_NAME, ScratchSpec, ServerSetting, get_kind
 from console.tikv.pd_client import PdClient, use_fixed_members
 from console.util.safe_output import clean_line
 from console.util.structs import replace
@@ -18,7 +20,7 @@ from ..platform import load_platform
 from .config_check import check_settings, find_config_error
 from .host import ProgressListener, ScratchHost
 from .links import list_outward_links, remove_tree, resolve_link
-from .readiness import advance_lab, read_versions
+from .readiness import advance_lab, find_missing_endpoint, find_missing_tidb, read_versions
 from .record import ScratchRecord, choose_ports, lock_lab, write_record
 from .start_failure import ServerExit, describe_start_failure, find_last_error, has_logged_crash
 
@@ -83,51 +85,78 @@ async def build_lab(
     record = write_record(replace(record, instances=await host.start_servers(record)))
     pd = PdClient(use_fixed_members(record.pd_urls))
     try:
-        await _wait_until_ready(record, pd, emit, timeout_s)
+        await _complete_start(record, pd, emit, timeout_s)
         if record.generation == 1:  # A rebuild is a revert, and has the same settings.
             await check_settings(host, record, pd, emit)
-        versions = await read_versions(pd)
+        versions = await read_versions(pd, record)
     finally:
         await pd.close()
         await host.finish_start(record)
     return write_record(replace(record, versions=versions, is_ready=True))
 
 
-async def _wait_until_ready(record: ScratchRecord, pd: PdClient, emit: ProgressListener, timeout_s: float) -> None:
+async def _complete_start(record: ScratchRecord, pd: PdClient, emit: ProgressListener, timeout_s: float) -> None:
+    """Wait for PD and TiKV, and then start the SQL layers one at a time.
+
+    TiDB splits off dozens of regions, which PD would replicate slowly if the first region still had one replica.
+    HAProxy would mark a server that is still starting as down, and take seconds to notice its return.
+    """
+    spec = record.spec
+    started = [*MEMBER_NAMES, *spec.store_names]
+    await _wait_for(lambda: advance_lab(pd, spec), record, started, emit, timeout_s)
+    for names, find_missing in ((spec.tidb_names, find_missing_tidb), (spec.proxy_names, find_missing_endpoint)):
+        if names:
+            await get_host(record).start_sql_layer(record, names)
+            started += names
+            await _wait_for(partial(find_missing, record), record, started, emit, timeout_s)
+
+
+async def _wait_for(
+    find_missing: Callable[[], Awaitable[str | None]],
+    record: ScratchRecord,
+    started: Sequence[str],
+    emit: ProgressListener,
+    timeout_s: float,
+) -> None:
     host = get_host(record)
     deadline = read_loop_time() + timeout_s
     reported: set[str] = set()
-    while missing := await advance_lab(pd, record.spec):
+    while missing := await find_missing():
         if missing not in reported:
             emit(missing)
             reported.add(missing)
             deadline = read_loop_time() + timeout_s
-        if exits := await host.list_exits(record):
+        if exits := [ended for ended in await host.list_exits(record) if ended.server in started]:
             raise PlatformError(await _explain_exit(record, max(exits, key=lambda ended: ended.is_oom)))
         if read_loop_time() > deadline:
-            raise PlatformError(f"the lab made no progress for {timeout_s:g}s: {missing}{await _quote_error(record)}")
+            error = await _quote_error(record, started)
+            raise PlatformError(f"the lab made no progress for {timeout_s:g}s: {missing}{error}")
         await asyncio.sleep(POLL_S)
 
 
 async def _explain_exit(record: ScratchRecord, ended: ServerExit) -> str:
     outputs = await get_host(record).read_outputs(record, ended.server, caps.LAST_OUTPUT.most_items)
-    if record.spec.list_chosen(ended.server) and not has_logged_crash(outputs):
+    if ended.server == PROXY_NAME:
+        return describe_start_failure(ended, outputs)
+    kind = get_kind(ended.server)
+    if kind != "tidb" and record.spec.list_chosen(ended.server) and not has_logged_crash(outputs):
         # TiKV often exits before its logger has written the fatal line. A config check prints the same reason.
         outputs = [*outputs, await find_config_error(get_host(record), record, ended.server)]
     failure = describe_start_failure(ended, outputs)
     defaults = record.spec.list_defaults(ended.server, record.memory)
-    prefix = "pd:" if ended.server in MEMBER_NAMES else ""
+    prefix = "" if kind == "tikv" else f"{kind}:"
     quoted = failure.replace("_", "-")
     for key, value in defaults.items():
         name = key.partition(".")[2] or key  # The servers often leave out the table.
-        if name in quoted:
+        if name in quoted and not ServerSetting(kind, key, value).leads_outside:
             failure += f"; {key}={value} is the lab's default, which --set {prefix}{key}=VALUE overrides"
     return failure
 
 
-async def _quote_error(record: ScratchRecord) -> str:
+async def _quote_error(record: ScratchRecord, started: Sequence[str]) -> str:
     """Return a clause with the last error of the first server that has logged one; empty without any."""
-    for server in record.spec.server_names:
+    # A TiDB server starts only after the others are ready, so its error is the relevant one.
+    for server in sorted(started, key=lambda name: name not in record.spec.tidb_names):
         if error := find_last_error(await get_host(record).read_outputs(record, server, caps.LAST_OUTPUT.most_items)):
             return f"; last error from {server}: {error}"
     return ""

@@ -1,13 +1,15 @@
-"""Prepares a new lab: full replication, split regions, and leaders on every store."""
+"""Prepares a new lab: full replication, split regions, leaders on every store, and a working SQL endpoint."""
 
 from __future__ import annotations
 
+import asyncio
 from collections import Counter
 from collections.abc import Sequence
 
 from console.boundary.shapes import read_list, read_mapping
 from console.model.scratch import ScratchSpec
 from console.model.ycsb_keys import find_split_keys
+from console.tikv.address import split_address
 from console.tikv.key_encoding import encode_key
 from console.tikv.pd_client import PdClient
 from console.tikv.region_responses import is_learner
@@ -16,9 +18,14 @@ from console.tikv.region_split import build_split_request
 from console.util.finite_number import parse_int
 from console.util.safe_output import clean_line
 
+from .record import ScratchRecord
+
 REGIONS_PER_STORE = 2
 TYPICAL_RECORDS = 10_000  # a scratch lab has no workload yet when it is split
 SPLIT_DEADLINE_S = 10.0
+GREETING_DEADLINE_S = 2.0
+_MYSQL_HEADER_BYTES = 4
+_MYSQL_PROTOCOL_VERSION = 10
 
 
 async def advance_lab(pd: PdClient, spec: ScratchSpec) -> str | None:
@@ -34,6 +41,32 @@ async def advance_lab(pd: PdClient, spec: ScratchSpec) -> str | None:
         return "Waiting for regions to replicate"
     keys = find_split_keys(TYPICAL_RECORDS, REGIONS_PER_STORE * spec.stores)
     return await advance_layout(pd, [encode_key(key) for key in keys])
+
+
+async def find_missing_tidb(record: ScratchRecord) -> str | None:
+    """Return a progress line until every TiDB server accepts clients."""
+    names = record.spec.tidb_names
+    ready = sum(await asyncio.gather(*(_sends_greeting(f"127.0.0.1:{record.ports[name].client}") for name in names)))
+    return f"Waiting for TiDB servers: {ready}/{len(names)} up" if ready < len(names) else None
+
+
+async def find_missing_endpoint(record: ScratchRecord) -> str | None:
+    """Return a progress line until the SQL endpoint accepts clients."""
+    return None if await _sends_greeting(record.sql_endpoint) else "Waiting for HAProxy"
+
+
+async def _sends_greeting(address: str) -> bool:
+    """Return whether a MySQL server answers. An open port proves nothing, because proxies accept any connection."""
+    try:
+        async with asyncio.timeout(GREETING_DEADLINE_S):
+            reader, writer = await asyncio.open_connection(*split_address(address))
+            try:
+                greeting = await reader.readexactly(_MYSQL_HEADER_BYTES + 1)
+            finally:
+                writer.close()
+    except (OSError, asyncio.IncompleteReadError):
+        return False
+    return greeting[-1] == _MYSQL_PROTOCOL_VERSION
 
 
 async def advance_layout(pd: PdClient, split_keys: Sequence[bytes]) -> str | None:
@@ -108,12 +141,16 @@ async def _move_leaders(pd: PdClient, regions: Sequence[RegionRoute], idle_store
         await pd.request_any("POST", "/operators", {**step, "region_id": region.id, "to_store_id": store})
 
 
-async def read_versions(pd: PdClient) -> dict[str, str]:
-    """Return the version and the commit of PD and of TiKV, as PD tells them."""
+async def read_versions(pd: PdClient, record: ScratchRecord) -> dict[str, str]:
+    """Return the version and the commit of each kind of server."""
     members = read_list(read_mapping((await pd.request_any("GET", "/members")).body).get("members"))
     rows = read_list(read_mapping((await pd.request_any("GET", "/stores")).body).get("stores"))
     stores = [read_mapping(row).get("store") for row in rows]
-    return {"pd": _describe_builds(members, "binary_version"), "tikv": _describe_builds(stores, "version")}
+    versions = {"pd": _describe_builds(members, "binary_version"), "tikv": _describe_builds(stores, "version")}
+    for name in record.spec.tidb_names[:1]:
+        response = await pd.request_member(name, f"http://127.0.0.1:{record.ports[name].second}", "GET", "/status")
+        versions["tidb"] = _describe_builds([response.body], "version")
+    return versions
 
 
 def _describe_builds(servers: Sequence[object], version_key: str) -> str:

@@ -19,7 +19,7 @@ from console.boundary import caps
 from console.boundary.text_file import read_file
 from console.model.lab_sizing import DEFAULT_BUDGET, MemoryBudget
 from console.model.platform import PlatformError
-from console.model.scratch import MEMBER_NAMES, ScratchSpec
+from console.model.scratch import MEMBER_NAMES, PROXY_NAME, ScratchSpec
 from console.observe.supervised_source import run_meanwhile
 from console.settings import get_state_dir
 from console.util.data_folder import make_private_folder, refuse_link
@@ -38,7 +38,7 @@ class ServerPorts(msgspec.Struct, frozen=True):
     """The ports of one server on the loopback."""
 
     client: int
-    second: int  # of a member that of its peers, of a store that of its status
+    second: int  # the peer port of a PD member, or the status port of a store or TiDB server
 
 
 class ScratchRecord(msgspec.Struct, frozen=True):
@@ -47,14 +47,14 @@ class ScratchRecord(msgspec.Struct, frozen=True):
     name: str  # also the name of its project
     platform: str
     spec: ScratchSpec
-    ports: dict[str, ServerPorts]  # by server
-    programs: dict[str, str]  # the file or the image of `pd` and of `tikv`
+    ports: dict[str, ServerPorts]  # by the spec's `process_names`
+    programs: dict[str, str]  # the binary or image of each kind of server, and of `haproxy`
     address: str  # of the lab on its platform
     is_temporary: bool = False  # it ends with the command that has made it
     generation: int = 0  # counts how often it was made anew
     is_ready: bool = False  # this generation has come up in full
     is_ending: bool = False  # it is being removed, so no revert makes it anew
-    versions: dict[str, str] = {}  # of `pd` and of `tikv`, as PD has told them
+    versions: dict[str, str] = {}  # by kind of server, as the servers report them
     instances: tuple[str, ...] = ()  # the ids that the platform gave to the servers of this generation
     memory: MemoryBudget = DEFAULT_BUDGET
 
@@ -71,6 +71,17 @@ class ScratchRecord(msgspec.Struct, frozen=True):
     def pd_urls(self) -> dict[str, str]:
         """The addresses of PD's members, by their names."""
         return {name: f"http://127.0.0.1:{self.ports[name].client}" for name in MEMBER_NAMES}
+
+    @property
+    def sql_endpoint(self) -> str:
+        """The `host:port` for SQL clients: the proxy, or the only TiDB server. It is empty in a lab without TiDB.
+
+        It survives faults and rebuilds. The user is `root`, with no password.
+        """
+        if not self.spec.tidb:
+            return ""
+        name = PROXY_NAME if self.spec.proxy_names else self.spec.tidb_names[0]
+        return f"127.0.0.1:{self.ports[name].client}"
 
 
 def get_lab_folder(name: str) -> Path:
@@ -91,7 +102,7 @@ def choose_ports(spec: ScratchSpec) -> dict[str, ServerPorts]:
     shuffled_ports = random.SystemRandom().sample(_PORTS, len(_PORTS))
     free = (port for port in shuffled_ports if port not in taken_ports and _is_free(port))
     try:
-        return {name: ServerPorts(next(free), next(free)) for name in spec.server_names}
+        return {name: ServerPorts(next(free), next(free)) for name in spec.process_names}
     except StopIteration:
         raise PlatformError(f"not enough free ports in the range {_PORTS.start}-{_PORTS.stop - 1}") from None
 

@@ -11,12 +11,13 @@ from console.cli.scratch import (
     LabArgs,
     build_progress_printer,
     lab_options,
+    lab_size_options,
     remove_scratch_labs,
     start_kept_lab,
 )
 from console.faults.scratch.record import NAME_PATTERN
 from console.model.exit_codes import ExitCode
-from console.model.scratch import DEFAULT_STORES, ScratchSpec
+from console.model.scratch import ScratchSpec
 from console.session.offline_revert import close_removed_lab, revert_labs
 from console.storage import StorageError
 from console.util.safe_output import clean_line
@@ -38,27 +39,26 @@ ENGINE_DEADLINE_S = 20.0  # nobody watches a cluster meanwhile, and a busy engin
 @click.option("--profile", multiple=True, metavar="NAME", help="observability, or tidb (TiDB instead of go-ycsb).")
 @click.option("--timeout", type=Seconds(10, 1800), default=240.0, help="Seconds to wait without progress.")
 @click.option("--scratch", is_flag=True, help="Start a disposable lab, configured by the options below.")
-@click.option("--stores", type=int, metavar="N", help=f"Number of stores (default {DEFAULT_STORES}).")
 @lab_options
-def up(
-    project: str, profile: tuple[str, ...], timeout: float, scratch: bool, stores: int | None, lab_args: LabArgs
-) -> int:
+@lab_size_options
+def up(project: str, profile: tuple[str, ...], timeout: float, scratch: bool, lab_args: LabArgs) -> int:
     """Start the lab and wait until it is ready.
 
     \b
     Examples:
       chaos-console up
       chaos-console up --scratch --programs ~/tikv/bin --stores 4
+      chaos-console up --scratch --tidb 2 --zones 3
       chaos-console up --scratch --set tikv0:raftstore.raft-election-timeout-ticks=60 --set pd:lease=3
       chaos-console up --scratch --config tikv.toml --pd-config pd.toml
     """
     if scratch and (profile or project != DEFAULT_PROJECT):
         raise CommandError("--scratch cannot be combined with --profile or --project", ExitCode.USAGE)
     if scratch:
-        request = lab_args.build_request(ScratchSpec(DEFAULT_STORES if stores is None else stores))
+        request = lab_args.build_request(ScratchSpec())
         return run_async(start_kept_lab(request, timeout))
-    if stores is not None or lab_args.is_given:
-        options = "--stores, --version, --set, --config, --pd-config, --programs and --docker"
+    if lab_args.is_given:
+        options = "--stores, --tidb, --zones, --version, --set, --config, --pd-config, --programs and --docker"
         raise CommandError(f"{options} require --scratch", ExitCode.USAGE)
     return run_async(_start_lab(project, profile, timeout))
 

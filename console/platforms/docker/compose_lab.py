@@ -45,7 +45,6 @@ STORE_SERVICE = "tikv0"
 STORES = 3
 YCSB_RECORDS = 20_000  # `recordcount` in the Compose file
 YCSB_PREFIX = "u:k"  # `table` and `keyprefix` in the Compose file
-TIDB_BYTES = 512 << 20  # in addition to the workload that it replaces
 LAYOUT_TIMEOUT_S = 60.0
 POLL_S = 0.5
 _CLIENT_STAGES = (LabStage.CLIENT, LabStage.LOADING, LabStage.WARM_UP)
@@ -100,7 +99,7 @@ class ComposeLab:
         services = await read_services(self._project, self._profiles)
         store = services[STORE_SERVICE]
         budget = preflight.build_budget(await self._engine.read_info(), store.memory_bytes or default_limit)
-        need_bytes = estimate_lab_memory(STORES) + (TIDB_BYTES if self._has_sql else 0)
+        need_bytes = estimate_lab_memory(STORES, tidb=int(self._has_sql))
         try:
             if warning := preflight.check_memory(budget, need_bytes, store.image):
                 self._emit(warning)

@@ -24,7 +24,7 @@ LOG = logging.getLogger(__name__)
 FIXED_LABEL = "chaos-console.fixed-addresses"  # on a network that the console has divided
 SUBNET_TRIES = 4
 MAX_FIXED_ADDRESSES = 64
-MAX_PREFIX_BITS = 27  # the lower half of a smaller subnet cannot hold the largest lab
+MAX_PREFIX_BITS = 27  # the lower half of a smaller subnet cannot hold nine stores and their PD members
 
 
 async def provide_network(engine: Engine, name: str) -> list[str]:

@@ -11,7 +11,7 @@ from typing import Any
 from console.boundary.shapes import read_list
 from console.faults.scratch.start_failure import ServerExit
 from console.model.component import Role
-from console.model.lab_sizing import STORE_LIMIT_BYTES, MemoryBudget
+from console.model.lab_sizing import STORE_LIMIT_BYTES, TIDB_LIMIT_BYTES, MemoryBudget
 from console.observe.instance_facts import InstanceFacts
 from console.util.finite_number import parse_int
 from console.util.quantity import format_size, parse_size
@@ -20,19 +20,29 @@ from console.util.safe_output import clean_line
 from .engine import EngineError
 
 MEMORY_VARIABLE = "TIKV_MEMORY"
+TIDB_MEMORY_VARIABLE = "TIDB_MEMORY"
 MIN_STORE_BYTES = 256 << 20
 MAX_STORE_BYTES = 1 << 40
 MEMORY_REMEDY = "give Docker more memory, or use a stripped TiKV image (docs/live-labs.md#memory)"
-_LIMIT_VARIABLES = {Role.STORE: MEMORY_VARIABLE, Role.TIDB: "TIDB_MEMORY"}
+_LIMIT_VARIABLES = {Role.STORE: MEMORY_VARIABLE, Role.TIDB: TIDB_MEMORY_VARIABLE}
 _OFFICIAL_IMAGE = re.compile(r"(?:^|/)pingcap/tikv(?:[:@]|$)")
 
 
 def read_store_limit() -> int:
     """Return the memory limit of a store container. Raises EngineError."""
-    text = os.environ.get(MEMORY_VARIABLE)
-    size = parse_size(text) if text else STORE_LIMIT_BYTES
+    return _read_limit(MEMORY_VARIABLE, STORE_LIMIT_BYTES)
+
+
+def read_tidb_limit() -> int:
+    """Return the memory limit of a TiDB container. Raises EngineError."""
+    return _read_limit(TIDB_MEMORY_VARIABLE, TIDB_LIMIT_BYTES)
+
+
+def _read_limit(variable: str, default_bytes: int) -> int:
+    text = os.environ.get(variable)
+    size = parse_size(text) if text else default_bytes
     if size is None or not MIN_STORE_BYTES <= size <= MAX_STORE_BYTES:
-        raise EngineError(f"invalid {MEMORY_VARIABLE}={clean_line(text, 40)}: expected a size from 256m to 1024g")
+        raise EngineError(f"invalid {variable}={clean_line(text, 40)}: expected a size from 256m to 1024g")
     return int(size)
 
 

@@ -7,7 +7,7 @@ import contextlib
 import logging
 import os
 import re
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from typing import Any
 
 from console.boundary.shapes import read_list, read_mapping
@@ -17,12 +17,12 @@ from console.faults.scratch.record import ScratchRecord
 from console.faults.scratch.start_failure import ServerExit
 from console.model.lab_sizing import OPEN_FILES_KEYS, estimate_lab_memory
 from console.model.platform import PlatformError
-from console.model.scratch import MEMBER_NAMES, ScratchSpec
-from console.observe.instance_facts import ALLOW_LABEL, ENVIRONMENT_LABEL, HELPER_LABEL, InstanceFacts
+from console.model.scratch import MEMBER_NAMES, PROXY_NAME, ScratchSpec, get_kind
+from console.observe.instance_facts import ALLOW_LABEL, ENVIRONMENT_LABEL, HELPER_LABEL, ZONE_LABEL, InstanceFacts
 from console.util.finite_number import parse_int
 from console.util.structs import replace
 
-from . import preflight
+from . import preflight, scratch_proxy
 from .engine import Engine, EngineError, find_endpoint
 from .engine.facts import PROJECT_LABEL, SERVICE_LABEL
 from .engine.project import ComposeProject, inspect_container
@@ -39,6 +39,7 @@ OPEN_FILES = 20_000
 RESERVED_FILES = 2_000  # in addition to those of RocksDB
 VOLUME = "/data"
 FULL_FOLDER = "/full"
+_PUBLISHED_PORTS = {"pd": ("2379/tcp",), "tikv": ("20160/tcp", "20180/tcp"), "tidb": ("4000/tcp", "10080/tcp")}
 # The configuration travels in a variable, so that the engine needs no file of this machine.
 # The copy of a store that `duplicate-store` starts has no tmpfs, so the script makes that folder.
 _START = f"""set -e; mkdir -p {FULL_FOLDER}; head -c 4096 /dev/zero >{FULL_FOLDER}/filler
@@ -55,12 +56,16 @@ class DockerScratchHost(ScratchHost):
     """
 
     async def choose_place(self, name: str, spec: ScratchSpec, folder: str) -> ScratchPlace:
-        images = {kind: _choose_image(kind, spec) for kind in ("pd", "tikv")}
+        images = {kind: _choose_image(kind, spec) for kind in spec.kinds}
+        if spec.proxy_names:
+            images[PROXY_NAME] = scratch_proxy.choose_image()
         try:
             async with _open_engine("") as engine:
                 if not engine.where.url.startswith("unix://"):
                     raise EngineError(f"a scratch lab listens on loopback, and {engine.where.url} is not local")
                 budget = preflight.build_budget(await engine.read_info(), preflight.read_store_limit())
+                if spec.tidb:
+                    budget = replace(budget, tidb_bytes=preflight.read_tidb_limit())
                 return ScratchPlace(engine.where.url, images, budget)
         except EngineError as error:
             raise PlatformError(f"Docker cannot run the scratch lab ({error})") from error
@@ -70,16 +75,20 @@ class DockerScratchHost(ScratchHost):
             preflight.check_host_access(await engine.read_info())
 
     async def prepare(self, record: ScratchRecord, emit: ProgressListener, stall_s: float) -> None:
-        need_bytes = estimate_lab_memory(record.spec.stores)
+        need_bytes = estimate_lab_memory(record.spec.stores, tidb=record.spec.tidb)
         if warning := preflight.check_memory(record.memory, need_bytes, record.programs["tikv"]):
             emit(warning)
         async with _open_engine(record.address) as engine:
-            await pull_missing(engine, record.programs.values(), emit, stall_s)
+            if record.spec.proxy_names:
+                await scratch_proxy.provide_image(engine, record.programs[PROXY_NAME], emit, stall_s)
+            await pull_missing(engine, (record.programs[kind] for kind in record.spec.kinds), emit, stall_s)
             await provide_helper(engine, emit, stall_s)
 
     async def start_servers(self, record: ScratchRecord) -> tuple[str, ...]:
         async with _open_engine(record.address) as engine:
             addresses = dict(zip(record.spec.server_names, await provide_network(engine, record.name), strict=False))
+            if len(addresses) < len(record.spec.server_names):  # The subnet is too small.
+                addresses = {}
             try:
                 return await _start_containers(engine, record, addresses)
             except EngineError as error:
@@ -88,6 +97,10 @@ class DockerScratchHost(ScratchHost):
                 LOG.warning("the servers of %s advertise their names, not fixed addresses: %s", record.name, error)
             await _remove_containers(engine, record)
             return await _start_containers(engine, record, {})
+
+    async def start_sql_layer(self, record: ScratchRecord, names: Sequence[str]) -> None:
+        async with _open_engine(record.address) as engine:
+            await _start_all(engine, (_name_container(record, name) for name in names))
 
     async def destroy_servers(self, record: ScratchRecord) -> None:
         async with _open_engine(record.address) as engine:
@@ -98,7 +111,7 @@ class DockerScratchHost(ScratchHost):
             await engine.remove_network(record.name)
 
     async def list_exits(self, record: ScratchRecord) -> list[ServerExit]:
-        servers = record.spec.server_names
+        servers = record.spec.process_names
         async with _open_engine(record.address) as engine:
             containers = await asyncio.gather(*(inspect_container(engine, _name_container(record, s)) for s in servers))
         pairs = zip(servers, containers, strict=True)
@@ -106,7 +119,7 @@ class DockerScratchHost(ScratchHost):
 
     async def run_config_check(self, record: ScratchRecord, server: str) -> str:
         """Run the check in a second container, with the server's memory limit, which TiKV validates sizes against."""
-        kind = "pd" if server in MEMBER_NAMES else "tikv"
+        kind = get_kind(server)
         script = f"/{kind}-server --config-check --config={VOLUME}/config.toml --data-dir={VOLUME}/config-check || true"
         spec = HelperSpec(
             join="",
@@ -160,21 +173,28 @@ async def _open_engine(address: str) -> AsyncIterator[Engine]:
 
 
 async def _start_containers(engine: Engine, record: ScratchRecord, addresses: Mapping[str, str]) -> tuple[str, ...]:
-    """Create and start all servers, and return their ids.
+    """Create all containers, start the PD members and stores, and return the IDs of all servers.
 
     Args:
         addresses: The fixed address of each server; empty for a lab that advertises names.
     """
-    ids = []
+    ids = {}
     for server in record.spec.server_names:
-        image = record.programs["pd" if server in MEMBER_NAMES else "tikv"]
+        image = record.programs[get_kind(server)]
         body = _build_body(record, server, addresses.get(server))
-        ids.append(await engine.create(_name_container(record, server), image, _build_command(server, addresses), body))
+        command = _build_command(server, addresses)
+        ids[server] = await engine.create(_name_container(record, server), image, command, body)
+    if record.spec.proxy_names:
+        await scratch_proxy.create_container(engine, record, _name_container(record, PROXY_NAME), addresses)
+    await _start_all(engine, (ids[server] for server in (*MEMBER_NAMES, *record.spec.store_names)))
+    return tuple(ids.values())
+
+
+async def _start_all(engine: Engine, containers: Iterable[str]) -> None:
     # All starts end before a failure is raised, so that none overlaps the removal of its container.
-    for failure in await asyncio.gather(*map(engine.start, ids), return_exceptions=True):
+    for failure in await asyncio.gather(*map(engine.start, containers), return_exceptions=True):
         if failure is not None:
             raise failure
-    return tuple(ids)
 
 
 async def _remove_containers(engine: Engine, record: ScratchRecord) -> None:
@@ -186,13 +206,14 @@ async def _remove_containers(engine: Engine, record: ScratchRecord) -> None:
 
 
 async def _list_own_containers(engine: Engine, record: ScratchRecord) -> set[str]:
-    """Return the ids of a lab's servers, and of the stores that `scale-out` has added on its network."""
+    """Return the ids of a lab's servers and proxy, and of the stores that `scale-out` has added on its network."""
     ids = set(record.instances)
     # A start that has died halfway has recorded no ids. Its containers have both the lab's label and its names.
     names = {f"/{_name_container(record, server)}" for server in record.spec.server_names}
     for row in await engine.list_containers({PROJECT_LABEL: record.name}):
         if names.intersection(read_list(row.get("Names"))):
             ids.add(str(row["Id"]))
+    ids.update(str(row["Id"]) for row in await engine.list_containers({scratch_proxy.PROXY_LABEL: record.name}))
     for row in await engine.list_containers({ADDRESS_LABEL: None}):
         if read_mapping(row.get("HostConfig")).get("NetworkMode") == record.name:
             ids.add(str(row["Id"]))
@@ -200,7 +221,7 @@ async def _list_own_containers(engine: Engine, record: ScratchRecord) -> set[str
 
 
 def _choose_image(kind: str, spec: ScratchSpec) -> str:
-    """Return the image of `pd` or `tikv`. Without a version, the variables of the shipped lab may name another."""
+    """Return the image of one kind of server. Without a version, the variables of the shipped lab may name another."""
     named_image = "" if spec.version else os.environ.get(f"{kind.upper()}_IMAGE")
     return named_image or f"pingcap/{kind}:{spec.tag or DEFAULT_TAG}"
 
@@ -215,7 +236,11 @@ def _map_ids(record: ScratchRecord) -> dict[str, str]:
 
 def _build_command(server: str, addresses: Mapping[str, str]) -> list[str]:
     host = addresses.get(server, server)
-    files = [f"--config={VOLUME}/config.toml", f"--data-dir={VOLUME}/{server}"]
+    pd_endpoints = ",".join(f"{addresses.get(name, name)}:2379" for name in MEMBER_NAMES)
+    config = f"--config={VOLUME}/config.toml"
+    if get_kind(server) == "tidb":
+        return ["/tidb-server", f"--advertise-address={host}", "--store=tikv", f"--path={pd_endpoints}", config]
+    files = [config, f"--data-dir={VOLUME}/{server}"]
     if server in MEMBER_NAMES:
         return [
             "/pd-server",
@@ -233,7 +258,7 @@ def _build_command(server: str, addresses: Mapping[str, str]) -> list[str]:
         f"--advertise-addr={host}:20160",
         "--status-addr=0.0.0.0:20180",
         f"--advertise-status-addr={host}:20180",
-        "--pd-endpoints=" + ",".join(f"{addresses.get(name, name)}:2379" for name in MEMBER_NAMES),
+        f"--pd-endpoints={pd_endpoints}",
         *files,
     ]
 
@@ -247,6 +272,8 @@ def _count_open_files(chosen: Mapping[str, object]) -> int:
 def _compute_memory_limit(record: ScratchRecord, server: str) -> int:
     if server in MEMBER_NAMES:
         return MEMBER_MEMORY_BYTES
+    if server in record.spec.tidb_names:
+        return record.memory.tidb_bytes
     return record.memory.compute_store_limit(record.spec.list_chosen(server))
 
 
@@ -255,15 +282,16 @@ def _build_body(record: ScratchRecord, server: str, address: str | None) -> dict
     if address:
         endpoint["IPAMConfig"] = {"IPv4Address": address}
     ports = record.ports[server]
-    published_ports = {"20160/tcp": ports.client, "20180/tcp": ports.second}
+    published_ports = dict(zip(_PUBLISHED_PORTS[get_kind(server)], (ports.client, ports.second), strict=False))
     memory = _compute_memory_limit(record, server)
     open_files = _count_open_files(record.spec.list_chosen(server))
-    if server in MEMBER_NAMES:
-        published_ports = {"2379/tcp": ports.client}
+    labels = {PROJECT_LABEL: record.name, SERVICE_LABEL: server, ALLOW_LABEL: "true", ENVIRONMENT_LABEL: "lab"}
+    if zone := record.spec.find_zone(server):
+        labels[ZONE_LABEL] = zone
     return {
         "Entrypoint": ["/bin/sh", "-c", _START, server],
         "Env": [f"CONFIG={record.format_config(server)}", f"DATA={VOLUME}/{server}"],
-        "Labels": {PROJECT_LABEL: record.name, SERVICE_LABEL: server, ALLOW_LABEL: "true", ENVIRONMENT_LABEL: "lab"},
+        "Labels": labels,
         "ExposedPorts": {port: {} for port in published_ports},
         "Volumes": {VOLUME: {}},
         "NetworkingConfig": {"EndpointsConfig": {record.name: endpoint}},

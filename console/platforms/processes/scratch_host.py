@@ -22,34 +22,38 @@ from console.faults.scratch.host import ProgressListener, ScratchHost, ScratchPl
 from console.faults.scratch.links import list_outward_links, remove_tree, resolve_link
 from console.faults.scratch.record import ScratchRecord
 from console.faults.scratch.start_failure import ServerExit
-from console.model.component import natural_sort_key
 from console.model.fault import Availability
 from console.model.lab_sizing import MemoryBudget, estimate_lab_memory
 from console.model.platform import LOCAL_SCHEME, PlatformError
-from console.model.scratch import MEMBER_NAMES, NIGHTLY, VERSION_PATTERN, ScratchSpec
+from console.model.scratch import MEMBER_NAMES, PROXY_NAME, ScratchSpec, get_kind
 from console.observe.instance_facts import InstanceFacts
 from console.util.quantity import format_size
 from console.util.safe_output import clean_line
 
 from . import startup_monitor
-from .discovery import KEPT_VARIABLES, LOOPBACK_HOST
+from .discovery import KEPT_VARIABLES
 from .lab import MAX_LOG_BYTES
 from .log_files import read_local_end
 from .roster import remove_roster
+from .scratch_programs import (
+    DATA_FOLDER,
+    build_command,
+    find_programs,
+    format_config,
+    get_config_file,
+    get_data_folder,
+)
 from .shell import DEADLINE_S
-from .topology import get_tiup_home
 from .users import User, find_account, get_own_user, run_as
 
-DATA_FOLDER = "data"  # in the lab's folder; it has a folder for each server
 RESERVED_DATA_BYTES = 6 << 30  # RLIMIT_DATA also counts thread stacks and arenas that are never touched
 END_POLL_S = 0.05
-MAX_NAMED_VERSIONS = 6
 ROOT_WARNING = (
-    "the servers run as root, and any local user can make TiKV write files through its port; on a shared host, start "
-    "the lab as a non-root user or with --docker"
+    "the servers run as root, and any local user can make them write files through their ports; on a shared host, "
+    "start the lab as a non-root user or with --docker"
 )
-_KINDS = ("pd", "tikv")
-_DATA_OPTION = re.compile(rf"--data-dir=(?P<lab>/.+)/{DATA_FOLDER}/(?P<server>[^/]+)(?:/data)?", re.DOTALL)
+_DATA_OPTION = re.compile(rf"--(?:data|temp)-dir=(?P<lab>/.+)/{DATA_FOLDER}/(?P<server>[^/]+)(?:/data)?", re.DOTALL)
+_PROXY_DATA = re.compile(rf"(?P<lab>/.+)/{DATA_FOLDER}/(?P<server>{PROXY_NAME})", re.DOTALL)
 _HOLDER_NAME = "full-folder"
 _CHECK_CONFIG = '"$1" --config-check "--config=$2" "--data-dir=$3" 2>&1; rm -rf "$3"'
 # A mount in a namespace of its own needs no root, and ends with the process that holds it. The store reaches it through
@@ -68,23 +72,25 @@ class ProcessScratchHost(ScratchHost):
     async def choose_place(self, name: str, spec: ScratchSpec, folder: str) -> ScratchPlace:
         if sys.platform != "linux":
             raise PlatformError("a bare-process scratch lab requires Linux")
-        programs = _find_in_folder(Path(folder)) if folder else _find_in_tiup(spec.tag)
-        if folder and spec.version:
-            await asyncio.to_thread(_check_version, programs["tikv"], spec)
+        programs = await asyncio.to_thread(find_programs, spec, folder)
         return ScratchPlace(LOCAL_SCHEME + name, programs, MemoryBudget(host_bytes=psutil.virtual_memory().total))
 
     async def prepare(self, record: ScratchRecord, emit: ProgressListener, stall_s: float) -> None:
         if os.geteuid() == 0:  # TiKV's `Backup` RPC needs no authentication, and writes to any directory.
             emit(f"warning: {ROOT_WARNING}")
-        need_bytes = estimate_lab_memory(record.spec.stores)
+        need_bytes = estimate_lab_memory(record.spec.stores, tidb=record.spec.tidb)
         if (available := psutil.virtual_memory().available) < need_bytes:
             need = f"the lab needs about {format_size(need_bytes)} of memory with official TiKV releases"
             emit(f"warning: {need}, and {format_size(available)} is available; {startup_monitor.MEMORY_REMEDY}")
 
     async def start_servers(self, record: ScratchRecord) -> tuple[str, ...]:
-        for server in record.spec.server_names:
+        for server in (*MEMBER_NAMES, *record.spec.store_names):
             await asyncio.to_thread(_start_server, record, server)
         return ()
+
+    async def start_sql_layer(self, record: ScratchRecord, names: Sequence[str]) -> None:
+        for name in names:
+            await asyncio.to_thread(_start_server, record, name)
 
     async def destroy_servers(self, record: ScratchRecord) -> None:
         await asyncio.to_thread(_kill_processes, record)
@@ -100,8 +106,8 @@ class ProcessScratchHost(ScratchHost):
         await asyncio.to_thread(lambda: startup_monitor.detach(_map_processes(record)))
 
     async def run_config_check(self, record: ScratchRecord, server: str) -> str:
-        program = record.programs["pd" if server in MEMBER_NAMES else "tikv"]
-        arguments = [program, f"{record.folder / server}.toml", str(get_data_folder(record, "config-check"))]
+        files = (get_config_file(record, server), get_data_folder(record, "config-check"))
+        arguments = [record.programs[get_kind(server)], *map(str, files)]
         return await asyncio.to_thread(
             run_as, _find_owner(record), _CHECK_CONFIG, arguments, environment=_read_kept_variables()
         )
@@ -115,7 +121,7 @@ class ProcessScratchHost(ScratchHost):
         return outputs
 
     def format_option(self, record: ScratchRecord) -> str:
-        folders = {os.path.dirname(program) for program in record.programs.values()}
+        folders = {os.path.dirname(record.programs[kind]) for kind in record.spec.kinds}
         return f"--programs {shlex.quote(folders.pop())}" if len(folders) == 1 else "--programs"
 
     def has_made(self, record: ScratchRecord, target: InstanceFacts) -> bool:
@@ -147,11 +153,6 @@ class ProcessScratchHost(ScratchHost):
         return f"/proc/{int(holder)}/root{folder}"
 
 
-def get_data_folder(record: ScratchRecord, server: str) -> Path:
-    """Return the folder with the data of one server."""
-    return record.folder / DATA_FOLDER / server
-
-
 def is_same_folder(path: str | Path, folder: Path) -> bool:
     """Return whether a path leads to a folder, however it is spelled."""
     try:
@@ -181,91 +182,14 @@ def _refuse_outward_links(record: ScratchRecord, server: str) -> None:
             raise PlatformError(f"{clean_line(reason, 600)}; replace the symlink with the files")
 
 
-def _find_in_folder(folder: Path) -> dict[str, str]:
-    programs = {kind: str(folder.absolute() / f"{kind}-server") for kind in _KINDS}
-    for program in programs.values():
-        if not _is_program(program):
-            raise PlatformError(
-                f"{program} is not an executable; --programs must be a directory with pd-server and tikv-server"
-            )
-    return programs
-
-
-def _find_in_tiup(tag: str) -> dict[str, str]:
-    """Return TiUP's programs of a version. Without one, a release comes before a preview and a nightly build."""
-    installed_versions = {kind: _list_installed(kind) for kind in _KINDS}
-    common = [version for version in installed_versions["tikv"] if version in installed_versions["pd"]]
-    common.sort(key=lambda version: "-" in version)
-    candidates = [tag] if tag else [version for version in common if NIGHTLY not in version]
-    if tag != NIGHTLY and candidates and candidates[0] in common:
-        return {kind: installed_versions[kind][candidates[0]] for kind in _KINDS}
-    # The nightly builds of PD and of TiKV may be of different days.
-    nightlies = {kind: [path for name, path in installed_versions[kind].items() if NIGHTLY in name] for kind in _KINDS}
-    if tag in ("", NIGHTLY) and all(nightlies.values()):
-        return {kind: paths[0] for kind, paths in nightlies.items()}
-    tag_suffix = f":{tag}" if tag else ""
-    remedy = f"run `tiup install pd{tag_suffix} tikv{tag_suffix}`, or use --programs DIR"
-    present = [
-        f"{kind}:{version}" for kind in _KINDS for version in list(installed_versions[kind])[:MAX_NAMED_VERSIONS]
-    ]
-    if present:
-        remedy = f"installed: {clean_line(', '.join(present), 400)}; {remedy}"
-    raise PlatformError(f"TiUP has not installed PD and TiKV {tag or 'with matching versions'} ({remedy})")
-
-
-def _list_installed(kind: str) -> dict[str, str]:
-    """Return TiUP's programs of `pd` or `tikv` by their versions, the newest first."""
-    programs = (get_tiup_home().absolute() / "components" / kind).glob(f"*/{kind}-server")
-    newest_first = sorted(programs, key=lambda path: natural_sort_key(path.parent.name), reverse=True)
-    return {path.parent.name: str(path) for path in newest_first if _is_program(str(path))}
-
-
-def _is_program(path: str) -> bool:
-    return os.path.isfile(path) and os.access(path, os.X_OK)
-
-
-def _check_version(program: str, spec: ScratchSpec) -> None:
-    output = run_as(get_own_user(), '"$1" --version', [program])
-    match = re.search(rf"Release Version:\s*({VERSION_PATTERN.pattern})", output)
-    version = match[1].removeprefix("v") if match else "an unknown version"
-    if version != spec.version.removeprefix("v"):
-        raise PlatformError(f"{program} is {version}, but the lab requires {spec.version}")
-
-
-def build_command(record: ScratchRecord, server: str) -> list[str]:
-    """Return the command line of one server."""
-    ports = record.ports[server]
-    files = [
-        f"--config={record.folder / server}.toml",
-        f"--data-dir={get_data_folder(record, server)}",
-        f"--log-file={record.folder / server}.log",
-    ]
-    if server not in MEMBER_NAMES:
-        return [
-            record.programs["tikv"],
-            f"--addr={LOOPBACK_HOST}:{ports.client}",
-            f"--status-addr={LOOPBACK_HOST}:{ports.second}",
-            "--pd-endpoints=" + ",".join(f"{LOOPBACK_HOST}:{record.ports[name].client}" for name in MEMBER_NAMES),
-            *files,
-        ]
-    peer_urls = {name: f"http://{LOOPBACK_HOST}:{record.ports[name].second}" for name in MEMBER_NAMES}
-    return [
-        record.programs["pd"],
-        f"--name={server}",
-        f"--client-urls={record.pd_urls[server]}",
-        f"--peer-urls={peer_urls[server]}",
-        "--initial-cluster=" + ",".join(f"{name}={url}" for name, url in peer_urls.items()),
-        *files,
-    ]
-
-
 def _start_server(record: ScratchRecord, server: str) -> None:
     data = str(get_data_folder(record, server))
     arguments = [
         data,
         str(record.folder / server),
-        record.format_config(server),
+        format_config(record, server),
         shlex.join(build_command(record, server)),
+        str(get_config_file(record, server)),
     ]
     limit_bytes = record.memory.compute_store_limit(record.spec.list_chosen(server)) + RESERVED_DATA_BYTES
     run_as(
@@ -289,6 +213,9 @@ def _limit_memory(limit_bytes: int) -> None:
 
 def _parse_command(command: Sequence[str]) -> re.Match[str] | None:
     """Return the `lab` and the `server` of a command that the console has built; a tool names the data alone."""
+    proxy_data = next(filter(None, map(_PROXY_DATA.fullmatch, command)), None)
+    if proxy_data is not None and list(command[-2:]) == ["-f", f"{proxy_data['lab']}/{PROXY_NAME}.cfg"]:
+        return proxy_data
     data_option = next(filter(None, map(_DATA_OPTION.fullmatch, command)), None)
     if data_option is None:
         return None

@@ -6,15 +6,18 @@ from __future__ import annotations
 import os
 from collections.abc import Collection, Iterable, Sequence
 from pathlib import Path
+from typing import Any
 
 from console.faults.scratch.record import ScratchRecord, get_lab_folder, read_record
 from console.model.component import Role
+from console.observe.instance_facts import InstanceFacts
 from console.tikv.tls import NO_TLS
 
-from .discovery import LocalServer
+from .discovery import LocalServer, ServerSpec
 from .local import LocalLab
 from .local_inventory import LocalInventory
-from .scratch_host import DATA_FOLDER, is_same_folder
+from .scratch_host import is_same_folder
+from .scratch_programs import DATA_FOLDER
 
 
 class _ScratchInventory(LocalInventory):
@@ -33,6 +36,11 @@ class ScratchLab(LocalLab):
     def __init__(self, name: str) -> None:
         super().__init__(name, name, NO_TLS)
         self._inventory = _ScratchInventory(name, self.pd)
+        record = read_record(name)
+        self._zones = {server: record.spec.find_zone(server) for server in record.spec.server_names} if record else {}
+
+    def build_facts(self, instance: ServerSpec, **state: Any) -> InstanceFacts:
+        return super().build_facts(instance, zone=self._zones.get(instance.name, ""), **state)
 
     @property
     def is_allowed(self) -> bool:

@@ -27,11 +27,11 @@ _MONITOR = """eval "set -- $SERVER_COMMAND"; unset SERVER_COMMAND
 count_kills() { grep -s '^oom_kill ' /proc/vmstat; }; before=$(count_kills)
 "$@" 3>&- 4>&- & exec 4>&-; wait $! 2>/dev/null; code=$?
 [ "$(count_kills)" = "$before" ] || code="$code oom"; echo "$code" >&3"""
-# Arguments: data directory, path of the server's files without a suffix, config, quoted command.
+# Arguments: data directory, path of the server's files without a suffix, config, quoted command, config file.
 # It removes symlinks instead of writing through them, and returns when the monitor has forked and closed descriptor 4.
 START_SCRIPT = f"""set -e; mkdir -p "${{1%/*}}"; mkdir "$1"; cd "$1"
-for file in "$2.toml" "$2.log" "$2.out"; do [ ! -L "$file" ] || rm "$file"; done
-rm -f "$2.exit"; printf %s "$3" >"$2.toml"
+for file in "$5" "$2.log" "$2.out"; do [ ! -L "$file" ] || rm "$file"; done
+rm -f "$2.exit"; printf %s "$3" >"$5"
 : "$(SERVER_COMMAND=$4 exec /bin/sh -c {shlex.quote(_MONITOR)} {MONITOR_NAME} 4>&1 3>"$2.exit" >>"$2.out" 2>&1 &)"
 """
 
@@ -39,7 +39,7 @@ rm -f "$2.exit"; printf %s "$3" >"$2.toml"
 def list_exits(record: ScratchRecord, owner: User) -> list[ServerExit]:
     """Return the recorded exits. A SIGKILL is an OOM kill if the kernel's OOM counter rose meanwhile. It blocks."""
     exits = []
-    for server in record.spec.server_names:
+    for server in record.spec.process_names:
         status = read_local_end(owner, f"{record.folder / server}.exit", 0, MAX_STATUS_BYTES)
         if status is not None and (words := status.text.split()):
             code = parse_int(words[0])

@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 
 from console.boundary.shapes import read_list, read_mapping
 from console.model.component import SERVER_ROLES, Role
-from console.observe.instance_facts import InstanceFacts
+from console.observe.instance_facts import ZONE_LABEL, InstanceFacts
 from console.tikv.address import join_address
 from console.tikv.command_line import (
     find_bound_port,
@@ -62,6 +62,7 @@ def parse_container(inspected: Mapping[str, Any], where: EngineEndpoint) -> Inst
         role=_find_role(service, image, command),
         project=labels.get(PROJECT_LABEL, ""),
         host=where.host,
+        zone=labels.get(ZONE_LABEL, ""),
         image=image,
         command=command,
         state=_normalize_state(str(state.get("Status", "unknown"))),

@@ -1,0 +1,66 @@
+"""The HAProxy container of a scratch lab. It has no Compose labels, so it is neither monitored nor a fault target."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Mapping
+
+from console.faults.scratch.host import ProgressListener
+from console.faults.scratch.record import ScratchRecord
+from console.faults.scratch.sql_proxy import PROXY_MEMORY_BYTES, format_proxy_config
+from console.model.component import Role
+from console.model.scratch import PROXY_NAME
+
+from .engine import Engine, EngineError
+from .images import pull_missing
+
+PROXY_LABEL = "chaos-console.sql-proxy"  # its value is the name of the lab
+IMAGE_VARIABLE = "HAPROXY_IMAGE"
+DEFAULT_IMAGE = "haproxy:2.8-alpine"
+SQL_PORT = Role.TIDB.traits.client_port
+OPEN_FILES = 10_000  # HAProxy exits unless it can open two sockets for each allowed connection
+# The official image does not run as root, so its config file goes on a tmpfs that every user can write.
+_CONFIG_FOLDER = "/config"
+_START = f'printf %s "$CONFIG" >{_CONFIG_FOLDER}/haproxy.cfg && exec "$@"'
+_COMMAND = ("haproxy", "-db", "-f", f"{_CONFIG_FOLDER}/haproxy.cfg")
+
+
+def choose_image() -> str:
+    """Return the HAProxy image."""
+    return os.environ.get(IMAGE_VARIABLE) or DEFAULT_IMAGE
+
+
+async def provide_image(engine: Engine, image: str, emit: ProgressListener, stall_s: float) -> None:
+    """Pull the image unless the engine has it. Raises EngineError."""
+    try:
+        await pull_missing(engine, [image], emit, stall_s)
+    except EngineError as error:
+        remedy = f"run `docker pull {DEFAULT_IMAGE}`, set {IMAGE_VARIABLE} to an image with haproxy, or use --tidb 1"
+        raise EngineError(f"several TiDB servers require HAProxy ({error}); {remedy}") from error
+
+
+async def create_container(engine: Engine, record: ScratchRecord, name: str, addresses: Mapping[str, str]) -> None:
+    """Create the container without starting it. Raises EngineError.
+
+    Args:
+        addresses: The fixed address of each server; empty for a lab that advertises names.
+    """
+    servers = {server: f"{addresses.get(server, server)}:{SQL_PORT}" for server in record.spec.tidb_names}
+    config = format_proxy_config(f"0.0.0.0:{SQL_PORT}", servers, follows_dns=not addresses)
+    port = f"{SQL_PORT}/tcp"
+    body = {
+        "Entrypoint": ["/bin/sh", "-c", _START, PROXY_NAME],
+        "Env": [f"CONFIG={config}"],
+        "Labels": {PROXY_LABEL: record.name},
+        "ExposedPorts": {port: {}},
+        "HostConfig": {
+            "NetworkMode": record.name,
+            "PortBindings": {port: [{"HostIp": "127.0.0.1", "HostPort": str(record.ports[PROXY_NAME].client)}]},
+            "Memory": PROXY_MEMORY_BYTES,
+            "MemorySwap": PROXY_MEMORY_BYTES,
+            "Ulimits": [{"Name": "nofile", "Soft": OPEN_FILES, "Hard": OPEN_FILES}],
+            "Tmpfs": {_CONFIG_FOLDER: "size=64k,mode=1777"},
+            "RestartPolicy": {"Name": "no"},
+        },
+    }
+    await engine.create(name, record.programs[PROXY_NAME], list(_COMMAND), body)
