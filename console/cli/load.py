@@ -6,6 +6,7 @@ from typing import Any
 
 import click
 
+from console.model.error_codes import describe_error_codes, read_error_codes, sum_error_codes
 from console.model.exit_codes import ExitCode
 from console.model.own_load import MAX_RATE, MIN_RATE, READ_SHARE_BY_WORKLOAD, LoadRequest, LoadTick, OwnLoadState
 from console.model.session_api import RefusedError
@@ -130,6 +131,7 @@ def _sum_ticks(ticks: list[LoadTick]) -> LoadTick:
         count=sum(tick.count for tick in ticks),
         errors=sum(tick.errors for tick in ticks),
         spent_us=sum(tick.spent_us for tick in ticks),
+        error_codes=dict(sum_error_codes(tuple(tick.error_codes.items()) for tick in ticks)),
     )
 
 
@@ -140,6 +142,7 @@ def _to_data(tick: LoadTick) -> dict[str, Any]:
         "ops": round(tick.count / tick.seconds, 1) if tick.seconds else None,
         "mean_ms": round(tick.spent_us / tick.count / 1000, 2) if tick.count else None,
         "errors": tick.errors,
+        "errors_by_code": tick.error_codes,
     }
 
 
@@ -147,4 +150,5 @@ def _format_row(label: str, tick: LoadTick) -> str:
     data = _to_data(tick)
     ops = "-" if data["ops"] is None else f"{data['ops']:,.0f}"
     mean = "-" if data["mean_ms"] is None else f"{data['mean_ms']:,.1f}"
-    return f"{label:>6} {tick.count:>10,} {ops:>7} {mean:>9} {tick.errors:>6,}"
+    codes = describe_error_codes(read_error_codes(tick.error_codes))
+    return f"{label:>6} {tick.count:>10,} {ops:>7} {mean:>9} {tick.errors:>6,}  {codes}".rstrip()

@@ -10,6 +10,7 @@ import msgspec
 from console.impact.sources import find_traffic_source, is_steady_traffic
 from console.model.cluster import Cluster, Instance, Interval, SummaryCounters, Workload
 from console.model.component import Role
+from console.model.error_codes import read_error_codes
 from console.model.observation import Observation
 from console.model.own_load import LOAD_COMPONENT, LoadPhase, LoadTick, OwnLoadState, is_load_run
 from console.util.structs import replace
@@ -93,6 +94,7 @@ def _add_tick(load: Workload, t: float, tick: LoadTick, rate: int) -> Workload:
         errors=tick.errors,
         p99_us=None,
         spent_us=tick.spent_us,
+        error_codes=read_error_codes(tick.error_codes),
     )
     before = load.counters
     counters = replace(

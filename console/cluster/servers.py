@@ -22,6 +22,7 @@ from console.model.cluster import (
 )
 from console.model.component import Role
 from console.model.consistency import CheckPhase, CheckState
+from console.model.error_codes import read_error_codes
 from console.model.health.component_health import Condition, evaluate_components, is_load_running
 from console.model.observation import HttpResponse, Observation, Reach
 from console.tikv.address import name_by_address
@@ -178,6 +179,7 @@ def add_check_interval(cluster: Cluster, check: CheckState, t: float) -> Cluster
     seconds = tick.ended - tick.began
     mean_us = 1e6 * tick.served_s / tick.served if tick.served else None
     interval = _build_interval(t, seconds, tick.tested / seconds, (tick.tested - tick.served) / seconds, mean_us)
+    interval = replace(interval, error_codes=read_error_codes(tick.error_codes))
     load = replace(load, intervals=(*load.intervals, interval)[-MAX_INTERVALS:], last_summary=t)
     return replace(cluster, workload=load)
 

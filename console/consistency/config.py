@@ -59,9 +59,12 @@ class CheckConfig(msgspec.Struct, frozen=True):
     cluster_id: str = ""  # of the only cluster in which it writes; empty for keys that version 0.4.0 has left
 
 
-def build_config(lab: Lab, database: Path, settings: Settings, run_id: str, parts: int) -> CheckConfig:
-    """Return the configuration of a check of a lab."""
-    needed_settings = Settings(tls=settings.tls, map=settings.map, sql=settings.sql)
+def build_config(
+    lab: Lab, database: Path, settings: Settings, run_id: str, parts: int, *, sql_address: str = ""
+) -> CheckConfig:
+    """Return the configuration of a check of a lab. `sql_address` replaces the endpoint in the settings."""
+    sql = replace(settings.sql, address=sql_address or settings.sql.address)
+    needed_settings = Settings(tls=settings.tls, map=settings.map, sql=sql)
     return CheckConfig(
         run=run_id,
         parts=parts,

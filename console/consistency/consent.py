@@ -22,15 +22,17 @@ def count_ranges(instances: Sequence[InstanceFacts]) -> int:
 
 def build_preview(consent: WriteConsent, rows: tuple[tuple[str, str], ...]) -> CheckPreview:
     """Return the preview of a check or a workload."""
-    return CheckPreview(rows, consent.refusal, consent.through_sql, consent.cluster_id)
+    return CheckPreview(rows, consent.refusal, consent.through_sql, consent.cluster_id, consent.sql_address)
 
 
-async def preview_check(lab: Lab, instances: Sequence[InstanceFacts], request: CheckRequest) -> CheckPreview:
+async def preview_check(
+    lab: Lab, instances: Sequence[InstanceFacts], request: CheckRequest, sql_address: str = ""
+) -> CheckPreview:
     """Return what a check would do, and why it must not. Changes nothing."""
     ranges = count_ranges(instances)
-    consent = await request_consent(lab, instances, Writer.CHECK, is_raw=request.is_raw)
+    consent = await request_consent(lab, instances, Writer.CHECK, is_raw=request.is_raw, sql_address=sql_address)
     if consent.through_sql:
-        return build_preview(consent, _list_sql_rows([c for c in instances if c.role is Role.TIDB], request))
+        return build_preview(consent, _list_sql_rows(describe_sql_route(instances, sql_address), request))
     reads = "includes stale follower reads: the check is expected to fail" if request.stale_reads else "from leaders"
     rows = (
         ("clients", f"{CLIENTS}, about 100 ops/s, on registers and sets"),
@@ -44,10 +46,14 @@ async def preview_check(lab: Lab, instances: Sequence[InstanceFacts], request: C
     return build_preview(consent, rows)
 
 
-def _list_sql_rows(servers: Sequence[InstanceFacts], request: CheckRequest) -> tuple[tuple[str, str], ...]:
-    names = join_words([c.service for c in servers])
+def describe_sql_route(instances: Sequence[InstanceFacts], sql_address: str) -> str:
+    """Return the endpoint that SQL clients connect to, or else the names of the TiDB servers."""
+    return sql_address or join_words([each.service for each in instances if each.role is Role.TIDB])
+
+
+def _list_sql_rows(route: str, request: CheckRequest) -> tuple[tuple[str, str], ...]:
     return (
-        ("clients", f"{CLIENTS}, up to 100 ops/s, on registers, sets and a bank, using SQL via {names}"),
+        ("clients", f"{CLIENTS}, up to 100 ops/s, on registers, sets and a bank, using SQL via {route}"),
         (
             "reads",
             "registers with 1s staleness: the check is expected to fail" if request.stale_reads else "fresh",

@@ -24,7 +24,7 @@ from console.tikv.raw_client import RawClient
 
 from . import keys
 from .config import REMOVE_TIMEOUT_S, CheckConfig
-from .sql_client import SqlClient
+from .sql_client import SqlClient, SqlProfile
 
 LIST_PERIOD_S = 1.0  # between two looks at the platform's stores
 REACH_TIMEOUT_S = 10.0
@@ -36,14 +36,23 @@ SPREAD_PERIOD_S = 2.0  # later
 class KeySpace:
     """The raw keys, or the database in TiDB, of one order. `raw_client` replaces the client of the stores."""
 
-    def __init__(self, config: CheckConfig, lab: Lab, db: Database, raw_client: RawClient | None = None) -> None:
+    def __init__(
+        self,
+        config: CheckConfig,
+        lab: Lab,
+        db: Database,
+        raw_client: RawClient | None = None,
+        sql_profile: SqlProfile | None = None,
+    ) -> None:
         self._config = config
         self._lab = lab
         self._db = db
         self.cluster = ClusterIdentity(lab.pd, config.cluster_id)
         self._raw_client = raw_client or self.create_raw_client()
         self._raw_client.bind(self.cluster)
-        self.sql = SqlClient(lab, config.run, config.settings.sql, self.cluster) if config.through_sql else None
+        self.sql: SqlClient | None = None
+        if config.through_sql:
+            self.sql = SqlClient(lab, config.run, config.settings.sql, self.cluster, sql_profile or SqlProfile())
         self.client = self.sql or self._raw_client
         self.unled: tuple[str, ...] = ()  # the stores that run and lead none of the keys
         self._rows: dict[int, dict[str, Any]] = {}  # PD's stores by id, kept for times when PD is away

@@ -130,6 +130,7 @@ class Recorder:
         self._undecided_keys: dict[_Key, Analysis] = {}
         self._violation: Analysis | None = None
         self._recent: list[Operation] = []
+        self._error_codes = Counter[str]()
         self._ticked_at = now()
         self._is_stopping = False
         self.outcomes = Counter[OperationOutcome]()
@@ -219,7 +220,9 @@ class Recorder:
         tick = CheckTick(
             round(began, 3), round(self._ticked_at, 3), tuple(map("".join, lanes)), sent_counts, tested_count
         )
-        return replace(tick, served=len(latencies), served_s=round(sum(latencies), 4))
+        error_codes = dict(self._error_codes)
+        self._error_codes.clear()
+        return replace(tick, served=len(latencies), served_s=round(sum(latencies), 4), error_codes=error_codes)
 
     def _note_gaps(self) -> None:
         if not self._is_stopping:
@@ -273,7 +276,7 @@ class Recorder:
             part.is_unreachable = False
         # A read changes nothing, so one without a response was not done.
         outcome = OperationOutcome.DONE if result.outcome is OperationOutcome.DONE else OperationOutcome.NOT_DONE
-        self._end(key, replace(operation, value=value, outcome=outcome, node=result.store))
+        self._end(key, replace(operation, value=value, outcome=outcome), result)
         if former is not None and outcome is not OperationOutcome.DONE:
             self._recent.pop()  # a former leader has to refuse, so the lanes do not show that
         return outcome is OperationOutcome.DONE
@@ -296,7 +299,7 @@ class Recorder:
         key.unknown += result.outcome is OperationOutcome.UNKNOWN
         part.is_unreachable = bool(result.error)
         found_values = tuple(map(_decode, result.found))
-        self._end(key, replace(operation, outcome=result.outcome, node=result.store, found=found_values))
+        self._end(key, replace(operation, outcome=result.outcome, found=found_values), result)
 
     async def _read_bank(self, client: int) -> bool:
         """Return False if there is a bank, and it could not be read."""
@@ -305,7 +308,7 @@ class Recorder:
         operation = self._begin(client, self._accounts, "read", None)
         result = await self._bank.read_balances()
         value = result.found[0] if result.found else None
-        self._end(self._accounts, replace(operation, value=value, outcome=result.outcome, node=result.store))
+        self._end(self._accounts, replace(operation, value=value, outcome=result.outcome), result)
         return result.outcome is OperationOutcome.DONE
 
     async def _transfer(self, client: int) -> None:
@@ -314,7 +317,7 @@ class Recorder:
         amount = self._random.randint(1, MAX_TRANSFER)
         operation = self._begin(client, self._accounts, "transfer", {"from": source, "to": target, "amount": amount})
         result = await self._bank.transfer(source, target, amount)
-        self._end(self._accounts, replace(operation, outcome=result.outcome, node=result.store))
+        self._end(self._accounts, replace(operation, outcome=result.outcome), result)
 
     def _begin(self, client: int, key: _Key, function: str, value: Any) -> Operation:
         began = self._now()
@@ -331,8 +334,10 @@ class Recorder:
         self._sinks[key.model].add_invocation(operation)
         return operation
 
-    def _end(self, key: _Key, operation: Operation) -> None:
-        operation = replace(operation, ended=self._now())
+    def _end(self, key: _Key, operation: Operation, result: RawResult) -> None:
+        operation = replace(operation, ended=self._now(), node=result.store)
+        if result.code:
+            self._error_codes[result.code] += 1
         del self._pending_operations[int(operation.client)]
         key.operations.append(operation)
         self._recent.append(operation)

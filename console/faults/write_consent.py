@@ -57,6 +57,7 @@ class WriteConsent(Struct, frozen=True):
     refusal: str  # empty if it may write
     cluster_id: str  # of the only cluster to which it may write
     through_sql: bool  # the check and the workload must use TiDB
+    sql_address: str = ""  # the endpoint that they must use, if there is one
 
 
 class _NoConsentError(Exception):
@@ -64,7 +65,7 @@ class _NoConsentError(Exception):
 
 
 async def request_consent(
-    lab: Lab, instances: Sequence[InstanceFacts], writer: Writer, *, is_raw: bool = False
+    lab: Lab, instances: Sequence[InstanceFacts], writer: Writer, *, is_raw: bool = False, sql_address: str = ""
 ) -> WriteConsent:
     """Decide whether a writer may change the cluster. Changes nothing. Raises PlatformError.
 
@@ -72,6 +73,7 @@ async def request_consent(
 
     Args:
         is_raw: The user has declared the cluster RawKV-only.
+        sql_address: The user's SQL endpoint. The writer verifies that it belongs to this cluster.
     """
     cluster_id = ""
     refusal = ""
@@ -80,15 +82,18 @@ async def request_consent(
     except PlatformError as error:
         refusal = str(error)
     try:
-        await _require_writable(lab, instances, writer, is_raw=is_raw)
+        await _require_writable(lab, instances, writer, is_raw=is_raw, sql_address=sql_address)
         if cluster_id and lab.cluster_id not in ("", cluster_id) and await lab.find_scratch() is None:
             raise _NoConsentError(f"consent was given for cluster {lab.cluster_id}, but PD now reports ID {cluster_id}")
     except _NoConsentError as error:
         refusal = str(error)
-    return WriteConsent(refusal, cluster_id, through_sql=any(each.role is Role.TIDB for each in instances))
+    through_sql = bool(sql_address) or any(each.role is Role.TIDB for each in instances)
+    return WriteConsent(refusal, cluster_id, through_sql, sql_address)
 
 
-async def _require_writable(lab: Lab, instances: Sequence[InstanceFacts], writer: Writer, *, is_raw: bool) -> None:
+async def _require_writable(
+    lab: Lab, instances: Sequence[InstanceFacts], writer: Writer, *, is_raw: bool, sql_address: str
+) -> None:
     stores = [each for each in instances if each.role is Role.STORE]
     sql_servers = [each for each in instances if each.role is Role.TIDB]
     if not stores and not sql_servers:
@@ -99,6 +104,10 @@ async def _require_writable(lab: Lab, instances: Sequence[InstanceFacts], writer
         return
     if sql_servers and writer is not Writer.CANARY:
         await _require_sql_server(lab, sql_servers, writer)
+        return
+    if sql_address:  # Its TiDB servers run somewhere that the platform does not list.
+        if not await _has_registered_tidb(lab):
+            raise _NoConsentError(f"this cluster has no TiDB, so the SQL endpoint {sql_address} belongs to another")
         return
     if await uses_api_v2(lab, instances):
         raise _NoConsentError(f"{USES_API_V2}; use an API V1 cluster")

@@ -8,6 +8,7 @@ from collections.abc import Iterable, Sequence
 from msgspec import Struct
 
 from console.model.application import Period
+from console.model.error_codes import ErrorCodes, sum_error_codes
 from console.util.structs import replace
 
 from .measurement import ClientImpact, Measurement
@@ -80,7 +81,15 @@ class ImpactSummary(Struct, frozen=True):
     @property
     def errors(self) -> int:
         """The number of requests that failed."""
-        return sum(period.errors for period in self.select(ImpactType.FAILING))
+        return sum(period.errors for period in self._list_failing())
+
+    @property
+    def error_codes(self) -> ErrorCodes:
+        """Those requests by MySQL error code, the most frequent first. It is empty if no error had a code."""
+        return sum_error_codes((period.error_codes for period in self._list_failing()), total=self.errors)
+
+    def _list_failing(self) -> list[ImpactPeriod]:
+        return self.select(ImpactType.FAILING)
 
     @property
     def missed_operations(self) -> float | None:

@@ -11,6 +11,7 @@ from msgspec import Struct
 
 from console.model.application import Period
 from console.model.cluster import Interval
+from console.model.error_codes import ErrorCodes, count_errors
 
 from .periods import Source
 from .thresholds import (
@@ -46,11 +47,17 @@ class RatedSample(Struct, frozen=True):
     baseline: Baseline
     share: float  # of the baseline throughput; without a baseline, 0 for a client that completed nothing, otherwise 1
     is_in_fault: bool
+    error_codes: ErrorCodes = ()
 
     @property
     def seconds(self) -> float:
         """Its length."""
         return self.ended - self.began
+
+    @property
+    def failures(self) -> int:
+        """The errors that were counted or printed, whichever are more."""
+        return max(self.errors, count_errors(self.error_codes))
 
     @property
     def missed_s(self) -> float:
@@ -114,7 +121,7 @@ class _BaselineLearner:
             self.baseline = Baseline()
             return
         latencies = [sample.latency_ms for sample in samples if sample.latency_ms is not None]
-        errors = sum(sample.errors for sample in samples)
+        errors = sum(sample.failures for sample in samples)
         self.baseline = Baseline(ops, median(latencies) if latencies else None, errors / seconds)
 
 
@@ -148,7 +155,17 @@ def rate_samples(
         baseline = fixed_baseline or learner.baseline
         latency_ms = None if sample.mean_us is None else sample.mean_us / 1000
         share = _calculate_share(sample.ops, baseline, source)
-        previous = RatedSample(began, sample.t, sample.ops, sample.errors, latency_ms, baseline, share, is_in_fault)
+        previous = RatedSample(
+            began=began,
+            ended=sample.t,
+            ops=sample.ops,
+            errors=sample.errors,
+            latency_ms=latency_ms,
+            baseline=baseline,
+            share=share,
+            is_in_fault=is_in_fault,
+            error_codes=sample.error_codes,
+        )
         runs[-1].append(previous)
         if fixed_baseline is None:
             learner.add_sample(previous)

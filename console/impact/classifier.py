@@ -8,6 +8,7 @@ from itertools import dropwhile, pairwise
 from statistics import median
 
 from console.model.application import Period
+from console.model.error_codes import count_errors, sum_error_codes
 from console.util.structs import replace
 
 from .baseline import RatedSample
@@ -132,12 +133,12 @@ def _has_high_latency(sample: RatedSample) -> bool:
 
 
 def _has_excess_errors(sample: RatedSample) -> bool:
-    if not sample.errors:
+    if not sample.failures:
         return False
     if sample.baseline.errors_per_s is None:
         return not sample.ops
     expected = sample.baseline.errors_per_s * sample.seconds
-    return sample.errors > ERROR_RATE_RATIO * expected + MIN_MISSED_SIGMAS * math.sqrt(expected)
+    return sample.failures > ERROR_RATE_RATIO * expected + MIN_MISSED_SIGMAS * math.sqrt(expected)
 
 
 def _build_period(
@@ -149,6 +150,8 @@ def _build_period(
     inside = [each for each in touched if span.began <= each.began and each.ended <= span.ended]
     latencies = [each.latency_ms for each in inside if each.latency_ms is not None]
     operations = sum(each.ops * each.seconds for each in inside)
+    errors = sum(each.errors for each in touched)
+    error_codes = sum_error_codes((each.error_codes for each in touched), total=errors)
     return ImpactPeriod(
         type=impact_type,
         source=source,
@@ -156,7 +159,8 @@ def _build_period(
         ended=span.ended,
         baseline_ops=touched[0].baseline.ops,
         mean_ops=operations / sum(each.seconds for each in inside) if inside else 0.0,
-        errors=sum(each.errors for each in touched),
+        errors=max(errors, count_errors(error_codes)),
+        error_codes=error_codes,
         baseline_ms=touched[0].baseline.latency_ms,
         latency_ms=median(latencies) if latencies else None,
     )

@@ -8,6 +8,7 @@ from enum import StrEnum
 from msgspec import Struct
 
 from console.model.application import Period
+from console.model.error_codes import ErrorCodes
 
 
 class Source(StrEnum):
@@ -67,6 +68,7 @@ class ImpactPeriod(Struct, frozen=True):
     baseline_ms: float | None = None
     latency_ms: float | None = None  # the median of the samples' means
     gaps: tuple[Period, ...] = ()  # the parts of a stall in which nothing was served
+    error_codes: ErrorCodes = ()  # they add up to `errors`, unless the source reports no codes
 
     @property
     def seconds(self) -> float:
@@ -103,6 +105,7 @@ class ImpactPeriod(Struct, frozen=True):
             "baseline_ops": round(self.baseline_ops or 0.0, 1) if has_rates else None,
             "mean_ops": round(self.mean_ops, 1) if has_rates else None,
             "errors": self.errors,
+            "errors_by_code": dict(self.error_codes),
             "latency_ms": None if self.latency_ms is None else round(self.latency_ms, 1),
         }
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from console.model.error_codes import describe_error_codes
 from console.util.formatting import format_duration, pluralize
 
 from .attribution import ImpactSummary
@@ -158,13 +159,19 @@ def _describe_effects(summary: ImpactSummary, *, is_open: bool) -> list[str]:
         else:
             sentences.append(f"{subject} saw {values} latency for {format_duration(latency.seconds)}.")
 
-    if failing := summary.select(ImpactType.FAILING):
-        count = pluralize(summary.errors, "app probe" if source is Source.APPLICATION else "request")
-        sentences.append(f"{count} failed{' so far' if failing[-1].is_ongoing else ''}.")
+    if summary.errors:
+        sentences.append(_describe_errors(summary, source))
     if stopped := summary.select(ImpactType.NO_TRAFFIC):
         outcome = "has not returned" if stopped[-1].is_ongoing else "did not return with the cluster"
         sentences.append(f"Client traffic stopped and {outcome}: the client may have crashed or finished.")
     return sentences
+
+
+def _describe_errors(summary: ImpactSummary, source: Source) -> str:
+    count = pluralize(summary.errors, "app probe" if source is Source.APPLICATION else "request")
+    is_ongoing = any(period.is_ongoing for period in summary.select(ImpactType.FAILING))
+    codes = describe_error_codes(summary.error_codes)
+    return f"{count} failed{' so far' if is_ongoing else ''}{f' ({codes})' if codes else ''}."
 
 
 def _describe_slowdown(slowdowns: list[ImpactPeriod], summary: ImpactSummary, subject: str) -> str:

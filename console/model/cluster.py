@@ -16,6 +16,7 @@ from .application import ApplicationState
 from .component import Role
 from .consistency import CheckState
 from .crash import Crash
+from .error_codes import ErrorCodes
 from .incident import Vantage
 from .observation import DOCKER, PLATFORM_SOURCES, Reach
 from .platform import DEFAULT_PLATFORM, Traits, load_traits
@@ -284,6 +285,8 @@ class Interval(Struct, frozen=True):
     # Of the servers' counters: the mean time of the scrapes, which lies before `t`. None if a store was left out.
     scraped_at: float | None = None
     idle_s: float = 0.0  # at its start, in which nothing completed; only go-tpc reports this
+    # A tool prints these apart from its report, so their sum can differ from `errors`.
+    error_codes: ErrorCodes = ()
 
 
 class ClientErrorBurst(Struct, frozen=True):
@@ -331,6 +334,7 @@ class Workload(Struct, frozen=True):
     last_line: float | None = None  # time of the latest line of any kind
     last_summary: float | None = None  # time of the latest complete summary
     complaints: Mapping[tuple[str, ClientErrorKind], ClientErrorBurst] = EMPTY_MAPPING  # (service, kind)
+    pending_errors: ErrorCodes = ()  # printed since the latest interval; the next one takes them
     malformed: int = 0
     not_understood: int = 0  # lines that are neither summary nor log nor property
     suppressed: int = 0

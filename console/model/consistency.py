@@ -103,6 +103,7 @@ class CheckTick(Struct, frozen=True):
     tested: int = 0  # the operations that ended in it
     served: int | None = None  # of those operations, the ones that got a proper answer; None in older records
     served_s: float = 0.0  # the sum of their durations
+    error_codes: dict[str, int] = {}  # of the failed SQL operations
 
 
 class CheckState(Struct, frozen=True):
@@ -183,6 +184,7 @@ class CheckPreview(Struct, frozen=True):
     refusal: str = ""  # why it cannot start; empty if it can
     through_sql: bool = False  # its clients talk to TiDB
     cluster_id: str = ""  # of the cluster in which it may write
+    sql_address: str = ""  # of the endpoint that its clients use; empty if they connect to the servers
 
 
 def format_database(run_id: str) -> str:

@@ -37,8 +37,9 @@ class LoadTick(Struct, frozen=True):
 
     seconds: float
     count: int = 0  # that were served
-    errors: int = 0  # that waited so long that a real client would have given up
+    errors: int = 0  # that a real client would have reported
     spent_us: int = 0  # the sum of the latencies of those that were served, with all their tries
+    error_codes: dict[str, int] = {}  # the errors of SQL requests
 
 
 class OwnLoadState(Struct, frozen=True):

@@ -6,7 +6,7 @@ import math
 from collections.abc import Sequence
 
 from console.consistency.config import CheckConfig, ClientProcess
-from console.consistency.consent import build_preview, count_ranges
+from console.consistency.consent import build_preview, count_ranges, describe_sql_route
 from console.faults.lab import Lab
 from console.faults.write_consent import Writer, request_consent
 from console.model.consistency import DATABASE_PREFIX, KEY_PREFIX, CheckPreview
@@ -40,12 +40,12 @@ def start_load_process(config: LoadConfig) -> ClientProcess[OwnLoadState]:
 
 
 async def preview_load(
-    lab: Lab, instances: Sequence[InstanceFacts], workload: str, rate: int, *, is_raw: bool
+    lab: Lab, instances: Sequence[InstanceFacts], workload: str, rate: int, *, is_raw: bool, sql_address: str
 ) -> CheckPreview:
     """Return what a load would do, and why it must not. Changes nothing."""
-    consent = await request_consent(lab, instances, Writer.LOAD, is_raw=is_raw)
+    consent = await request_consent(lab, instances, Writer.LOAD, is_raw=is_raw, sql_address=sql_address)
     if consent.through_sql:
-        place = f"SQL rows in a new database {DATABASE_PREFIX}…"
+        place = f"SQL rows in a new database {DATABASE_PREFIX}…, via {describe_sql_route(instances, sql_address)}"
     else:
         place = f"RawKV keys with encoded prefix {KEY_PREFIX}"
     rows = (

@@ -12,6 +12,7 @@ from typing import Any
 from console.consistency.child import join_errors, run_child, write_state
 from console.consistency.config import RunningClient
 from console.consistency.key_space import KeySpace, KeysRemainError
+from console.consistency.sql_client import SqlProfile
 from console.faults.lab import Lab, read_loop_time
 from console.model.own_load import LoadPhase, LoadTick, OwnLoadState
 from console.model.platform import PlatformError
@@ -25,7 +26,7 @@ from console.util.own_process import allow_files_for
 from console.util.structs import replace
 
 from .config import LoadConfig, start_load_process
-from .traffic import Traffic
+from .traffic import GIVE_UP_S, Traffic
 
 TICK_S = 1.0
 FAULT_POLL_S = 0.25
@@ -54,7 +55,8 @@ class OwnLoadProcess:
         self._db = db
         self._emit = emit
         self._start_second = start_second
-        self._keys = KeySpace(config, lab, db, client)
+        sql_profile = SqlProfile(connections=config.threads, timeout_s=GIVE_UP_S, autocommit=True)
+        self._keys = KeySpace(config, lab, db, client, sql_profile)
         self._traffic = Traffic(self._keys.client, config, lambda: read_loop_time() * config.speed)
         self._files = LoadFiles(Path(config.database).parent, config.lab)
         self._process = identify_this_process()

@@ -7,6 +7,7 @@ that does not serve soon holds them all, and the stall shows as a hole. Unlike g
 from __future__ import annotations
 
 import asyncio
+from collections import Counter
 from collections.abc import Callable
 from itertools import accumulate
 from random import Random
@@ -55,6 +56,7 @@ class Traffic:
         self._counted_since = now()
         self._count = 0
         self._errors = 0
+        self._error_codes = Counter[str]()
         self._spent_s = 0.0
 
     @property
@@ -81,7 +83,9 @@ class Traffic:
     def take_tick(self) -> LoadTick:
         """Return what was served since the last call."""
         now = self._now()
-        tick = LoadTick(round(now - self._counted_since, 4), self._count, self._errors, round(self._spent_s * 1e6))
+        seconds = round(now - self._counted_since, 4)
+        tick = LoadTick(seconds, self._count, self._errors, round(self._spent_s * 1e6), dict(self._error_codes))
+        self._error_codes.clear()
         self._counted_since = now
         self._count = 0
         self._errors = 0
@@ -123,7 +127,11 @@ class Traffic:
                 due += period_s * (late_s // period_s)
 
     async def _serve(self, key: bytes, *, is_read: bool, may_give_up: bool = False) -> None:
-        """Repeat one request until it is served. Each `GIVE_UP_S` of waiting counts as an error."""
+        """Repeat one request until it is served.
+
+        Every SQL error counts, because an app would see it. TiKV's clients retry internally, so for RawKV only each
+        `GIVE_UP_S` of waiting does.
+        """
         began = self._now()
         errors = 0
         pause_s = FIRST_RETRY_S
@@ -141,7 +149,10 @@ class Traffic:
                 return
             if may_give_up and waited_s / self._config.speed >= GIVE_UP_S:
                 raise PlatformError(f"failed to write records ({result.error})")
-            if waited_s >= GIVE_UP_S * (errors + 1):
+            if result.code:
+                self._error_codes[result.code] += 1
+                self._errors += 1
+            elif waited_s >= GIVE_UP_S * (errors + 1):
                 errors += 1
                 self._errors += 1
             await asyncio.sleep(pause_s)

@@ -14,6 +14,7 @@ from console.consistency.config import (
     remove_old_histories,
 )
 from console.consistency.consent import count_ranges, preview_check
+from console.faults.sql_endpoint import find_sql_address
 from console.faults.watchdog_process import LOG_NAME
 from console.model.consistency import (
     CheckPhase,
@@ -57,7 +58,9 @@ class CheckController(ClientController[CheckState]):
                 refusal=f"the console is disarmed: {actor.disarmed}" if actor.disarmed else ALREADY_RUNNING
             )
         try:
-            return await preview_check(actor.lab, await actor.lab.list_instances(), replace(request, is_raw=is_raw))
+            instances = await actor.lab.list_instances()
+            sql_address = await find_sql_address(actor.lab, self._resources.settings.sql)
+            return await preview_check(actor.lab, instances, replace(request, is_raw=is_raw), sql_address)
         except PlatformError as error:
             return CheckPreview(refusal=str(error))
 
@@ -88,7 +91,9 @@ class CheckController(ClientController[CheckState]):
         run = create_run_name(actor.lab, clock.wall())
         try:
             parts = count_ranges(await actor.lab.list_instances())
-            config = build_config(actor.lab, actor.db.path, resources.settings, run, parts)
+            config = build_config(
+                actor.lab, actor.db.path, resources.settings, run, parts, sql_address=preview.sql_address
+            )
             config = replace(
                 config,
                 zero=clock.zero,
@@ -99,7 +104,7 @@ class CheckController(ClientController[CheckState]):
                 oracles=request.oracles,
                 settle_s=request.settle_s,
             )
-            database = {"database": format_database(run)} if preview.through_sql else {}
+            database = {"database": format_database(run), "sql": preview.sql_address} if preview.through_sql else {}
             await actor.record_action("check", id=run, ranges=parts, **database, **msgspec.structs.asdict(request))
             await asyncio.to_thread(remove_old_histories, actor.db.path, resources.settings.record)
             self._process = await asyncio.to_thread(resources.start_recorder, config)

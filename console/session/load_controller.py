@@ -12,6 +12,7 @@ from msgspec.structs import asdict
 from console.consistency.config import RunningClient, build_config, create_run_name
 from console.consistency.consent import count_ranges
 from console.faults.own_load import read_own_load
+from console.faults.sql_endpoint import find_sql_address
 from console.faults.watchdog_process import LOG_NAME
 from console.model.consistency import CheckPreview, format_database
 from console.model.observation import OWN_LOAD, Observation
@@ -62,7 +63,9 @@ class LoadController(ClientController[OwnLoadState]):
             return CheckPreview(refusal=f"another console is already running a workload (PID {heartbeat.process.pid})")
         workload, rate, is_raw = self._complete(request)
         try:
-            return await preview_load(actor.lab, await actor.lab.list_instances(), workload, rate, is_raw=is_raw)
+            instances = await actor.lab.list_instances()
+            sql_address = await find_sql_address(actor.lab, self._resources.settings.sql)
+            return await preview_load(actor.lab, instances, workload, rate, is_raw=is_raw, sql_address=sql_address)
         except PlatformError as error:
             return CheckPreview(refusal=str(error))
 
@@ -83,7 +86,8 @@ class LoadController(ClientController[OwnLoadState]):
         await self._has_begun.wait()
         if self.state is not None and not self.state.is_running:
             raise LoadFailedError(self.state.error or "the workload was stopped")
-        way = "over SQL in a dedicated database" if config.through_sql else "on dedicated RawKV keys"
+        endpoint = f" via {preview.sql_address}" if preview.sql_address else ""
+        way = f"over SQL{endpoint} in a dedicated database" if config.through_sql else "on dedicated RawKV keys"
         return f"{describe_workload(config.workload, config.rate)}, {way}"
 
     async def _start_process(self, request: LoadRequest, preview: CheckPreview) -> LoadConfig:
@@ -96,12 +100,14 @@ class LoadController(ClientController[OwnLoadState]):
         run = create_run_name(actor.lab, resources.clock.wall()) + LOAD_RUN_SUFFIX
         try:
             parts = count_ranges(await actor.lab.list_instances())
-            common = build_config(actor.lab, actor.db.path, resources.settings, run, parts)
+            common = build_config(
+                actor.lab, actor.db.path, resources.settings, run, parts, sql_address=preview.sql_address
+            )
             common = replace(
                 common, speed=resources.clock.speed, through_sql=through_sql, cluster_id=preview.cluster_id
             )
             config = LoadConfig(**asdict(common), workload=workload, rate=rate, threads=count_threads(rate))
-            database = {"database": format_database(run)} if through_sql else {}
+            database = {"database": format_database(run), "sql": preview.sql_address} if through_sql else {}
             await actor.record_action("load", on=True, id=run, **asdict(self._request), **database)
             self._process = await asyncio.to_thread(resources.start_load, config)
         except (PlatformError, OSError) as error:

@@ -78,6 +78,7 @@ class RawResult(Struct, frozen=True):
     # The value of a read or the one that a refused swap met, or the keys of a scan, as a tuple of one.
     found: tuple[Any, ...] = ()
     error: str = ""  # why there was no proper answer
+    code: str = ""  # of that error, for a SQL request (`model/error_codes.py`)
 
 
 class RawClient:

@@ -1,0 +1,186 @@
+"""A connection pool that knows no more about the cluster than an application's pool does.
+
+It connects through the user's endpoint. Without one, it tries the TiDB servers in random order, like a driver with
+several hosts in its URL. It never asks the platform which of them are healthy, so a hung server holds its connections
+until their requests time out.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import ssl
+import warnings
+from collections import deque
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from random import Random
+from typing import Any
+
+import aiomysql
+
+from console.boundary.secret_reference import MissingSecretError, resolve_secret
+from console.faults.lab import Lab, read_loop_time
+from console.model.component import Role
+from console.model.platform import PlatformError
+from console.observe.instance_facts import InstanceFacts
+from console.settings import SqlSettings
+from console.tikv.address import split_address
+from console.tikv.command_line import find_bound_port
+from console.util.secrets import SQL_PASSWORD_VARIABLE, register_secret
+
+from .sql_errors import CANNOT_CONNECT_CODE, SqlSetupError
+
+MAX_LIFETIME_S = 10.0  # so that a server gets connections again soon after it returns
+MIN_LIFETIME_S = 8.0  # lifetimes vary, so that the connections do not all expire together
+CONNECT_TIMEOUT_S = 5.0  # per host, including the login
+LIST_PERIOD_S = 1.0  # between two address lookups on the platform
+USER_VARIABLE = "CHAOS_CONSOLE_SQL_USER"
+_SESSION_SETUP = (
+    "SET innodb_lock_wait_timeout = 1",
+    # At READ COMMITTED, which may be the server's default, FOR UPDATE does not lock a row that is missing.
+    "SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ",
+)
+
+
+@dataclass
+class SqlSession:
+    """One slot of the pool. It connects on first use, and again after an error or the end of its lifetime."""
+
+    host: str = ""  # the endpoint or the name of the TiDB server that it last tried
+    connection: Any = None
+    expires_at: float = 0.0
+
+    async def execute(self, statement: str, *values: object) -> Sequence[Sequence[Any]]:
+        """Run a statement, and return its rows."""
+        cursor = await self.connection.cursor()
+        await cursor.execute(statement, values or None)
+        rows: Sequence[Sequence[Any]] = await cursor.fetchall()
+        return rows
+
+    def close(self) -> None:
+        """Close the connection without waiting for the server, which rolls back any open transaction."""
+        if self.connection is not None:
+            self.connection.close()
+            self.connection = None
+
+
+class SqlPool:
+    """Keeps `size` connections and uses them in turn. It grows if more are needed at the same time.
+
+    Example::
+
+        with pool.borrow() as session:
+            await pool.connect(session)
+            rows = await session.execute("SELECT 1")
+    """
+
+    def __init__(self, lab: Lab, settings: SqlSettings, size: int, random: Random) -> None:
+        self._lab = lab
+        self._settings = settings
+        self._random = random
+        self._idle = deque(SqlSession() for _ in range(size))
+        self._servers: dict[str, InstanceFacts] = {}  # every TiDB server that the platform has ever listed
+        self._login: dict[str, Any] = {}
+        warnings.filterwarnings("ignore", category=aiomysql.Warning)
+
+    @contextlib.contextmanager
+    def borrow(self) -> Iterator[SqlSession]:
+        """Lend a session for a block. If the block fails or is canceled, its connection is never used again."""
+        session = self._idle.popleft() if self._idle else SqlSession()
+        try:
+            yield session
+        except BaseException:
+            session.close()
+            raise
+        finally:
+            self._idle.append(session)
+
+    async def connect(self, session: SqlSession) -> None:
+        """Give the session a connection, unless it has one that is young enough. Raises the last host's error."""
+        if session.connection is not None and read_loop_time() < session.expires_at:
+            return
+        await _retire(session)
+        self._login = self._login or await asyncio.to_thread(_read_login, self._settings)
+        *first_hosts, last_host = await self._list_hosts()
+        for host in first_hosts:
+            with contextlib.suppress(aiomysql.Error, OSError):
+                await self._open(session, host)
+                return
+        await self._open(session, last_host)
+
+    async def _list_hosts(self) -> list[str]:
+        if self._settings.address:
+            return [self._settings.address]
+        try:
+            instances = await self._lab.request_once("endpoints", self._lab.list_reachable, LIST_PERIOD_S)
+        except PlatformError:
+            if not self._servers:
+                raise
+        else:
+            self._servers |= {each.service: each for each in instances if each.role is Role.TIDB}
+        if not self._servers:
+            raise SqlSetupError("no TiDB server found; pass --sql HOST:PORT, or set `address` under [sql]")
+        return self._random.sample(sorted(self._servers), len(self._servers))
+
+    async def _open(self, session: SqlSession, host: str) -> None:
+        session.close()
+        session.host = host
+        async with asyncio.timeout(CONNECT_TIMEOUT_S):
+            address, port = await self._resolve(host)
+            session.connection = await aiomysql.connect(host=address, port=port, autocommit=True, **self._login)
+            for statement in _SESSION_SETUP:
+                await session.execute(statement)
+        session.expires_at = read_loop_time() + self._random.uniform(MIN_LIFETIME_S, MAX_LIFETIME_S)
+
+    async def _resolve(self, host: str) -> tuple[str, int | None]:
+        server = self._servers.get(host)
+        if server is None:
+            return split_address(host)
+        port = find_bound_port(server.command, "-P") or Role.TIDB.traits.client_port
+        try:
+            return await self._lab.open_port(server, port)
+        except PlatformError as error:
+            raise aiomysql.OperationalError(int(CANNOT_CONNECT_CODE), str(error)) from error
+
+    def close(self) -> None:
+        """Close the idle connections."""
+        for session in self._idle:
+            session.close()
+
+
+async def _retire(session: SqlSession) -> None:
+    """Send COM_QUIT, which has no response, so that the server does not log an aborted connection."""
+    if session.connection is not None:
+        with contextlib.suppress(aiomysql.Error, OSError):
+            await session.connection.ensure_closed()
+    session.close()
+
+
+def _read_login(settings: SqlSettings) -> dict[str, Any]:
+    """Return the connection arguments that come from the settings. Raises SqlSetupError."""
+    try:
+        password = os.environ.get(SQL_PASSWORD_VARIABLE) or resolve_secret(settings.password)
+    except MissingSecretError as error:
+        raise SqlSetupError(f"sql.password: {error}; see [sql] in the config file") from error
+    # aiomysql encodes a password as Latin-1, so each byte of its UTF-8 is given as one character.
+    as_sent = password.encode(errors="surrogateescape").decode("latin-1")
+    register_secret(password, as_sent)
+    return {"user": os.environ.get(USER_VARIABLE) or settings.user, "password": as_sent, "ssl": _build_tls(settings)}
+
+
+def _build_tls(settings: SqlSettings) -> ssl.SSLContext | None:
+    """Never check the host name, because ports are forwarded and TiDB signs its own certificate by default."""
+    if not (settings.tls or settings.ca):
+        return None
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname = False
+    if not settings.ca:
+        context.verify_mode = ssl.CERT_NONE
+        return context
+    try:
+        context.load_verify_locations(os.path.expanduser(settings.ca))
+    except OSError as error:
+        raise SqlSetupError(f"sql.ca: failed to read certificate {settings.ca} ({error.strerror})") from error
+    return context

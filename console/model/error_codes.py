@@ -1,0 +1,53 @@
+"""Counts of failed client requests by MySQL error code."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Iterable, Mapping
+
+# Pairs of a code and its count, the most frequent first. A code is a MySQL error number, or one of the two below.
+ErrorCodes = tuple[tuple[str, int], ...]
+TIMEOUT_CODE = "timeout"  # the client gave up waiting
+OTHER_CODE = "other"  # the client reported no number
+MAX_CODES = 20  # rarer ones count as `OTHER_CODE`
+MAX_COUNT = 10**12
+MAX_DESCRIBED_CODES = 4
+_CODE = re.compile(rf"\d{{4,5}}|{TIMEOUT_CODE}|{OTHER_CODE}", re.ASCII)
+
+
+def read_error_codes(counts: Mapping[str, object]) -> ErrorCodes:
+    """Return the valid entries of a mapping, which may come from a recording."""
+    valid = {code: count for code, count in counts.items() if isinstance(count, int) and 0 < count < MAX_COUNT}
+    return sum_error_codes([tuple((code, count) for code, count in valid.items() if _CODE.fullmatch(str(code)))])
+
+
+def sum_error_codes(parts: Iterable[ErrorCodes], total: int = 0) -> ErrorCodes:
+    """Return the sum of several counts.
+
+    Args:
+        total: The number of all errors. If any has a code, the remainder counts as `OTHER_CODE`.
+    """
+    counts = Counter[str]()
+    for part in parts:
+        for code, count in part:
+            counts[code] += count
+    if not counts:
+        return ()
+    total = max(total, counts.total())
+    del counts[OTHER_CODE]
+    kept = sorted(counts.items(), key=lambda pair: (-pair[1], pair[0]))[:MAX_CODES]
+    remainder = total - sum(count for _, count in kept)
+    return (*kept, (OTHER_CODE, remainder)) if remainder else tuple(kept)
+
+
+def count_errors(codes: ErrorCodes) -> int:
+    """Return the number of errors with any code."""
+    return sum(count for _, count in codes)
+
+
+def describe_error_codes(codes: ErrorCodes) -> str:
+    """Return text such as `error 2013: 8, timeout: 2, other: 1`, or an empty string if no error has a code."""
+    named = tuple(pair for pair in codes if pair[0] != OTHER_CODE)
+    shown = sum_error_codes([named[:MAX_DESCRIBED_CODES]], total=count_errors(codes))
+    return ", ".join(f"{'error ' if code.isdecimal() else ''}{code}: {count:,}" for code, count in shown)
