@@ -28,7 +28,8 @@ from .shipped import Shipped
 pytestmark = [pytest.mark.engine, pytest.mark.timeout(600), pytest.mark.xdist_group("whole labs"), pytest.mark.thorough]
 SAMPLE = ("domain-n-1",)  # test_shipped.py runs tier-client as a command
 ALL_EXPERIMENTS = os.environ.get("CHAOS_LIBRARY") == "all"
-EXPERIMENT_NAMES = [p.stem for p in library.list_files()] if ALL_EXPERIMENTS else list(SAMPLE)
+WITHOUT_TIDB = [path.stem for path in library.list_files() if not path.stem.startswith("infra-tidb-")]
+EXPERIMENT_NAMES = WITHOUT_TIDB if ALL_EXPERIMENTS else list(SAMPLE)
 
 
 async def _run_experiment(name: str, lab: Shipped, home: Path) -> Run:

@@ -27,7 +27,8 @@ pytestmark = pytest.mark.thorough
 
 SAMPLE = ("domain-n-1", "tier-client")  # `make library` runs the others
 ALL_EXPERIMENTS = os.environ.get("CHAOS_LIBRARY") == "all"
-EXPERIMENT_NAMES = [p.stem for p in library.list_files()] if ALL_EXPERIMENTS else list(SAMPLE)
+WITHOUT_TIDB = [path.stem for path in library.list_files() if not path.stem.startswith("infra-tidb-")]
+EXPERIMENT_NAMES = WITHOUT_TIDB if ALL_EXPERIMENTS else list(SAMPLE)
 RUN_FILES = {"report.md", "report.json", "behaviour.jsonl", "recovery.json", "plot.svg", "ci.sh"}
 
 

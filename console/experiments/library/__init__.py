@@ -1,6 +1,7 @@
 """The library: experiments and campaigns that come with the console, each ready to run in the simulator.
 
-Only the findings are not: they make a real TiKV fail, in a scratch lab of their own (docs/findings.md).
+The exceptions are `infra-tidb-*`, because the simulator has no TiDB, and the findings, which make a real TiKV fail in a
+scratch lab of their own (docs/findings.md).
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ LIBRARY_FOLDER = Path(__file__).parent
 
 
 def list_files() -> list[Path]:
-    """Return every experiment file that runs on any cluster, by name."""
+    """Return every experiment file that needs no scratch lab, by name."""
     return sorted(LIBRARY_FOLDER.glob("*.yaml"))
 
 

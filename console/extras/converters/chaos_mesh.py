@@ -25,6 +25,9 @@ _CUT_BY_ROLES: dict[tuple[Role | None, Role | None], FaultWord] = {
     (Role.STORE, Role.PD): FaultWord.ISOLATE_PD,
     (Role.STORE, Role.LOAD): FaultWord.ISOLATE_CLIENTS,
     (Role.PD, Role.LOAD): FaultWord.ISOLATE_CLIENTS,
+    (Role.TIDB, Role.LOAD): FaultWord.ISOLATE_CLIENTS,
+    (Role.STORE, Role.TIDB): FaultWord.ISOLATE_CLIENTS,
+    (Role.PD, Role.TIDB): FaultWord.ISOLATE_CLIENTS,
 }
 MAX_TEMPLATES = 100  # each counts as often as it is used
 _INTERVAL_PREFIX = "@every "
@@ -38,7 +41,7 @@ def read_choice(spec: ForeignFields) -> TargetChoice:
     """Return the components that `selector`, `mode` and `value` choose."""
     conditions = _list_conditions(spec.open_fields("selector"))
     containers = [str(name) for name in read_list(spec.data.get("containerNames"))]
-    if containers in (["tikv"], ["pd"]):
+    if containers in (["tikv"], ["pd"], ["tidb"]):
         spec.get_value("containerNames")
         conditions.append(PodCondition(spec, "containerNames", "container", containers))
     choice = choose_targets(conditions)
@@ -183,6 +186,8 @@ def _convert_partition(fault: ForeignFault) -> None:
     is_reversed = (
         (own_choice.role, other_choice.role) not in _CUT_BY_ROLES and own_choice.count == 0 and not own_choice.pods
     )
+    if own_choice.role is Role.TIDB and other_choice.count == 0 and not other_choice.pods:
+        is_reversed = False  # TiDB loses the whole other role, so TiDB is what the file tests.
     kind = _CUT_BY_ROLES.get(
         (other_choice.role, own_choice.role) if is_reversed else (own_choice.role, other_choice.role)
     )

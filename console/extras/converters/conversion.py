@@ -8,6 +8,7 @@ from typing import Any
 from msgspec import Struct, field
 
 from console.experiments.file_format import EXTENSION_NAME, build_action
+from console.model.component import Role
 from console.model.experiment import MAX_DURATION_S
 from console.model.fault_catalogue import FAULTS
 from console.model.vocabulary import FaultWord
@@ -152,6 +153,9 @@ class ForeignFault(Struct, frozen=True):
         Args:
             fields: The mapping that describes it, if it is a nested one.
         """
+        if self.choice.role is Role.TIDB and Role.TIDB not in FAULTS[kind].targets:
+            self.fields.report("", f"{kind} does not work on TiDB, and is skipped")
+            return
         if self.choice.is_empty:
             self.fields.report("", f"{kind} is skipped: its selector excludes every store and PD member")
             return

@@ -13,8 +13,14 @@ from console.tikv import names
 
 from .foreign_fields import BY_ROLE, ForeignFields
 
-_ONE_BY_ROLE = {Role.STORE: "random:store", Role.PD: "random:pd", Role.LOAD: "load", None: "random"}
-_ALL_BY_ROLE = {Role.STORE: "all-stores", Role.PD: "all-pd", Role.LOAD: "load", None: "all"}
+_ONE_BY_ROLE = {
+    Role.STORE: "random:store",
+    Role.PD: "random:pd",
+    Role.TIDB: "random:tidb",
+    Role.LOAD: "load",
+    None: "random",
+}
+_ALL_BY_ROLE = {Role.STORE: "all-stores", Role.PD: "all-pd", Role.TIDB: "all-tidb", Role.LOAD: "load", None: "all"}
 MAX_SHARE = 50  # percent; a larger share is more than one store of three
 POD_NAME_KEY = "metadata.name"
 _NAME_KEYS = (POD_NAME_KEY, "statefulset.kubernetes.io/pod-name")
@@ -69,10 +75,14 @@ def parse_label_selector(fields: ForeignFields, name: str) -> list[PodCondition]
 def guess_role(text: str) -> Role | None:
     """Return the role that a name such as `basic-tikv-0` suggests.
 
-    TiDB's is left out: the operator's labels on every pod have that word.
+    `tidb` counts only as the last word or with an ordinal, because labels such as `tidb-cluster` are on every pod.
     """
-    words = (text, names.extract_service_name(text), *reversed(re.split(r"[^a-z0-9]+", text.lower())))
-    return next((role for word in words if (role := names.guess_role(word)) in _ONE_BY_ROLE), None)
+    words = re.split(r"[^a-z0-9]+", text.lower())
+    for word in (text, names.extract_service_name(text), words[-1]):
+        if (role := names.guess_role(word)) in _ONE_BY_ROLE:
+            return role
+    roles = (names.guess_role(word) for word in reversed(words))
+    return next((role for role in roles if role in _ONE_BY_ROLE and role is not Role.TIDB), None)
 
 
 def choose_targets(conditions: Sequence[PodCondition]) -> TargetChoice:
@@ -80,9 +90,9 @@ def choose_targets(conditions: Sequence[PodCondition]) -> TargetChoice:
 
     Names of pods decide first, then the label of the component, then any other label whose value names a role.
     """
-    roles = {Role.STORE, Role.PD}
+    roles = {Role.STORE, Role.PD, Role.TIDB}
     pods = list[str]()
-    is_decided = False
+    deciding: PodCondition | None = None
     for condition in sorted(conditions, key=_rank_condition):
         rank = _rank_condition(condition)
         found = {role for value in condition.values if (role := guess_role(value))}
@@ -92,17 +102,21 @@ def choose_targets(conditions: Sequence[PodCondition]) -> TargetChoice:
             condition.report(f"is ignored: {BY_ROLE}")
         elif condition.excludes:
             roles -= found
-            condition.report("matches only stores and PD members, not other pods")
-        elif is_decided and (rank == 0 or not found & roles or not _are_role_names(condition)):
+            condition.report("matches only stores and PD members, or else TiDB servers, but no other pods")
+        elif deciding and (rank == 0 or not found & roles or not _are_role_names(condition)):
             condition.report(f"is ignored: {BY_ROLE}")
         elif not found:
             is_last = not any(guess_role(v) for c in conditions if c.key not in _CLUSTER_KEYS for v in c.values)
             condition.report(f"is not part of a TiKV cluster; {_ANY_MEMBER}" if is_last else "is ignored")
         else:
-            roles = found & roles if is_decided or found != {Role.LOAD} else found
-            is_decided = True
+            roles = found & roles if deciding or found != {Role.LOAD} else found
+            deciding = deciding or condition
             pods = pods or _read_values(condition)
     pods = [pod for pod in pods if guess_role(pod) in roles]
+    if Role.TIDB in roles and len(roles) > 1 and not pods:  # No selector combines TiDB with other roles.
+        roles.remove(Role.TIDB)
+        if deciding:
+            deciding.report("also selects TiDB; test that in a copy of the experiment with `target: random:tidb`")
     return TargetChoice(next(iter(roles)) if len(roles) == 1 else None, tuple(pods), is_empty=not roles)
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
-from console.model.component import ROLE_BY_CLIENT_PORT
+from console.model.component import Role
 from console.model.vocabulary import FaultWord
 from console.tikv.address import split_address
 
@@ -22,7 +22,7 @@ def convert_proxies(conversion: Conversion, proxies: Sequence[ForeignFields]) ->
 def _add_proxy(conversion: Conversion, proxy: ForeignFields) -> None:
     upstream = proxy.get_text("upstream")
     host, port = split_address(upstream)
-    by_port = next((r for number, r in ROLE_BY_CLIENT_PORT.items() if number == port and r.traits.votes), None)
+    by_port = next((role for role in (Role.PD, Role.STORE, Role.TIDB) if role.traits.client_port == port), None)
     role = by_port or guess_role(host) or guess_role(proxy.get_text("name"))
     proxy.ignore("name", "listen")
     anybody = f"any {role or 'store or PD member'} may be the target instead of {upstream}"

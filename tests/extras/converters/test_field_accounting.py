@@ -131,14 +131,56 @@ def test_no_field_is_lost_silently(seed: int) -> None:
         (f"app=tikv,{COMPONENT}=pd", "random:pd"),
         ("app.kubernetes.io/instance=tikv", "random"),
         ("statefulset.kubernetes.io/pod-name=tikv-pd-1", "tikv-pd-1"),
+        (f"{COMPONENT}=tidb", "random:tidb"),
+        (f"app.kubernetes.io/name=tidb-cluster,{COMPONENT}=tidb", "random:tidb"),
+        (f"app=tidb,{COMPONENT}=tikv", "random:store"),
+        (f"{COMPONENT} notin (pd,tikv)", "random:tidb"),
+        (f"{COMPONENT} in (pd,tidb)", "random:pd"),
+        ("app=basic-tidb", "random:tidb"),
+        ("app.kubernetes.io/managed-by=tidb-operator", "random"),
+        ("statefulset.kubernetes.io/pod-name=basic-tidb-1", "basic-tidb-1"),
+        ("statefulset.kubernetes.io/pod-name=tidb-tikv-0", "tidb-tikv-0"),
     ],
 )
 def test_labels_choose_the_target(label: str, target: str, tmp_path: Path) -> None:
     assert convert(tmp_path, build_engine("pod-dns-error", label))[0].target == target
 
 
+def select_role(component: str, mode: str = "one") -> dict[str, Any]:
+    return {"mode": mode, "selector": {"labelSelectors": {COMPONENT: component}}}
+
+
+@pytest.mark.parametrize(
+    ("own", "other", "kind", "target"),
+    [
+        (select_role("tidb"), select_role("tikv", "all"), "partition", "random:tidb"),
+        (select_role("tidb", "all"), select_role("pd", "all"), "partition", "random:tidb"),
+        (select_role("tidb", "all"), select_role("tikv"), "isolate-clients", "random:store"),
+        (select_role("tikv"), select_role("tidb", "all"), "isolate-clients", "random:store"),
+    ],
+)
+def test_partitions_with_tidb(own: dict[str, Any], other: Any, kind: str, target: str, tmp_path: Path) -> None:
+    experiment, _ = convert(tmp_path, build_chaos("NetworkChaos", action="partition", **own, target=other))
+    assert ([step.kind for step in experiment.method if step.injects], experiment.target) == ([kind], target)
+
+
+def test_proxy_in_front_of_tidb_targets_tidb(tmp_path: Path) -> None:
+    proxy = {**build_proxy({"type": "latency", "attributes": {"latency": 90}}), "upstream": "db:4000"}
+    assert convert(tmp_path, [proxy])[0].target == "random:tidb"
+
+
+def test_fault_that_tidb_lacks_is_not_moved_to_a_store() -> None:
+    text, lines = convert_documents(
+        [FileDocument("f", build_chaos("TimeChaos", timeOffset="5m", **select_role("tidb")))]
+    )
+    assert not text
+    assert any("clock-skew does not work on TiDB" in line for line in lines)
+
+
 def test_an_excluded_role_is_never_the_target() -> None:
-    text, lines = convert_documents([FileDocument("f", build_engine("pod-delete", f"{COMPONENT} notin (pd,tikv)"))])
+    text, lines = convert_documents(
+        [FileDocument("f", build_engine("pod-delete", f"{COMPONENT} notin (pd,tikv,tidb)"))]
+    )
     assert not text
     assert any("excludes every store and PD member" in line for line in lines)
 
