@@ -7,10 +7,13 @@ import shlex
 from collections.abc import Mapping, Sequence
 from pathlib import PurePath
 
+from console.tikv.address import split_address
+
 PD_VARIABLE = "PD_ENDPOINTS"
 ID_VARIABLE = "PROBE_ID"
 PROBES_VARIABLE = "PROBE_LOG"
-_VARIABLE_BY_PLACEHOLDER = {"pd": PD_VARIABLE, "id": ID_VARIABLE, "probes": PROBES_VARIABLE}
+SQL_VARIABLES = {"sql": "SQL_ENDPOINT", "sql_host": "SQL_HOST", "sql_port": "SQL_PORT"}
+_VARIABLE_BY_PLACEHOLDER = {"pd": PD_VARIABLE, "id": ID_VARIABLE, "probes": PROBES_VARIABLE, **SQL_VARIABLES}
 _VARIABLES = "|".join(_VARIABLE_BY_PLACEHOLDER.values())
 _PLACEHOLDER = re.compile(
     rf"\$\{{({_VARIABLES})\}}|\$({_VARIABLES})\b|(?<![${{])\{{({'|'.join(_VARIABLE_BY_PLACEHOLDER)})\}}"
@@ -33,6 +36,19 @@ def fill_placeholders(text: str, variables: Mapping[str, str]) -> str:
         return variables.get(match[1] or match[2] or _VARIABLE_BY_PLACEHOLDER[match[3]], match[0])
 
     return _PLACEHOLDER.sub(find_value, text)
+
+
+def uses_sql_endpoint(text: str) -> bool:
+    """Return whether a text has a placeholder or variable for the SQL endpoint."""
+    return fill_placeholders(text, dict.fromkeys(SQL_VARIABLES.values(), "")) != text
+
+
+def build_sql_variables(address: str) -> dict[str, str]:
+    """Return the variables for a SQL endpoint, or none if the address is empty."""
+    if not address:
+        return {}
+    host, port = split_address(address)
+    return dict(zip(SQL_VARIABLES.values(), (address, host, str(port)), strict=True))
 
 
 def build_command(words: Sequence[str], variables: Mapping[str, str]) -> list[str]:

@@ -4,12 +4,11 @@ from __future__ import annotations
 
 import re
 from collections import deque
+from typing import Protocol
 
 from console.tikv.crash_log import is_runtime_end
 from console.util.formatting import elide_middle
 from console.util.safe_output import clean_line, clean_lines
-
-from .logs import CappedLog
 
 MAX_LINE_BYTES = 8000
 KEPT_LINES = 200  # more than are shown, so that a secret of many lines is still whole when it is redacted
@@ -21,10 +20,16 @@ MAX_NEW_PANICS = 3  # between two calls of `take_panics`
 _PANIC = re.compile(r"panicked at |\bpanic(?:: | serving )|PanicException|Exception in thread ")
 
 
+class LineSink(Protocol):
+    """Receives each line of a program as it is printed."""
+
+    def add_line(self, line: str, /) -> None: ...
+
+
 class ProgramOutput:
     """Takes the bytes of standard output and error as they come, and copies each line to `log`."""
 
-    def __init__(self, log: CappedLog | None = None) -> None:
+    def __init__(self, log: LineSink | None = None) -> None:
         self._log = log
         self._lines: deque[str] = deque(maxlen=KEPT_LINES)
         self._partial_line = b""

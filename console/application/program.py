@@ -13,8 +13,7 @@ from pathlib import Path
 
 from console.boundary.cpu_budget import CpuBudget
 
-from .logs import CappedLog
-from .output import ProgramOutput
+from .output import LineSink, ProgramOutput
 
 GUARDIAN_FILE = Path(__file__).with_name("guardian.py")
 STOP_DEADLINE_S = 6.0  # more than the guardian's grace period
@@ -31,7 +30,7 @@ class Program:
     """One process of a command, below its guardian. `start_program` makes it."""
 
     def __init__(
-        self, guardian: asyncio.subprocess.Process, output_pipe: int, output_budget: CpuBudget, log: CappedLog | None
+        self, guardian: asyncio.subprocess.Process, output_pipe: int, output_budget: CpuBudget, log: LineSink | None
     ) -> None:
         self._output_budget = output_budget
         self._guardian = guardian
@@ -80,7 +79,7 @@ async def start_program(
     variables: Mapping[str, str],
     *,
     output_budget: CpuBudget | None = None,
-    log: CappedLog | None = None,
+    log: LineSink | None = None,
     is_service: bool = False,
 ) -> Program:
     """Start a command in the working directory, with these variables beside the user's own. Raises ProgramError.

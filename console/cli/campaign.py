@@ -52,6 +52,7 @@ from .common import (
     wait_until_observed,
 )
 from .experiment_files import ask_for_approval, find_file, raise_problems, read_or_fail
+from .load_option import add_load_command, load_option
 from .option_groups import ClusterArgs
 from .result_output import collect_results, result_options, send_to_run_routes
 from .run_harness import require_harness
@@ -226,6 +227,7 @@ def _print_plan(planned: Campaign) -> None:
 @campaign.command("run", cls=ApplicationCommand)
 @click.argument("file")
 @cluster_options
+@load_option
 @application_options
 @click.option("--yes", is_flag=True, help="Skip the confirmation prompt.")
 @click.option("--limit", type=click.IntRange(1, 50), help="Maximum number of concurrent fault targets.")
@@ -238,6 +240,7 @@ def run_campaign(
     yes: bool,
     limit: int | None,
     as_json: bool,
+    load_command: str | None,
     cluster_args: ClusterArgs,
     application_args: ApplicationArgs,
 ) -> int:
@@ -251,7 +254,14 @@ def run_campaign(
         junit,
         html,
         lambda results: _start_campaign(
-            results, file, cluster_args, application_args, yes=yes, limit=limit, as_json=as_json
+            results,
+            file,
+            cluster_args,
+            application_args,
+            load_command=load_command,
+            yes=yes,
+            limit=limit,
+            as_json=as_json,
         ),
     )
 
@@ -262,12 +272,14 @@ def _start_campaign(
     cluster_args: ClusterArgs,
     application_args: ApplicationArgs,
     *,
+    load_command: str | None,
     yes: bool,
     limit: int | None,
     as_json: bool,
 ) -> int:
     campaign_plan = load_named_campaign(file)
     options = add_application(build_options(cluster_args, own=True), application_args)
+    options = add_load_command(options, load_command)
     if options.pd:
         raise CommandError(
             "--pd is observe-only; a campaign requires a platform that can inject faults", ExitCode.USAGE
@@ -300,6 +312,7 @@ def _confirm_run(planned: Campaign, yes: bool) -> None:
 
 @campaign.command("resume", cls=ApplicationCommand)
 @click.argument("campaign_id", metavar="ID")
+@load_option
 @application_options
 @click.option("--docker-host", metavar="URL", help="Docker engine address, if it changed since the run.")
 @click.option("--json", "as_json", is_flag=True, help="Print only the result, as one JSON object.")
@@ -310,6 +323,7 @@ def resume_campaign(
     html: Path | None,
     docker_host: str | None,
     as_json: bool,
+    load_command: str | None,
     application_args: ApplicationArgs,
 ) -> int:
     """Resume an interrupted campaign: runs without a result are repeated, finished runs are not."""
@@ -318,13 +332,19 @@ def resume_campaign(
         junit,
         html,
         lambda results: _continue_campaign(
-            results, campaign_id, application_args, docker_host=docker_host, as_json=as_json
+            results, campaign_id, application_args, load_command=load_command, docker_host=docker_host, as_json=as_json
         ),
     )
 
 
 def _continue_campaign(
-    results: Results, campaign_id: str, application_args: ApplicationArgs, *, docker_host: str | None, as_json: bool
+    results: Results,
+    campaign_id: str,
+    application_args: ApplicationArgs,
+    *,
+    load_command: str | None,
+    docker_host: str | None,
+    as_json: bool,
 ) -> int:
     record = _find_campaign(campaign_id)
     stored_campaign = record.campaign
@@ -340,6 +360,7 @@ def _continue_campaign(
     if docker_host:
         option_values["docker_host"] = docker_host
     options = add_application(build_options(ClusterArgs(**option_values), own=True), application_args)
+    options = add_load_command(options, load_command)
     options.settings.safety.limit = limit
     approver = _ask_about_remaining_runs(record) if options.settings.safety.ask_person else ""
     return carry_out_campaign(

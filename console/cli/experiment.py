@@ -62,6 +62,7 @@ from .experiment_runs import compare, runs
 from .experiment_runtime import RuntimeArgs, build_runtime_fields, runtime_options, variable_options
 from .explore import explore
 from .history_record import raw_option
+from .load_option import add_load_command, load_option
 from .option_groups import ClusterArgs, group_options
 from .rehearse import rehearse
 from .result_output import collect_results, result_options, send_run_report
@@ -79,6 +80,7 @@ class _RunArgs(Struct, frozen=True, kw_only=True):
     approve: str
     no_canary: bool
     consistency: bool
+    load_command: str | None
     is_raw: bool
     as_json: bool
     read_only: bool
@@ -152,6 +154,7 @@ def read_clean_text(path: Path) -> str:
 
 @experiment.command("run", cls=ApplicationCommand)
 @click.argument("name")
+@load_option
 @application_options
 @read_only_option
 @click.option(
@@ -234,6 +237,7 @@ def _run_and_print(
     consistency = chosen_experiment.consistency or args.consistency
     chosen_experiment = replace(chosen_experiment, canary=canary, consistency=consistency)
     options = add_application(build_options(cluster_args, read_only=args.read_only, own=True), application_args)
+    options = add_load_command(options, args.load_command)
     options.settings.safety.raw |= args.is_raw
     if options.pd:
         raise CommandError(

@@ -17,6 +17,7 @@ from console.util.own_process import pause_garbage_collection
 from .application_options import ApplicationArgs, ApplicationCommand, add_application, application_options
 from .common import CommandError, Number, build_options, cluster_options, run_async
 from .console_screen import check_screen_settings, require_terminal, show_console
+from .load_option import add_load_command, load_option
 from .option_groups import ClusterArgs
 from .result_output import send_run_report
 
@@ -26,6 +27,7 @@ if TYPE_CHECKING:
 
 @click.command(cls=ApplicationCommand)
 @cluster_options
+@load_option
 @application_options
 @click.option("--read-only", is_flag=True, help="Observe only; refuse all injections.")
 @click.option("--theme", type=click.Choice(THEME_NAMES), help="Initial color theme.")
@@ -45,6 +47,7 @@ def run(
     fps: float,
     web: bool,
     port: int,
+    load_command: str | None,
     cluster_args: ClusterArgs,
     application_args: ApplicationArgs,
 ) -> int:
@@ -55,14 +58,17 @@ def run(
       chaos-console                         on the running lab, or the simulator
       chaos-console run --project mylab     on this Compose project
       chaos-console run --pd http://pd:2379 --read-only
+      chaos-console run --load 'sysbench oltp_read_write --report-interval=1 ... run'
       chaos-console run --web               in a browser
     """
     if web:
-        options = add_application(build_options(cluster_args), application_args)
+        options = add_application(build_options(cluster_args, read_only=read_only), application_args)
+        add_load_command(options, load_command)
         check_screen_settings(options.settings.screen)  # else the page would stay empty
         return _serve_browser(port)
     require_terminal()
     options = add_application(build_options(cluster_args, read_only=read_only, simulate=True), application_args)
+    options = add_load_command(options, load_command)
     if options.wanted_address and sys.stdin.isatty() and not options.sim and not options.pd:
         _log_in_before_screen(options.wanted_address)
 
@@ -74,6 +80,8 @@ def run(
         session = await open_session(options)
         install_experiments(session, options.home, lambda ended: send_run_report(ended, options))
         await session.start(draws_first=True)
+        if session.load_tool is not None:
+            await session.load_tool.begin()
         return session
 
     return show_console(

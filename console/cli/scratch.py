@@ -196,7 +196,7 @@ async def open_own_lab(
         purpose: Names the lab in an error.
         is_quiet: Omit the steps of its startup and removal.
     """
-    request = replace(request, needs_host_access=options.application is not None)
+    request = replace(request, needs_host_access=options.application is not None or bool(options.load_command))
     print_step = (lambda _: None) if is_quiet else build_progress_printer(err=True)
     with report_failure(f"the {purpose}'s scratch lab failed"):
         async with scratch_labs.run_temporary_lab(request, print_step) as record:

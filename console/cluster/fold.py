@@ -21,11 +21,13 @@ from console.model.component import PLAIN_ROLES, Role
 from console.model.consistency import CheckState, Verdict
 from console.model.crash import CRASH_LOG_KIND
 from console.model.health.component_health import is_stranger
+from console.model.load_tool import STATE_KIND
 from console.model.observation import (
     CHECK,
     CONSOLE,
     FORGOTTEN_KIND,
     LAB,
+    LOAD_TOOL,
     NOTES_KIND,
     OWN_LOAD,
     PLATFORM_SOURCES,
@@ -40,7 +42,7 @@ from console.tikv.names import find_role
 from console.util.finite_number import read_finite
 from console.util.structs import replace
 
-from . import application, engine, own_load, pd, reads, servers, workload
+from . import application, engine, load_tool, own_load, pd, reads, servers, workload
 from .servers import add_answer, add_store
 
 SICK_LAG_MS = 200.0  # docs/facts/diagnosis.md 3.1: a longer lag means that the console itself is stalled
@@ -165,13 +167,19 @@ _FOLDERS_OF_PLATFORMS: dict[str, _Folder] = {
     FORGOTTEN_KIND: engine.fold_forgotten,
     NOTES_KIND: engine.fold_notes,
 }
+_FOLDERS_OF_LOAD_OUTPUT: dict[str, _Folder] = {
+    "line": workload.fold_line,
+    "suppressed": workload.fold_suppressed,
+    "errors": workload.fold_errors,
+}
 _FOLDERS_BY_SOURCE: dict[str, dict[str, _Folder]] = {
     **dict.fromkeys(PLATFORM_SOURCES, _FOLDERS_OF_PLATFORMS),
     CHECK: {"state": _fold_check},
     READER: {ROUND_KIND: reads.fold_round, PAUSE_KIND: reads.fold_pause},
     APPLICATION: {REPORT_KIND: application.fold_report, VERIFY_KIND: application.fold_verification},
     OWN_LOAD: {"state": own_load.fold_state},
-    YCSB: {"line": workload.fold_line, "suppressed": workload.fold_suppressed},
+    YCSB: _FOLDERS_OF_LOAD_OUTPUT,
+    LOAD_TOOL: {**_FOLDERS_OF_LOAD_OUTPUT, STATE_KIND: load_tool.fold_state},
     CONSOLE: {"tick": _fold_tick, "host": _fold_host, "source/": _fold_source, "platform": _fold_platform},
 }
 _FOLDERS_OF_MEMBERS: dict[str, _Folder] = {**_FOLDERS_BY_KIND, "check/": pd.fold_check, "config/": pd.fold_config}
@@ -186,7 +194,8 @@ def fold(cluster: Cluster, obs: Observation) -> Cluster:
         return cluster
     family, slash, _ = obs.kind.partition("/")
     handler = _FOLDERS_BY_SOURCE.get(obs.src, _FOLDERS_OF_MEMBERS).get(family + slash)
-    if handler is not None and not _is_from_non_member(cluster, obs):
+    is_replaced_by_tool = obs.src in (YCSB, OWN_LOAD) and cluster.load_tool is not None
+    if handler is not None and not is_replaced_by_tool and not _is_from_non_member(cluster, obs):
         folded = handler(cluster, obs)
         cluster = folded if obs.src == APPLICATION else application.keep_application_count(cluster, folded)
     if cluster.workload.skips_empty_reports:

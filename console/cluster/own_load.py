@@ -58,8 +58,10 @@ def fold_state(cluster: Cluster, obs: Observation) -> Cluster:
 
 
 def has_client(cluster: Cluster) -> bool:
-    """Return whether the project has a load generator, the console's own load runs, or an application is probed."""
-    return cluster.application is not None or any(instance.role is Role.LOAD for instance in cluster.instances.values())
+    """Return whether the project has a load generator, or the console runs a workload or probes an application."""
+    if cluster.application is not None or cluster.load_tool is not None:
+        return True
+    return any(instance.role is Role.LOAD for instance in cluster.instances.values())
 
 
 def is_serving_load(cluster: Cluster) -> bool:

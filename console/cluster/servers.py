@@ -196,6 +196,8 @@ def _is_client_heard(cluster: Cluster, t: float) -> bool:
     """Return whether a client has told its figures of late, or may begin to."""
     load = cluster.workload
     source = cluster.sources.get("ycsb")
+    if cluster.load_tool is not None and cluster.load_tool.is_on:
+        return True  # also while it restarts, so that no other source replaces its baseline
     if load.by_check and load.finished:
         return False
     if load.last_summary is not None and t - load.last_summary <= CLIENT_SILENT_S:

@@ -6,8 +6,11 @@ import re
 from collections.abc import Iterable, Sequence
 from statistics import median
 
+from console.boundary.shapes import read_mapping
 from console.model.cluster import ClientErrorBurst, Cluster, Instance, Interval, Workload
 from console.model.component import Role
+from console.model.error_codes import ErrorCodes, read_error_codes, sum_error_codes
+from console.model.load_tool import ToolPhase
 from console.model.observation import YCSB, Observation
 from console.model.vocabulary import ClientErrorKind
 from console.tikv.address import resolve_component
@@ -16,6 +19,7 @@ from console.tikv.ycsb_output import (
     SummaryRow,
     is_decoration,
     is_last_word,
+    parse_error_code,
     parse_interval,
     parse_rows,
     strip_line,
@@ -73,12 +77,14 @@ def fold_line(cluster: Cluster, obs: Observation) -> Cluster:
         load = _add_summary(load, obs.t, summary)
     elif (row := parse_interval(line)) is not None:
         load = _add_interval(load, obs.t, row)
+    elif code := parse_error_code(line):
+        load = _add_errors(load, ((code, 1),))
     elif line.startswith("[20"):
         load = _add_log_line(load, obs.t, line, cluster.instances.values())
     elif line.startswith('"'):
         load = _add_property(load, line)
     elif line.startswith("Run finished") or is_last_word(line):
-        load = replace(load, finished=True)
+        load = replace(load, finished=cluster.load_tool is None)  # The supervisor knows whether it has failed.
     elif not is_decoration(line):
         load = _add_unknown_line(load, line)
     return replace(cluster, workload=load)
@@ -88,7 +94,7 @@ def start_anew(load: Workload, *, by_stores: bool, by_sql: bool = False) -> Work
     """Return the workload without its past, because the figures of two sources cannot be compared."""
     counters = replace(load.counters, restarts=load.counters.restarts + 1)
     load = replace(load, by_stores=by_stores, by_sql=by_sql, by_check=False, skips_empty_reports=False)
-    return replace(load, intervals=(), counters=counters, finished=False)
+    return replace(load, intervals=(), counters=counters, finished=False, pending_errors=())
 
 
 def _add_unknown_line(load: Workload, line: str) -> Workload:
@@ -104,6 +110,23 @@ def fold_suppressed(cluster: Cluster, obs: Observation) -> Cluster:
     count = obs.data if isinstance(obs.data, int) else 0
     load = cluster.workload
     return replace(cluster, workload=replace(load, suppressed=load.suppressed + count, last_line=obs.t))
+
+
+def fold_errors(cluster: Cluster, obs: Observation) -> Cluster:
+    """Fold the error codes in the lines that the source left out."""
+    return replace(cluster, workload=_add_errors(cluster.workload, read_error_codes(read_mapping(obs.data))))
+
+
+def _add_errors(load: Workload, codes: ErrorCodes) -> Workload:
+    return replace(load, pending_errors=sum_error_codes([load.pending_errors, codes]))
+
+
+def _set_intervals(load: Workload, intervals: Sequence[Interval]) -> Workload:
+    """Return the workload with these intervals. The latest one takes the errors that were printed during it."""
+    if not intervals:
+        return load
+    latest = replace(intervals[-1], error_codes=sum_error_codes([intervals[-1].error_codes, load.pending_errors]))
+    return replace(load, intervals=(*intervals[:-1], latest)[-MAX_INTERVALS:], pending_errors=())
 
 
 def _add_property(load: Workload, line: str) -> Workload:
@@ -122,9 +145,8 @@ def _add_summary(load: Workload, t: float, summary: Sequence[SummaryRow]) -> Wor
     if not reader.read(summary, t):
         return replace(load, counters=reader.counters)
     return replace(
-        load,
+        _set_intervals(load, reader.intervals),
         counters=reader.counters,
-        intervals=reader.intervals[-MAX_INTERVALS:],
         last_summary=t,
         finished=False,
         not_understood=0,
@@ -141,11 +163,10 @@ def _add_interval(load: Workload, t: float, row: IntervalRow) -> Workload:
         interval = intervals.pop()
     else:
         if row.active_s is not None:
-            _drop_assumed_reports(intervals, after=t - row.active_s + _SAME_INTERVAL_S)
+            load = _add_errors(load, _drop_assumed_reports(intervals, after=t - row.active_s + _SAME_INTERVAL_S))
         interval = _start_interval(load, intervals[-1] if intervals else None, t, row)
     return replace(
-        load,
-        intervals=(*intervals, _add_row(interval, row))[-MAX_INTERVALS:],
+        _set_intervals(load, [*intervals, _add_row(interval, row)]),
         last_summary=t,
         finished=False,
         not_understood=0,
@@ -153,16 +174,18 @@ def _add_interval(load: Workload, t: float, row: IntervalRow) -> Workload:
     )
 
 
-def _drop_assumed_reports(intervals: list[Interval], after: float) -> None:
-    """Remove the empty intervals that a late report contradicts."""
+def _drop_assumed_reports(intervals: list[Interval], after: float) -> ErrorCodes:
+    """Remove the empty intervals that a late report contradicts, and return their errors."""
+    codes = list[ErrorCodes]()
     while intervals and not intervals[-1].count and not intervals[-1].errors and intervals[-1].t > after:
-        intervals.pop()
+        codes.append(intervals.pop().error_codes)
+    return sum_error_codes(codes)
 
 
 def _start_interval(load: Workload, previous: Interval | None, t: float, row: IntervalRow) -> Interval:
     """Return an empty interval from the previous report until `t`. A restarted tool begins with its own time."""
     own_s = row.active_s or row.elapsed_s or 0.0
-    seconds = own_s if previous is None or load.finished else t - previous.t
+    seconds = own_s if previous is None or load.finished or load.last_summary is None else t - previous.t
     if row.elapsed_s is not None:
         seconds = min(seconds, row.elapsed_s)
     elif previous is not None and seconds > own_s + previous.seconds + MAX_REPORT_DELAY_S:
@@ -177,15 +200,20 @@ def _add_row(interval: Interval, row: IntervalRow) -> Interval:
     count = round(row.ops * active_s)
     total = interval.count + count
     spent_us = interval.spent_us + round(count * 1000 * (row.mean_ms or 0.0))
-    ops = row.ops * active_s / interval.seconds if interval.seconds else row.ops
+    # go-tpc's first interval is only known to be as long as its longest row.
+    seconds = min(_MAX_INTERVAL_S, max(interval.seconds, active_s))
     return replace(
         interval,
+        seconds=seconds,
         count=total,
-        ops=interval.ops + ops,
+        ops=(interval.ops * interval.seconds + row.ops * active_s) / seconds
+        if row.active_s
+        else interval.ops + row.ops,
+        percentile=row.percentile,
         mean_us=spent_us / total if total and spent_us else None,
         errors=interval.errors + round(row.errors * active_s),
         spent_us=spent_us,
-        idle_s=min(interval.idle_s, interval.seconds - active_s) if count else interval.idle_s,
+        idle_s=min(interval.idle_s, seconds - active_s) if count else interval.idle_s,
     )
 
 
@@ -199,12 +227,14 @@ def add_skipped_report(cluster: Cluster, now: float) -> Cluster:
     if not due + MAX_REPORT_DELAY_S < now <= due + period_s + MAX_REPORT_DELAY_S or not _can_report(cluster):
         return cluster
     empty = Interval(t=due, seconds=period_s, count=0, ops=0.0, mean_us=None, errors=0, p99_us=None)
-    load = replace(load, intervals=(*load.intervals, empty)[-MAX_INTERVALS:], last_summary=due)
+    load = replace(_set_intervals(load, [*load.intervals, empty]), last_summary=due)
     return replace(cluster, workload=load)
 
 
 def _can_report(cluster: Cluster) -> bool:
     """Return whether the load tool is running, and the console can read its output."""
+    if cluster.load_tool is not None:
+        return cluster.load_tool.phase is ToolPhase.RUNNING
     source = cluster.sources.get(YCSB)
     tools = [instance for instance in cluster.instances.values() if instance.role is Role.LOAD]
     return (source is None or source.ok) and (not tools or any(tool.state == "running" for tool in tools))

@@ -26,6 +26,7 @@ from console.cli.common import (
 )
 from console.cli.completion import DEMO_SCENARIO, TARGET
 from console.cli.console_screen import require_terminal, show_console
+from console.cli.load_option import add_load_command, load_option
 from console.cli.option_groups import ClusterArgs
 from console.cli.result_output import send_run_report
 from console.model.application import SIMULATED_SCHEME
@@ -154,6 +155,7 @@ NOTES_INDENT = 9  # cells, of the lines that continue a note
 @click.option("--size", default="120x40", show_default=True, metavar="COLUMNSxROWS", help="Asciicast size.")
 @click.option("--format", "version", type=click.Choice(["2", "3"]), default="2", help="Asciicast format version.")
 @cluster_options
+@load_option
 @application_options
 def demo(
     name: str | None,
@@ -168,6 +170,7 @@ def demo(
     tape: Path | None,
     size: str,
     version: str,
+    load_command: str | None,
     cluster_args: ClusterArgs,
     application_args: ApplicationArgs,
 ) -> int:
@@ -195,16 +198,16 @@ def demo(
         if cluster_args.names_cluster:
             raise CommandError(script.describe_live_refusal(), ExitCode.USAGE)
         cluster_args = replace(cluster_args, sim=True)
-    options = _build_demo_options(script, cluster_args, application_args)
+    options = add_load_command(_build_demo_options(script, cluster_args, application_args), load_command)
     is_real = options.application is not None and (
         not options.application.is_simulated or bool(options.application.verify)
     )
-    is_real_named = is_real and not options.is_application_default
+    is_real_named = (is_real and not options.is_application_default) or bool(options.load_command)
     application = None if is_real else options.application
     if tape is not None:
         if is_real_named:
             raise CommandError(
-                "asciicasts are recorded in virtual time, which does not support a real app", ExitCode.USAGE
+                "asciicasts are recorded in virtual time, which does not support a real app or --load", ExitCode.USAGE
             )
         form = build_tape_format(tape, size, version, theme)
         return _record_tape(tape, script, cluster_args, application, target=target, timeout=timeout, form=form)

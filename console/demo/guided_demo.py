@@ -42,7 +42,8 @@ from .stopped_instances import list_stopped_instances, start_instances
 from .tuning_chapters import TuningChapters
 
 if TYPE_CHECKING:
-    from console.session.live import Session
+    from console.session.load_tool_controller import LoadToolError
+from console.session.live import Session
 
 SETTLE_S = 10.0  # until the cluster is called unhealthy
 HEALTH_TIMEOUT_S = 90.0  # until the demo gives up
@@ -240,7 +241,15 @@ class GuidedDemo:
                 self._stage.print_line(f"| {line}")
             self._note_deviation(str(error))
             return ExitCode.NOT_RUN
-        if self._session.application.settings is None and (
+        if (tool := self._session.load_tool) is not None:
+            tool.repeats = True
+            try:
+                await tool.start()
+            except LoadToolError as error:
+                self._note_deviation(str(error))
+                return ExitCode.NOT_RUN
+            self._stage.print_line(f"load on: {tool.command.name}")
+        elif self._session.application.settings is None and (
             self._session.view().load_on is False or not has_client(self._session.view().cluster)
         ):
             self._stage.print_line(await self._session.operations.set_load(on=True))

@@ -20,6 +20,7 @@ from console.model.observation import (
     CONSOLE,
     FORGOTTEN_KIND,
     LAB,
+    LOAD_TOOL,
     PLATFORM_SOURCES,
     YCSB,
     Observation,
@@ -254,4 +255,4 @@ def _is_store_news(obs: Observation) -> bool:
     """Return whether an observation tells more of a store than that it answers."""
     if obs.kind == "stores" and isinstance(obs.data, dict):
         return obs.data.get("body") != []
-    return obs.kind.endswith("metrics") or (obs.src != YCSB and is_urgent(obs))
+    return obs.kind.endswith("metrics") or (obs.src not in (YCSB, LOAD_TOOL) and is_urgent(obs))

@@ -19,7 +19,7 @@ from console.util.formatting import compact_units
 from . import criteria
 from .gates import RunEnding, evaluate_all_gates, find_blast_radius
 from .hardening import advise_on_tso_stall, list_advice
-from .outage import describe_outage, summarize_outage
+from .outage import describe_outage, list_tool_failures, summarize_outage
 from .run_conditions import describe_blindness
 from .run_state import RunState
 
@@ -212,7 +212,8 @@ def _evaluate_status(
         return Status.REJECTED, rejection
     unknown = [v for v in verdicts if v.passed is None]
     if unknown:
-        reason = f": {unknown[0].meaning}" if unknown[0] in oracle_verdicts else ""
+        has_reason = unknown[0] in oracle_verdicts or unknown[0].meaning == criteria.TOOL_WAS_DOWN
+        reason = f": {unknown[0].meaning}" if has_reason else ""
         return Status.FAILED, f"{compact_units(unknown[0].criterion)} could not be measured{reason}"
     failed_gates = [g for g in gates if g.mandatory and not g.passed]
     if failed_gates:
@@ -264,7 +265,7 @@ def _find_stop_reason(state: RunState) -> str:
 
 
 def _list_surprises(state: RunState, unintended_components: Sequence[str]) -> tuple[str, ...]:
-    surprises = [*describe_outage(state.impact), *state.minor_failures]
+    surprises = [*describe_outage(state.impact), *list_tool_failures(state.impact), *state.minor_failures]
     if state.failed_verification is not None:
         surprises += [f"verify output: {line}" for line in state.failed_verification.output]
     if state.check is not None and state.check.error:

@@ -28,6 +28,7 @@ _CRITERION_PATTERN = re.compile(
 _LEVEL_ORDER = ("GREEN", "YELLOW", "ORANGE", "RED")
 _NO_EFFECTS = RunEffects()
 _NO_CLIENT = "store metrics cannot show worst-case client impact; `y` starts a workload"
+TOOL_WAS_DOWN = "the load tool was down"
 LAG_METRIC = "app_lag"
 VERIFY_METRIC = "verify_failures"
 _FAILURES_BY_DATA_STATUS = {DataStatus.PASSED: 0.0, DataStatus.FAILED: 1.0}
@@ -56,6 +57,7 @@ def take_sample(cluster: Cluster, t: float, phase: str, incidents: Sequence[Inci
         outdated_percent=measures.measure_outdated_coverage(cluster),
         bad_sight=describe_bad_sight(cluster),
         counted_by=cluster.workload.counted_by,
+        is_tool_down=cluster.is_tool_down,
     )
 
 
@@ -106,6 +108,8 @@ class CriterionMetric(Struct, frozen=True):
     # For the worst that a client felt, its value if the console's own reads stalled for so many seconds.
     read_stall: Callable[[float], float] | None = None
     explain: Callable[[RunMeasures], str] | None = None  # says what was found in this run, in place of `help`
+    # For a client metric, whether the load tool was down for too long to let a criterion pass.
+    lacks_load: Callable[[RunMeasures], bool] | None = None
 
 
 def _list_injected_samples(m: RunMeasures) -> list[Sample]:
@@ -120,22 +124,33 @@ def _build_fault_reader(field: str, pick: Callable[[Sequence[float]], float]) ->
     return read_value
 
 
-def _build_late_reader(field: str, pick: Callable[[Sequence[float]], float]) -> Callable[[RunMeasures], float | None]:
-    """Build a reader for the second half of the fault, after the first reactions.
+def _list_late_samples(m: RunMeasures) -> list[Sample]:
+    """Return the samples of the second half of the fault, after the first reactions.
 
     The phase of the fault lasts until its revert is verified. Samples since the revert began are left out, because
     they show a cluster that recovers, with clients that catch up.
     """
+    fault = [s for s in m.samples if s.phase == "fault"]
+    injected_samples = _list_injected_samples(m)
+    # A revert may outlast a short fault.
+    return injected_samples[len(fault) // 2 :] or injected_samples[len(injected_samples) // 2 :]
 
+
+def _build_late_reader(field: str, pick: Callable[[Sequence[float]], float]) -> Callable[[RunMeasures], float | None]:
     def read_value(m: RunMeasures) -> float | None:
-        fault = [s for s in m.samples if s.phase == "fault"]
-        injected_samples = _list_injected_samples(m)
-        # A revert may outlast a short fault.
-        late_samples = injected_samples[len(fault) // 2 :] or injected_samples[len(injected_samples) // 2 :]
-        values = [v for s in late_samples if (v := getattr(s, field)) is not None]
+        values = [v for s in _list_late_samples(m) if (v := getattr(s, field)) is not None]
         return pick(values) if values else None
 
     return read_value
+
+
+def _has_tool_downtime(m: RunMeasures) -> bool:
+    return any(s.is_tool_down for s in m.samples if s.phase == "fault")
+
+
+def _is_tool_mostly_down(m: RunMeasures) -> bool:
+    late_samples = _list_late_samples(m)
+    return 2 * sum(s.is_tool_down for s in late_samples) > len(late_samples)
 
 
 def measure_baseline(samples: Sequence[Sample]) -> float | None:
@@ -255,25 +270,36 @@ CRITERION_METRICS: Mapping[str, CriterionMetric] = {
         "%",
         "percent of baseline, median over the second half of the fault",
         _build_share_reader(_build_late_reader("ops", statistics.median)),
+        lacks_load=_is_tool_mostly_down,
     ),
     "throughput_min": CriterionMetric(
         "%",
         "percent of baseline, minimum during the fault",
         _build_share_reader(_build_fault_reader("ops", min)),
         read_stall=lambda _: 0.0,
+        lacks_load=_has_tool_downtime,
     ),
     "throughput_after": CriterionMetric(
         "%", "percent of baseline at the end", _build_share_reader(_build_last_reader("ops"))
     ),
-    "errors": CriterionMetric("%", "peak error rate during the fault", _build_fault_reader("errors_percent", max)),
+    "errors": CriterionMetric(
+        "%",
+        "peak error rate during the fault",
+        _build_fault_reader("errors_percent", max),
+        lacks_load=_has_tool_downtime,
+    ),
     "latency": CriterionMetric(
         "ms",
         "highest interval mean during the fault",
         _build_fault_reader("latency_ms", max),
         read_stall=lambda seconds: 1000 * seconds,
+        lacks_load=_has_tool_downtime,
     ),
     "latency_late": CriterionMetric(
-        "ms", "mean in the second half of the fault", _build_late_reader("latency_ms", statistics.median)
+        "ms",
+        "mean in the second half of the fault",
+        _build_late_reader("latency_ms", statistics.median),
+        lacks_load=_is_tool_mostly_down,
     ),
     "steps_latency": CriterionMetric(
         "ms", "highest load step mean, excluding the peak", _build_steps_reader(lambda s: s.latency_ms, max)
@@ -356,9 +382,11 @@ class Criterion(Struct, frozen=True):
             )
         actual = metric.read_value(measures)
         meaning = metric.explain(measures) if metric.explain else metric.help
+        passed = actual is not None and _compare(actual, self.op, self.value)
+        if (passed or actual is None) and metric.lacks_load is not None and metric.lacks_load(measures):
+            return CriterionVerdict(str(self), "not measured", None, TOOL_WAS_DOWN)
         if actual is None:
             return CriterionVerdict(str(self), "not measured", None, meaning)
-        passed = _compare(actual, self.op, self.value)
         if passed and metric.read_stall is not None and not is_counted_by_client(measures.samples):
             return CriterionVerdict(str(self), "not measured", None, _NO_CLIENT)
         if passed and (doubt := self._find_noise_reason(measures)):

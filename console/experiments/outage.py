@@ -52,3 +52,9 @@ def describe_outage(impact: ImpactSummary | None) -> list[str]:
     return [
         f"{line}: about {missed} missed operations against a baseline of {format_number(outage.baseline_ops)} ops/s"
     ]
+
+
+def list_tool_failures(impact: ImpactSummary | None) -> list[str]:
+    """Return one line for each failure of the user's load tool, with its last output."""
+    periods = () if impact is None else impact.periods
+    return [period.tool_failure.describe() for period in periods if period.tool_failure is not None]

@@ -7,6 +7,7 @@ Data flows through four steps::
     measurement.py   The periods of the best source are combined with those of the probes: `measure_impact`.
     attribution.py   Each period is assigned to one fault, which gets an `ImpactSummary`.
 
+`tool_downtime.py` adds the times in which the user's load tool was down, which are not outages.
 `periods.py` defines the result types, and `thresholds.py` has every limit with its reason. `words.py` turns a summary
 into text, and `lag.py` compares the outages of an app with those of the cluster.
 """

@@ -89,7 +89,12 @@ class ImpactSummary(Struct, frozen=True):
         return sum_error_codes((period.error_codes for period in self._list_failing()), total=self.errors)
 
     def _list_failing(self) -> list[ImpactPeriod]:
-        return self.select(ImpactType.FAILING)
+        return [*self.select(ImpactType.FAILING), *self.tool_downtimes]
+
+    @property
+    def tool_downtimes(self) -> list[ImpactPeriod]:
+        """The periods in which the user's load tool was down. They are not outages of the cluster."""
+        return [period for period in self.periods if period.tool_failure is not None]
 
     @property
     def missed_operations(self) -> float | None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from bisect import bisect_left
 from collections import deque
 from collections.abc import Sequence
 from statistics import median
@@ -126,13 +127,18 @@ class _BaselineLearner:
 
 
 def rate_samples(
-    samples: Sequence[Interval], source: Source, faults: Sequence[Period], fixed_baseline: Baseline | None = None
+    samples: Sequence[Interval],
+    source: Source,
+    faults: Sequence[Period],
+    fixed_baseline: Baseline | None = None,
+    restarts: Sequence[float] = (),
 ) -> list[list[RatedSample]]:
     """Return the samples with their baselines, in runs without missing data.
 
     Args:
         faults: When faults or incidents were active, oldest first and not overlapping.
         fixed_baseline: For samples that show only availability.
+        restarts: When the load tool failed. Each ends a run, but the same command resumes with the same baseline.
     """
     runs = list[list[RatedSample]]()
     learner = _BaselineLearner(source)
@@ -144,11 +150,12 @@ def rate_samples(
             pending_faults.popleft()
         is_in_fault = bool(pending_faults) and pending_faults[0].began < sample.t
         max_gap_s = 0.0 if fixed_baseline else (MAX_MISSING_SAMPLES - 1) * sample.seconds
-        if previous is not None and began - previous.ended <= max_gap_s + 1e-6:
+        is_restarted = previous is not None and bisect_left(restarts, previous.ended) < bisect_left(restarts, sample.t)
+        if previous is not None and began - previous.ended <= max_gap_s + 1e-6 and not is_restarted:
             began = previous.ended
         else:
             runs.append([])
-            if previous is not None and not previous.is_in_fault and not is_in_fault:
+            if previous is not None and not (previous.is_in_fault or is_in_fault or is_restarted):
                 learner = _BaselineLearner(source)  # the client was restarted, perhaps with another rate
         if sample.t <= began:
             continue

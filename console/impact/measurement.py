@@ -14,6 +14,7 @@ from msgspec import Struct
 from console.model.application import PROBES_PER_S, ApplicationState, Period
 from console.model.cluster import Cluster, Interval
 from console.model.incident import Incident
+from console.model.load_tool import ToolDowntime
 from console.model.reads import ReadRound
 from console.util.structs import replace
 
@@ -30,6 +31,7 @@ from .thresholds import (
     MIN_MISSED_S,
     MIN_RESUMED_S,
 )
+from .tool_downtime import add_downtimes
 
 Faults = tuple[Period, ...]  # when faults or incidents were active, oldest first and not overlapping
 MAX_EXPIRED_PERIODS = 1000
@@ -112,8 +114,10 @@ def measure_impact(cluster: Cluster, faults: Faults) -> ClientImpact:
     max_silence_s = MAX_MISSING_SAMPLES * max(1.0, *(sample.seconds for sample in traffic.samples[-3:]))
     is_paused = cluster.application is not None and cluster.application.is_paused
     is_reporting = not cluster.workload.finished and (silence_s <= max_silence_s or is_paused)
+    is_reporting = is_reporting and not cluster.is_tool_down
     periods = list(_end_unless(traffic.periods, is_live=is_reporting))
-    if not is_reporting and not cluster.workload.finished:
+    periods = add_downtimes(periods, _list_downtimes(cluster), traffic.samples, cluster.t)
+    if not is_reporting and not cluster.workload.finished and not cluster.is_tool_down:
         periods.append(_describe_silence(traffic, cluster.t))
     is_live = is_reporting and (traffic.baseline_ops is not None or not traffic.source.is_server_side)
     covered = Period(traffic.span.began, math.inf) if is_live else traffic.span
@@ -189,7 +193,13 @@ def _measure_traffic(cluster: Cluster, faults: Faults, probe_periods: Sequence[I
         return _measure_application(cluster.application, intervals, faults)
     stall_types = (ImpactType.STALLED, ImpactType.BLOCKED) if source is Source.TIDB else (ImpactType.STALLED,)
     probe_stalls = tuple(period.span for period in probe_periods if period.type in stall_types)
-    return _measure_intervals(intervals, source, faults, probe_stalls)
+    restarts = tuple(downtime.began for downtime in _list_downtimes(cluster))
+    return _measure_intervals(intervals, source, faults, probe_stalls, restarts)
+
+
+def _list_downtimes(cluster: Cluster) -> tuple[ToolDowntime, ...]:
+    is_measured_by_tool = cluster.workload.counted_by == Source.CLIENT
+    return cluster.load_tool.downtimes if cluster.load_tool is not None and is_measured_by_tool else ()
 
 
 def _measure_application(application: ApplicationState, intervals: Sequence[Interval], faults: Faults) -> Measurement:
@@ -203,11 +213,15 @@ def _measure_application(application: ApplicationState, intervals: Sequence[Inte
 
 @_Memoized
 def _measure_intervals(
-    intervals: Sequence[Interval], source: Source, faults: Faults, probe_stalls: Sequence[Period]
+    intervals: Sequence[Interval],
+    source: Source,
+    faults: Faults,
+    probe_stalls: Sequence[Period],
+    restarts: Sequence[float],
 ) -> Measurement | None:
     convert = sources.convert_store_counters if source is Source.STORES else sources.convert_reports
     samples = convert(intervals)
-    runs = rate_samples(samples, source, faults)
+    runs = rate_samples(samples, source, faults, restarts=restarts)
     if not runs:
         return None
     periods = classify_samples(runs, source, () if source is Source.STORES else probe_stalls)

@@ -9,6 +9,7 @@ from msgspec import Struct
 
 from console.model.application import Period
 from console.model.error_codes import ErrorCodes
+from console.model.load_tool import ToolFailure
 
 
 class Source(StrEnum):
@@ -50,7 +51,7 @@ class ImpactType(StrEnum):
     HIGH_LATENCY = "high-latency"  # at normal throughput
     FAILING = "failing"  # requests returned errors
     BLOCKED = "transactions-blocked"  # PD gave no timestamps
-    NO_TRAFFIC = "no-traffic"  # traffic stopped during a fault and did not return: the client crashed or finished
+    NO_TRAFFIC = "no-traffic"  # the client crashed or finished: traffic stopped in a fault, or the tool was down
     UNKNOWN = "unknown"  # not measured
 
 
@@ -69,6 +70,7 @@ class ImpactPeriod(Struct, frozen=True):
     latency_ms: float | None = None  # the median of the samples' means
     gaps: tuple[Period, ...] = ()  # the parts of a stall in which nothing was served
     error_codes: ErrorCodes = ()  # they add up to `errors`, unless the source reports no codes
+    tool_failure: ToolFailure | None = None  # why there was no traffic, if the console runs the load tool
 
     @property
     def seconds(self) -> float:
@@ -94,6 +96,7 @@ class ImpactPeriod(Struct, frozen=True):
 
     def to_data(self, zero: float = 0.0) -> dict[str, object]:
         """Return the period for JSON (docs/clients.md), with its times counted from `zero`."""
+        failure = self.tool_failure
         has_rates = self.source not in (Source.PROBES, Source.APPLICATION) and self.baseline_ops is not None
         return {
             "type": self.type.value,
@@ -107,6 +110,7 @@ class ImpactPeriod(Struct, frozen=True):
             "errors": self.errors,
             "errors_by_code": dict(self.error_codes),
             "latency_ms": None if self.latency_ms is None else round(self.latency_ms, 1),
+            "tool_failure": None if failure is None else {"summary": failure.summary, "output": list(failure.output)},
         }
 
 

@@ -34,6 +34,8 @@ def label_period(period: ImpactPeriod) -> str:
     """Return a period in two or three words, such as `stalled 12s`."""
     if period.type is ImpactType.FAILING:
         return pluralize(period.errors, "error")
+    if period.tool_failure is not None:
+        return f"tool down {format_duration(period.seconds)}"
     word = {
         ImpactType.STALLED: "stalled",
         ImpactType.DEGRADED: "slowed",
@@ -99,7 +101,10 @@ def _list_effects(summary: ImpactSummary, *, is_final: bool) -> list[str]:
         effects.append(f"slowed to {_format_ms(latency.latency_ms)} latency")
     if summary.errors:
         effects.append(("" if effects else "had ") + pluralize(summary.errors, "error"))
-    if summary.select(ImpactType.NO_TRAFFIC):
+    if summary.tool_downtimes:
+        down = f"load tool down {_format_downtime(summary)}"
+        effects.append(down if effects else f"had their {down}")
+    elif summary.select(ImpactType.NO_TRAFFIC):
         effects.append("did not return" if effects else "stopped and did not return")
     return effects
 
@@ -161,7 +166,9 @@ def _describe_effects(summary: ImpactSummary, *, is_open: bool) -> list[str]:
 
     if summary.errors:
         sentences.append(_describe_errors(summary, source))
-    if stopped := summary.select(ImpactType.NO_TRAFFIC):
+    if summary.tool_downtimes:
+        sentences.append(_describe_downtime(summary))
+    elif stopped := summary.select(ImpactType.NO_TRAFFIC):
         outcome = "has not returned" if stopped[-1].is_ongoing else "did not return with the cluster"
         sentences.append(f"Client traffic stopped and {outcome}: the client may have crashed or finished.")
     return sentences
@@ -172,6 +179,19 @@ def _describe_errors(summary: ImpactSummary, source: Source) -> str:
     is_ongoing = any(period.is_ongoing for period in summary.select(ImpactType.FAILING))
     codes = describe_error_codes(summary.error_codes)
     return f"{count} failed{' so far' if is_ongoing else ''}{f' ({codes})' if codes else ''}."
+
+
+def _format_downtime(summary: ImpactSummary) -> str:
+    return format_duration(sum(period.seconds for period in summary.tool_downtimes))
+
+
+def _describe_downtime(summary: ImpactSummary) -> str:
+    downtimes = summary.tool_downtimes
+    failure = downtimes[0].tool_failure
+    assert failure is not None
+    verb = "has been" if downtimes[-1].is_ongoing else "was"
+    details = failure.summary + (f", {len(downtimes)} failures in all" if len(downtimes) > 1 else "")
+    return f"The load tool {verb} down for {_format_downtime(summary)} ({details}), which is not counted as an outage."
 
 
 def _describe_slowdown(slowdowns: list[ImpactPeriod], summary: ImpactSummary, subject: str) -> str:

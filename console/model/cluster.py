@@ -18,6 +18,7 @@ from .consistency import CheckState
 from .crash import Crash
 from .error_codes import ErrorCodes
 from .incident import Vantage
+from .load_tool import LoadToolState
 from .observation import DOCKER, PLATFORM_SOURCES, Reach
 from .platform import DEFAULT_PLATFORM, Traits, load_traits
 from .reads import OwnReads
@@ -287,6 +288,7 @@ class Interval(Struct, frozen=True):
     idle_s: float = 0.0  # at its start, in which nothing completed; only go-tpc reports this
     # A tool prints these apart from its report, so their sum can differ from `errors`.
     error_codes: ErrorCodes = ()
+    percentile: tuple[int, float] | None = None  # rank and milliseconds; sysbench reports this in place of a mean
 
 
 class ClientErrorBurst(Struct, frozen=True):
@@ -439,6 +441,7 @@ class Cluster(Struct, frozen=True):
     sql_traffic: SqlTraffic = SqlTraffic()
     reads: OwnReads = OwnReads()
     application: ApplicationState | None = None
+    load_tool: LoadToolState | None = None  # it replaces every other load generator as the source of `workload`
     events: tuple[EngineEvent, ...] = ()
     crashes: tuple[Crash, ...] = ()  # the latest ends of servers that left a crash log, oldest first
     departed: frozenset[str] = frozenset()  # the stores that PD has listed, and has taken out since
@@ -476,6 +479,11 @@ class Cluster(Struct, frozen=True):
         """Return the probe of a server's published health port."""
         probes = self.get_probes(name)
         return probes.get("status") or probes.get("ping", NEVER_PROBED)
+
+    @property
+    def is_tool_down(self) -> bool:
+        """Whether the workload's figures are missing because the user's load tool has failed."""
+        return self.load_tool is not None and self.load_tool.is_down and self.workload.counted_by == "client"
 
     @property
     def traits(self) -> Traits:

@@ -288,6 +288,7 @@ class Sample(Struct, frozen=True):
     outdated_percent: float = 0.0  # the part of `coverage_percent` whose leaders PD counts on lost stores
     bad_sight: str = ""  # why the console could not see the cluster well
     counted_by: str = "client"  # the source of `ops`, `latency_ms` and `errors_percent`, as `Workload.counted_by`
+    is_tool_down: bool = False  # those three are missing because the user's load tool has failed
 
 
 class MeasuredLoad(Struct, frozen=True):

@@ -155,7 +155,7 @@ class Measure(Struct, frozen=True):
 
 def find_last_interval(cluster: Cluster) -> Interval | None:
     """Return the client's newest interval; None if the client has been silent since."""
-    if find_traffic_source(cluster) is None:
+    if find_traffic_source(cluster) is None or cluster.is_tool_down:
         return None
     last = cluster.workload.intervals[-1]
     return None if cluster.t - last.t > 3 * max(last.seconds, 1.0) else last
@@ -174,7 +174,7 @@ def measure_cluster(name: str, cluster: Cluster) -> float | None:
 
 def _measure_throughput(cluster: Cluster) -> float | None:
     work = cluster.workload
-    if find_traffic_source(cluster) is None or work.finished:
+    if find_traffic_source(cluster) is None or work.finished or cluster.is_tool_down:
         return None
     # A client whose calls all hang prints no interval: its silence then means no throughput.
     last = find_last_interval(cluster)
@@ -189,7 +189,11 @@ def _measure_errors(cluster: Cluster) -> float | None:
 
 def _measure_latency(cluster: Cluster) -> float | None:
     last = find_last_interval(cluster)
-    return None if last is None or last.mean_us is None else last.mean_us / 1000
+    if last is None:
+        return None
+    if last.mean_us is not None:
+        return last.mean_us / 1000
+    return None if last.percentile is None else last.percentile[1]
 
 
 def _count_leaderless(cluster: Cluster) -> float | None:

@@ -45,6 +45,7 @@ YCSB = "ycsb"
 LAB = "lab"
 CHECK = "consistency check"  # no component has a blank in its name
 OWN_LOAD = "own load"
+LOAD_TOOL = "load tool"
 CONSOLE = "console"
 
 
@@ -54,9 +55,9 @@ def is_urgent(obs: Observation) -> bool:
         return False
     if obs.src == READER:
         return isinstance(obs.data, dict) and bool(obs.data.get("waited_s") or obs.data.get("timestamp_waited_s"))
-    if obs.src in (OWN_LOAD, APPLICATION):
+    if obs.src in (OWN_LOAD, APPLICATION) or (obs.src == LOAD_TOOL and obs.kind == "state"):
         return True
-    if obs.src == YCSB:
+    if obs.src in (YCSB, LOAD_TOOL):
         return isinstance(obs.data, str) and ("TOTAL" in obs.data or "error" in obs.data)
     if obs.src in PLATFORM_SOURCES:
         return obs.kind in ("event", "containers", CRASH_LOG_KIND)

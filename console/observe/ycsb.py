@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections import Counter
 from collections.abc import AsyncIterator, Callable
 from typing import Protocol
 
@@ -11,7 +12,7 @@ from console.boundary.cpu_budget import CpuBudget
 from console.model.observation import YCSB, Observation
 from console.model.platform import PlatformError
 from console.observe.instance_facts import InstanceFacts
-from console.tikv.ycsb_output import is_decoration, parse_interval, parse_rows, strip_line
+from console.tikv.ycsb_output import is_decoration, parse_error_code, parse_interval, parse_rows, strip_line
 
 from .clock import Clock
 from .supervised_source import HEALTH_REPEAT_S, Emit, HealthReporter, supervise
@@ -27,7 +28,9 @@ _NUMBER_PATTERN = re.compile(r"\d+")
 class LogThinner:
     """A filter that limits summary lines and similar log lines per second, and counts the dropped ones."""
 
-    def __init__(self) -> None:
+    def __init__(self, source: str = YCSB) -> None:
+        self._source = source
+        self._dropped_errors = Counter[str]()
         self._shapes: dict[str, int] = {}
         self._summary_lines = 0
         self._second = -1
@@ -36,14 +39,12 @@ class LogThinner:
     def filter_line(self, now: float, line: str) -> list[Observation]:
         """Return the observations for one line: none, the line, or before it the number dropped in the second
         before."""
-        out = []
+        out = list[Observation]()
         if int(now) != self._second:
             self._second = int(now)
             self._shapes.clear()
             self._summary_lines = 0
-            if self._dropped:
-                out.append(Observation(now, YCSB, "suppressed", self._dropped))
-                self._dropped = 0
+            out = self.take_dropped(now)
         text = strip_line(line[: caps.MAX_TEXT_LENGTH])
         if parse_rows(text) is None and parse_interval(text) is None and not is_decoration(text):
             shape = _NUMBER_PATTERN.sub("#", text[26:200])
@@ -54,8 +55,17 @@ class LogThinner:
             is_excess = self._summary_lines > MAX_SUMMARY_LINES_PER_S
         if is_excess:
             self._dropped += 1
+            if code := parse_error_code(text):
+                self._dropped_errors[code] += 1
             return out
-        return [*out, Observation(now, YCSB, "line", text)]
+        return [*out, Observation(now, self._source, "line", text)]
+
+    def take_dropped(self, now: float) -> list[Observation]:
+        """Return the number of lines dropped since the last call, and the error codes in them."""
+        counts = {"suppressed": self._dropped, "errors": dict(self._dropped_errors)}
+        self._dropped = 0
+        self._dropped_errors.clear()
+        return [Observation(now, self._source, kind, data) for kind, data in counts.items() if data]
 
 
 class LogReader(Protocol):

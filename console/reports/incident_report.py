@@ -13,7 +13,7 @@ from console.model.application import APPLICATION
 from console.model.cluster import name_vantage
 from console.model.diagnosis import Diagnosis
 from console.model.incident import Finding, Vantage
-from console.model.observation import CONSOLE, DOCKER, LAB, OWN_LOAD, YCSB, Observation
+from console.model.observation import CONSOLE, DOCKER, LAB, LOAD_TOOL, OWN_LOAD, YCSB, Observation
 from console.model.reads import READER
 from console.model.ticket import WHOLE_CLUSTER
 from console.observe.record import FlightRecord
@@ -28,7 +28,7 @@ def find_vantage(obs: Observation) -> Vantage | None:
     """Return the vantage point of an observation; None if it has none (the injector, the console)."""
     if obs.src == DOCKER:
         return Vantage.DOCKER
-    if obs.src in (YCSB, OWN_LOAD, READER, APPLICATION):
+    if obs.src in (YCSB, OWN_LOAD, LOAD_TOOL, READER, APPLICATION):
         return Vantage.WORKLOAD
     if obs.src in (LAB, CONSOLE):
         return None

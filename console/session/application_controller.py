@@ -173,7 +173,7 @@ class ApplicationController:
         clock = self._resources.clock
         application = self._application = self._build_application(self.settings)
         await self._record_start(self.settings)
-        pd_endpoints = await self._wait_for_pd_endpoints()
+        pd_endpoints = await self.wait_for_pd_endpoints()
         await self._refuse_damaged_lab()
         try:
             await application.start(pd_endpoints)
@@ -268,7 +268,7 @@ class ApplicationController:
                 "application", url=settings.url, check=settings.check, command=settings.command, verify=settings.verify
             )
 
-    async def _wait_for_pd_endpoints(self) -> list[str]:
+    async def wait_for_pd_endpoints(self) -> list[str]:
         """Raises NotReadyError."""
         if not await self._changes.wait_until(lambda: bool(self._resources.pipeline.cluster.stores), PD_TIMEOUT_S):
             raise NotReadyError("not started because PD is not responding")

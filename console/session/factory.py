@@ -113,6 +113,7 @@ async def open_on_lab(
         embedded=lab.is_embedded,
         keeps_history=keeps_history,
         is_short=options.is_short,
+        load_command=options.load_command,
         closers=(*closers, db.close),
     )
     session = _build_with_application(resources, options)

@@ -40,7 +40,10 @@ async def close_parts(parts: SessionParts, reason: str) -> tuple[Revert, ...]:
     results: tuple[Revert, ...] = ()
     if resources.owns_injections and not parts.operations.detached:
         results = await parts.operations.revert_all(reason, disarm=False)
-    await asyncio.gather(parts.consistency.close(), parts.own_load.close(), parts.application.close())
+    clients = [parts.consistency.close(), parts.own_load.close(), parts.application.close()]
+    if parts.load_tool is not None:
+        clients.append(parts.load_tool.stop())
+    await asyncio.gather(*clients)
     await parts.policy.close()
     await parts.tasks.close(CLEANUP_TIMEOUT_S)
     await parts.sources.close()

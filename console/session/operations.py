@@ -49,6 +49,7 @@ from .application_controller import find_unready_refusal
 from .check_controller import CheckController
 from .diagnoser import Diagnoser
 from .load_controller import LoadController
+from .load_tool_controller import LoadToolController
 from .records.tracker import FaultTracker
 from .resources import SessionResources
 from .verdict import score_diagnosis
@@ -78,6 +79,7 @@ class Operations:
         own_load: LoadController,
         emit: Callable[[SessionEvent], None],
         changed: Callable[[], None],
+        load_tool: LoadToolController | None = None,
     ) -> None:
         self._resources = resources
         self._tracker = tracker
@@ -88,6 +90,7 @@ class Operations:
         self.actor = resources.actor
         self.check = consistency
         self._own_load = own_load
+        self._load_tool = load_tool
         own_load.listeners.append(self._offer_load_faults)
         self.progress: RevertProgress | None = None
         self.detached = False  # True once the injected faults are to outlive this session
@@ -382,15 +385,17 @@ class Operations:
 
     @correlate_call
     async def set_load(self, on: bool, request: LoadRequest | None = None) -> str:
-        """Start or stop the project's load generator, or where it has none the console's own load.
+        """Start or stop the `--load` tool, else the project's load generator, else the built-in workload.
 
         Returns one line of result.
 
         Args:
-            request: For the latter.
+            request: For the built-in workload.
         """
         if self.actor is None:
             return self._resources.no_actor_reason
+        if self._load_tool is not None:
+            return await self._set_load_tool(self._load_tool, on=on, request=request)
         try:
             generators = [c.service for c in await self.actor.lab.list_instances() if c.role is Role.LOAD]
             if not generators:
@@ -404,6 +409,24 @@ class Operations:
         self._emit(Noted(self._now(), "operator", message, "act"))
         self._changed()
         return message
+
+    async def _set_load_tool(self, tool: LoadToolController, *, on: bool, request: LoadRequest | None) -> str:
+        assert self.actor is not None
+        name = tool.command.name
+        if request is not None:
+            return f"this session's workload is {name} (--load); `y` starts and stops it"
+        if on:
+            try:
+                await tool.start()
+            except RefusedError as error:
+                return str(error)
+            return f"load on: {name}"
+        if not tool.is_on:
+            return "no workload is running"
+        await tool.stop()
+        await self.actor.record_action("load", on=False)
+        self._emit(Noted(self._now(), "operator", f"load off: {name}", "act"))
+        return f"load off: {name}"
 
     async def _set_own_load(self, on: bool, request: LoadRequest) -> str:
         assert self.actor is not None

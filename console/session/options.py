@@ -38,6 +38,7 @@ class Options(Struct, frozen=True):
     simulate: bool = True  # whether a simulated cluster may be used if there is no other
     application: ApplicationSettings | None = None  # to start and to probe
     is_application_default: bool = False  # only the settings name it, so a session that could not use it leaves it out
+    load_command: str = ""  # of `--load`; it may contain a password
     settings: Settings = field(default_factory=Settings)
     home: Path = field(default_factory=get_state_dir)
 

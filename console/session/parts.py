@@ -19,6 +19,7 @@ from .diagnoser import Diagnoser, ModelTools
 from .diagnosis_policy import DiagnosisPolicy
 from .instance_details import ComponentInspector, UsageHistory
 from .load_controller import LoadController
+from .load_tool_controller import LoadToolController
 from .lookups import Lookups
 from .operations import Operations
 from .own_reads import ReadingSupervisor
@@ -51,6 +52,7 @@ class SessionParts:
     stuck_client: ClientRestarter
     consistency: CheckController
     own_load: LoadController
+    load_tool: LoadToolController | None
     application: ApplicationController
     repositories: RepositoryFeed
     unsent_alerts: UnsentAlertFeed

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Protocol
 
 import msgspec
@@ -69,6 +69,7 @@ class SessionResources:
     start_recorder: Callable[[CheckConfig], RunningClient[CheckState]] = start_check_process
     start_load: Callable[[LoadConfig], RunningClient[OwnLoadState]] = start_load_process
     application: ApplicationSettings | None = None
+    load_command: str = field(default="", repr=False)  # it may contain a password
     tune_simulator: Callable[[RaftSettings], Awaitable[None]] | None = None  # in an embedded cluster
     simulate_application: Callable[[SimulatedKind], Application] | None = None  # in an embedded cluster
     closers: tuple[Callable[[], Awaitable[None]], ...] = ()

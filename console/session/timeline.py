@@ -16,7 +16,8 @@ from console.model.crash import CRASH_LOG_KIND
 from console.model.failure_words import describe_failure
 from console.model.fault import Outcome
 from console.model.fault_record import FaultRecord
-from console.model.observation import CONSOLE, PLATFORM_SOURCES, Observation
+from console.model.load_tool import STATE_KIND, LoadToolState, ToolPhase
+from console.model.observation import CONSOLE, LOAD_TOOL, PLATFORM_SOURCES, Observation
 from console.model.session_events import FaultRemoved, Noted, Refused, RevertBegun, Reverted, RunEnded, SessionEvent
 from console.model.view import SIMULATED_SOURCE, TimelineEvent
 from console.model.vocabulary import Symptom
@@ -71,6 +72,7 @@ class Timeline:
         self._last_engine_event: EngineEvent | None = None
         self._application: ApplicationState | None = None  # as of its latest report
         self._is_application_late = False
+        self._tool: LoadToolState | None = None
 
     @property
     def events(self) -> tuple[TimelineEvent, ...]:
@@ -145,6 +147,8 @@ class Timeline:
         """Log what an observation reports about the platform, PD, the sources and the app."""
         if obs.src == APPLICATION and cluster.application is not None:
             self._add_application_changes(cluster, cluster.application)
+        if obs.src == LOAD_TOOL and obs.kind == STATE_KIND and cluster.load_tool is not None:
+            self._add_tool_changes(obs.t, cluster.load_tool)
         if obs.src in PLATFORM_SOURCES and obs.kind == "event":
             self._add_engine_event(obs.src, cluster)
         elif obs.kind == CRASH_LOG_KIND and "error" in read_mapping(obs.data):
@@ -203,6 +207,23 @@ class Timeline:
         if lag and not self._is_application_late:
             self.add_event(t, "app", lag, "bad")
         self._is_application_late = bool(lag)
+
+    def _add_tool_changes(self, t: float, tool: LoadToolState) -> None:
+        """Log a failure with its last output. A failed restart gets one line, unless it failed like the last one."""
+        before = self._tool or tool
+        self._tool = tool
+        failure = tool.failure
+        if failure is None:
+            if tool.phase is ToolPhase.RUNNING:
+                self.add_event(t, "load", f"{tool.name} {'restarted' if before.is_down else 'started'}", "good")
+            elif tool.phase is ToolPhase.FINISHED:
+                self.add_event(t, "load", f"{tool.name} finished; `y` starts it again", "warn")
+        elif not before.is_down:
+            for line in failure.output:
+                self.add_event(t, "load", f"| {line}")
+            self.add_event(t, "load", failure.summary + ("; restarting it" if tool.is_down else ""), "bad")
+        elif before.failure is None or before.failure.cause != failure.cause:
+            self.add_event(t, "load", f"restart failed: {failure.cause or failure.summary}", "warn")
 
     def _add_source_changes(self, t: float, cluster: Cluster) -> None:
         self._pd_members = frozenset((PD_SOURCE, *cluster.members))

@@ -19,6 +19,7 @@ from .diagnosis_policy import DiagnosisPolicy
 from .instance_details import ComponentInspector, UsageHistory
 from .live import Session
 from .load_controller import LoadController
+from .load_tool_controller import LoadToolController
 from .lookups import Lookups
 from .operations import Operations
 from .own_reads import ReadingSupervisor
@@ -81,12 +82,17 @@ def build_session(resources: SessionResources) -> Session:
     diagnoser = Diagnoser(clock.now, changes.note_change, report_diagnosis)
     consistency = CheckController(resources, feed, sinks.emit)
     own_load = LoadController(resources, feed, sinks.emit)
+    application = ApplicationController(resources, sources, changes, feed, sinks.emit)
+    load_tool = None
+    if resources.load_command:
+        load_tool = LoadToolController(resources, feed, application.wait_for_pd_endpoints)
     operations = Operations(
         resources=resources,
         tracker=tracker,
         diagnoser=diagnoser,
         consistency=consistency,
         own_load=own_load,
+        load_tool=load_tool,
         emit=sinks.emit,
         changed=changes.note_change,
     )
@@ -135,7 +141,8 @@ def build_session(resources: SessionResources) -> Session:
         stuck_client=stuck_client,
         consistency=consistency,
         own_load=own_load,
-        application=ApplicationController(resources, sources, changes, feed, sinks.emit),
+        load_tool=load_tool,
+        application=application,
         repositories=repositories,
         unsent_alerts=unsent_alerts,
         tools=tools,

@@ -16,12 +16,20 @@ from typing import Any
 from msgspec import Struct
 
 from console.boundary import caps, json_text
+from console.model.error_codes import OTHER_CODE
 
 _SYSBENCH_LINE = re.compile(
     r"^\[\s*(\d+)s\s*\] (?:thds|threads): \d+,? tps: ([\d.]+)(?:.*?(?:err/s|errors):?\s+([\d.]+))?"
 )
 _OLD_SYSBENCH_QUERIES = re.compile(r"reads(?:/s)?: ([\d.]+), writes(?:/s)?: ([\d.]+)")
 _SYSBENCH_RECONNECTS = re.compile(r"(?:reconn/s|reconnects):?\s+([\d.]+)")
+_SYSBENCH_PERCENTILE = re.compile(r"lat \(ms,(\d\d?)%\): ([\d.]+)")
+# One line per failed request. go-tpc repeats the error of a failed worker without the timestamp, which is not counted.
+_SYSBENCH_ERROR = re.compile(
+    r"(?:FATAL|ALERT|DEBUG): (?:(?:mysql_\w+\(\) returned|Ignoring|MySQL) )?error:? (\d{4,5})\b"
+)
+_GO_FAILURE = re.compile(r"\[[\d :-]{19}\] execute \w+ failed, err |operation err: |failed to ping db, err ")
+_GO_MYSQL_CODE = re.compile(r"\bError (\d{4,5})(?: \(\w{5}\))?:")
 _MIN_GO_TPC_TAKES_S = 0.05  # it rounds to tenths of a second
 _GO_TPC_LINE = re.compile(r"^\[Current\] ([A-Z_\d]{2,40}) - Takes\(s\): ([\d.]+), Count: (\d+), .*?Avg\(ms\): ([\d.]+)")
 _JAVA_LINE = re.compile(r"(?:^|\s)(\d+) sec: \d+ operations;(?: ([\d.,]+) current ops/sec;)?(.*)$")
@@ -40,6 +48,7 @@ class IntervalRow(Struct, frozen=True):
     active_s: float | None = None  # go-tpc's rates cover only the time since the interval's first completion
     elapsed_s: float | None = None  # the client's own time, if it tells that in place of the interval's length
     mean_ms: float | None = None
+    percentile: tuple[int, float] | None = None  # rank and milliseconds
 
 
 def parse_interval(line: str) -> IntervalRow | None:
@@ -62,7 +71,10 @@ def _build_sysbench_row(line: str, elapsed_s: float, tps: float, errors: float) 
     if not tps and (queries := _OLD_SYSBENCH_QUERIES.search(line)):
         tps = sum(map(_read_figure, queries.groups()))  # sysbench 0.5 counts only explicit transactions
     reconnects = _SYSBENCH_RECONNECTS.search(line)
-    return IntervalRow(tps, errors + (_read_figure(reconnects[1]) if reconnects else 0.0), elapsed_s=elapsed_s)
+    errors += _read_figure(reconnects[1]) if reconnects else 0.0
+    latency = _SYSBENCH_PERCENTILE.search(line)
+    percentile = (int(latency[1]), _read_figure(latency[2])) if latency and tps and int(latency[1]) else None
+    return IntervalRow(tps, errors, elapsed_s=elapsed_s, percentile=percentile)
 
 
 def _build_java_row(elapsed_s: float, rate: float, operations: str) -> IntervalRow:
@@ -80,6 +92,24 @@ def _build_java_row(elapsed_s: float, rate: float, operations: str) -> IntervalR
 def _read_java_decimal(text: str) -> float:
     """Read a number that Java wrote as the machine's language has it: 542.01 or 542,01."""
     return _read_figure(text.replace(",", "."))
+
+
+def is_throughput_report(line: str) -> bool:
+    """Return whether a line has the figures of an interval, or go-ycsb's totals of successful operations."""
+    return parse_interval(line) is not None or any(not row.failed for row in parse_rows(line) or ())
+
+
+def parse_error_code(line: str) -> str:
+    """Return the MySQL error code of a line about a failed request, or an empty string for any other line.
+
+    Go's driver has no code for a broken connection, so that is `OTHER_CODE`.
+    """
+    if (match := _SYSBENCH_ERROR.match(line)) is not None:
+        return match[1]
+    if _GO_FAILURE.match(line) is None:
+        return ""
+    match = _GO_MYSQL_CODE.search(line)
+    return OTHER_CODE if match is None else match[1]
 
 
 def is_last_word(line: str) -> bool:

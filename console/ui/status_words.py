@@ -8,6 +8,7 @@ from console.impact.sources import has_tidb
 from console.model.cluster import MAX_UNREAD_LINES, Interval, SourceHealth
 from console.model.fault import Injection, InjectionState
 from console.model.health.cluster_status import Impact
+from console.model.load_tool import ToolPhase
 from console.model.view import Mode, View
 
 IMPACT_TONES = {
@@ -35,6 +36,9 @@ class LoadState(StrEnum):
     UNREADABLE = "workload log unreadable"
     OFF = "workload off"
     DONE = "workload finished"
+    STARTING = "load tool starting"
+    TOOL_DOWN = "load tool down"
+    TOOL_FAILED = "load tool failed to start"
     SILENT = "no output"
     UNREAD = "unrecognized workload output"
     ZERO = "no successful ops"
@@ -45,6 +49,11 @@ class LoadState(StrEnum):
     SQL = "from TiDB metrics"
 
 
+_STATE_BY_TOOL_PHASE = {
+    ToolPhase.STARTING: LoadState.STARTING,
+    ToolPhase.RESTARTING: LoadState.TOOL_DOWN,
+    ToolPhase.FAILED: LoadState.TOOL_FAILED,
+}
 UNIT_BY_STATE = {LoadState.FLOWS: "ops/s", LoadState.SERVED: "req/s", LoadState.SQL: "QPS"}
 
 
@@ -60,17 +69,26 @@ def measure_silence_s(view: View) -> float | None:
     return None if last is None else max(0.0, view.now - last)
 
 
+def find_tool_name(view: View) -> str:
+    """Return the name of the user's load tool if the workload's figures are its own, which are shown unrounded."""
+    tool = view.cluster.load_tool
+    return tool.name if tool is not None and view.cluster.workload.counted_by == "client" else ""
+
+
 def find_load_state(view: View) -> LoadState:
     """Return the state of the workload; a silent client, zero throughput and no load are three states."""
     work = view.cluster.workload
     last = find_last_interval(view)
+    tool = view.cluster.load_tool
+    if tool is not None and tool.phase in _STATE_BY_TOOL_PHASE and not (work.by_check or work.by_application):
+        return _STATE_BY_TOOL_PHASE[tool.phase]
     if work.by_stores and last is not None:
         if work.by_sql:
             return LoadState.SQL
         if has_tidb(view.cluster):
             return LoadState.NO_SQL
         return LoadState.SERVED if last.count or _has_lost_requests(view) else LoadState.IDLE
-    if work.finished:
+    if work.finished and (tool is None or tool.phase is ToolPhase.FINISHED):
         return LoadState.DONE
     if view.load_on is False and not (work.by_check or work.by_application):
         return LoadState.OFF

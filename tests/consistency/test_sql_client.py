@@ -17,16 +17,17 @@ import pytest
 from msgspec.structs import asdict
 
 from console.consistency import sql_identity, sql_pool
-from console.consistency.config import build_config
+from console.consistency.config import RunningClient, build_config
 from console.consistency.history import History
 from console.consistency.keys import RemovalError
 from console.consistency.sql_client import SqlClient, SqlProfile
 from console.consistency.sql_errors import classify_error, describe_error
-from console.demo.tape.virtual_session import SETTLE_S, LoopClock
+from console.demo.tape.virtual_session import SETTLE_S, LoopClock, get_world_lab, open_virtual_session
 from console.demo.tape.world_lab import WorldLab
 from console.demo.tape.world_recorder import WorldRecorder
 from console.model.component import Role
 from console.model.consistency import CheckState, Model, OperationOutcome, Verdict, format_database
+from console.model.own_load import LoadRequest, OwnLoadState
 from console.model.platform import PlatformError
 from console.observe.instance_facts import InstanceFacts
 from console.own_load.config import LoadConfig
@@ -160,9 +161,13 @@ async def run_check(lab: WorldLab, settings: SqlSettings, folder: Path) -> Check
     return state
 
 
+def check_history(folder: Path, model: Model) -> Verdict:
+    return History(next(folder.rglob(f"{model}.jsonl")), model).evaluate().verdict
+
+
 async def test_correct_database_passes_and_is_dropped(server: MariaDb, lab: SqlLab, tmp_path: Path) -> None:
     state = await run_check(lab, SqlSettings(address=server.address), tmp_path)
-    verdicts = [History(Path(state.history, f"{model}.jsonl"), model).evaluate().verdict for model in Model]
+    verdicts = [check_history(tmp_path, model) for model in Model]
     assert [state.analysis.verdict, *verdicts] == [Verdict.VALID] * 4
     assert (state.error, lab.world.raw.committed, list_databases(server)) == ("", {}, [])
 
@@ -300,6 +305,29 @@ async def test_workload_counts_errors_by_code_and_recovers(server: MariaDb, lab:
         assert tick.error_codes == {}
         running.cancel()
         await asyncio.wait({running})
+
+
+async def test_session_runs_its_workload_through_the_endpoint(server: MariaDb) -> None:
+    async with open_virtual_session(1, cluster=ClusterSpec()) as session:
+        world = get_world_lab(session).world
+        world.pd.registered[f"/tidb/server/info/{SERVER_ID}".encode()] = b"{}"
+        session.resources.settings.sql.address = server.address
+        loop = asyncio.get_running_loop()
+        start_load = session.resources.start_load
+
+        async def start_on_loop(config: LoadConfig) -> RunningClient[OwnLoadState]:
+            return start_load(config)
+
+        # Outside virtual time, the session starts its workload from a thread.
+        session.resources.start_load = lambda config: asyncio.run_coroutine_threadsafe(
+            start_on_loop(config), loop
+        ).result()
+        load = session.own_load
+        assert f"over SQL via {server.address}" in await load.start(LoadRequest(rate=40))
+        assert await session.wait_until(lambda: load.state.tick is not None and load.state.tick.count > 0, 60.0)
+        assert (len(list_databases(server)), world.raw.committed) == (1, {})
+        await load.stop()
+        assert (load.state.error, list_databases(server)) == ("", [])
 
 
 async def test_login_and_privilege_errors_name_their_fix(

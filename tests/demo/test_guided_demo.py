@@ -48,6 +48,7 @@ class DemoSession:
     outcome: Outcome = Outcome.COMPLETE
     diagnosis: Diagnosis | None = KILL_DIAGNOSIS
     load_on: bool = True
+    load_tool: None = None
     live: list[Injection] = field(default_factory=list)
     injected: list[tuple[str, str]] = field(default_factory=list)
     reasons: list[str] = field(default_factory=list)

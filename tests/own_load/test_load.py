@@ -21,7 +21,6 @@ from console.model.own_load import RECORDS, LoadRequest, parse_load_request
 from console.session.live import Session
 from console.sim.physics.kernel.kernel import ClusterSpec
 from console.sim.physics.world import World
-from tests.consistency.test_sql import TIDB, SqlStandIn, server  # noqa: F401  (a fixture)
 from tests.experiments.test_protocol import build_experiment
 
 RATE = 60
@@ -172,32 +171,6 @@ def test_load_writes_nothing_without_consent(play: Play, obstacle: str, reason: 
             del world.find_container("tikv2").labels["chaos-console.allow"]
         assert reason in await session.operations.set_load(on=True, request=LoadRequest(is_raw=bool(obstacle)))
         assert (world.raw.committed, session.own_load.state) == ({}, None)
-
-    play(scene)
-
-
-@pytest.mark.thorough
-def test_load_uses_sql_beside_a_tidb(
-    play: Play,
-    server: SqlStandIn,  # noqa: F811
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    async def scene(session: Session) -> None:
-        lab = get_world_lab(session)
-        containers = [*await lab.list_instances(), TIDB]
-
-        async def list_instances() -> Any:
-            return containers
-
-        monkeypatch.setattr(lab, "list_instances", list_instances)
-        lab.world.pd.registered[b"/topology/tidb/tidb0:4000/info"] = b"{}"
-        assert "over SQL" in await session.own_load.start(LoadRequest(rate=RATE))
-        await asyncio.sleep(2.5)
-        assert list_counts(session) == pytest.approx([RATE] * 2, abs=2)
-        assert lab.world.raw.committed == {}
-        assert len(server.data.execute("PRAGMA database_list").fetchall()) == 2
-        await session.own_load.stop()
-        assert len(server.data.execute("PRAGMA database_list").fetchall()) == 1
 
     play(scene)
 

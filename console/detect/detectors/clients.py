@@ -106,6 +106,8 @@ class ClientLatencyDetector(_IntervalDetector):
 
 def is_load_off(cluster: Cluster) -> bool:
     """Return whether the instance of the load has ended."""
+    if cluster.load_tool is not None:
+        return not cluster.load_tool.is_on
     return any(
         c.role is Role.LOAD and c.state in ("exited", "created", "dead", "removed") for c in cluster.instances.values()
     )
@@ -150,6 +152,7 @@ class ClientLogDetector(Detector):
         if (
             load.last_summary is not None
             and load.counted_by == "client"
+            and cluster.load_tool is None  # its supervisor reports why it is silent
             and len(load.intervals) >= THROUGHPUT_TUNING.warm_up
         ):
             _evaluate_silence(load.last_summary, cluster, ledger)

@@ -61,7 +61,7 @@ from .evidence import collect_evidence, read_versions
 from .follow_up import CI_SCRIPT, REPORTS_OUTBOX, build_ci_script, copy_to_outbox, escalate_run
 from .harness import RunHarness
 from .rerun_command import build_rerun_command, describe_conditions, name_source
-from .run_load import needs_own_load, start_own_load
+from .run_load import needs_own_load, run_with_load_tool, start_own_load
 from .session_application import prepare_application, verify_application
 
 StepListener = Callable[[str, str], None]
@@ -327,6 +327,10 @@ async def _run_and_store(
         not has_own_lab and (refusal := await harness.check_blast_radius(experiment)) is not None
     ):
         state.refusal = refusal
+    elif session.load_tool is not None and not experiment.runtime.dry:
+        state.refusal = (
+            await run_with_load_tool(session.load_tool, experiment, execution.run, report_step) or state.refusal
+        )
     elif await needs_own_load(harness, experiment):
         state.refusal = await start_own_load(session, report_step)
         if state.refusal is None:

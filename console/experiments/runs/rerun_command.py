@@ -40,6 +40,8 @@ def build_rerun_command(harness: RunHarness, experiment: Experiment, source: str
             words.append("--raw")
     if experiment.max_targets > 1:
         words.append(f"--limit {experiment.max_targets}")
+    if harness.session.load_tool is not None:
+        words.append(f"--load {shlex.quote(harness.session.load_tool.command.redacted)}")
     return " ".join([*words, *list_application_options(harness.session.application.settings)])
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 
 from console.cluster.own_load import has_client, is_serving_load
 from console.experiments.protocol import MAX_WARM_UP_S
@@ -15,6 +15,7 @@ from console.model.own_load import LoadRequest
 from console.model.refusal_code import RefusalCode
 from console.model.session_api import RefusedError
 from console.session.live import Session
+from console.session.load_tool_controller import LoadToolController, LoadToolError
 
 from .harness import RunHarness
 
@@ -40,6 +41,29 @@ def _has_seen_traffic(cluster: Cluster) -> bool:
     workload = cluster.workload
     min_seconds = STEADY_S / 2 if workload.by_sql else 0.0
     return sum(interval.seconds for interval in workload.intervals) > min_seconds
+
+
+async def run_with_load_tool(
+    tool: LoadToolController,
+    experiment: Experiment,
+    run: Callable[[], Awaitable[object]],
+    emit: Callable[[str, str], None],
+) -> Refusal | None:
+    """Keep the user's load tool running during a run, or return why the run cannot begin."""
+    for step in experiment.method:
+        if step.injects and step.kind in OWN_LOAD_KINDS:
+            return Refusal(RefusalCode.NO_LOAD, f"{step.kind} cannot control {tool.command.name}; run without --load")
+    tool.repeats = True
+    try:
+        try:
+            await tool.start()
+        except LoadToolError as error:
+            return Refusal(RefusalCode.NO_LOAD, str(error))
+        emit("load", tool.command.redacted)
+        await run()
+    finally:
+        tool.repeats = False
+    return None
 
 
 async def start_own_load(session: Session, emit: Callable[[str, str], None]) -> Refusal | None:

@@ -152,7 +152,7 @@ def is_load_stalled(cluster: Cluster) -> bool:
     load = cluster.workload
     latest = load.intervals[-STALLED_INTERVALS:]
     is_running = load.by_application or is_load_running(cluster) is not False
-    is_asking = is_running and not load.finished and not load.by_stores
+    is_asking = is_running and not (load.finished or load.by_stores or cluster.is_tool_down)
     is_fresh = len(latest) == STALLED_INTERVALS and cluster.t - latest[-1].t < latest[-1].seconds + MAX_INTERVAL_DELAY_S
     return is_asking and is_fresh and not any(i.count for i in latest)
 

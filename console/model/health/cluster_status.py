@@ -223,6 +223,8 @@ def _evaluate_clients(cluster: Cluster, impact: ClientImpact) -> State | None:
             is_by_reads = period.source is Source.PROBES
             value = template.fill_impact(period.seconds, is_by_reads=is_by_reads)
             words = effect.format(duration=format_duration(period.seconds))
+            if period.tool_failure is not None:
+                return State(level, value, f"load tool down for {format_duration(period.seconds)}", effect="tool down")
             if is_by_reads:
                 return State(level, value, f"reads {words}")
             return State(level, value, f"clients {words}", effect=words)

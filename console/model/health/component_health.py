@@ -421,5 +421,7 @@ def list_failing(cluster: Cluster) -> list[ComponentHealth]:
 
 def is_load_running(cluster: Cluster) -> bool | None:
     """Return whether the instance of the load generator runs; None where there is none, or it is unobservable."""
+    if cluster.load_tool is not None:
+        return cluster.load_tool.is_on
     instance = next((c for c in cluster.instances.values() if c.role is Role.LOAD), None)
     return None if instance is None or instance.state == "unobservable" else instance.state == "running"

@@ -92,6 +92,8 @@ def _find_nearest(findings: Sequence[Finding], t: float) -> Finding | None:
 
 
 def _list_impact_events(period: ImpactPeriod, impact: Sequence[ImpactPeriod]) -> Iterator[TimelineEvent]:
+    if period.tool_failure is not None:
+        return  # The timeline has the tool's own events.
     source = "app" if period.source is Source.APPLICATION else "clients"
     subject = "transactions" if period.type is ImpactType.BLOCKED else period.source.subject
     tone, start, end = _WORDS_BY_IMPACT_TYPE[period.type]

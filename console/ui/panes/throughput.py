@@ -33,6 +33,7 @@ from console.ui.status_words import (
     find_last_interval,
     find_load_state,
     find_stalest_source,
+    find_tool_name,
     measure_silence_s,
 )
 from console.ui.styled_text import EMPTY_LINE, Line, clean_text, join_parts, line
@@ -151,7 +152,7 @@ class Throughput(Pane):
         if state in (LoadState.SERVED, LoadState.SQL) or state is LoadState.ZERO:
             source_label = state.value
         else:
-            source_label = _LABEL_BY_COUNTER.get(self.view.cluster.workload.counted_by, "")
+            source_label = _LABEL_BY_COUNTER.get(self.view.cluster.workload.counted_by, find_tool_name(self.view))
         rate = self._build_rate(last, UNIT_BY_STATE.get(state, "ops/s"))
         failed = line((f"{format_count(last.errors)} failed", "bad")) if last.errors else EMPTY_LINE
         latency = self._build_latency(last) if last.count else EMPTY_LINE  # Without requests it would look healthy.
@@ -184,6 +185,9 @@ class Throughput(Pane):
         mean_ms = read_mean_ms(last)
         if mean_ms is not None:
             return line(("mean latency ", "dim"), format_milliseconds(mean_ms))
+        if last.percentile is not None:
+            rank, milliseconds = last.percentile
+            return line((f"p{rank} latency ", "dim"), format_milliseconds(milliseconds))
         stores_ms = measure_stores_p99_ms(cluster)
         if stores_ms is None:
             return EMPTY_LINE
@@ -201,7 +205,7 @@ class Throughput(Pane):
     def _read_last_interval(self) -> Interval | None:
         """Return the last interval with the steady figures that are on screen."""
         last = find_last_interval(self.view)
-        if last is None or not last.count:
+        if last is None or not last.count or find_tool_name(self.view):
             return last
         ops = round_rate(last.ops, self._find_baseline_ops())
         mean_ms = read_mean_ms(last)
@@ -217,7 +221,8 @@ class Throughput(Pane):
         has_own = view.load_on is None and not view.read_only and bool(view.cluster.instances)
         can_start = view.load_on is False or has_own
         hint = line((" · ", "dim"), ("y", "key"), (" start", "dim")) if can_start else EMPTY_LINE
-        return line((state.value, "warn" if state is LoadState.UNREADABLE else "dim"), *hint)
+        is_problem = state in (LoadState.UNREADABLE, LoadState.TOOL_DOWN, LoadState.TOOL_FAILED)
+        return line((state.value, "warn" if is_problem else "dim"), *hint)
 
     # frame
 
@@ -240,6 +245,8 @@ class Throughput(Pane):
         load = cluster.workload
         if cluster.application is not None and cluster.application.error and not is_serving(cluster.application):
             return [line(("last failed probe: ", "dim"), (clean_text(cluster.application.error), "warn"))]
+        if cluster.load_tool is not None and cluster.load_tool.failure is not None:
+            return [line((clean_text(cluster.load_tool.failure.describe()), "warn"))]
         if self._find_shown_round() is not None:
             last = self._read_last_interval()
             state = find_load_state(self.view)

@@ -23,6 +23,7 @@ from console.ui.status_words import (
     choose_console_word,
     find_last_interval,
     find_load_state,
+    find_tool_name,
     has_active_faults,
 )
 from console.ui.styled_text import (
@@ -150,6 +151,8 @@ def _build_load(view: View) -> Line:
         return line(("probes off", "dim"))
     if state is LoadState.SILENT:
         return line(("no output", "warn"))
+    if state in (LoadState.TOOL_DOWN, LoadState.TOOL_FAILED):
+        return line(("tool down", "warn"))
     if state in (LoadState.OFF, LoadState.DONE):
         return line(("load off", "dim"))
     if state is LoadState.NO_SQL:
@@ -163,6 +166,8 @@ def _build_load(view: View) -> Line:
         return line((f"— {unit}", "dim"))
     style = {LoadState.ZERO: "bad", LoadState.IDLE: "dim"}.get(state, "t")
     ops = round_rate(last.ops, impact.traffic.baseline_ops if impact.traffic and is_traffic_shown else None)
+    if find_tool_name(view):
+        ops = last.ops
     return line((f"{shorten_number(ops)} {unit}", style))
 
 

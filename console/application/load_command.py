@@ -1,0 +1,105 @@
+"""The command line of `--load`: which tool it runs, which passwords it contains, and which flags it lacks."""
+
+from __future__ import annotations
+
+import contextlib
+import re
+import shlex
+from collections.abc import Iterator, Sequence
+from itertools import pairwise
+from pathlib import PurePath
+
+from console.util.redaction import REDACTED_TEXT
+from console.util.safe_output import clean_line
+from console.util.secret_names import is_secret_name
+from console.util.secrets import redact_secrets
+
+from .command_line import find_shell_mistake
+
+MAX_COMMAND_LENGTH = 8000
+MAX_NAME_LENGTH = 24
+_REPORT_FLAGS_BY_TOOL = {
+    "sysbench": "--report-interval=1",
+    "go-tpc": "--interval 1s --output plain",
+    "go-ycsb": "--interval 1",
+}
+_ASSIGNMENT = re.compile(r"(?<![\w.-])([\w.-]++)=")
+
+
+class LoadCommand:
+    """A command that runs without a shell. Raises ValueError, whose message includes the fix and no password.
+
+    Its passwords are redacted here, and not registered as secrets of the whole process: a benchmark's password is often
+    a word like `tidb`, which would then disappear from every component name.
+    """
+
+    def __init__(self, text: str) -> None:
+        if len(text) > MAX_COMMAND_LENGTH:
+            raise ValueError(f"the command is longer than {MAX_COMMAND_LENGTH} characters; use a script")
+        self.words = shlex.split(text)
+        if not self.words:
+            raise ValueError("it must contain a command")
+        self._all_words = list(_flatten(self.words))
+        names = (PurePath(word).name for word in self._all_words)
+        self._tool = next((name for name in names if name in _REPORT_FLAGS_BY_TOOL), "")
+        self._passwords = _compile_passwords(self._all_words, self._tool)
+        self.name = self._tool or clean_line(self.redact(PurePath(self.words[0]).name), MAX_NAME_LENGTH)
+        if find_shell_mistake(text):
+            raise ValueError(find_shell_mistake(self.redact(text)) or "it contains shell syntax; quote the password")
+        if self._lacks_sysbench_reports():
+            raise ValueError(f"sysbench prints no throughput by default; {self.suggest_flags()}")
+
+    @property
+    def redacted(self) -> str:
+        """The command for logs and reports."""
+        return shlex.join(redact_secrets(self.redact(word)) for word in self.words)
+
+    def redact(self, text: str) -> str:
+        """Return the text without the command's passwords."""
+        return text if self._passwords is None else self._passwords.sub(REDACTED_TEXT, text)
+
+    def suggest_flags(self) -> str:
+        """Return the flags with which the tool prints reports that the console can read."""
+        if self._tool:
+            return f"use its `run` command with `{_REPORT_FLAGS_BY_TOOL[self._tool]}`"
+        choices = ", ".join(f"{tool} with `{flags}`" for tool, flags in _REPORT_FLAGS_BY_TOOL.items())
+        return f"use one of: {choices}"
+
+    def _lacks_sysbench_reports(self) -> bool:
+        options = {word.partition("=")[0].replace("_", "-") for word in self.words}
+        is_sysbench = PurePath(self.words[0]).name == "sysbench"
+        return is_sysbench and options.isdisjoint({"--report-interval", "--config-file"})
+
+
+def _flatten(words: Sequence[str]) -> Iterator[str]:
+    """Yield the words, and then those inside each, as in `sh -c 'sysbench ...'`."""
+    yield from words
+    for word in words:
+        with contextlib.suppress(ValueError):
+            if len(inner_words := shlex.split(word)) > 1:
+                yield from _flatten(inner_words)
+
+
+def _compile_passwords(words: Sequence[str], tool: str) -> re.Pattern[str] | None:
+    found = set[str]()
+    for previous, word in pairwise(["", *words]):
+        found.update(_find_passwords(previous, word, tool))
+    passwords = sorted(filter(None, found), key=len, reverse=True)
+    if not passwords:
+        return None
+    return re.compile(rf"(?:(?<!\w)|(?<=-p))(?:{'|'.join(map(re.escape, passwords))})(?!\w)")
+
+
+def _find_passwords(previous: str, word: str, tool: str) -> Iterator[str]:
+    if previous.startswith("--") and "=" not in previous and is_secret_name(previous):
+        yield word
+    # `-p` is a password for go-tpc, and a `name=value` property for go-ycsb.
+    if previous == "-p" and (tool == "go-tpc" or "=" not in word):
+        yield word
+    if tool == "go-tpc" and word.startswith("-p"):
+        yield word.removeprefix("-p").removeprefix("=")
+    if previous.startswith("-") and previous.endswith("c") and not previous.startswith("--"):
+        return  # It is a shell script, whose own words follow.
+    for match in _ASSIGNMENT.finditer(word):
+        if is_secret_name(match[1]):
+            yield word[match.end() :]

@@ -1,0 +1,57 @@
+"""Keeps the downtime of the user's load tool apart from the outages of the cluster.
+
+While the tool is down, nobody sends requests, so zero throughput says nothing about the cluster. That time is a
+`NO_TRAFFIC` period that names the tool's failure, and never a stall.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from console.model.cluster import Interval
+from console.model.error_codes import count_errors
+from console.model.load_tool import ToolDowntime
+from console.util.structs import replace
+
+from .periods import ImpactPeriod, ImpactType, Source, measure_overlap
+from .thresholds import MIN_MISSED_S
+
+
+def add_downtimes(
+    periods: Sequence[ImpactPeriod], downtimes: Sequence[ToolDowntime], samples: Sequence[Interval], now: float
+) -> list[ImpactPeriod]:
+    """Return the periods with one more for each downtime, which replaces the unmeasured time that it explains."""
+    combined = list(periods)
+    for downtime in downtimes:
+        if downtime.began >= samples[0].t:
+            down = _build_period(downtime, samples, now)
+            combined = [part for period in combined for part in _subtract(period, down)]
+            combined.append(down)
+    return combined
+
+
+def _build_period(downtime: ToolDowntime, samples: Sequence[Interval], now: float) -> ImpactPeriod:
+    before = next(sample for sample in reversed(samples) if sample.t <= downtime.began)
+    after = next((sample for sample in samples if sample.t > downtime.began), None)
+    # The report that the failure cut short is lost. If that was a long time, it remains unknown.
+    began = before.t if downtime.began - before.t <= MIN_MISSED_S else downtime.began
+    ended = now if downtime.ended is None else downtime.ended
+    if after is not None:
+        ended = min(ended, max(downtime.began, after.t - after.seconds))
+    return ImpactPeriod(
+        type=ImpactType.NO_TRAFFIC,
+        source=Source.CLIENT,
+        began=began,
+        ended=ended,
+        is_ongoing=downtime.ended is None,
+        errors=count_errors(downtime.error_codes),
+        error_codes=downtime.error_codes,
+        tool_failure=downtime.failure,
+    )
+
+
+def _subtract(period: ImpactPeriod, down: ImpactPeriod) -> list[ImpactPeriod]:
+    if period.type is not ImpactType.UNKNOWN or not measure_overlap(period.span, down.span):
+        return [period]
+    parts = (replace(period, ended=down.began), replace(period, began=down.ended))
+    return [part for part in parts if part.seconds > MIN_MISSED_S]

@@ -1,0 +1,76 @@
+"""The command line of `--load`."""
+
+from __future__ import annotations
+
+import pytest
+
+from console.application.load_command import LoadCommand
+from console.cli.common import CommandError
+from console.cli.load_option import add_load_command
+from console.session.options import Options
+from console.util.secrets import redact_secrets
+
+
+@pytest.mark.parametrize(
+    ("command", "kept"),
+    [
+        ("sysbench oltp_insert --report-interval=1 --mysql-password={} --threads=4 run", "--threads=4 run"),
+        ("go-tpc tpcc -P 4000 -p {} -T 4 run", "-P 4000 -p"),
+        ("/usr/bin/go-tpc tpcc -p{} run", "run"),
+        ("go-tpc tpcc -p={} run", "run"),
+        ("go-tpc tpcc --password {} run", "run"),
+        ("tiup bench tpcc -p {} run", "tiup bench"),
+        ("go-ycsb run mysql -p recordcount=10 -p mysql.password={} -P workloada", "-p recordcount=10"),
+        ("go-ycsb run mysql --prop=mysql.password={}", "run mysql"),
+        ("env MYSQL_PWD={} ./bench.sh", "./bench.sh"),
+        ("sh -c 'cd /tmp && go-tpc tpcc -p {} run'", "cd /tmp"),
+    ],
+)
+@pytest.mark.parametrize("password", ["tidb", "x9", "S3c.r+t!@"])
+def test_passwords_are_redacted(command: str, kept: str, password: str) -> None:
+    parsed = LoadCommand(command.format(password))
+    assert password not in parsed.redacted
+    assert kept in parsed.redacted
+    assert parsed.redact(f"dial root:{password} failed") == "dial root:[redacted] failed"
+    assert redact_secrets("tidb0 exited") == "tidb0 exited"
+
+
+@pytest.mark.parametrize(
+    ("command", "message"),
+    [
+        ("", "must contain a command"),
+        ("go-tpc 'tpcc", "No closing quotation"),
+        ("go-tpc tpcc -p hunter2 run | tee log", r"`\|` is shell syntax.*-p \[redacted\]"),
+        ("sysbench oltp_read_write --mysql-password=hunter2 run", "--report-interval=1"),
+        ("x" * 9000, "use a script"),
+    ],
+)
+def test_mistakes_are_usage_errors(command: str, message: str) -> None:
+    with pytest.raises(CommandError, match=message) as raised:
+        add_load_command(Options(), command)
+    assert raised.value.code == 2
+    assert "hunter2" not in raised.value.message
+
+
+@pytest.mark.parametrize("options", [Options(read_only=True), Options(pd=("http://pd:2379",)), Options(speed=2)])
+def test_sessions_that_cannot_run_a_tool_refuse_it(options: Options) -> None:
+    with pytest.raises(CommandError, match="cannot"):
+        add_load_command(options, "go-tpc tpcc run")
+
+
+def test_a_tool_rules_out_the_fallback_to_the_simulator() -> None:
+    assert not add_load_command(Options(simulate=True), "go-tpc tpcc -H {sql_host} -P $SQL_PORT run").simulate
+
+
+@pytest.mark.parametrize(
+    ("command", "flags"),
+    [
+        ("go-tpc tpcc run", ["--interval 1s"]),
+        ("sh -c 'sysbench oltp_insert run'", ["--report-interval=1"]),
+        ("./bench.sh", ["--report-interval=1", "--interval 1s", "--interval 1`"]),
+    ],
+)
+def test_flags_are_those_of_the_tool(command: str, flags: list[str]) -> None:
+    suggestion = LoadCommand(command).suggest_flags()
+    assert all(flag in suggestion for flag in flags)
+    assert suggestion.count("interval") == len(flags)

@@ -1,0 +1,227 @@
+"""The downtime and the error codes of a load tool, from its output to the client impact."""
+
+from __future__ import annotations
+
+import random
+from collections import Counter
+
+import pytest
+
+from console.cluster.fold import fold
+from console.experiments.criteria import RunMeasures, parse_criterion, take_sample
+from console.impact.attribution import ImpactSummary, summarize_span
+from console.impact.measurement import measure_impact
+from console.impact.periods import ImpactType
+from console.impact.words import describe_impact, summarize_impact
+from console.model.application import Period
+from console.model.cluster import Cluster
+from console.model.error_codes import count_errors, describe_error_codes, read_error_codes, sum_error_codes
+from console.model.experiment import Sample
+from console.model.observation import CONSOLE, LOAD_TOOL, OWN_LOAD, YCSB, Observation
+from console.observe.ycsb import LogThinner
+from console.tikv.ycsb_output import parse_error_code
+from console.util.structs import replace
+
+SYSBENCH = "[ {n}s ] thds: 4 tps: {ops} qps: 1.0 (r/w/o: 1/1/1) lat (ms,95%): 31.37 err/s: 0.00 reconn/s: 0.00"
+GO_TPC = "[Current] {op} - Takes(s): {takes}, Count: {count}, TPM: 1.0, Sum(ms): 8.0, Avg(ms): 16.0, 50th(ms): 14.0"
+GO_YCSB = "TOTAL  - Takes(s): {n}.0, Count: {total}, OPS: 1.0, Avg(us): 800, 99th(us): 4000"
+LOST = "FATAL: mysql_stmt_execute() returned error 2013 (Lost connection to server during query) for query 'COMMIT'"
+GO_TPC_ERROR = "[2026-03-01 10:00:00] execute run failed, err {}"
+FAULT = Period(30.0, 60.0)
+
+
+class Script:
+    """Folds what a supervised tool prints, with one sample per second as an experiment takes them."""
+
+    def __init__(self, tool: str = "sysbench") -> None:
+        self.tool = tool
+        self.cluster = Cluster()
+        self.samples = list[Sample]()
+        self.t = 0.0
+        self.report("starting")
+
+    def feed(self, kind: str, data: object, source: str = LOAD_TOOL) -> None:
+        self.cluster = fold(self.cluster, Observation(self.t, source, kind, data))
+
+    def report(self, phase: str) -> None:
+        failure = {"summary": f"{self.tool} failed with signal SIGSEGV", "output": [LOST]}
+        self.feed("state", {"name": self.tool, "phase": phase, "failure": failure if phase == "restarting" else None})
+
+    def wait(self, seconds: int) -> None:
+        for _ in range(seconds):
+            self.t += 1
+            self.feed("tick", {}, CONSOLE)
+            phase = "baseline" if self.t < FAULT.began else "fault"
+            self.samples.append(take_sample(self.cluster, self.t, phase, (), "GREEN"))
+
+    def run_process(self, *rates: int) -> None:
+        for n, ops in enumerate(rates, start=1):
+            self.wait(1)
+            if n == 1:
+                self.report("running")
+            if self.tool == "sysbench":
+                self.feed("line", SYSBENCH.format(n=n, ops=ops))
+            elif self.tool == "go-ycsb":
+                self.feed("line", GO_YCSB.format(n=n, total=sum(rates[:n])))
+            elif ops:
+                self.feed("line", GO_TPC.format(op="PAYMENT", takes=1.0, count=ops))
+
+    def crash(self, down_s: int) -> None:
+        self.feed("line", LOST)
+        self.report("restarting")
+        self.wait(down_s)
+
+    def summarize(self) -> ImpactSummary:
+        return summarize_span(measure_impact(self.cluster, (FAULT,)), *FAULT)
+
+    def evaluate(self, criterion: str) -> bool | None:
+        measures = RunMeasures(
+            samples=self.samples, impact=self.summarize(), detection_s=None, recovery_s=None, incidents=0, affected=0
+        )
+        return parse_criterion(criterion).evaluate(measures).passed
+
+
+@pytest.mark.parametrize("tool", ["sysbench", "go-tpc", "go-ycsb"])
+@pytest.mark.parametrize("down_s", [1, 8, 45])
+def test_downtime_is_no_stall_and_keeps_the_baseline(tool: str, down_s: int) -> None:
+    script = Script(tool)
+    script.run_process(*[100] * 30)
+    script.crash(down_s)
+    (ongoing,) = script.summarize().periods
+    assert (ongoing.type, ongoing.is_ongoing, ongoing.seconds) == (ImpactType.NO_TRAFFIC, True, down_s)
+
+    script.run_process(*[40] * 10)
+    impact = measure_impact(script.cluster, (FAULT,))
+    down, slowdown = impact.periods
+    assert (down.span, down.is_ongoing, down.error_codes) == ((30, 30 + down_s), False, (("2013", 1),))
+    assert (slowdown.type, slowdown.baseline_ops, slowdown.mean_ops) == (ImpactType.DEGRADED, 100, 40)
+    assert down.to_data()["tool_failure"] == {"summary": f"{tool} failed with signal SIGSEGV", "output": [LOST]}
+
+
+def test_baseline_survives_a_crash_without_a_fault() -> None:
+    script = Script()
+    script.run_process(*[100] * 20)
+    script.crash(10)
+    script.run_process(20, 20, 20, 20, 20, 20, 20)
+    assert measure_impact(script.cluster, ()).traffic.baseline_ops == 100
+
+
+def test_stall_before_a_crash_ends_with_it() -> None:
+    script = Script()
+    script.run_process(*[100] * 30, *[0] * 10)
+    script.crash(6)
+    script.run_process(*[100] * 20)
+    summary = script.summarize()
+    assert (summary.stalled_s, summary.missed_operations) == (10, 1000)
+    assert summarize_impact(summary) == "clients stalled 10s, 1 error, load tool down 6s"
+    assert describe_impact(summary, is_open=False) == (
+        "Clients stalled for 10s. 1 request failed (error 2013: 1). "
+        "The load tool was down for 6s (sysbench failed with signal SIGSEGV), which is not counted as an outage."
+    )
+
+
+def test_failed_restarts_are_one_downtime_that_a_stop_ends() -> None:
+    script = Script()
+    script.run_process(*[100] * 30)
+    script.crash(2)
+    script.feed("line", "FATAL: error 2002: Can't connect to server on '127.0.0.1' (115)")
+    script.crash(3)
+    script.report("stopped")
+    script.wait(20)
+    (down,) = script.summarize().periods
+    assert (down.seconds, down.is_ongoing, down.to_data()["errors_by_code"]) == (5, False, {"2013": 2, "2002": 1})
+    assert script.summarize().stalled_s is None
+
+
+@pytest.mark.parametrize(
+    ("down_s", "ops", "verdicts"),
+    [(0, 100, [True, True]), (4, 100, [True, None]), (4, 10, [False, False]), (26, 100, [None, None])],
+)
+def test_no_criterion_passes_on_time_without_load(down_s: int, ops: int, verdicts: list[bool | None]) -> None:
+    script = Script()
+    script.run_process(*[100] * (30 if down_s else 60))
+    if down_s:
+        script.crash(down_s)
+        script.run_process(*[ops] * (30 - down_s))
+    assert [script.evaluate("throughput >= 70%"), script.evaluate("throughput_min >= 70%")] == verdicts
+
+
+def test_sysbench_percentile_serves_as_the_latency_of_an_experiment() -> None:
+    script = Script()
+    script.run_process(100, 100)
+    assert script.samples[-1].latency_ms == 31.37
+
+
+def test_other_generators_are_ignored_beside_the_tool() -> None:
+    script = Script()
+    script.run_process(100, 100)
+    script.feed("line", SYSBENCH.format(n=9, ops=5), YCSB)
+    script.feed("state", {"run": "a-load", "phase": "running", "tick": {"seconds": 1.0, "count": 5}}, OWN_LOAD)
+    assert [interval.ops for interval in script.cluster.workload.intervals] == [100, 100]
+
+
+def test_first_go_tpc_report_is_as_long_as_its_longest_row() -> None:
+    script = Script("go-tpc")
+    script.wait(10)
+    script.report("running")
+    script.feed("line", GO_TPC.format(op="DELIVERY", takes=2.0, count=10))
+    script.feed("line", GO_TPC.format(op="PAYMENT", takes=10.0, count=190))
+    (interval,) = script.cluster.workload.intervals
+    assert (interval.seconds, interval.ops, interval.idle_s) == (10, 20, 0)
+
+
+def test_flood_of_errors_is_counted_exactly_once() -> None:
+    script = Script("go-tpc")
+    script.run_process(*[100] * 30)
+    thinner = LogThinner(LOAD_TOOL)
+    lines = [GO_TPC_ERROR.format("exec x failed Error 9005 (HY000): Region is unavailable")] * 40
+    lines += [GO_TPC_ERROR.format("invalid connection")] * 9
+    report = [GO_TPC.format(op=op, takes=1.0, count=n) for op, n in (("PAYMENT", 100), ("PAYMENT_ERR", 45))]
+    for batch in (lines, report):
+        for line in batch:
+            for obs in thinner.filter_line(script.t, line):
+                script.feed(obs.kind, obs.data)
+        script.wait(1)
+    assert (script.summarize().errors, script.summarize().error_codes) == (49, (("9005", 40), ("other", 9)))
+
+
+def test_built_in_workload_reports_codes_that_the_diagnosis_names() -> None:
+    cluster = Cluster()
+    for t in range(1, 50):
+        codes = {"2013": 6, "timeout": 2, "[red]": 5} if t in (31, 32) else {}
+        tick = {"seconds": 1.0, "count": 100, "errors": 9 if codes else 0, "error_codes": codes}
+        cluster = fold(cluster, Observation(t, OWN_LOAD, "state", {"run": "a-load", "phase": "running", "tick": tick}))
+    summary = summarize_span(measure_impact(cluster, (FAULT,)), *FAULT)
+    assert describe_impact(summary, is_open=False) == "18 requests failed (error 2013: 12, timeout: 4, other: 2)."
+    assert "(" not in describe_impact(
+        replace(summary, periods=(replace(summary.periods[0], error_codes=()),)), is_open=False
+    )
+
+
+@pytest.mark.parametrize(
+    ("line", "code"),
+    [
+        (LOST, "2013"),
+        ("FATAL: mysql_drv_query() returned error 8027 (Information schema is out of date) for query 'BEGIN'", "8027"),
+        ("FATAL: error 1045: Access denied for user 'root'@'127.0.0.1' (using password: YES)", "1045"),
+        ("DEBUG: Ignoring error 9007 Write conflict, txnStartTS=1, ", "9007"),
+        ("FATAL: `thread_run' function failed: oltp_common.lua:419: SQL error, errno = 2013, state = 'HY000'", ""),
+        (GO_TPC_ERROR.format("exec UPDATE failed Error 1205 (HY000): Lock wait timeout exceeded"), "1205"),
+        (GO_TPC_ERROR.format("Error 9002: TiKV server timeout"), "9002"),
+        (GO_TPC_ERROR.format("dial tcp 127.0.0.1:4000: connect: connection refused"), "other"),
+        ("execute run failed, err Error 9002: TiKV server timeout", ""),
+        ("operation err: Error 1105 (HY000): unknown", "1105"),
+    ],
+)
+def test_each_failed_request_has_one_line_with_a_code(line: str, code: str) -> None:
+    assert parse_error_code(line) == code
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_sums_are_bounded_and_lose_no_error(seed: int) -> None:
+    rng = random.Random(seed)
+    parts = [Counter(str(rng.randint(1000, 1060)) for _ in range(rng.randint(1, 50))) for _ in range(8)]
+    total = sum_error_codes(map(read_error_codes, parts))
+    assert count_errors(total) == sum(part.total() for part in parts)
+    assert len(total) <= 21
+    assert describe_error_codes(total).count(":") == 5
