@@ -31,7 +31,7 @@ from console.model.scratch import (
 )
 from console.session import scratch_labs
 from console.session.options import Options
-from console.settings import get_state_dir
+from console.settings import SqlSettings, get_state_dir
 from console.storage import StorageError
 from console.tikv.address import split_address
 from console.util.data_folder import keep_owner
@@ -202,7 +202,9 @@ async def open_own_lab(
         async with scratch_labs.run_temporary_lab(request, print_step) as record:
             if not is_quiet:
                 click.echo(f"the scratch lab {describe_lab(record)} is ready", err=True)
-            yield replace(options, address=record.address, project=record.name)
+            # A configured SQL endpoint and its login belong to another cluster.
+            settings = replace(options.settings, sql=SqlSettings())
+            yield replace(options, address=record.address, project=record.name, settings=settings)
     if not is_quiet:
         click.echo(f"removed scratch lab {record.name} and its data", err=True)
 
