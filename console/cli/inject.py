@@ -176,6 +176,11 @@ def parse_params(pairs: tuple[str, ...], fault: Fault) -> dict[str, float]:
     is_flag=True,
     help="Allow PD or a region to lose quorum. The target limit still applies.",
 )
+@click.option(
+    "--exceed-limit",
+    is_flag=True,
+    help="Let one host or zone have more targets than safety.limit. The quorum guard still applies.",
+)
 @read_only_option
 @click.option("--dry-run", is_flag=True, help="Preview without injecting.")
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
@@ -188,6 +193,7 @@ def inject(
     watch: bool,
     abort_if: tuple[str, ...],
     allow_quorum_loss: bool,
+    exceed_limit: bool,
     dry_run: bool,
     as_json: bool,
     read_only: bool,
@@ -203,6 +209,7 @@ def inject(
     Examples:
       chaos-console inject kill tikv1
       chaos-console inject latency pd-leader 30s delay=200
+      chaos-console inject partition zone:b 60s --exceed-limit
     """
     if kind not in FAULTS and words and (option := _find_option_with_kind(cluster_args)):
         words = (target, *words)
@@ -226,6 +233,7 @@ def inject(
         duration_s=duration,
         allow_quorum_loss=allow_quorum_loss,
         abort_if=abort_if,
+        exceed_limit=exceed_limit,
     )
     if (mistake := _find_mistake(fault, request)) is not None:
         if dry_run:
@@ -494,6 +502,7 @@ _PREVIEW_LABELS = {  # the words of the preview on screen, for the keys of the J
     "carries": "current load",
     "undo": "reverted by",
     "offer": "",
+    "unlocated": "not included",
 }
 
 
@@ -501,6 +510,8 @@ def _print_preview(preview: Preview, as_json: bool) -> int:
     data = {
         "kind": preview.kind,
         "targets": [t.container_name for t in preview.targets],
+        "domain": preview.domain or None,
+        "unlocated": list(preview.unlocated),
         "mechanism": preview.mechanism,
         "signature": preview.signature,
         "carries": preview.current_load,
@@ -516,7 +527,7 @@ def _print_preview(preview: Preview, as_json: bool) -> int:
         emit_json(data)
     else:
         offer = preview.effect.offer_text and f"try --param {preview.effect.offer_text}"
-        for key, value in {**data, "felt": None, "offer": offer}.items():
+        for key, value in {**data, "felt": None, "offer": offer, "unlocated": preview.describe_unlocated()}.items():
             if value not in (None, [], "", 0.0):
                 value_text = ", ".join(value) if isinstance(value, list) else value
                 text = value_text["sentence"] if isinstance(value_text, dict) else value_text

@@ -27,6 +27,7 @@ def to_data(i: Injection) -> dict[str, Any]:
         "kind": i.kind,
         "target": i.component,
         "host": i.host or None,
+        "domain": i.domain or None,
         "containers": [t.container_name for t in i.targets],
         "state": i.state.value,
         "params": dict(i.params),
@@ -48,7 +49,10 @@ def format_outcome(r: Revert) -> str:
 @click.option("--keep-armed", is_flag=True, help="Revert everything without disarming.")
 @click.option("--json", "as_json", is_flag=True, help="Print a JSON list.")
 def revert(injection: str | None, keep_armed: bool, as_json: bool) -> int:
-    """Revert one INJECTION, or all faults from any console. Reverting all faults disarms each affected lab."""
+    """Revert one INJECTION, or all faults from any console. Reverting all faults disarms each affected lab.
+
+    A fault on a host or zone is reverted as a whole. Name any of its injections, or host:NAME or zone:NAME.
+    """
     with pause_garbage_collection():
         from console.session.offline_revert import revert_labs
     result = _run_with_journal(revert_labs(injection, disarm=not keep_armed))

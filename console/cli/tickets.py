@@ -63,7 +63,7 @@ def print_tickets(everything: bool, project: str | None, as_json: bool) -> int:
                     t.id,
                     t.state.label,
                     t.severity,
-                    t.component,
+                    t.place,
                     t.symptom,
                     t.diagnosis_summary or "-",
                     t.count,

@@ -6,6 +6,7 @@ import math
 from dataclasses import dataclass, field
 
 from console.model.component import Role
+from console.model.domains import Domain, find_failed_domain
 from console.model.incident import Finding, Incident
 from console.model.vocabulary import Symptom
 from console.util.structs import replace
@@ -30,6 +31,7 @@ class Episode:
     cause: Cause | None = None
     is_own: bool = False  # the cause lasts as long as this episode; else it is an effect
     is_aftermath: bool = False
+    domains: tuple[Domain, ...] = ()  # the zone and host of its component
 
     @property
     def row(self) -> SymptomRow:
@@ -76,6 +78,7 @@ class Cause:
     identity: Identity | None = None
     episodes: list[Episode] = field(default_factory=list)
     components: set[str] = field(default_factory=set)
+    roles: set[Role | None] = field(default_factory=set)  # of its own episodes
     kinds: Kind = field(default_factory=lambda: Kind(0))
     until: float = -math.inf  # the end of its own episodes
 
@@ -96,6 +99,7 @@ class Cause:
         if episode.is_own:
             self.until = max(self.until, episode.end)
             self.kinds = self.kinds | episode.row.shows
+            self.roles.add(episode.role)
             if episode.finding.component:
                 self.components |= {episode.finding.component}
 
@@ -103,6 +107,7 @@ class Cause:
         """Begin again with these episodes. Those that ended before `merged_until` are merged, so that they stay few."""
         self.episodes = []
         self.components = set()
+        self.roles = set()
         self.kinds = Kind(0)
         self.until = -math.inf
         first: dict[object, Episode] = {}
@@ -182,6 +187,7 @@ class Cause:
             sure=identity.sure,
             cause_ended=None if end == math.inf else end,
             restarted_before=identity.restarted_before,
+            domain=find_failed_domain(self.root.domains, self.components),
         )
 
 

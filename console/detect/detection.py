@@ -16,6 +16,7 @@ from console.cluster import fold
 from console.model.cluster import Cluster
 from console.model.crash import CRASH_LOG_KIND
 from console.model.incident import Finding, Incident
+from console.model.locations import list_domains
 from console.model.observation import (
     CONSOLE,
     FORGOTTEN_KIND,
@@ -36,7 +37,7 @@ from .ledger import Detector, Ledger
 
 _KEPT_ACTIONS = ("die", "start")
 _KEPT_ATTRIBUTES = ("name", "exitCode", "com.docker.compose.service", "com.docker.compose.project")
-_KEPT_FIELDS = ("name", "id", "labels", "service", "role", "exit_code", "image")
+_KEPT_FIELDS = ("name", "id", "labels", "service", "role", "exit_code", "image", "host", "zone")
 _RUNNING_STATES = ("running", "paused")
 LOG = logging.getLogger(__name__)
 TICK_S = 0.25
@@ -243,9 +244,10 @@ class Detection:
             except Exception as error:  # the failure of one detector must not stop the others
                 LOG.exception("%s failed and was disabled", type(detector).__name__)
                 self._remove_detector(detector, error)
-        if not self._fusion.update_incidents(
-            self.cluster.t, self._ledger.take_changes(), partial(find_role, self.cluster)
-        ):
+        changes = self._ledger.take_changes()
+        if changes:
+            self._fusion.domains = list_domains(self.cluster)
+        if not self._fusion.update_incidents(self.cluster.t, changes, partial(find_role, self.cluster)):
             return False
         self._incidents = self._fusion.incidents
         return True

@@ -14,10 +14,11 @@ from __future__ import annotations
 
 import math
 from collections import defaultdict
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from typing import NamedTuple
 
 from console.model.component import Role
+from console.model.domains import Domain
 from console.model.health.cluster_level import STALL_SYMPTOMS
 from console.model.incident import Finding, Incident, Vantage
 from console.tikv.names import guess_role
@@ -41,6 +42,7 @@ class Fusion:
     """The incidents of a session. Deterministic: the same findings in the same order give the same incidents."""
 
     def __init__(self) -> None:
+        self.domains: Sequence[Domain] = ()  # the cluster's current zones and hosts
         self._incidents: dict[str, Incident] = {}
         self._causes: list[Cause] = []  # those that may still change
         self._recent: list[Episode] = []
@@ -96,6 +98,7 @@ class Fusion:
         episode = self._active.pop(finding.key, None)
         if episode is None:
             episode = Episode(finding, None if finding.component is None else role(finding.component))
+            episode.domains = tuple(domain for domain in self.domains if finding.component in domain.servers)
             self._recent.append(episode)
         elif episode.is_rest:
             finding = replace(finding, onset=episode.finding.onset, seen=episode.finding.seen)

@@ -13,6 +13,7 @@ from .symptoms import MOMENT_S, ORDERLY_ENDS, EvidenceStrength, Kind, Signal, is
 # An after-effect ends within this time, and sooner if it is new; one that lasts longer has another cause.
 AFTERMATH_S = 25.0
 NEW_AFTERMATH_S = 12.0
+DOMAIN_SPREAD_S = 5.0  # between the onsets on the servers of one zone or host, which are observed separately
 DEATH_GAP_S = 60.0  # from a start to the next death, in one crash loop
 # These signals pause while their cause goes on: a client complains in bursts, and some requests get through a loss.
 _PAUSE_S_BY_SIGNALS = {(Signal.CLIENT, Signal.CLIENT): SHORT_S, (Signal.TIMEOUT, Signal.TIMEOUT): MOMENT_S}
@@ -37,6 +38,18 @@ def join_same_moment(episode: Episode, cause: Cause, _t: float) -> MatchRule | N
     is_together = finding.component not in cause.components and abs(finding.onset - first.onset) <= MOMENT_S
     is_lasting = cause.until > finding.onset
     return MatchRule.OWN if is_outage and is_alike and is_together and is_lasting else None
+
+
+def join_same_domain(episode: Episode, cause: Cause, _t: float) -> MatchRule | None:
+    """Servers of any role in one zone or on one host that fail together and in the same way have one cause."""
+    finding = episode.finding
+    root = cause.root
+    if finding.component in cause.components or episode.is_rest or episode.strength > EvidenceStrength.SIGN:
+        return None
+    is_alike = finding.fault is root.finding.fault and bool(episode.row.shows & root.row.shows)
+    is_together = abs(finding.onset - root.finding.onset) <= DOMAIN_SPREAD_S and cause.until > finding.onset
+    is_colocated = any(domain.servers >= cause.components for domain in episode.domains)
+    return MatchRule.OWN if cause.components and is_alike and is_together and is_colocated else None
 
 
 def join_announced_death(episode: Episode, cause: Cause, _t: float) -> MatchRule | None:
@@ -85,7 +98,7 @@ def split_unrelated(episode: Episode, cause: Cause, _t: float) -> MatchRule | No
             name is None or episode.strength >= EvidenceStrength.SPREAD or cause.root.strength is EvidenceStrength.LOAD
         )
     elif row.strength is EvidenceStrength.SPREAD:
-        is_reached = episode.role is cause.root.role
+        is_reached = episode.role in cause.roles
     else:
         is_reached = row.strength >= EvidenceStrength.ECHO and any(
             e.finding.component == name for e in _list_strong(cause)
@@ -152,6 +165,7 @@ def join_aftermath(episode: Episode, cause: Cause, t: float) -> MatchRule | None
 
 FUSION_RULES: tuple[Callable[[Episode, Cause, float], MatchRule | None], ...] = (
     join_same_moment,
+    join_same_domain,
     join_announced_death,
     join_crash_loop,
     split_stronger,

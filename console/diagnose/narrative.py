@@ -13,7 +13,7 @@ from console.impact.measurement import list_fault_times, measure_impact
 from console.impact.periods import Source
 from console.impact.words import describe_impact
 from console.model.cluster import Cluster
-from console.model.component import SERVER_ROLES, Role, natural_sort_key
+from console.model.component import ROLE_BY_FAMILY, SERVER_ROLES, Role, format_names, natural_sort_key
 from console.model.diagnosis import Ambiguity, Diagnosis, Hypothesis
 from console.model.fault_catalogue import LOAD_FAULTS
 from console.model.health.cluster_level import CLIENT_SYMPTOMS, STALL_SYMPTOMS, find_lost_majority, is_host_busy
@@ -107,12 +107,15 @@ def diagnose(
     """
     best, *rivals = hypotheses
     names = sorted(incident.components, key=natural_sort_key) or [best.component]
-    clues = read_findings(incident, cluster, names[0]).clues
+    explained_names = _choose_explained(best, names, incident, cluster)
+    clues = read_findings(incident, cluster, explained_names[0]).clues
     fault = FaultWord.UNKNOWN if best.component == UNKNOWN_COMPONENT else best.fault
     signature = load_signatures()[fault].adapt_to(clues, cluster.traits)
     words = _build_words(names, incident, cluster, known_start)
     is_over = incident.cause_ended is not None
     headline = (signature.after if is_over else signature.during).format(**words)
+    if incident.domain is not None and fault == FaultWord.KILL and not is_over:
+        headline = f"{words['c']} is down: its servers exited abruptly {words['age']} ago."
     if best.confidence < MIN_CERTAIN_CONFIDENCE and fault != FaultWord.UNKNOWN:
         headline = "Most likely " + (headline if signature.during.startswith("{") else _lower_first(headline))
     if impact is None:
@@ -120,7 +123,8 @@ def diagnose(
     clients = _describe_clients(incident, impact, cluster.t)
     sentences = (
         headline,
-        *_describe_reasons(best, names, incident, cluster.traits.noun, signature),
+        *_describe_domain(names, incident, cluster),
+        *_describe_reasons(best, explained_names, incident, cluster.traits.noun, signature),
         # The speed of clients says nothing about wrong data.
         "" if fault == FaultWord.INCONSISTENCY else clients,
         explain_outage(fault, names, incident, cluster, impact),
@@ -147,7 +151,30 @@ def diagnose(
         ambiguity=None if is_over else find_ambiguity(hypotheses),
         is_over=is_over,
         stalled_s=None if impact.stalled_s is None else round(impact.stalled_s, 1),
+        domain="" if incident.domain is None or fault == FaultWord.QUORUM_LOSS else incident.domain.selector,
     )
+
+
+def _choose_explained(best: Hypothesis, names: list[str], incident: Incident, cluster: Cluster) -> list[str]:
+    """Return the components whose evidence the text quotes. One server stands for a whole zone or host."""
+    if incident.domain is None:
+        return names
+    role = ROLE_BY_FAMILY.get(best.component, Role.STORE) if best.fault == FaultWord.QUORUM_LOSS else Role.STORE
+    return [next((name for name in names if find_role(cluster, name) is role), names[0])]
+
+
+def _describe_domain(names: list[str], incident: Incident, cluster: Cluster) -> Iterator[str]:
+    """Yield which servers of the zone or host are affected."""
+    if incident.domain is None:
+        return
+    parts = []
+    for role in SERVER_ROLES:
+        servers = [name for name in names if find_role(cluster, name) is role]
+        parts += servers if len(servers) <= 2 else [f"{len(servers)} {role.plural}"]
+    unaffected = incident.domain.servers.difference(names)
+    exception = f", but not {format_names(unaffected)}" if unaffected else ""
+    verb = "affects" if incident.cause_ended is None else "affected"
+    yield f"This {verb} {join_words(parts)} in {incident.domain.title}{exception}."
 
 
 def _evaluate_severity(
@@ -193,10 +220,19 @@ def _build_words(names: list[str], incident: Incident, cluster: Cluster, known_s
     duration = at_least + format_duration((cluster.t if incident.cause_ended is None else incident.cause_ended) - began)
     role = find_role(cluster, names[0])
     members = (role if role in SERVER_ROLES else Role.STORE).plural
+    if incident.domain is not None:
+        subject = incident.domain.title
+    elif len(names) <= MAX_NAMED:
+        subject = join_words(names)
+    elif all(find_role(cluster, name) is role for name in names):
+        subject = f"{len(names)} {members}"
+    else:
+        subject = f"{len(names)} servers"
+    is_singular = len(names) == 1 or incident.domain is not None
     return {
-        "c": join_words(names) if len(names) <= MAX_NAMED else f"{len(names)} {members}",
-        "has": "has" if len(names) == 1 else "have",
-        "was": "was" if len(names) == 1 else "were",
+        "c": subject,
+        "has": "has" if is_singular else "have",
+        "was": "was" if is_singular else "were",
         "age": duration,
         "lasted": duration,
         "crash_log": _quote_crash_log(names[0], incident),
@@ -240,7 +276,7 @@ def _describe_reasons(
         for finding in findings:
             strongest.setdefault(finding.symptom if finding.fault else SYMPTOMS[finding.symptom].signal, finding)
         for finding in list(strongest.values())[: MAX_REASONS if len(names) == 1 else 1]:
-            is_named = names == [finding.component] and "{c}" in signature.during
+            is_named = names == [finding.component] and "{c}" in signature.during and incident.domain is None
             yield _describe_finding(finding, incident, noun, is_named=is_named, is_recurring=is_recurring)
 
 
@@ -285,6 +321,8 @@ def _describe_response(
         yield from _describe_store_response(names[0], finding_by_symptom, cluster, lasts=lasts)
     elif len(names) == 1 and names[0] in cluster.members:
         yield _describe_pd_response(names[0], finding_by_symptom, incident, cluster)
+    elif incident.domain is not None and best_hypothesis.fault != FaultWord.QUORUM_LOSS:
+        yield _describe_pd_failover(names, incident, cluster)
     if lasts and best_hypothesis.fault != FaultWord.QUORUM_LOSS and find_lost_majority(cluster) is role:
         yield "PD has lost quorum." if role is Role.PD else f"The {role.plural} have lost quorum."
     if before := incident.restarted_before:
@@ -332,6 +370,15 @@ def _describe_pd_response(name: str, findings: Mapping[Symptom, Finding], incide
     if cluster.leader == name:
         return f"{name} is the current PD leader."
     return f"{name} is a follower. The PD leader is {cluster.leader}."
+
+
+def _describe_pd_failover(names: list[str], incident: Incident, cluster: Cluster) -> str:
+    """Return what happened to the PD leader if it was in the failed zone or host."""
+    for name in names:
+        findings = {f.symptom: f for f in incident.findings if f.component == name and not f.is_left_over}
+        if Symptom.LEADER_LOST in findings or Symptom.LEADER_MOVED in findings:
+            return _describe_pd_response(name, findings, incident, cluster)
+    return ""
 
 
 def _has_handed_over(name: str, incident: Incident, cluster: Cluster) -> bool:

@@ -12,7 +12,7 @@ from msgspec import Struct
 from console.detect.detectors.instances import RESTART_S
 from console.detect.symptoms import SYMPTOMS, EvidenceStrength
 from console.model.cluster import Cluster
-from console.model.component import natural_sort_key
+from console.model.component import VOTING_ROLES, Role, natural_sort_key
 from console.model.diagnosis import Hypothesis
 from console.model.health.cluster_level import is_host_busy
 from console.model.health.component_health import list_components
@@ -129,18 +129,33 @@ def rank_hypotheses(incident: Incident, cluster: Cluster, *, blind: bool = False
     """Return the explanations of an incident by the evidence at `cluster.t`, best first."""
     if len(incident.components) < 2:
         return _explain_components(list_candidates(incident, cluster), incident, cluster, blind)
-    # Components that failed together have one cause, or have lost their majority.
+    return _explain_joint_failure(incident, cluster, blind)
+
+
+def _explain_joint_failure(incident: Incident, cluster: Cluster, blind: bool) -> tuple[Hypothesis, ...]:
+    """Explain components that failed together as one fault, or as a loss of quorum."""
     names = sorted(incident.components, key=natural_sort_key)
-    top_hypotheses = [_explain_components((name,), incident, cluster, blind)[0] for name in names[:MAX_LINES]]
-    supporting_lines = tuple(h.supporting[0] for h in top_hypotheses if h.supporting)
-    common = replace(top_hypotheses[0], component=",".join(names), confidence=min(h.confidence for h in top_hypotheses))
-    role = find_role(cluster, names[0])
-    count = len(list_components(cluster, role))
-    if role.traits.votes and 2 * len(names) > count and all(h.fault in _LOSS_FAULTS for h in top_hypotheses):
-        test = load_signatures()[FaultWord.QUORUM_LOSS].confirm
-        supporting_lines = (f"{len(names)} of {count} are down", *supporting_lines)
-        common = Hypothesis(FaultWord.QUORUM_LOSS, role.traits.family, common.confidence, test=test)
-    return (replace(common, supporting=supporting_lines), *top_hypotheses)[:MAX_HYPOTHESES]
+    # Stores have the most evidence, so they decide the fault type of a zone or host.
+    stores_first = sorted(names, key=lambda name: find_role(cluster, name) is not Role.STORE)
+    singles = [_explain_components((name,), incident, cluster, blind)[0] for name in stores_first[:MAX_LINES]]
+    deciding_role = find_role(cluster, stores_first[0])
+    deciding = [
+        each for name, each in zip(stores_first, singles, strict=False) if find_role(cluster, name) is deciding_role
+    ]
+    confidence = min(each.confidence for each in deciding)
+    evidence = tuple(each.supporting[0] for each in singles if each.supporting)
+    joint = replace(singles[0], component=",".join(names), confidence=confidence, supporting=evidence)
+
+    if all(each.fault in _LOSS_FAULTS for each in deciding):
+        for role in VOTING_ROLES:
+            failed_count = sum(find_role(cluster, name) is role for name in names)
+            count = len(list_components(cluster, role))
+            if failed_count and 2 * failed_count > count:
+                test = load_signatures()[FaultWord.QUORUM_LOSS].confirm
+                evidence = (f"{failed_count} of {count} are down", *evidence)
+                joint = Hypothesis(FaultWord.QUORUM_LOSS, role.traits.family, confidence, evidence, test=test)
+                break
+    return (joint, *singles)[:MAX_HYPOTHESES]
 
 
 def _explain_components(

@@ -22,7 +22,7 @@ from console.storage import Database, StorageError
 from console.storage.labs import remember_lab
 
 from .apply import Applier
-from .injection_planner import ClusterReader, InjectionPlanner
+from .injection_planner import ClusterReader, InjectionPlan, InjectionPlanner
 from .lab import Lab
 from .lab_control import LabControl, Policy
 from .own_load import find_kind
@@ -123,14 +123,19 @@ class Actor(LabControl):
                 await self.record_action("refused", **audit_fields, code=plan.code, why=plan.reason)
                 return plan
 
-            if (refusal := await self._write_intents(plan)) is not None:
+            injections = plan.injections
+            if (refusal := await self._write_intents(injections)) is not None:
                 return refusal
-            ids = [i.id for i in plan]
-            await self.record_action("inject", **audit_fields, ids=ids, targets=[i.component for i in plan])
+            ids = [i.id for i in injections]
+            targets = [i.component for i in injections]
+            if plan.exceeded_limit is not None:
+                domain = injections[0].domain
+                await self.record_action("exceed-limit", domain=domain, limit=plan.exceeded_limit, targets=targets)
+            await self.record_action("inject", **audit_fields, ids=ids, targets=targets)
 
-            kind = find_kind(self.lab, plan[0])
+            kind = find_kind(self.lab, injections[0])
             assert kind is not None, "it was planned by its kind"
-            errors = await self._applier.apply_all(kind, plan, is_halted)
+            errors = await self._applier.apply_all(kind, injections, is_halted)
             if errors:
                 results = await self.revert_injections(ids, "injection failed")
                 return Refusal(RefusalCode.NOT_APPLIED, f"{errors[0]}; {_describe_failed_start(results)}")
@@ -236,7 +241,7 @@ class Actor(LabControl):
             await self._before_first()
 
 
-def _is_stale(planned: Sequence[Injection] | Refusal) -> bool:
+def _is_stale(planned: InjectionPlan | Refusal) -> bool:
     return isinstance(planned, Refusal) and planned.code == RefusalCode.STALE_MONITORING
 
 

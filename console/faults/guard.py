@@ -12,6 +12,7 @@ from msgspec import Struct, field
 
 from console.model.cluster import Cluster, is_instance_source
 from console.model.component import VOTING_ROLES, Role, format_names
+from console.model.domains import format_domain
 from console.model.fault import Availability, Fault, Injection, Refusal
 from console.model.fault_catalogue import BACKGROUND_KINDS
 from console.model.health.component_health import is_stranger
@@ -52,12 +53,16 @@ class GuardInput(Struct, frozen=True):
     peers: RegionPeers = field(default_factory=RegionPeers)  # read only if the fault takes a store away
     now: float = 0.0  # on the session's clock
     far_side: Sequence[InstanceFacts] = ()  # of a cut between two
+    domain: str = ""  # the host or zone that the selector resolved to, such as `zone:b`
+    exceed_limit: bool = False  # the user confirmed that this domain may exceed the limit
     extra: Mapping[str, str] = field(default_factory=dict)
 
 
 def find_refusal(situation: GuardInput) -> Refusal | None:
     """Return the refusal of the first rule that fails, or None."""
     for code, rule in GUARD_RULES:
+        if code is RefusalCode.BLAST_RADIUS and is_over_limit(situation) and _check_quorum(situation):
+            continue  # Do not ask for a confirmation that the quorum rule would make pointless.
         if message := rule(situation):
             return Refusal(code, message)
     return None
@@ -225,20 +230,38 @@ def _is_in_conflict(situation: GuardInput, injection: Injection) -> bool:
     return any(t.container_id in target_ids for t in injection.targets)
 
 
+def _list_faulted_ids(situation: GuardInput) -> set[str]:
+    """Return the IDs of the instances that already count against the limit."""
+    counted = [i for i in situation.live if not i.state.undone and i.kind not in BACKGROUND_KINDS]
+    return {target.container_id for injection in counted for target in injection.targets}
+
+
 def _check_blast_radius(situation: GuardInput) -> str | None:
     if situation.fault.is_background and len(situation.targets) == 1:
         return None
-    counted_injections = [i for i in situation.live if not i.state.undone and i.kind not in BACKGROUND_KINDS]
-    faulted_ids = {t.container_id for i in counted_injections for t in i.targets}
-    at_once = list(situation.targets)[:1] if situation.fault.one_by_one else situation.targets
-    after = len(faulted_ids | {t.id for t in at_once})
-    if after > situation.limit:
-        already = f" ({len(faulted_ids)} already faulted)" if faulted_ids else ""
-        remedy = f"raise `safety.limit` to {after} in the config file"
-        if len(at_once) <= situation.limit:
-            remedy = f"revert a fault, or {remedy}"
-        return f"{pluralize(after, 'target')} would have a fault{already}; the limit is {situation.limit}: {remedy}"
-    return None
+    faulted_ids = _list_faulted_ids(situation)
+    simultaneous = list(situation.targets)[:1] if situation.fault.one_by_one else situation.targets
+    total = len(faulted_ids | {target.id for target in simultaneous})
+    if total <= situation.limit:
+        return None
+
+    remedy = f"raise `safety.limit` to {total} in the config file"
+    if situation.domain and not faulted_ids:
+        if situation.exceed_limit:
+            return None
+        size = f"{format_domain(situation.domain)} has {total} targets"
+        return f"{size}; the limit is {situation.limit}: confirm with --exceed-limit, or {remedy}"
+
+    already = f" ({len(faulted_ids)} already faulted)" if faulted_ids else ""
+    if len(simultaneous) <= situation.limit or situation.domain:
+        remedy = f"revert a fault, or {remedy}"
+    return f"{pluralize(total, 'target')} would have a fault{already}; the limit is {situation.limit}: {remedy}"
+
+
+def is_over_limit(situation: GuardInput) -> bool:
+    """Return whether the request needs the user's confirmation to pass the blast radius limit."""
+    is_refused = _check_blast_radius(replace(situation, exceed_limit=False)) is not None
+    return is_refused and _check_blast_radius(replace(situation, exceed_limit=True)) is None
 
 
 def _check_monitoring(situation: GuardInput) -> str | None:
@@ -263,6 +286,8 @@ def _check_quorum(situation: GuardInput) -> str | None:
     rounds = [[t] for t in situation.targets] if situation.fault.one_by_one else [situation.targets]
     for targets in rounds:
         if losses := quorums.find_losses([t.service for t in targets]):
+            if situation.domain and not situation.fault.one_by_one:
+                return _describe_domain_loss(situation, losses[0])
             return _describe_loss(situation.cluster, losses[0])
         stores = [t.service for t in targets if t.role is Role.STORE]
         if stores and (doubt := quorums.doubt or _describe_reliance_on_unlisted(situation, stores)):
@@ -282,6 +307,18 @@ def _describe_loss(cluster: Cluster, loss: QuorumLoss) -> str:
         f"at most {loss.tolerance} of {loss.voter_count} may be lost",
         *loss.describe_unavailable(),
         describe_unlisted(cluster, loss.role),
+    )
+    return "; ".join(filter(None, clauses))
+
+
+def _describe_domain_loss(situation: GuardInput, loss: QuorumLoss) -> str:
+    outcome = "could lose" if loss.is_worst_case else "would lose"
+    what = "all full replicas" if loss.is_data_only else "quorum"
+    subject = "PD" if loss.role is Role.PD else "the region"
+    clauses = (
+        loss.describe(format_domain(situation.domain)),
+        f"{subject} {outcome} {what}",
+        describe_unlisted(situation.cluster, loss.role),
     )
     return "; ".join(filter(None, clauses))
 

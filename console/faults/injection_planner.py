@@ -4,14 +4,28 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import Callable
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Any
 
+from msgspec import Struct
+
 from console.model.cluster import Cluster
-from console.model.component import Role
-from console.model.fault import FAR_SIDE, Effect, Injection, InjectionRequest, Preview, Refusal, Target
+from console.model.component import SERVER_ROLES, Role
+from console.model.domains import DomainType
+from console.model.fault import (
+    DOMAIN,
+    FAR_SIDE,
+    Availability,
+    Effect,
+    Injection,
+    InjectionRequest,
+    Preview,
+    Refusal,
+    Target,
+)
 from console.model.fault_catalogue import FAULTS
+from console.model.locations import map_locations
 from console.model.measures import describe_load
 from console.model.own_load import LOAD_COMPONENT
 from console.model.placement import RegionPeers
@@ -22,12 +36,14 @@ from console.observe.instance_facts import InstanceFacts
 from console.storage import StorageError
 from console.storage.leases import read_boot_clock, read_boot_id
 from console.tikv.cluster_identity import request_cluster_id
-from console.tikv.names import HOTTEST_STORE
+from console.tikv.names import HOTTEST_STORE, PLACE_PATTERN
+from console.util.structs import replace
 
 from . import guard, revert_procedure
 from .expected_effect import predict_effect, read_use
 from .guard import GuardInput
 from .kind import FaultKind, InjectionSpec, SettingsUndo, Undo
+from .lab import Lab
 from .lab_control import LabControl
 from .log_limit import LOG_LIMIT, describe_log_limit, plan_log_limit
 from .own_load import OWN_LOAD_KINDS, OwnLoadKind, find_own_load
@@ -35,12 +51,19 @@ from .pd.down_time import DOWN_TIME, describe_down_time, plan_down_time
 from .pd.slow_store_eviction import WARNING, plan_release
 from .pd_queries import SHARED_RESPONSE_S, RegionHolders
 from .platform import get_platform
-from .target_selection import SelectorError, parse_region, select_sides, select_targets
+from .target_selection import SelectorError, find_selected_domain, parse_region, select_sides, select_targets
 
 CALL_AFTER_GRACE_S = 20.0  # for killing the process, starting it again and seeing that
 REPLICA_WAIT_S = 10.0  # for replicas that lag behind, as they often do while PD moves leaders or regions
 
 ClusterReader = Callable[[], tuple[Cluster, float]]  # returns the cluster as it is observed now, and the time
+
+
+class InjectionPlan(Struct, frozen=True):
+    """An allowed request, with one injection for each target."""
+
+    injections: list[Injection]
+    exceeded_limit: int | None = None  # the blast radius limit, if the user confirmed exceeding it
 
 
 class InjectionPlanner:
@@ -110,6 +133,9 @@ class InjectionPlanner:
             refusal=refused,
             current_load=describe_load(cluster, (t.service for t in situation.targets)),
             effect=await self._predict_effect(situation) if refused is None else Effect(),
+            domain=situation.domain,
+            unlocated=_list_unlocated(situation),
+            needs_confirmation=_needs_confirmation(situation),
         )
 
     def _choose_kind(self, request: InjectionRequest) -> FaultKind[Any, Any] | None:
@@ -117,7 +143,10 @@ class InjectionPlanner:
         is_for_own_load = request.selector.strip() == LOAD_COMPONENT or request.kind not in self._kinds
         if is_for_own_load and request.kind in OWN_LOAD_KINDS and find_own_load(self._lab) is not None:
             return OWN_LOAD_KINDS[request.kind]
-        return self._kinds.get(request.kind)
+        kind = self._kinds.get(request.kind)
+        if kind is not None and PLACE_PATTERN.fullmatch(request.selector.strip()):
+            return kind.get_domain_variant()
+        return kind
 
     async def _predict_effect(self, situation: GuardInput) -> Effect:
         """Return the effect on the target that will feel it least. Raises PlatformError."""
@@ -141,14 +170,14 @@ class InjectionPlanner:
             effects.append(predict_effect(situation.fault, situation.params, use))
         return min(effects, key=lambda effect: effect.is_felt, default=Effect())
 
-    async def plan(self, request: InjectionRequest, read_cluster: ClusterReader) -> list[Injection] | Refusal:
-        """Return the injections to write to the journal, one for each target, or the reason for refusing."""
+    async def plan(self, request: InjectionRequest, read_cluster: ClusterReader) -> InjectionPlan | Refusal:
+        """Return the injections to write to the journal, or the reason for refusing."""
         try:
             return await self._plan(request, read_cluster)
         finally:
             self._request_count += 1
 
-    async def _plan(self, request: InjectionRequest, read_cluster: ClusterReader) -> list[Injection] | Refusal:
+    async def _plan(self, request: InjectionRequest, read_cluster: ClusterReader) -> InjectionPlan | Refusal:
         if (kind := self._choose_kind(request)) is None:
             return self._refuse_unknown_kind(request.kind)
         try:
@@ -167,9 +196,12 @@ class InjectionPlanner:
             return refusal
         try:
             settings = await self._plan_settings(situation)
-            return [await self._plan_injection(kind, situation, target, settings) for target in situation.targets]
+            undos = [await self._plan_undo(kind, situation, target, settings) for target in situation.targets]
         except PlatformError as error:
             return Refusal(RefusalCode.NOT_HERE, str(error))
+        # Planning can take seconds per remote target. The injections are dated afterward, so that they stay one fault.
+        injections = [self._build_injection(situation, *each) for each in undos]
+        return InjectionPlan(injections, exceeded_limit=situation.limit if guard.is_over_limit(situation) else None)
 
     async def _plan_settings(self, situation: GuardInput) -> SettingsUndo:
         targets = situation.targets
@@ -236,6 +268,11 @@ class InjectionPlanner:
             far_side = []
         if len(self._lab.hosts) > 1 and targets and not is_own_load:  # what one host can do another may not
             availability = await control.check_availability(request.kind, {t.host for t in targets})
+        if availability.ok and not is_own_load and kind is not self._kinds[request.kind]:
+            availability = await _check_variant(kind, self._lab, targets)
+        domain = "" if far_side else find_selected_domain(request.selector, targets, instances, cluster)
+        if request.exceed_limit and targets and not domain:
+            raise SelectorError("--exceed-limit applies only to one host or zone, as in zone:a or host:b")
         defaults = {p.name: p.default for p in kind.spec.params}
         removes_store = kind.spec.removes_target and any(t.role is Role.STORE for t in targets)
         return GuardInput(
@@ -258,6 +295,8 @@ class InjectionPlanner:
             peers=await self._lab.pd_queries.read_region_peers() if removes_store else RegionPeers(),
             now=now,
             far_side=far_side,
+            domain=domain,
+            exceed_limit=request.exceed_limit and request.limit is None,
         )
 
     async def _choose_limit(self, request: InjectionRequest, instance_count: int) -> int:
@@ -274,9 +313,10 @@ class InjectionPlanner:
         region = parse_region(selector)
         return None if region is None else await self._lab.pd_queries.find_region_stores(region)
 
-    async def _plan_injection(
+    async def _plan_undo(
         self, kind: FaultKind[Any, Any], situation: GuardInput, target: InstanceFacts, settings: SettingsUndo
-    ) -> Injection:
+    ) -> tuple[str, InstanceFacts, Mapping[str, Any]]:
+        """Return a new injection ID, its target, and everything that its revert needs."""
         spec = _build_spec(self._lab.create_id(), situation)
         undo = await kind.plan(self._lab.at_host(target.host), target, spec) | settings
         if kind.slows_store and target.role is not Role.PD:
@@ -285,10 +325,17 @@ class InjectionPlanner:
             undo = {**undo, "cluster_id": await request_cluster_id(self._lab.pd)}
         if situation.far_side:
             undo = {**undo, FAR_SIDE: [other_target.service for other_target in situation.far_side]}
+        if situation.domain:
+            undo = {**undo, DOMAIN: situation.domain}
+        return spec.id, target, undo
+
+    def _build_injection(
+        self, situation: GuardInput, injection_id: str, target: InstanceFacts, undo: Mapping[str, Any]
+    ) -> Injection:
         wall = self._lab.read_wall()
         lifetime_s = _choose_lifetime_s(situation)
         return Injection(
-            id=spec.id,
+            id=injection_id,
             lab=self._lab.id,
             kind=situation.fault.kind,
             targets=(_freeze_target(target),),
@@ -321,7 +368,32 @@ def _build_spec(injection: str, situation: GuardInput) -> InjectionSpec:
         others=situation.instances,
         far_side=situation.far_side,
         targets=situation.targets,
+        domain=situation.domain,
     )
+
+
+async def _check_variant(kind: FaultKind[Any, Any], lab: Lab, targets: Sequence[InstanceFacts]) -> Availability:
+    """Return whether a domain variant works on the hosts of all targets."""
+    for host in sorted({target.host for target in targets}):
+        availability = await kind.check_availability(lab.at_host(host))
+        if not availability.ok:
+            return availability
+    return Availability(ok=True)
+
+
+def _list_unlocated(situation: GuardInput) -> tuple[str, ...]:
+    if not situation.domain:
+        return ()
+    domain_type = DomainType(situation.domain.partition(":")[0])
+    locations = map_locations(domain_type, situation.instances, situation.cluster)
+    servers = (each.service for each in situation.instances if each.role in SERVER_ROLES)
+    return tuple(name for name in servers if name not in locations)
+
+
+def _needs_confirmation(situation: GuardInput) -> bool:
+    if situation.exceed_limit or not guard.is_over_limit(situation):
+        return False
+    return guard.find_refusal(replace(situation, exceed_limit=True)) is None
 
 
 def _freeze_target(target: InstanceFacts) -> Target:

@@ -130,6 +130,14 @@ class InjectionSpec(Struct, frozen=True):
     others: Sequence[InstanceFacts] = ()  # the rest of the project
     far_side: Sequence[InstanceFacts] = ()  # of a cut between two
     targets: Sequence[InstanceFacts] = ()  # all of the request
+    domain: str = ""  # the host or zone that the targets make up, such as `zone:b`
+
+    def split_by_domain(self) -> tuple[list[InstanceFacts], list[InstanceFacts]]:
+        """Return the instances inside and outside the targeted domain. Without a domain, all are outside."""
+        inside_ids = {target.id for target in self.targets} if self.domain else set()
+        inside = [each for each in self.others if each.id in inside_ids]
+        outside = [each for each in self.others if each.id not in inside_ids]
+        return inside, outside
 
 
 class Check(Struct, frozen=True):
@@ -170,6 +178,10 @@ class FaultKind(ABC, Generic[LabT, UndoT]):
         """Take the fault as `spec`, where one class serves several."""
         if spec is not None:
             self.spec = spec
+
+    def get_domain_variant(self) -> FaultKind[LabT, Any]:
+        """Return the implementation for a whole host or zone, for a platform that needs another mechanism for it."""
+        return self
 
     async def check_availability(self, lab: LabT) -> Availability:
         """Return whether this kind can work in this lab."""
@@ -225,7 +237,7 @@ def list_cut_off(word: str, target: InstanceFacts, spec: InjectionSpec) -> list[
     if spec.far_side:
         return list(spec.far_side)
     roles = _ROLES_BY_CUT.get(word, (target.role,))
-    return [other_target for other_target in spec.others if other_target.role in roles and other_target.id != target.id]
+    return [other for other in spec.others if other.role in roles and other.id != target.id]
 
 
 def build_undo(target: InstanceFacts) -> TargetPlan:

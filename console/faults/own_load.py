@@ -45,7 +45,10 @@ def find_kind(lab: Lab, injection: Injection) -> FaultKind[Any, Any] | None:
     """Return the kind that applies and reverts an injection; None if this console does not know it."""
     if any(is_load_run(target.container_id) for target in injection.targets):
         return OWN_LOAD_KINDS.get(injection.kind)
-    return get_platform(lab).kinds.get(injection.kind)
+    kind = get_platform(lab).kinds.get(injection.kind)
+    if kind is not None and injection.domain:
+        return kind.get_domain_variant()
+    return kind
 
 
 class OwnLoadUndo(Undo):

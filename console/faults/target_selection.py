@@ -7,7 +7,7 @@
     hottest-store             the store that gets most requests, by PD's count
     store-of-region:7         the store that leads region 7; stores-of-region:7 selects all that hold a peer of it
     host:b, host:any          every instance on that host, or on one chosen at random, that the fault can target
-    zone:a, zone:any          the same for a zone: that of the Kubernetes node, or else the `zone` label
+    zone:a, zone:any          the same for a zone (see `model/locations.py`)
     zone=a                    every instance with that label that the fault can target
     n-1, n-2                  one or two stores, chosen at random (PD members, if the fault cannot target stores)
     40%                       that share of them, rounded down, at least one
@@ -24,7 +24,7 @@ from __future__ import annotations
 
 import random
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from fnmatch import fnmatchcase
 
 from console.model.cluster import Cluster
@@ -32,6 +32,8 @@ from console.model.component import (
     Role,
     natural_sort_key,
 )
+from console.model.domains import DomainType, normalize_domain_name
+from console.model.locations import map_locations
 from console.observe.instance_facts import InstanceFacts
 from console.tikv.names import (
     ALL_BUT_PATTERN,
@@ -111,7 +113,9 @@ def select_targets(
     if NAMES_PATTERN.fullmatch(text):
         return _select_names(text, ordered_instances, fitting_instances)
     if match := PLACE_PATTERN.fullmatch(text):
-        return _select_place(match["kind"], match["place"], fitting_instances, cluster, rng)
+        domain_type = DomainType(match["kind"])
+        locations = map_locations(domain_type, instances, cluster)
+        return _select_domain(domain_type, match["place"], fitting_instances, locations, rng)
     if match := LABEL_PATTERN.fullmatch(text):
         return [c for c in fitting_instances if c.labels.get(match["key"]) == match["value"]]
     chosen_at_random = _choose_at_random(text, [c for c in fitting_instances if c.running and not c.paused], rng)
@@ -155,25 +159,27 @@ def _select_names(text: str, instances: Instances, fitting_instances: Instances)
     return sorted(selected.values(), key=lambda c: natural_sort_key(c.service))
 
 
-def _find_zone(instance: InstanceFacts, cluster: Cluster) -> str:
-    """Return the zone of the instance's node, or else its `zone` label in PD or on the platform."""
-    store = cluster.stores.get(instance.service)
-    pd_zone = store.pd.zone if store is not None and store.pd is not None else ""
-    return instance.zone or pd_zone or instance.labels.get("zone", "")
+def find_selected_domain(selector: str, targets: Instances, instances: Instances, cluster: Cluster) -> str:
+    """Return the host or zone that a selector resolved to, such as `zone:b` for `zone:any`; empty for other forms."""
+    match = PLACE_PATTERN.fullmatch(selector.strip())
+    if match is None or not targets:
+        return ""
+    domain_type = DomainType(match["kind"])
+    name = map_locations(domain_type, instances, cluster).get(targets[0].service)
+    return "" if name is None else f"{domain_type}:{name}"
 
 
-def _select_place(
-    kind: str, place: str, candidates: Instances, cluster: Cluster, rng: random.Random
+def _select_domain(
+    domain_type: DomainType, name: str, candidates: Instances, locations: Mapping[str, str], rng: random.Random
 ) -> list[InstanceFacts]:
-    """Return the instances on a host or in a zone."""
-    place_by_id = {c.id: _find_zone(c, cluster) if kind == "zone" else c.host for c in candidates}
-    places = sorted({p for p in place_by_id.values() if p})
-    if not places:
-        raise SelectorError(f"{kind}:{place}: {_REASON_WITHOUT_PLACES[kind]}")
-    if place != ANY_PLACE and place not in places:
-        raise SelectorError(f"{kind}:{place}: no such {kind} (available: {', '.join(places)})")
-    chosen_place = rng.choice(places) if place == ANY_PLACE else place
-    return [c for c in candidates if place_by_id[c.id] == chosen_place]
+    """Return the candidates on a host or in a zone."""
+    names = sorted({locations[each.service] for each in candidates if each.service in locations})
+    if not names:
+        raise SelectorError(f"{domain_type}:{name}: {_REASON_WITHOUT_PLACES[domain_type]}")
+    chosen = rng.choice(names) if name == ANY_PLACE else normalize_domain_name(domain_type, name)
+    if chosen not in names:
+        raise SelectorError(f"{domain_type}:{name}: no such {domain_type} (available: {', '.join(names)})")
+    return [each for each in candidates if locations.get(each.service) == chosen]
 
 
 def _choose_at_random(text: str, candidates: Instances, rng: random.Random) -> list[InstanceFacts] | None:

@@ -106,6 +106,12 @@ class Diagnosis(Struct, frozen=True):
     suggested: tuple[str, ...] = ()  # commands that a model suggests; nothing has checked them
     is_over: bool = False  # its cause has ended, so its action is not offered any more
     stalled_s: float | None = None  # the clients' longest stall by the best source; None if that was not measured
+    domain: str = ""  # the zone or host that the components make up, such as `zone:b`
+
+    @property
+    def place(self) -> str:
+        """What failed, for display: the domain, or else the components."""
+        return self.domain or self.component
 
     @property
     def headline(self) -> str:
@@ -115,7 +121,7 @@ class Diagnosis(Struct, frozen=True):
     @property
     def summary(self) -> str:
         """Fault, component and confidence in a few words."""
-        return f"{self.fault} on {self.component} ({format_confidence(self.confidence)})"
+        return f"{self.fault} on {self.place} ({format_confidence(self.confidence)})"
 
 
 def format_confidence(confidence: float) -> str:

@@ -12,7 +12,8 @@ from console.util.formatting import format_quantity
 from console.util.structs import replace
 
 from .cluster import EMPTY_MAPPING
-from .component import PLAIN_ROLES, Role
+from .component import PLAIN_ROLES, Role, format_names
+from .domains import normalize_selector
 from .health.component_status import IMPAIRED, ComponentStatus
 from .labeled_enum import LabeledEnum
 from .refusal_code import RefusalCode
@@ -21,6 +22,7 @@ from .vocabulary import FaultWord
 # This key of `undo` may hold a secret, so the journal drops it after the revert.
 UNTIL_REVERTED: Final = "until_reverted"
 FAR_SIDE: Final = "far_side"  # a key of `undo`
+DOMAIN: Final = "domain"  # a key of `undo`
 STORE_OR_PD = (Role.STORE, Role.PD)
 ANY_SERVER = (*STORE_OR_PD, *PLAIN_ROLES)
 
@@ -129,6 +131,7 @@ class InjectionRequest(Struct, frozen=True):
     abort_if: tuple[str, ...] = ()  # see abort_conditions.py; the session watches them
     limit: int | None = None  # a blast radius narrower than the console's own; never wider
     whole_cluster: bool = False  # asks to lift the blast radius, which only a scratch lab grants
+    exceed_limit: bool = False  # the user confirmed that this one host or zone may have more targets than the limit
 
 
 HIDDEN_NAME = "hidden"  # stands for the kind and the targets of a fault that the audience has to guess
@@ -268,9 +271,16 @@ class Injection(Struct, frozen=True):
         return tuple(self.undo.get(FAR_SIDE, ()))
 
     @property
+    def domain(self) -> str:
+        """The host or zone that its request targeted, such as `zone:b`; empty for other selectors."""
+        return str(self.undo.get(DOMAIN, ""))
+
+    @property
     def place(self) -> str:
-        """Its targets as the operator names them: `tikv1`, or `tikv0~tikv1` for a cut between two."""
-        return f"{self.component}~{','.join(self.far_side)}" if self.far_side else self.component
+        """The target as the user names it: `tikv1`, `zone:b`, or `tikv0~tikv1` for a partial partition."""
+        if self.far_side:
+            return f"{self.component}~{','.join(self.far_side)}"
+        return self.domain or self.component
 
     @property
     def host(self) -> str:
@@ -288,6 +298,15 @@ def group_by_request(injections: Iterable[Injection]) -> list[list[Injection]]:
         else:
             requests.append([injection])
     return requests
+
+
+def select_fault(injections: Iterable[Injection], name: str) -> list[Injection]:
+    """Return the injections that an ID or a domain such as `zone:b` names. One ID selects its whole host or zone."""
+    selected = []
+    for request in group_by_request(injections):
+        domains = {normalize_selector(name), *(each.domain for each in request if each.id == name)} - {""}
+        selected += [each for each in request if each.id == name or each.domain in domains]
+    return selected
 
 
 class Revert(Struct, frozen=True):
@@ -337,3 +356,12 @@ class Preview(Struct, frozen=True):
     refusal: Refusal | None = None
     current_load: str = ""  # the targets' share of the cluster's work
     effect: Effect = Effect()
+    domain: str = ""  # the targeted host or zone, such as `zone:b`
+    unlocated: tuple[str, ...] = ()  # servers that may be in that domain, but have no known location
+    needs_confirmation: bool = False  # only the limit refuses this domain; see `InjectionRequest.exceed_limit`
+
+    def describe_unlocated(self) -> str:
+        """Return a warning about the servers that a host or zone fault may miss; empty if there are none."""
+        if not self.unlocated:
+            return ""
+        return f"{format_names(self.unlocated)}: {self.domain.partition(':')[0]} unknown"

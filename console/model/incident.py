@@ -8,6 +8,7 @@ from msgspec import Struct
 
 from console.util.structs import replace
 
+from .domains import Domain
 from .labeled_enum import LabeledEnum
 from .vocabulary import FaultWord, Symptom
 
@@ -87,6 +88,7 @@ class Incident(Struct, frozen=True):
     sure: bool = True
     cause_ended: float | None = None
     restarted_before: tuple[str, ...] = ()  # the components of the earlier incidents of its rolling restart, in order
+    domain: Domain | None = None  # the zone or host that the components make up, or are the majority of
 
     @property
     def facts(self) -> list[Finding]:

@@ -89,7 +89,7 @@ class Ticket(Struct, frozen=True):
     began_wall: float
     over_wall: float | None
     evidence: tuple[str, ...] = ()
-    # Author, fault, component, confidence, narrative, action, cause_over.
+    # Author, fault, component, domain, confidence, narrative, action, cause_over.
     diagnosis: Mapping[str, object] = field(default_factory=lambda: MappingProxyType({}))
     record: str = ""  # path of the flight record
     injection: str = ""  # after the reveal: the injected fault, with its id
@@ -100,6 +100,11 @@ class Ticket(Struct, frozen=True):
     def is_open(self) -> bool:
         """Whether its newest occurrence is open."""
         return self.over_wall is None
+
+    @property
+    def place(self) -> str:
+        """What failed, for display: a domain such as `zone:b`, or else the components."""
+        return str(self.diagnosis.get("domain") or self.component)
 
     @property
     def narrative(self) -> str:

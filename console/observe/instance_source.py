@@ -82,7 +82,8 @@ def build_row(f: InstanceFacts) -> dict[str, Any]:
         "limits": dict(f.limits),
         "labels": {k: v for k, v in f.labels.items() if k in _SHOWN_LABELS},
     }
-    texts = {"host": f.host, "zone": f.zone, "namespace": f.namespace, "reason": f.reason}
+    zone = f.zone or f.labels.get("zone", "")
+    texts = {"host": f.host, "zone": zone, "namespace": f.namespace, "reason": f.reason}
     row |= {name: text for name, text in texts.items() if text}
     if f.unhealthy:
         row["unhealthy"] = True

@@ -26,6 +26,7 @@ MAX_ROWS = 1000
 _UNLISTED_FIELDS = ("login", "correlation", "lab")  # the list leaves them to the full text of a row
 _SENTENCE_BY_ACTION = {
     "inject": "injected {kind} on {targets}",
+    "exceed-limit": "confirmed exceeding the limit of {limit} for {domain}: {targets}",
     "refused": "refused {kind} on {target}: {why}",
     "revert": "reverted {kind}, {outcome}: {reason}",
     "revert-all": "reverted all faults, {outcome}: {reason}",

@@ -13,7 +13,7 @@ from console.faults import revert_procedure
 from console.faults.lab import Lab
 from console.faults.platform import describe_sweep, find_platform, get_platform
 from console.faults.watchdog import ensure_watchdog_running
-from console.model.fault import Injection, InjectionState, Refusal, Revert
+from console.model.fault import Injection, InjectionState, Refusal, Revert, select_fault
 from console.model.platform import MEMBERS_MARK, PlatformError
 from console.model.refusal_code import RefusalCode
 from console.settings import Settings, SettingsError, get_state_dir, load_settings
@@ -139,7 +139,9 @@ async def _revert_lab(
 ) -> None:
     """Revert the injections of one lab. What cannot be written is reported and stops nothing: the faults go first."""
     journal = Journal(db, known_lab.id)
-    due = [i for i in await journal.list_live() if injection in (None, i.id)]
+    due = await journal.list_live()
+    if injection is not None:
+        due = select_fault(due, injection)
     trail = AuditTrail(db, describe_operator())
     trail.failed = lambda why: reverts.write_errors.append(f"{known_lab.project}: audit log: {why}")
     if disarm:

@@ -8,7 +8,7 @@ from typing import Any
 
 from console.faults.own_load import OWN_LOAD_KINDS, read_own_load
 from console.faults.platform import get_platform
-from console.faults.revert_procedure import describe_early_end
+from console.faults.revert_procedure import describe_early_end, find_worst_outcome
 from console.faults.revert_scheduler import describe_expiry
 from console.model import abort_conditions
 from console.model.cluster import Cluster
@@ -20,9 +20,11 @@ from console.model.fault import (
     Injection,
     InjectionRequest,
     InjectionState,
+    Outcome,
     Preview,
     Refusal,
     Revert,
+    select_fault,
 )
 from console.model.health.component_health import is_load_running
 from console.model.own_load import LoadPhase, LoadRequest, OwnLoadState, is_load_run
@@ -237,10 +239,15 @@ class Operations:
     # -- reverting -----------------------------------------------------------------------------------------------------
 
     async def revert(self, injection: str) -> Revert:
-        """Revert one injection. Its id must be known."""
+        """Revert one injection, or its whole host or zone, and return the worst result. Its ID must be known."""
         assert self.actor is not None, "a session without an actor has no injections"
-        (result,) = await self.revert_injections([injection])
-        return result
+        fault = select_fault(self.actor.live, injection)
+        results = await self.revert_injections([each.id for each in fault] or [injection])
+        worst_outcome = find_worst_outcome(results)
+        worst = next(result for result in results if result.outcome is worst_outcome)
+        if worst.outcome is Outcome.COMPLETE and len(fault) > 1:
+            return replace(worst, component=fault[0].domain)
+        return worst
 
     async def revert_injections(self, ids: Sequence[str], reason: str = ASKED_FOR) -> tuple[Revert, ...]:
         """Revert these injections in parallel and verify them; those that are already reverted are only verified.
@@ -289,13 +296,16 @@ class Operations:
         if self.actor is None or not due:
             return []
         ids_by_reason: dict[str, list[str]] = {}
+        notes = []
         for injection in due:
             text, reason = _DUE_WORDING.get(injection.state, ("expired", describe_expiry(injection)))
             if early_end := self.actor.get_early_end(injection.id):
                 text = f"ended early: {early_end}"
                 reason = describe_early_end(early_end)
-            self._emit(Noted(self._now(), "console", f"{injection.kind} on {injection.component} {text}"))
+            notes.append(f"{injection.kind} on {injection.component if early_end else injection.place} {text}")
             ids_by_reason.setdefault(reason, []).append(injection.id)
+        for note in dict.fromkeys(notes):
+            self._emit(Noted(self._now(), "console", note))
         return [self.revert_injections(ids, reason) for reason, ids in ids_by_reason.items()]
 
     def _collect_aborted(self) -> list[Coroutine[Any, Any, None]]:
@@ -338,12 +348,16 @@ class Operations:
         record = self._tracker.find_record(result.injection)
         if record is None:
             return
+        assert self.actor is not None
+        # The record may still hold the masked injections of a hidden fault.
+        known = {injection.id: injection for injection in self.actor.injections}
+        injections = [known.get(injection.id, injection) for injection in record.injections]
         for run in (self._diagnoser.find_run(each.incident.id) for each in record.incidents):
             if run is None:
                 continue
             diagnosis = record.diagnosis if run.author == RULES_AUTHOR else run.diagnosis
             if diagnosis is not None:
-                self._diagnoser.set_score(run.incident, score_diagnosis(diagnosis, result, record.began))
+                self._diagnoser.set_score(run.incident, score_diagnosis(diagnosis, injections, record.began))
 
     # -- lever and load ---------------------------------------------------------------------------------------------
 

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
 from console.model.cluster import EMPTY_MAPPING
-from console.model.fault import FAR_SIDE, Injection
+from console.model.fault import DOMAIN, FAR_SIDE, Injection
 from console.model.incident import Incident
 from console.model.observation import LAB, Observation
 from console.model.session_events import (
@@ -94,6 +94,7 @@ def _describe_display(injection: Injection, *, is_secret: bool) -> dict[str, Any
         "planned_at": round(injection.began_wall, 3),
         "duration_s": round(injection.expires_wall - injection.began_wall, 3),
         FAR_SIDE: list(injection.far_side),
+        DOMAIN: injection.domain,
         "secret": is_secret,
     }
     return {key: value for key, value in data.items() if value}

@@ -299,7 +299,8 @@ class TicketWriter:
                 continue
             actor = self._resources.actor
             injector = self.who if actor is None or injection.owner == actor.policy.owner else "another process"
-            text = f"{injection.kind} on {injection.component} ({injection.id})"
+            first_id = record.injection if record is not None and injection.domain else injection.id
+            text = f"{injection.kind} on {injection.domain or injection.component} ({first_id})"
             for ticket in [self._written[each].ticket for each in incidents if each in self._written]:
                 await tickets.link_ticket(db, injector, ticket, injection=text)
             self._revealed.remove(injection)
@@ -365,6 +366,7 @@ def _build_diagnosis_data(author: str, diagnosis: Diagnosis) -> Mapping[str, obj
         "author": author,
         "fault": str(diagnosis.fault),
         "component": diagnosis.component,
+        "domain": diagnosis.domain,
         "confidence": round(diagnosis.confidence, 2),
         "narrative": clean_line(diagnosis.narrative, 600),
         "action": clean_line(diagnosis.action, 300),

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from console.model.correct_diagnosis import is_correct_diagnosis, list_valid_components
 from console.model.diagnosis import Diagnosis, DiagnosisScore
-from console.model.fault import Revert
-from console.model.fault_catalogue import PD_WIDE_FAULTS
+from console.model.fault import Injection
 from console.model.incident import Incident
 from console.model.ticket import identify_cause
-from console.model.vocabulary import FaultWord
 from console.storage import StorageError, tickets
 from console.storage.leases import CONSOLE_LEASE, find_holder
 
@@ -42,23 +42,18 @@ async def find_earlier_start(resources: SessionResources, lab: str, incident: In
     return max((t.began_wall for t in ongoing_tickets if t.component == identify_cause(incident)[0]), default=None)
 
 
-def score_diagnosis(diagnosis: Diagnosis, revert: Revert, zero: float) -> DiagnosisScore:
-    """Compare a diagnosis with the injected fault.
+def score_diagnosis(diagnosis: Diagnosis, injections: Sequence[Injection], began: float) -> DiagnosisScore:
+    """Compare a diagnosis with the injections of one request, which began at that session time.
 
-    Args:
-        zero: The time of the injection on the session clock.
+    A fault with several targets can have one incident for each, so naming any of its targets, and nothing else, is
+    correct.
     """
+    kind = injections[0].kind
+    targets = ",".join(injection.component for injection in injections)
     return DiagnosisScore(
-        kind=revert.kind,
-        component=revert.component,
-        is_kind_correct=is_correct_diagnosis(diagnosis.fault, revert.kind),
-        is_component_correct=_is_component_correct(diagnosis, revert),
-        onset_error_s=None if diagnosis.onset is None else abs(diagnosis.onset - zero),
+        kind=kind,
+        component=injections[0].domain or targets,
+        is_kind_correct=is_correct_diagnosis(diagnosis.fault, kind),
+        is_component_correct=list_valid_components(kind, targets).issuperset(diagnosis.component.split(",")),
+        onset_error_s=None if diagnosis.onset is None else abs(diagnosis.onset - began),
     )
-
-
-def _is_component_correct(diagnosis: Diagnosis, revert: Revert) -> bool:
-    """Return whether the component is right. Each step of a rolling restart has an incident of its own."""
-    over_all = revert.kind == FaultWord.ROLLING_RESTART and diagnosis.component in revert.component.split(",")
-    of_pd = revert.kind in PD_WIDE_FAULTS and diagnosis.component == "pd"
-    return diagnosis.component == revert.component or of_pd or over_all

@@ -12,6 +12,7 @@ from typing import Any
 
 from console.boundary import caps
 from console.boundary.shapes import read_list, read_mapping
+from console.model.domains import ZONE_LABELS
 from console.model.health.health_problems import LEAVING_STATES, TOMBSTONE_STATE
 from console.util.finite_number import is_in_counter_range, parse_decimal, parse_int
 from console.util.go_duration import parse_go_duration
@@ -81,9 +82,12 @@ def _reduce_network_scores(value: Any) -> dict[str, int]:
 
 
 def _read_zone(store: Mapping[str, Any]) -> dict[str, str]:
-    """Return the label `zone` as a part of a store's row; nothing if the store has none."""
-    zone = next((x.get("value") for x in _read_labels(store) if str(x.get("key")).lower() == "zone"), None)
-    return {"zone": str(zone)[:100]} if zone else {}
+    """Return `{"zone": value}` from the first of the store's labels that names a zone; empty if it has none."""
+    labels = {str(label.get("key")).lower(): label.get("value") for label in _read_labels(store)}
+    for key in ZONE_LABELS:
+        if labels.get(key):
+            return {"zone": str(labels[key])[:100]}
+    return {}
 
 
 def _read_engine(store: Mapping[str, Any]) -> str | None:

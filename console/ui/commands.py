@@ -220,7 +220,7 @@ def _list_arguments(verb: str, before: Sequence[str], view: View) -> list[tuple[
     if verb in WORDS_BY_VERB:
         return [(word, "") for word in WORDS_BY_VERB[verb]]
     if verb == "revert":
-        return [(i.component, f"{i.kind}, {i.state.label}") for i in view.active]
+        return list({i.domain or i.component: f"{i.kind}, {i.state.label}" for i in view.active}.items())
     return []
 
 

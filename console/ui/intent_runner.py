@@ -12,6 +12,7 @@ from collections.abc import Callable, Coroutine
 from typing import Any, TypeVar
 
 from console.model.consistency import CheckRequest
+from console.model.domains import normalize_selector
 from console.model.fault import Injection, InjectionRequest, Outcome, Refusal, Revert
 from console.model.own_load import parse_load_request
 from console.model.session_api import Demo, Live, RefusedError, SessionApi
@@ -145,10 +146,11 @@ class IntentRunner:
         if not name:
             self.pull_kill_switch()
             return
-        injections = [i for i in self._app.view.active if name in _list_names(i)]
+        injections = [i for i in self._app.view.active if normalize_selector(name) in _list_names(i)]
         if not injections:
             self._app.show_notice(f"no active faults on {name}", "warn")
-        for injection in injections:
+        # Reverting one injection of a host or zone reverts the others too.
+        for injection in {each.domain or each.id: each for each in injections}.values():
             self.revert(injection.id)
 
     def quit(self) -> None:

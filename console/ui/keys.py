@@ -262,7 +262,7 @@ KEY_TABLE: tuple[Key, ...] = (
     Key("accept", "enter", "accept", "confirm", _W.DIALOG, show=95),
     Key("less", "left,minus,h", "less", "decrease", _W.DIALOG),
     Key("more", "right,plus,l", "more", "increase", _W.DIALOG),
-    Key("offer", "o", "offer", "use the suggested value in a preview", _W.DIALOG),
+    Key("offer", "o", "offer", "in a preview, use the suggested value or exceed the limit", _W.DIALOG),
 )  # fmt: skip
 # The first key of each action counts, so it is put in last.
 _KEYS_BY_ACTION = {key.action.partition("(")[0]: key for key in reversed(KEY_TABLE)}

@@ -64,6 +64,32 @@ async def test_partition_isolates_only_its_servers(servers: StandIns, kind: str,
 
 
 @pytest.mark.thorough
+async def test_partitioned_zone_stays_connected_internally(servers: StandIns) -> None:
+    servers.start()
+    assert await list_cut_links(servers) == set()
+    groups, lab = read_groups(servers), await find_local_lab(servers.id, NO_TLS)
+    listed, kind = await lab.list_instances(), load_platform("processes").kinds["partition"]
+    zone = [each for each in listed if each.service in ("tikv0", "tikv1")]
+    specs = [InjectionSpec(f"0a0b0c0{n}", {}, 60, listed, targets=zone, domain="zone:a") for n in range(2)]
+    undos = [await kind.plan(lab, target, spec) for target, spec in zip(zone, specs, strict=True)]
+    try:
+        await asyncio.gather(*(kind.apply(lab, undo) for undo in undos))
+        assert not is_listening(servers.address["tikv0"])
+        # The test asks each server over its status port, so those requests must count as internal.
+        ports = ", ".join(servers.status[each.service].rpartition(":")[2] for each in zone)
+        rule = f"tcp dport {{ {ports} }} ct mark set {undos[0]['internal']['mark']}"
+        table = f"table inet test {{ chain out {{ type filter hook output priority -7; {rule}; }}; }}"
+        subprocess.run(["nft", "-f", "-"], input=table, text=True, check=True)
+        assert await list_cut_links(servers) == {("tikv0", "tikv2"), ("tikv0", "pd0"), ("tikv2", "tikv1")}
+    finally:
+        subprocess.run(["nft", "delete table inet test"], check=False)
+        for undo in undos:
+            await kind.revert(lab, undo)
+        await lab.disconnect()
+    assert (await list_cut_links(servers), read_ruleset(), read_groups(servers)) == (set(), "", groups)
+
+
+@pytest.mark.thorough
 async def test_delay_affects_one_process(servers: StandIns) -> None:
     servers.start()
     async with open_console(f"local://{servers.id}") as session:

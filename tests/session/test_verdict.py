@@ -11,7 +11,7 @@ from console.diagnose.pipeline import DiagnosedIncident
 from console.model.cluster import Cluster
 from console.model.correct_diagnosis import find_answer_word
 from console.model.diagnosis import Diagnosis, Hypothesis
-from console.model.fault import Injection, InjectionRequest, Outcome, Revert, Target
+from console.model.fault import Injection, InjectionRequest, Target
 from console.model.incident import Finding, Incident, Vantage
 from console.model.vocabulary import Symptom
 from console.session.records.events import describe_result
@@ -21,18 +21,14 @@ from console.util.structs import replace
 from tests.faults.fixtures import KINDS
 
 
-def build_revert(kind: str) -> Revert:
-    return Revert("x1", kind, "tikv1", Outcome.COMPLETE, "as before")
-
-
 def build_diagnosis(fault: str, onset: float | None = None) -> Diagnosis:
     return Diagnosis(fault, "tikv1", 0.9, "", (), "", onset=onset)
 
 
 @pytest.mark.parametrize("kind", KINDS)
 def test_every_kind_can_be_diagnosed_correctly(kind: str) -> None:
-    assert score_diagnosis(build_diagnosis(find_answer_word(kind)), build_revert(kind), 5.0).is_kind_correct
-    assert not score_diagnosis(build_diagnosis("unknown"), build_revert(kind), 5.0).is_kind_correct
+    assert score_diagnosis(build_diagnosis(find_answer_word(kind)), [build_injection(kind)], 5.0).is_kind_correct
+    assert not score_diagnosis(build_diagnosis("unknown"), [build_injection(kind)], 5.0).is_kind_correct
 
 
 @pytest.mark.parametrize(
@@ -49,7 +45,7 @@ def test_every_kind_can_be_diagnosed_correctly(kind: str) -> None:
     ],
 )
 def test_a_score_has_marks_for_reports_and_words_for_the_screen(diagnosis, kind, marks, words) -> None:
-    score = score_diagnosis(diagnosis, build_revert(kind), 5.0)
+    score = score_diagnosis(diagnosis, [build_injection(kind)], 5.0)
     assert (score.format_marks(), score.describe_outcome()) == (marks, words)
 
 

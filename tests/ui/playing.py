@@ -57,5 +57,7 @@ async def _play_steps(steps: Sequence[str | int], cluster: ClusterSpec, *, blind
             elif step.startswith("check"):
                 await session.consistency.start(CheckRequest(stale_reads=step.endswith("stale")))
             else:
-                session.start_task(f"step {number}", session.operations.inject(InjectionRequest(*step.split())))
+                kind, target = step.split()
+                request = InjectionRequest(kind, target, exceed_limit=target.startswith("zone:"))
+                session.start_task(f"step {number}", session.operations.inject(request))
     return views

@@ -285,12 +285,23 @@ def _evaluate_state(
     if client_state is not None:
         return client_state
     if server_state := _evaluate_servers(view.cluster, unhealthy_components):
-        return server_state
+        return _name_domain(server_state, causes, unhealthy_components)
     if causes and all(cause.is_over and not cause.is_in_force for cause in causes):
         return State(Impact.RECOVERING, StateValue.RECOVERING, "recovering")
     if causes or view.level is not Level.GREEN:
         return State(Impact.DEGRADED, StateValue.DEGRADED, "degraded")
     return State(Impact.NONE, StateValue.HEALTHY, "healthy")
+
+
+def _name_domain(state: State, causes: Sequence[OpenCause], unhealthy: Mapping[str, ComponentStatus]) -> State:
+    """Summarize the state as `zone b down` if one zone or host accounts for all unhealthy servers."""
+    present = {name: status for name, status in unhealthy.items() if not status.is_over}
+    for cause in causes:
+        domain = cause.incident.domain
+        if domain is not None and cause.incident.sure and not cause.is_over and domain.servers >= present.keys():
+            is_down = all(name in present and present[name].is_lost for name in domain.servers)
+            return replace(state, summary=f"{domain.title} {'down' if is_down else 'impaired'}")
+    return state
 
 
 def _evaluate_servers(cluster: Cluster, unhealthy_components: Mapping[str, ComponentStatus]) -> State | None:

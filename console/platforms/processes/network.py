@@ -7,6 +7,7 @@ from now on, but a socket keeps the group in which it was made; so its present c
 from __future__ import annotations
 
 import ipaddress
+import zlib
 from collections.abc import Iterator, Sequence
 from enum import IntEnum
 from importlib import resources
@@ -97,6 +98,13 @@ class Sockets(Struct, frozen=True):
     outgoing: frozenset[Connection]
 
 
+class Exemptions(Struct, frozen=True):
+    """The nftables rules that keep a partitioned host or zone connected internally."""
+
+    marking: tuple[str, ...] = ()  # these run before the chains of every fault
+    accepting: tuple[str, ...] = ()  # these run before this fault's matches
+
+
 class Sender(TypedDict):
     """A process whose connections are matched."""
 
@@ -106,11 +114,20 @@ class Sender(TypedDict):
     has_groups: bool  # its host can match a control group
 
 
+class InternalTraffic(TypedDict):
+    """The traffic between the servers of a partitioned host or zone, which is not dropped."""
+
+    mark: int  # the conntrack mark that all targets of the request put on their connections to each other
+    dials: list[str]  # the addresses of the other targets
+    hosts: list[str]  # the other hosts of the zone; marks do not cross hosts, so these are matched by address
+
+
 class NetworkUndo(HostUndo):
     """The plan of a network fault."""
 
     senders: list[Sender]
     params: dict[str, float]
+    internal: NotRequired[InternalTraffic]
     new_tables: NotRequired[list[str]]  # the families whose table `mangle` a delay makes
 
 
@@ -155,6 +172,8 @@ class NetworkFault(HostFault[NetworkUndo]):
             "senders": senders,
             "params": dict(spec.params),
         }
+        if word == FaultWord.PARTITION and len(spec.split_by_domain()[0]) > 1:
+            plan["internal"] = _plan_internal_traffic(lab, target, spec)
         if word == FaultWord.LATENCY:
             plan["new_tables"] = (await lab.get_shell(target.host).run(_LIST_NEW_TABLES, as_root=True)).split()
         return plan
@@ -164,11 +183,14 @@ class NetworkFault(HostFault[NetworkUndo]):
         direction = undo["params"].get("direction", default_direction)
         sent_rules: list[str] = []
         received_rules: list[str] = []
+        exemptions = Exemptions()
         for sender in undo["senders"]:
             if sender["host"] != shell.host:
                 continue
             dial_addresses = await _resolve(shell, sender["dials"])
             sockets = await _read_sockets(shell, sender)
+            if "internal" in undo:
+                exemptions = await _build_exemptions(shell, sockets, undo["internal"])
             if self.spec.kind in _CUT_FAULTS:
                 sent_rules += _match_connections(sockets, dial_addresses)
                 continue
@@ -177,7 +199,7 @@ class NetworkFault(HostFault[NetworkUndo]):
             if direction != Direction.OUTBOUND:
                 received_rules += _match_all(sockets, dial_addresses, own_side=_DESTINATION, peer_side=_SOURCE)
         table = _format_table(
-            undo["id"], self._choose_action(undo), self._list_phases(undo), sent_rules, received_rules
+            undo["id"], self._choose_action(undo), self._list_phases(undo), sent_rules, received_rules, exemptions
         )
         queue_script = "".join(f"{command}\n" for command in self._list_queue_rules(undo, "-I"))
         await shell.run(f"{queue_script}printf %s {quote(table)} | nft -f -", as_root=True)
@@ -249,6 +271,40 @@ async def _check_groups(lab: ProcessLab, sender: InstanceFacts, other_instances:
     if not sender.host or sum(other_instance.host == sender.host for other_instance in other_instances) > 1:
         raise PlatformError(f"{sender.service} is on a shared host, and its connections cannot be isolated: {obstacle}")
     return False
+
+
+def _plan_internal_traffic(lab: ProcessLab, target: InstanceFacts, spec: InjectionSpec) -> InternalTraffic:
+    inside, outside = spec.split_by_domain()
+    shared_hosts = {target.host, *(each.host for each in outside)}
+    peers = [each for each in inside if each.id != target.id]
+    remote_peers = [each for each in peers if each.host not in shared_hosts]
+    return {
+        "mark": zlib.crc32(",".join(sorted(each.id for each in inside)).encode()) or 1,
+        "dials": [address for peer in peers for address in lab.get_instance(peer.id).dialled],
+        "hosts": [address for peer in remote_peers for address in lab.get_instance(peer.id).dialled],
+    }
+
+
+async def _build_exemptions(shell: Shell, sockets: Sockets, internal: InternalTraffic) -> Exemptions:
+    """Mark the process's connections to the other targets, and accept every connection with that mark.
+
+    The listening side cannot identify the process that connected, so it relies on the mark from the dialing side.
+    """
+    mark = f"{internal['mark']:#x}"
+    peers = await _resolve(shell, internal["dials"])
+    matches = list(_match_connections(sockets, peers))
+    for own, peer in sorted(sockets.outgoing):
+        if peer in peers:  # The peer may send the next packet of an open connection.
+            matches.append(f"{_match_endpoint(_SOURCE, peer)} {_match_endpoint(_DESTINATION, own)}")
+
+    accepting = [f"ct mark {mark} accept"]
+    remote_endpoints = await _resolve(shell, internal["hosts"]) if internal["hosts"] else set()
+    for ip in sorted({endpoint.ip for endpoint in remote_endpoints}):
+        # Loopback addresses are on the same machine, where all connections share one source address.
+        if not ipaddress.ip_address(ip).is_loopback:
+            family = "ip6" if ":" in ip else "ip"
+            accepting += [f"{family} saddr {ip} accept", f"{family} daddr {ip} accept"]
+    return Exemptions(tuple(f"{match} ct mark set {mark}" for match in matches), tuple(accepting))
 
 
 async def _resolve(shell: Shell, addresses: Sequence[str]) -> set[Endpoint]:
@@ -340,7 +396,12 @@ def _match_all(sockets: Sockets, dialled_endpoints: set[Endpoint], own_side: str
 
 
 def _format_table(
-    injection: str, action: str, phases: Sequence[Phase], outgoing_rules: Sequence[str], incoming_rules: Sequence[str]
+    injection: str,
+    action: str,
+    phases: Sequence[Phase],
+    outgoing_rules: Sequence[str],
+    incoming_rules: Sequence[str],
+    exemptions: Exemptions,
 ) -> str:
     """Return the table of a fault for nftables.
 
@@ -351,8 +412,11 @@ def _format_table(
     for number, phase in enumerate(phases):
         elements = f"elements = {{ tcp timeout {phase.ends_s}s }}"
         lines.append(f"set phase{number} {{ type inet_proto; flags timeout; {elements}; }}")
+    if exemptions.marking:
+        lines += ["chain mark_internal {", "type filter hook output priority -6; policy accept;"]
+        lines += [*exemptions.marking, "}"]
     for hook, matches in (("output", outgoing_rules), ("input", incoming_rules)):
-        lines += [f"chain choose_{hook} {{", *(f"{match} goto hit" for match in matches), "}"]
+        lines += [f"chain choose_{hook} {{", *exemptions.accepting, *(f"{match} goto hit" for match in matches), "}"]
         lines += [f"chain on_{hook} {{", f"type filter hook {hook} priority -5; policy accept;"]
         for number, phase in enumerate(phases):
             verdict = f"goto choose_{hook}" if phase.is_in_force else "accept"

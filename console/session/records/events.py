@@ -35,13 +35,14 @@ def list_record_events(record: FaultRecord, platform_events: Sequence[TimelineEv
     Args:
         platform_events: The failures that the platform reported, which are on the timeline already.
     """
-    for injection in record.injections:
+    is_one_event = bool(record.injections and record.injections[0].domain) and not record.is_momentary
+    for injection in record.injections[:1] if is_one_event else record.injections:
         if injection.called is not None:
             yield TimelineEvent(injection.called, "operator", _describe_injection(injection, record), "act")
     yield from _list_detection_events(record, platform_events)
     diagnosis = record.model_diagnosis or record.diagnosis
     if record.diagnosed is not None and diagnosis is not None and not record.is_unnamed:
-        yield TimelineEvent(record.diagnosed, "diagnosis", f"diagnosed: {diagnosis.fault} on {diagnosis.component}")
+        yield TimelineEvent(record.diagnosed, "diagnosis", f"diagnosed: {diagnosis.fault} on {diagnosis.place}")
     for period in record.impact.periods:
         yield from _list_impact_events(period, record.impact.periods)
     if record.cluster_recovered is not None:
@@ -53,7 +54,7 @@ def list_record_events(record: FaultRecord, platform_events: Sequence[TimelineEv
 
 
 def _describe_injection(injection: Injection, record: FaultRecord) -> str:
-    host_text = f" (host {injection.host})" if injection.host else ""
+    host_text = f" (host {injection.host})" if injection.host and not injection.domain else ""
     text = HIDDEN_TITLE if injection.is_hidden else f"{injection.kind} on {injection.place}{host_text}"
     if injection.expires_wall and not record.is_momentary:
         text += f" for up to {injection.expires_wall - injection.began_wall:.0f}s"
@@ -109,6 +110,9 @@ def _list_impact_events(period: ImpactPeriod, impact: Sequence[ImpactPeriod]) ->
 def _list_end_events(record: FaultRecord) -> Iterator[TimelineEvent]:
     names = sorted({name for each in record.incidents for name in each.incident.components})
     subject = f"{len(names)} servers" if len(names) > MAX_NAMED_TARGETS else join_words(names or ["cluster"])
+    domain = record.incidents[0].incident.domain if len(record.incidents) == 1 else None
+    if domain is not None:
+        subject = domain.title
     ends = [each.incident.ended for each in record.incidents]
     is_reverting = any(each.state is InjectionState.REVERTING for each in record.injections)
     if record.injections and not record.is_momentary and ends and None not in ends:
@@ -120,7 +124,7 @@ def _list_end_events(record: FaultRecord) -> Iterator[TimelineEvent]:
     if record.verified is not None:
         yield TimelineEvent(record.verified, "diagnosis", *describe_result(record))
     if record.healthy is not None:
-        verb = "are" if len(names) > 1 else "is"
+        verb = "are" if len(names) > 1 and domain is None else "is"
         yield TimelineEvent(record.healthy, "console", f"{subject} {verb} healthy", "good")
 
 
@@ -138,4 +142,4 @@ def describe_result(record: FaultRecord) -> tuple[str, str]:
         return f"{detection}, correctly diagnosed", "good"
     if diagnosis.fault == FaultWord.UNKNOWN:
         return f"{detection}, but not diagnosed", "warn"
-    return f"{detection}, but diagnosed as {diagnosis.fault} on {diagnosis.component}", "warn"
+    return f"{detection}, but diagnosed as {diagnosis.fault} on {diagnosis.place}", "warn"

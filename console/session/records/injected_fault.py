@@ -44,7 +44,7 @@ class InjectedFault(Struct, frozen=True):
         """The fault type and its targets."""
         if self.first.is_hidden:
             return HIDDEN_TITLE
-        if len(self.injections) > MAX_NAMED_TARGETS:
+        if len(self.injections) > MAX_NAMED_TARGETS and not self.first.domain:
             return f"{self.first.kind} {len(self.injections)} servers"
         return f"{self.first.kind} {','.join(dict.fromkeys(each.place for each in self.injections))}"
 

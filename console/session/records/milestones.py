@@ -41,7 +41,7 @@ def build_injected_record(fault: InjectedFault, own: Sequence[DiagnosedIncident]
 def build_observed_record(diagnosed: DiagnosedIncident) -> FaultRecord:
     """Return the record of an incident that no injection explains."""
     incident = diagnosed.incident
-    title = f"{diagnosed.diagnosis.fault} {diagnosed.diagnosis.component}"
+    title = f"{diagnosed.diagnosis.fault} {diagnosed.diagnosis.place}"
     if diagnosed.diagnosis.fault == FaultWord.UNKNOWN:
         title = f"incident on {incident.component}"
     record = FaultRecord(title, incident.began, ended=incident.cause_ended, before=incident.opened <= STARTUP_S)

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 
 from msgspec import Struct
 
-from console.model.fault import FAR_SIDE, SAME_REQUEST_S, Injection, InjectionState, Target
+from console.model.fault import DOMAIN, FAR_SIDE, SAME_REQUEST_S, Injection, InjectionState, Target
 from console.model.fault_catalogue import FAULTS
 from console.model.observation import Observation
 from console.observe.record_truth import RecordedInjection, list_injections
@@ -100,7 +100,11 @@ def _build_injection(recorded: RecordedInjection, name: str, began_wall: float, 
     details = recorded.details
     duration_s = _read_number(details.get("duration_s"))
     params = details.get("params")
-    far_side = details.get(FAR_SIDE)
+    undo: dict[str, object] = {}
+    if isinstance(far_side := details.get(FAR_SIDE), list):
+        undo[FAR_SIDE] = [_read_name(each) for each in far_side]
+    if domain := details.get(DOMAIN):
+        undo[DOMAIN] = _read_name(domain)
     return Injection(
         id=name,
         lab="",
@@ -109,7 +113,7 @@ def _build_injection(recorded: RecordedInjection, name: str, began_wall: float, 
         params={_read_name(k): _read_number(v) for k, v in params.items()} if isinstance(params, dict) else {},
         began_wall=began_wall,
         expires_wall=began_wall + duration_s if duration_s and has_wall else 0.0,
-        undo={FAR_SIDE: [_read_name(each) for each in far_side]} if isinstance(far_side, list) else {},
+        undo=undo,
     )
 
 

@@ -275,12 +275,12 @@ def _add_members(world: World, network: Network, next_address: Callable[[], str]
     ids = world.kernel.chance("pd-id")
     names = [f"pd{i}" for i in range(world.spec.members)]
     cluster = ",".join(f"{n}=http://{n}:2380" for n in names)
-    for name in names:
+    for number, name in enumerate(names):
         member = PdMember(world.kernel, world.engine, name, ids.getrandbits(63) | 1 << 62)
         container = world.register_container(
             _build_container_name(world, name),
             _find_image(world, "/pd:"),
-            labels=_build_labels(world, name),
+            labels={**_build_labels(world, name), **world.spec.build_zone_label(number)},
             limits=ContainerLimits(),
             process=member,
             kind="pd",

@@ -12,7 +12,9 @@ from console.model.component import (
     Role,
     natural_sort_key,
 )
+from console.model.domains import Domain
 from console.model.fault import Fault
+from console.model.locations import list_domains
 from console.model.view import FaultEntry, View
 from console.tikv.names import ROLES_BY_SELECTOR, WHOLE_PD, find_role
 from console.ui.messages import Notice
@@ -26,7 +28,7 @@ PICKER_KEYS = line(
     *(("type", "key"), (" to filter", "dim"), (" · ", "faint")),
     *(("enter", "key"), (" preview", "dim"), (" · ", "faint"), ("esc", "key"), (" back", "dim")),
 )
-NAME_CHARACTERS = string.ascii_lowercase + string.digits + "-_."
+NAME_CHARACTERS = string.ascii_lowercase + string.digits + "-_.:"
 
 
 def find_target_roles(view: View, target: str) -> tuple[Role, ...]:
@@ -47,9 +49,14 @@ def list_targets(view: View, fault: Fault | None = None) -> list[str]:
     absent = set(PLAIN_ROLES) - {c.role for c in view.cluster.instances.values()}
     selectors = (name for name, roles in ROLES_BY_SELECTOR.items() if not absent.issuperset(roles))
     names = [*sorted(services, key=natural_sort_key), *selectors]
+    domains = [domain.selector for domain in list_domains(view.cluster) if _has_target(view, domain, fault)]
     changes_pd = fault is not None and fault.targets == (Role.PD,)
     whole_pd = [WHOLE_PD] if changes_pd and WHOLE_PD not in services else []
-    return [*whole_pd, *(n for n in names if fault is None or can_inject(view, fault, n))]
+    return [*whole_pd, *(n for n in names if fault is None or can_inject(view, fault, n)), *domains]
+
+
+def _has_target(view: View, domain: Domain, fault: Fault | None) -> bool:
+    return fault is None or any(find_role(view.cluster, name) in fault.targets for name in domain.servers)
 
 
 class Picker(Overlay):

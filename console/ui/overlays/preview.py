@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping
 from textual import events
 from textual.timer import Timer
 
+from console.model.domains import format_domain
 from console.model.fault import Fault, InjectionRequest, Param, Preview
 from console.ui.messages import InjectRequested, Notice, PreviewRequested
 from console.ui.styled_text import EMPTY_LINE, Line, join_parts, line, pad, wrap
@@ -61,6 +62,7 @@ class PreviewForm(Overlay):
         self._earlier_ids: set[str] = set()  # of the injections from before the request
         self.refusal = ""
         self._is_accepted = False  # `enter` was pressed before the preview had come
+        self._is_limit_exceeded = False  # the user confirmed that this host or zone may exceed the limit
         self._typed_digits = ""
         self._build_previous = build_previous
         self._preview_timer: Timer | None = None
@@ -78,7 +80,7 @@ class PreviewForm(Overlay):
         """Return the request with the values of the fields."""
         params = {k: v for k, v in self.values.items() if k != DURATION_PARAM.name}
         duration_s = self.values[DURATION_PARAM.name] if self._is_duration_chosen else None
-        return InjectionRequest(self.fault.kind, self.target, params, duration_s)
+        return InjectionRequest(self.fault.kind, self.target, params, duration_s, exceed_limit=self._is_limit_exceeded)
 
     def show_preview(self, preview: Preview) -> None:
         """Show the preview of the session."""
@@ -117,7 +119,9 @@ class PreviewForm(Overlay):
         for param in self.fields:
             rows.append(Row(self._build_field(param, columns), f"p:{param.name}"))
         problem = self.problem
-        if problem:
+        if self._needs_confirmation:
+            rows += [Row(EMPTY_LINE), *self._build_text_rows("▲ confirm", problem, columns, "warn", "warn")]
+        elif problem:
             rows += [Row(EMPTY_LINE), *self._build_text_rows("✖ refused", problem, columns, "bad", "bad")]
         elif self.injecting:
             rows += [Row(EMPTY_LINE), Row(line(("injecting…", "act")))]
@@ -130,9 +134,16 @@ class PreviewForm(Overlay):
             problem = param.check(self.values[param.name])
             if problem:
                 return problem
+        if self.preview is not None and self._needs_confirmation:
+            count = len(self.preview.targets)
+            return f"{count} targets exceed `safety.limit`; press o to allow that for this fault only"
         if self.preview is not None and self.preview.refusal is not None:
             return self.preview.refusal.reason
         return self.refusal
+
+    @property
+    def _needs_confirmation(self) -> bool:
+        return self.preview is not None and self.preview.needs_confirmation
 
     def _build_preview_rows(self, columns: int) -> list[Row]:
         preview = self.preview
@@ -142,9 +153,14 @@ class PreviewForm(Overlay):
             t.service if t.container_name == t.service else f"{t.service} ({t.container_name})" for t in preview.targets
         )
         targets = ", ".join(names) or self.target
+        if preview.domain:
+            targets = f"{format_domain(preview.domain)}: {', '.join(t.service for t in preview.targets)}"
+        limit = "exceeded for this fault; recorded in the audit log" if self._is_limit_exceeded else ""
         offer = preview.effect.offer_text and f"o sets {preview.effect.offer_text} for an effect"
         return [
             *self._build_text_rows("targets", targets, columns),
+            *self._build_text_rows("not included", preview.describe_unlocated(), columns, "warn"),
+            *self._build_text_rows("limit", limit, columns, "warn"),
             *self._build_text_rows("mechanism", preview.mechanism, columns),
             *self._build_text_rows("symptoms", preview.signature, columns),
             *self._build_text_rows("current load", preview.current_load, columns),
@@ -175,6 +191,8 @@ class PreviewForm(Overlay):
 
     def build_footer(self) -> Line:
         parts = [line(("enter", "key"), (" inject", "dim"))] if not self.problem else []
+        if self._needs_confirmation:
+            parts.append(line(("o", "key"), (" exceed limit", "dim")))
         parts += [
             line(("←/→", "key"), (" change", "dim")),
             line(("0-9", "key"), (" type", "dim")),
@@ -210,7 +228,12 @@ class PreviewForm(Overlay):
 
     def action_offer(self) -> None:
         self._typed_digits = ""
-        if self.preview is not None:
+        if self._needs_confirmation:
+            self._is_limit_exceeded = True
+            self.preview = None
+            self.refresh_content()
+            self.request_preview()
+        elif self.preview is not None:
             for name, value in self.preview.effect.offer.items():
                 self.set_value(name, value)
 

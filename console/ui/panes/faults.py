@@ -83,8 +83,16 @@ def list_shown_injections(view: View) -> list[tuple[Injection, str]]:
             step = f"{len(request) - len(active) + 1} of {len(request)}"
             shown_injections.append((active[0], f"{step}: {_SERIES_WORDS[active[0].state]}"))
         else:
-            shown_injections += [(injection, _describe_progress(injection, view)) for injection in active]
+            shown_injections += [(each, _describe_progress(each, view)) for each in _collapse_domain(active)]
     return shown_injections
+
+
+def _collapse_domain(active: list[Injection]) -> list[Injection]:
+    """Return one injection for a host or zone fault, unless some need individual attention."""
+    if not active or not active[0].domain or any(each.state.stuck or each.state.undone for each in active):
+        return active
+    unsettled = [each for each in active if each.state is not InjectionState.VERIFIED]
+    return (unsettled or active)[:1]
 
 
 def _describe_progress(injection: Injection, view: View) -> str:
@@ -205,7 +213,8 @@ def name_injection(injection: Injection) -> Line:
     """Return the mark, the kind and the place of an injection."""
     if injection.is_hidden:
         return line((f"◆ {HIDDEN_TITLE}", "act"))
-    return line((f"◆ {injection.kind}", "act"), (f" {injection.place}", "strong"))
+    place = injection.component if injection.domain and injection.state.stuck else injection.place
+    return line((f"◆ {injection.kind}", "act"), (f" {place}", "strong"))
 
 
 def _has_time_left(injection: Injection) -> bool:

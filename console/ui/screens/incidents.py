@@ -61,7 +61,7 @@ def build_ticket_cells(ticket: Ticket) -> dict[str, Cell]:
     return {
         "state": _STATE_CELLS[ticket.state],
         "id": (ticket.id, "t"),
-        "component": (ticket.component, "strong"),
+        "component": (ticket.place, "strong"),
         "symptom": (ticket.symptom, "t"),
         "said": (ticket.diagnosis_summary or "—", "t" if ticket.diagnosis_summary else "dim"),
         "count": (str(ticket.count), "t"),
@@ -134,7 +134,7 @@ class Findings(Listing):
         shown_incidents = self.incidents
         ticket = self.ticket
         if not shown_incidents and ticket is not None:
-            return line((f"Ticket {ticket.id} {ticket.component}", "title"))
+            return line((f"Ticket {ticket.id} {ticket.place}", "title"))
         if len(shown_incidents) == 1:
             name = f" {shown_incidents[0].id} {shown_incidents[0].component}"
         elif shown_incidents:
@@ -226,7 +226,7 @@ def build_incident_cells(
     values: dict[str, Cell] = {
         "state": ("● open" if is_open else "○ ended", "bad" if is_open else "dim"),
         "id": (incident.id, "t"),
-        "component": (incident.component, "strong"),
+        "component": (incident.component if incident.domain is None else incident.domain.selector, "strong"),
         "ticket": build_summary_cell(ticket),
         "said": ("—", "dim") if diagnosis is None else (f"{diagnosis.fault} {100 * diagnosis.confidence:.0f}%", "t"),
         "began": (format_clock(incident.began), "t"),

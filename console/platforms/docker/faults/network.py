@@ -23,6 +23,7 @@ from console.observe.instance_facts import InstanceFacts
 from console.platforms.docker.engine import EngineError
 
 from ..lab import DockerLab
+from .shaping import DomainPartition
 
 
 class Endpoint(TypedDict):
@@ -45,6 +46,9 @@ class Partition(FaultKind[DockerLab, PartitionUndo]):
     """A fault that disconnects the container from all its networks; the revert restores its names and addresses."""
 
     spec = FAULTS[FaultWord.PARTITION].with_mechanism("docker network disconnect from all its networks")
+
+    def get_domain_variant(self) -> DomainPartition:
+        return DomainPartition()
 
     async def plan(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> PartitionUndo:
         # Podman does not say which addresses were fixed, and gives a new one to who comes back without.

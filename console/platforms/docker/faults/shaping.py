@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
+from ipaddress import IPv4Network, ip_network
 from typing import ClassVar
 
 from console.faults.kind import (
@@ -146,6 +147,38 @@ class Cut(NamespaceFault):
     async def build_arguments(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> list[str]:
         direction = _get_direction(spec) if self.spec.kind == FaultWord.ONE_WAY else "both"
         return ["drop", direction, list_addresses(target, list_cut_off(self.spec.kind, target, spec), spec)]
+
+
+class DomainPartition(NamespaceFault):
+    """A partition of a host or zone. Disconnecting its containers would also separate them from each other."""
+
+    spec = FAULTS[FaultWord.PARTITION].with_mechanism(
+        "iptables DROP of all traffic except between the targets",
+        signs="running but unreachable from outside; PD reports it after 10-20s",
+    )
+
+    async def build_arguments(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> list[str]:
+        inside, _ = spec.split_by_domain()
+        peers = [each for each in inside if each.id != target.id]
+        if not peers:
+            return ["drop", "both", "all"]
+        return ["drop", "both", ",".join(exclude_addresses(list_addresses(target, peers, spec).split(",")))]
+
+
+def exclude_addresses(addresses: Iterable[str]) -> list[str]:
+    """Return CIDR blocks that cover every IPv4 address except these.
+
+    The helper adds one rule at a time, so the small blocks, which hold the neighboring containers, come first.
+    """
+    blocks = [IPv4Network("0.0.0.0/0")]
+    for address in addresses:
+        excluded = ip_network(address)
+        if not isinstance(excluded, IPv4Network):
+            continue
+        for block in [each for each in blocks if excluded.subnet_of(each)]:
+            blocks.remove(block)
+            blocks += block.address_exclude(excluded)
+    return [str(block) for block in sorted(blocks, key=lambda block: (-block.prefixlen, block))]
 
 
 class PacketLoss(NamespaceFault):

@@ -239,10 +239,14 @@ class PodCut(ChaosFault):
     def build_spec(self, lab: KubeLab, target: InstanceFacts, spec: InjectionSpec) -> dict[str, Any]:
         direction = ("from", "to")[int(spec.params["direction"])] if self.spec.kind == FaultWord.ONE_WAY else "both"
         cut = {"action": "partition", "direction": direction}
-        if self.spec.kind == FaultWord.PARTITION:
+        inside, outside = spec.split_by_domain()
+        if self.spec.kind != FaultWord.PARTITION:
+            peers = list_cut_off(self.spec.kind, target, spec)
+        elif len(inside) > 1:
+            peers = outside  # Chaos Mesh cannot exempt pods, so only the cluster's other pods are blocked.
+        else:
             return cut
-        peers = select_pods(lab, list_cut_off(self.spec.kind, target, spec))
-        return {**cut, "target": {"mode": "all", "selector": peers}}
+        return {**cut, "target": {"mode": "all", "selector": select_pods(lab, peers)}}
 
 
 class PodNetem(ChaosFault):

@@ -46,7 +46,7 @@ class ClusterSpec(Struct, frozen=True):
     project: str = "tikvlab"
     members: int = 3
     stores: int = 3
-    zones: int = 0  # over which the stores are spread in turn; 0: they have no such label
+    zones: int = 0  # stores and PD members are assigned round-robin; 0 disables zone labels
     regions: int = 12
     replicas: int = 3
     threads: int = 8  # as in tests/records/
@@ -92,9 +92,9 @@ class ClusterSpec(Struct, frozen=True):
         if self.noise < 0 or self.strain < 0:
             raise ValueError("noise and strain must not be negative")
 
-    def build_zone_label(self, store: int) -> dict[str, str]:
-        """Return the label with the zone of the store of this number; none without zones."""
-        return {"zone": f"zone-{ascii_lowercase[store % self.zones]}"} if self.zones else {}
+    def build_zone_label(self, number: int) -> dict[str, str]:
+        """Return the zone label for the store or PD member with this number; empty without zones."""
+        return {"zone": f"zone-{ascii_lowercase[number % self.zones]}"} if self.zones else {}
 
 
 class SimKernel:

@@ -6,6 +6,8 @@ Helper containers (`network_mode=container:ID`) share the namespace of their tar
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from functools import lru_cache
+from ipaddress import IPv4Address, IPv4Network
 from operator import itemgetter
 from typing import Literal
 
@@ -25,6 +27,7 @@ class Rule(Struct, frozen=True):
     direction: Direction
     action: Action
     peer: str | None = None  # an address, or None for all
+    network: IPv4Network | None = None  # a CIDR block of peers
     port: int | None = None  # the TCP port of either end, or None for all
     protocol: Literal["tcp", "udp"] | None = None
     probability: float = 1.0
@@ -39,7 +42,17 @@ class Rule(Struct, frozen=True):
             return False
         if self.peer is not None and self.peer != peer:
             return False
+        if self.network is not None and not _is_in_network(peer, self.network):
+            return False
         return self.port is None or port is None or self.port == port
+
+
+@lru_cache(maxsize=65536)
+def _is_in_network(address: str, network: IPv4Network) -> bool:
+    try:
+        return IPv4Address(address) in network
+    except ValueError:  # A container without a network has no address.
+        return False
 
 
 class Netns:

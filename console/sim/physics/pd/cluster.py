@@ -29,7 +29,8 @@ class PdCluster:
         self.raft = raft
         self.id = 7_600_000_000_000_000_000 + kernel.chance("pd-id").randrange(10**17)
         self.members: dict[str, PdMember] = {}
-        self.config = PdConfig(min(kernel.spec.replicas, kernel.spec.stores))
+        location_labels = "zone,host" if kernel.spec.zones else ""
+        self.config = PdConfig(min(kernel.spec.replicas, kernel.spec.stores), location_labels)
         self.elections = Elections(kernel, fabric, self.members)
         self.stores = PdStores(kernel, raft, self.config)
         self.schedule = Scheduling(kernel, raft, self.stores, self.config, self.get_leader_uptime)

@@ -118,12 +118,12 @@ def format_go_duration(seconds: float) -> str:
 class PdConfig:
     """The part of PD's configuration that all members share through etcd."""
 
-    def __init__(self, replicas: int) -> None:
+    def __init__(self, replicas: int, location_labels: str = "") -> None:
         self.parts: Json = {
             "schedule": copy.deepcopy(_SCHEDULE_DEFAULTS),
             "replication": {
                 "max-replicas": replicas,
-                "location-labels": "",
+                "location-labels": location_labels,
                 "strictly-match-label": "false",
                 "enable-placement-rules": "true",
                 "enable-placement-rules-cache": "false",

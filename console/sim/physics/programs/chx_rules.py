@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterator, Sequence
+from ipaddress import IPv4Network
 
 from console.sim.physics.network.netns import Direction, Rule
 
@@ -39,7 +40,17 @@ def _build_drop_rules(args: Sequence[str]) -> Iterator[Rule]:
     for side in _parse_directions(args[0]):
         peers = [None] if args[1] == "all" else args[1].split(",")
         for peer in peers:
-            yield Rule(side, "drop", peer=peer)
+            if peer is not None and "/" in peer:
+                yield Rule(side, "drop", network=_parse_network(peer))
+            else:
+                yield Rule(side, "drop", peer=peer)
+
+
+def _parse_network(text: str) -> IPv4Network:
+    try:
+        return IPv4Network(text)
+    except ValueError:
+        raise ArgumentsError(f"invalid CIDR block {text}") from None
 
 
 def _build_dns_rules(_args: Sequence[str]) -> Iterator[Rule]:

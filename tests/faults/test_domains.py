@@ -1,0 +1,89 @@
+"""A host or zone as one fault, through the real CLI and a simulated Docker engine."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from collections.abc import Iterator
+from ipaddress import IPv4Address, IPv4Network
+from itertools import combinations
+
+import pytest
+
+from console.platforms.docker.faults.shaping import exclude_addresses
+from console.sim.physics.world import World
+
+from .bed import SimBed
+from .shell import Shell
+
+ZONE_B = {"pd1", "tikv1", "tikv4"}
+
+
+@pytest.fixture
+def bed(request: pytest.FixtureRequest) -> Iterator[SimBed]:
+    bed = SimBed(stores=6, zones=getattr(request, "param", 3))
+    yield bed
+    bed.close()
+
+
+def list_broken_links(world: World) -> set[frozenset[str]]:
+    servers = {name: world.find_container(name) for name in (*world.pd.members, *(f"tikv{n}" for n in range(6)))}
+    return {
+        frozenset(pair)
+        for pair in combinations(servers, 2)
+        if not world.fabric.find_path(servers[pair[0]], servers[pair[1]], 20160).up
+    }
+
+
+@pytest.mark.thorough
+async def test_zone_needs_a_confirmation_that_is_audited(shell: Shell) -> None:
+    refused = await shell.run("inject", "pause", "zone:b", *shell.cluster_options)
+    assert refused.code == 3
+    assert "BLAST_RADIUS: zone b has 3 targets; the limit is 1: confirm with --exceed-limit" in refused.err
+
+    injected = await shell.run("inject", "pause", "zone:zone-b", "--exceed-limit", "--json", *shell.cluster_options)
+    assert {(each["target"], each["domain"]) for each in injected.data} == {(name, "zone:b") for name in ZONE_B}
+    assert "exceed-limit" in (await shell.run("audit", "list")).out
+
+    second = await shell.run("inject", "latency", "zone:a", "--exceed-limit", *shell.cluster_options)
+    assert (second.code, "3 already faulted" in second.err) == (3, True)
+
+    reverted = await shell.run("revert", injected.data[1]["id"], "--json")
+    assert {(each["target"], each["outcome"]) for each in reverted.data} == {(name, "COMPLETE") for name in ZONE_B}
+
+
+@pytest.mark.thorough
+async def test_confirmation_does_not_apply_to_other_selectors(shell: Shell) -> None:
+    result = await shell.run("inject", "pause", "tikv1,tikv4", "--exceed-limit", *shell.cluster_options)
+    assert (result.code, "applies only to one host or zone" in result.err) == (2, True)
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("bed", [2], indirect=True)
+@pytest.mark.parametrize("confirmation", [(), ("--exceed-limit",)])
+async def test_quorum_guard_applies_to_a_zone(shell: Shell, confirmation: tuple[str, ...]) -> None:
+    result = await shell.run("inject", "kill", "zone:a", *confirmation, *shell.cluster_options)
+    assert result.code == 3
+    assert "QUORUM: zone a holds 2 of 3 PD members" in result.err
+
+
+@pytest.mark.thorough
+async def test_partitioned_zone_stays_connected_internally(bed: SimBed, shell: Shell) -> None:
+    result = await shell.run("inject", "partition", "zone:b", "--exceed-limit", *shell.cluster_options)
+    assert result.code == 0, result.err
+    broken = await asyncio.to_thread(bed.server.call, list_broken_links)
+    assert len(broken) == 3 * 6
+    assert all(len(link & ZONE_B) == 1 for link in broken)
+
+    assert len((await shell.run("revert", "zone:b", "--json")).data) == 3
+    assert await asyncio.to_thread(bed.server.call, list_broken_links) == set()
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_blocks_cover_every_address_except_the_excluded(seed: int) -> None:
+    rng = random.Random(seed)
+    excluded = {IPv4Address(f"172.{rng.choice((17, 23))}.0.{rng.randrange(256)}") for _ in range(5)}
+    blocks = [IPv4Network(block) for block in exclude_addresses(map(str, excluded))]
+    assert sum(block.num_addresses for block in blocks) == 2**32 - len(excluded)
+    assert not any(address in block for address in excluded for block in blocks)
+    assert not any(first.overlaps(second) for first, second in combinations(blocks, 2))

@@ -1,0 +1,58 @@
+"""The assignment of servers to zones and hosts."""
+
+from __future__ import annotations
+
+import pytest
+
+from console.model.cluster import Cluster, Instance
+from console.model.domains import find_failed_domain
+from console.model.locations import list_domains
+from console.tikv.names import guess_role
+
+
+def build_cluster(**locations: tuple[str, str]) -> Cluster:
+    instances = {
+        name: Instance(name, name, guess_role(name), host=host, zone=zone) for name, (host, zone) in locations.items()
+    }
+    return Cluster(instances=instances)
+
+
+CLUSTER = build_cluster(
+    tikv0=("h1", "a"),
+    pd0=("h1", ""),
+    tidb0=("h1", ""),
+    tikv1=("h2", "a"),
+    tikv2=("h3", "b"),
+    pd1=("h3", ""),
+    tidb1=("h4", ""),
+    ycsb=("h1", ""),
+)
+
+
+def test_servers_inherit_the_zone_of_their_host() -> None:
+    zones = {each.name: each.servers for each in list_domains(CLUSTER) if each.type == "zone"}
+    assert zones == {"a": {"tikv0", "tikv1", "pd0", "tidb0"}, "b": {"tikv2", "pd1"}}
+
+
+def test_host_with_several_zones_assigns_none_and_is_no_domain() -> None:
+    cluster = build_cluster(tikv0=("h", "a"), tikv1=("h", "b"), pd0=("h", ""))
+    assert [(each.selector, each.servers) for each in list_domains(cluster)] == [
+        ("zone:a", {"tikv0"}),
+        ("zone:b", {"tikv1"}),
+    ]
+
+
+@pytest.mark.parametrize(
+    ("failed", "selector"),
+    [
+        ({"tikv0", "tikv1", "pd0", "tidb0"}, "zone:a"),
+        ({"tikv0", "pd0", "tidb0"}, "host:h1"),
+        ({"tikv2", "pd1"}, "zone:b"),
+        ({"tikv0", "tikv1"}, None),
+        ({"tikv0", "tikv2"}, None),
+        ({"tikv1"}, None),
+    ],
+)
+def test_smallest_domain_explains_a_failure(failed: set[str], selector: str | None) -> None:
+    domain = find_failed_domain(list_domains(CLUSTER), failed)
+    assert (domain and domain.selector) == selector

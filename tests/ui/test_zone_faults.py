@@ -1,0 +1,43 @@
+"""A zone fault has one record, one diagnosis and one row on the dashboard."""
+
+from __future__ import annotations
+
+import pytest
+
+from console.model.health.cluster_status import build_cluster_status
+from console.ui.panes.faults import list_shown_injections
+
+from .playing import play
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    ("kind", "zone", "blind"),
+    [
+        ("kill", "b", False),
+        ("kill", "c", True),
+        ("pause", "c", True),
+        ("partition", "b", True),
+        ("latency", "b", False),
+    ],
+)
+def test_zone_fault_is_one_incident(kind: str, zone: str, blind: bool) -> None:
+    views = play(f"{kind} zone:{zone}", 30, "revert", 30, stores=6, zones=3, blind=blind)
+    during, after = views[-31], views[-1]
+    assert [injection.place for injection, _ in list_shown_injections(during)] == [f"zone:{zone}"]
+    assert during.fault_records[0].diagnosis.headline.startswith(f"zone {zone} ")
+    if kind != "latency":
+        assert build_cluster_status(during).state.summary == f"zone {zone} down"
+
+    (record,) = after.fault_records
+    (incident,) = [each for each in after.incidents if not each.flicker]
+    assert (record.title, record.diagnosis.fault, len(incident.components)) == (f"{kind} zone:{zone}", kind, 3)
+    assert record.healthy is not None
+    assert after.diagnosis.score.describe_outcome() == f"{kind} on zone:{zone}, as diagnosed"
+
+
+@pytest.mark.thorough
+def test_simultaneous_faults_in_different_zones_stay_separate() -> None:
+    view = play("kill tikv0", "kill pd1", 15, stores=6, zones=3)[-1]
+    assert sorted(each.component for each in view.incidents if not each.flicker) == ["pd1", "tikv0"]
+    assert all(each.domain is None for each in view.incidents)
