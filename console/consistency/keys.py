@@ -22,6 +22,7 @@ from console.model.consistency import KEY_PREFIX, OperationOutcome
 from console.model.platform import PlatformError
 from console.tikv.cluster_identity import ClusterIdentity
 from console.tikv.key_encoding import encode_key
+from console.tikv.leader_move import build_leader_step, read_store_labels
 from console.tikv.pd_client import PdClient
 from console.tikv.raw_client import SCAN_LIMIT, RawClient
 from console.tikv.region_route import request_region
@@ -74,15 +75,14 @@ async def list_leaders(pd: PdClient, parts: int) -> set[int] | None:
 
 async def spread_leaders(pd: PdClient, cluster: ClusterIdentity, parts: int, stores: Sequence[int]) -> None:
     """Ask PD for the next step towards a leader on each store."""
+    labels = await read_store_labels(pd)
+    if labels is None:
+        return
     for part, store in zip(range(parts), cycle(stores)):
         region = await request_region(pd, format_range_start(part))
         if region is None or region.leader == store or region.start != format_range_start(part):
             continue
-        step: dict[str, object] = {"name": "transfer-leader"}
-        if store not in region.peers:
-            follower = next((peer for peer in region.peers if peer != region.leader), region.leader)
-            step = {"name": "transfer-peer", "from_store_id": follower}
-        await cluster.request_pd("POST", "/operators", {**step, "region_id": region.id, "to_store_id": store})
+        await cluster.request_pd("POST", "/operators", build_leader_step(region, store, labels))
 
 
 async def spread_regions(cluster: ClusterIdentity, regions: Sequence[int], stores: Sequence[int]) -> None:

@@ -11,6 +11,7 @@ from console.model.scratch import ScratchSpec
 from console.model.ycsb_keys import find_split_keys
 from console.tikv.address import split_address
 from console.tikv.key_encoding import encode_key
+from console.tikv.leader_move import build_leader_step, read_store_labels
 from console.tikv.pd_client import PdClient
 from console.tikv.region_responses import is_learner
 from console.tikv.region_route import RegionRoute, parse_region
@@ -126,6 +127,9 @@ def _is_whole(row: object, replicas: int) -> bool:
 
 async def _move_leaders(pd: PdClient, regions: Sequence[RegionRoute], idle_stores: Sequence[int]) -> None:
     """Ask for a region for each idle store, from the stores that lead most. PD declines a step that is under way."""
+    labels = await read_store_labels(pd)
+    if labels is None:
+        return
     leader_counts = Counter(region.leader for region in regions)
     remaining_regions = list(regions)
     for store in idle_stores:
@@ -134,11 +138,7 @@ async def _move_leaders(pd: PdClient, regions: Sequence[RegionRoute], idle_store
         )
         remaining_regions.remove(region)
         leader_counts[region.leader] -= 1
-        step: dict[str, object] = {"name": "transfer-leader"}
-        if store not in region.peers:
-            follower = next((peer for peer in region.peers if peer != region.leader), region.leader)
-            step = {"name": "transfer-peer", "from_store_id": follower}
-        await pd.request_any("POST", "/operators", {**step, "region_id": region.id, "to_store_id": store})
+        await pd.request_any("POST", "/operators", build_leader_step(region, store, labels))
 
 
 async def read_versions(pd: PdClient, record: ScratchRecord) -> dict[str, str]:

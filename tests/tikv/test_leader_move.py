@@ -1,0 +1,23 @@
+"""Moving a leader to a store never puts two replicas in one zone."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+
+import pytest
+
+from console.tikv.leader_move import build_leader_step
+
+LABELS = {store: frozenset({("zone", "abc"[store % 3]), ("host", f"h{store}")}) for store in range(6)}
+REGION = SimpleNamespace(id=7, leader=0, peers={0: 10, 1: 11, 2: 12})
+
+
+@pytest.mark.parametrize("store", [3, 4, 5])
+def test_store_replaces_the_replica_in_its_own_zone(store: int) -> None:
+    step = build_leader_step(REGION, store, LABELS)
+    assert (step["name"], step["from_store_id"], step["to_store_id"]) == ("transfer-peer", store - 3, store)
+
+
+def test_without_labels_a_follower_is_replaced() -> None:
+    assert build_leader_step(REGION, 3, {})["from_store_id"] == 1
+    assert build_leader_step(REGION, 2, {})["name"] == "transfer-leader"
