@@ -16,6 +16,7 @@ from console.model.fault_catalogue import FAULTS
 from console.model.platform import Action, PlatformError, load_traits
 from console.model.vocabulary import FaultWord
 from console.observe.instance_facts import ALLOW_LABEL, InstanceFacts
+from console.tikv.cluster_identity import request_cluster_id
 
 from .kind import (
     Check,
@@ -40,6 +41,8 @@ from .load_generator import (
     calculate_rate,
     read_summaries,
 )
+from .pd.admin import expect_cluster
+from .pd.leader_handover import EVICT, HandoverPlan, check_handover_ended, end_handover, hand_over, plan_handover
 
 DEAD_S = 0.3  # between a death of a crash loop and the next start
 MIN_UPTIME_S = 1.0  # between two deaths of a crash loop
@@ -75,6 +78,7 @@ class ProcessUndo(SignalUndo):
 
     params: dict[str, float]
     leaders: NotRequired[int]  # of the store before a rolling restart
+    handover: NotRequired[HandoverPlan]  # of a rolling restart with `evict`
     client_rate: NotRequired[float]  # operations a second before a rolling restart
 
 
@@ -282,13 +286,33 @@ class CrashLoop(Kill):
 
 
 class RollingRestart(Restart):
-    """A restart of one target after the other, each only when the one before has recovered, as a careful operator
-    does."""
+    """Restarts one target at a time, each after the previous one has recovered.
+
+    With `evict`, a server hands over its leadership first, and gets leaders again only once it is ready.
+    """
+
+    interruptible = True
 
     async def plan(self, lab: Lab, target: InstanceFacts, spec: InjectionSpec) -> ProcessUndo:
         row = await lab.pd_queries.find_store(target.service) or {}
-        rate = calculate_baseline_rate(await read_summaries(lab))
-        return {**await super().plan(lab, target, spec), "leaders": row.get("leaders") or 0, "client_rate": rate}
+        undo = await super().plan(lab, target, spec)
+        undo["leaders"] = row.get("leaders") or 0
+        undo["client_rate"] = calculate_baseline_rate(await read_summaries(lab))
+        if spec.params.get(EVICT):
+            undo["handover"] = await plan_handover(lab, target, spec)
+            undo["cluster_id"] = await request_cluster_id(lab.pd)
+        return undo
+
+    async def apply(self, lab: Lab, undo: ProcessUndo) -> None:
+        await hand_over(lab, undo["service"], undo.get("handover", {}))
+        await finish_despite_cancel(super().apply(lab, undo))
+
+    async def revert(self, lab: Lab, undo: ProcessUndo) -> None:
+        await super().revert(lab, undo)
+        await end_handover(lab, undo.get("handover", {}))
+
+    async def verify(self, lab: Lab, undo: ProcessUndo) -> list[Check]:
+        return [*await super().verify(lab, undo), *await check_handover_ended(lab, undo.get("handover", {}))]
 
     async def check_effect(self, lab: Lab, undo: ProcessUndo) -> str:
         effect = await super().check_effect(lab, undo)
@@ -322,6 +346,7 @@ class _Recovery:
     def __init__(self, lab: Lab, undo: ProcessUndo) -> None:
         self._lab = lab
         self._undo = undo
+        self._has_ended_handover = False
         self._leaders = -1
         self._leaders_since = 0.0
         self._clients_since: float | None = None  # on the client's own clock
@@ -337,6 +362,10 @@ class _Recovery:
         if failed:
             self._stuck_since = None
             return failed[0]
+        if not self._has_ended_handover:
+            with expect_cluster(self._undo.get("cluster_id", "")):
+                await end_handover(self._lab, self._undo.get("handover", {}))
+            self._has_ended_handover = True
         return await self._find_missing_leaders() or await self._find_missing_clients()
 
     async def _find_missing_leaders(self) -> str:

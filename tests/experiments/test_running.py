@@ -72,6 +72,9 @@ async def test_experiment_runs_to_its_stated_result(name: str, tmp_path: Path, m
         if name == "domain-replica-repair":  # tests/faults/test_down_time.py has a fourth store
             assert "requires a spare store" in run.why
             return
+        if name in ("infra-api-latency", "infra-packet-loss"):  # The simulated client has only eight threads.
+            assert [each.criterion for each in run.verdicts if not each.passed] == ["throughput >= 50%"]
+            return
         if e.stale_reads:
             assert run.why.startswith("consistency violation")
             return

@@ -1,6 +1,6 @@
 title: "Store rolling restart"
 description: >-
-  Planned maintenance: restarts one store at a time, waiting for each to be healthy.
+  Planned maintenance: evicts the leaders of one store at a time, restarts it, and waits for it to be healthy.
 tags: [tikv, domain, planned]
 contributions: {availability: high, reliability: medium}
 configuration: {}
@@ -26,7 +26,7 @@ method:
       type: python
       module: console.experiments.chaostoolkit.actions
       func: inject
-      arguments: {kind: rolling-restart, target: all-stores, duration: 300, params: {grace: 5}}
+      arguments: {kind: rolling-restart, target: all-stores, duration: 300, params: {evict: 1}}
 rollbacks:
   - type: action
     name: revert-all
@@ -49,5 +49,6 @@ extensions:
       - wait for steady state
     success_criteria:
       - "stores >= 2"
+      - "throughput_min >= 33%"
       - "throughput_after >= 70%"
       - "recovery < 120s"

@@ -1,6 +1,7 @@
 title: "Store network latency (100ms)"
 description: >-
-  Delays a store's outbound traffic. Nothing is down, but every request to it is slow.
+  Delays a store's outbound traffic. Nothing is down, but every request to it is slow. A client with few
+  threads loses most of its throughput, which rejects the hypothesis.
 tags: [tikv, infrastructure, latency]
 contributions: {availability: high, reliability: medium}
 configuration: {}
@@ -39,8 +40,8 @@ extensions:
     scope: service-degradation
     target_component: store-with-most-leaders
     hypothesis: >-
-      When one store has 100ms of added latency, the system should keep every region available and lose no
-      operations.
+      When one store has 100ms of added latency, the system should keep every region available, fail no requests,
+      and serve at least half of its throughput.
     environment: test
     blast_radius: {max_targets: 1}
     duration: 30
@@ -49,5 +50,6 @@ extensions:
       - wait for steady state
     success_criteria:
       - "coverage >= 100%"
-      - "errors <= 1%"
+      - "errors <= 0%"
+      - "throughput >= 50%"
       - "stores >= 2"

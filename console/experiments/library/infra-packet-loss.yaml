@@ -1,6 +1,7 @@
 title: "Store packet loss"
 description: >-
-  Drops 30% of a store's packets. Connections stay open, but retransmissions slow them down.
+  Drops 30% of a store's packets. Connections stay open, but retransmissions slow them down. A client with few
+  threads loses most of its throughput, which rejects the hypothesis.
 tags: [tikv, infrastructure, network]
 contributions: {availability: high, reliability: medium}
 configuration: {}
@@ -39,7 +40,8 @@ extensions:
     scope: service-degradation
     target_component: tikv0
     hypothesis: >-
-      When a store loses 30% of its packets, the system should keep a leader for at least 90% of regions.
+      When a store loses 30% of its packets, the system should keep a leader for at least 90% of regions, and serve
+      at least half of its throughput.
     environment: test
     blast_radius: {max_targets: 1}
     duration: 30
@@ -48,4 +50,5 @@ extensions:
       - wait for steady state
     success_criteria:
       - "coverage >= 90%"
+      - "throughput >= 50%"
       - "recovery < 120s"

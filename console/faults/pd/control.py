@@ -29,7 +29,7 @@ from . import admin as pd_admin
 
 EXTRA_LIFETIME_S = 10  # PD drops a temporary value this long after the end of its injection
 RATE_TOLERANCE = 1e-6  # rates are floats that have passed through JSON
-_EVICT_SCHEDULER = "evict-leader-scheduler"
+EVICT_SCHEDULER = "evict-leader-scheduler"
 # Limits that stop the balancing of leaders and regions and the repair of replicas (docs/facts/tikv.md 1.3: ttlSecond).
 SCHEDULE_LIMITS = (
     "leader-schedule-limit",
@@ -127,7 +127,7 @@ class LeaderTransfer(_ControlPlaneFault[TransferUndo]):
 class Eviction(_ControlPlaneFault[StoreUndo]):
     """A fault that moves all region leaders away from one store."""
 
-    spec = FAULTS[FaultWord.EVICTION].with_mechanism(f"POST /schedulers {_EVICT_SCHEDULER}")
+    spec = FAULTS[FaultWord.EVICTION].with_mechanism(f"POST /schedulers {EVICT_SCHEDULER}")
 
     async def plan(self, lab: Lab, target: InstanceFacts, spec: InjectionSpec) -> StoreUndo:
         number = await lab.pd_queries.find_store_id(target.service)
@@ -136,7 +136,7 @@ class Eviction(_ControlPlaneFault[StoreUndo]):
         return {**build_undo(target), "store": number}
 
     async def apply(self, lab: Lab, undo: StoreUndo) -> None:
-        await pd_admin.request_pd(lab, "POST", "/schedulers", {"name": _EVICT_SCHEDULER, "store_id": undo["store"]})
+        await pd_admin.request_pd(lab, "POST", "/schedulers", {"name": EVICT_SCHEDULER, "store_id": undo["store"]})
 
     async def check_effect(self, lab: Lab, undo: StoreUndo) -> str:
         if undo["store"] not in await list_evicted_stores(lab):
@@ -148,7 +148,7 @@ class Eviction(_ControlPlaneFault[StoreUndo]):
 
     async def revert(self, lab: Lab, undo: StoreUndo) -> None:
         if undo["store"] in await list_evicted_stores(lab):
-            await _remove_scheduler(lab, f"{_EVICT_SCHEDULER}-{undo['store']}")
+            await remove_scheduler(lab, f"{EVICT_SCHEDULER}-{undo['store']}")
 
     async def verify(self, lab: Lab, undo: StoreUndo) -> list[Check]:
         is_removed = undo["store"] not in await list_evicted_stores(lab)
@@ -156,7 +156,7 @@ class Eviction(_ControlPlaneFault[StoreUndo]):
         return [Check(is_removed, f"store {undo['store']} ({undo['service']}) {state}", final=is_removed)]
 
     def describe_revert(self, undo: StoreUndo) -> str:
-        return f"DELETE /schedulers/{_EVICT_SCHEDULER}-{undo['store']}"
+        return f"DELETE /schedulers/{EVICT_SCHEDULER}-{undo['store']}"
 
 
 class Shuffle(_ControlPlaneFault[InstanceUndo]):
@@ -184,7 +184,7 @@ class Shuffle(_ControlPlaneFault[InstanceUndo]):
 
     async def revert(self, lab: Lab, undo: InstanceUndo) -> None:
         if await _is_running(lab, self._scheduler):
-            await _remove_scheduler(lab, self._scheduler)
+            await remove_scheduler(lab, self._scheduler)
 
     async def verify(self, lab: Lab, undo: InstanceUndo) -> list[Check]:
         is_removed = not await _is_running(lab, self._scheduler)
@@ -197,7 +197,7 @@ class Shuffle(_ControlPlaneFault[InstanceUndo]):
         return f"DELETE /schedulers/{self._scheduler}{merge_note}"
 
 
-async def _remove_scheduler(lab: Lab, name: str) -> None:
+async def remove_scheduler(lab: Lab, name: str) -> None:
     """Remove a scheduler, unless somebody was faster. Raises PlatformError."""
     try:
         await pd_admin.request_pd(lab, "DELETE", f"/schedulers/{name}")
@@ -230,10 +230,10 @@ async def _is_running(lab: Lab, scheduler: str) -> bool:
 
 async def list_evicted_stores(lab: Lab) -> set[int]:
     """Return the stores whose leaders are being evicted, from the scheduler's own list; empty where it does not run."""
-    if not await _is_running(lab, _EVICT_SCHEDULER):
+    if not await _is_running(lab, EVICT_SCHEDULER):
         return set()
     try:
-        config = await pd_admin.request_pd(lab, "GET", f"/scheduler-config/{_EVICT_SCHEDULER}/list")
+        config = await pd_admin.request_pd(lab, "GET", f"/scheduler-config/{EVICT_SCHEDULER}/list")
     except PlatformError as error:
         if error.missing:
             return set()

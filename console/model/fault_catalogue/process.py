@@ -127,8 +127,10 @@ COMPOSITE_FAULTS = (
         targets=STORE_OR_PD,
         params=(
             Param("grace", default=STOP_GRACE_S, low=0, high=60, unit="s", help="time until SIGKILL for each target"),
+            Param("evict", default=0, low=0, high=1, unit="", help="1 moves leaders away first, as TiUP does"),
         ),
         one_by_one=True,
+        also_diagnosed_as=FaultWord.EVICTION,
         default_duration_s=600,
         momentary=True,
         ends_process=True,
