@@ -68,7 +68,8 @@ def list_concrete(kind: type[FaultKind]) -> set[type[FaultKind]]:
 
 
 def test_every_kind_is_in_the_registry() -> None:
-    registered = {type(k) for platform in PLATFORMS.values() for k in platform.kinds.values()}
+    kinds = [kind for platform in PLATFORMS.values() for kind in platform.kinds.values()]
+    registered = {type(variant) for kind in kinds for variant in (kind, kind.get_domain_variant())}
     abstract: type[FaultKind] = FaultKind  # type: ignore[type-abstract] # only its subclasses are used
     ours = {c for c in list_concrete(abstract) if c.__module__.startswith("console.")}
     missing = ours - registered

@@ -39,6 +39,7 @@ COMMANDS_BY_SECTION = {
         "inject": ("cli.inject:inject", "Inject KIND on TARGET and exit."),
         "revert": ("cli.injections:revert", "Revert one INJECTION, or all faults from any console."),
         "experiment": ("cli.experiment:experiment", "Run and check experiments."),
+        "cluster": ("cli.cluster:cluster", "Test whether your cluster survives losing a server, a host or a zone."),
         "app": ("cli.app:app", "Test whether your application survives faults."),
     },
     "Inspect a cluster": {

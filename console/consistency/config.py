@@ -20,7 +20,7 @@ import msgspec
 
 from console.faults.lab import Lab
 from console.faults.watchdog_process import open_log
-from console.model.consistency import CheckState
+from console.model.consistency import MAX_CHECK_RATE, CheckState
 from console.model.oracles import Oracle
 from console.model.own_load import is_load_run
 from console.settings import RecordSettings, Settings
@@ -52,6 +52,7 @@ class CheckConfig(msgspec.Struct, frozen=True):
     zero: float = 0.0  # of the session clock
     speed: float = 1.0  # of the session clock
     stale_reads: bool = False
+    check_rate: float = MAX_CHECK_RATE
     only_removes: bool = False  # it removes the keys of an earlier check
     through_sql: bool = False  # its keys are in a database of TiDB
     oracles: tuple[Oracle, ...] = ()

@@ -135,6 +135,7 @@ class CheckProcess:
                 run_id=config.run,
                 parts=config.parts,
                 through_sql=config.through_sql,
+                rate=config.check_rate,
                 now=self._now,
                 sinks=sinks,
                 bank=self._keys.sql,

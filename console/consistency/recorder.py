@@ -18,7 +18,16 @@ from msgspec import Struct, field
 
 from console.faults.lab import read_loop_time
 from console.model import consistency
-from console.model.consistency import CLIENTS, Analysis, CheckTick, Model, Operation, OperationOutcome, Verdict
+from console.model.consistency import (
+    CLIENTS,
+    MAX_CHECK_RATE,
+    Analysis,
+    CheckTick,
+    Model,
+    Operation,
+    OperationOutcome,
+    Verdict,
+)
 from console.tikv.raw_client import RawResult
 from console.util.structs import replace
 
@@ -26,7 +35,6 @@ from .checker import check_history
 from .keys import RETRY_S, format_prefix
 
 CLIENT_GROUPS = 3  # each works on every third range
-BEAT_S = CLIENTS / 100  # between two requests of a client
 MAX_JITTER_S = 0.004
 MAX_OPERATIONS = 500_000  # of one check, which keeps them all
 REGISTER_OPERATIONS = 100  # a register's key retires after so many operations
@@ -102,6 +110,7 @@ class Recorder:
         now: The clock of all operations.
         sinks: For the history of each workload.
         bank: Without it, there are only registers and sets.
+        rate: The operations per second of all clients together.
     """
 
     def __init__(
@@ -114,7 +123,9 @@ class Recorder:
         bank: BankClient | None = None,
         *,
         through_sql: bool = False,
+        rate: float = MAX_CHECK_RATE,
     ) -> None:
+        self._interval_s = CLIENTS / rate  # between two requests of a client
         self._bank = bank
         self._accounts = _Key(Model.BANK.value, b"", Model.BANK)
         self._shares = SHARE_BY_STEP | (SHARE_BY_BANK_STEP if bank else {})
@@ -231,8 +242,9 @@ class Recorder:
     async def _run_client(self, client: int) -> None:
         ranges = self._ranges[client % CLIENT_GROUPS :: CLIENT_GROUPS]
         while not self._is_stopping and self.outcomes.total() < MAX_OPERATIONS:
-            await asyncio.sleep(BEAT_S - read_loop_time() % BEAT_S + self._random.uniform(0, MAX_JITTER_S))
-            part = ranges[int(read_loop_time() / BEAT_S) % len(ranges)]
+            until_next_s = self._interval_s - read_loop_time() % self._interval_s
+            await asyncio.sleep(until_next_s + self._random.uniform(0, MAX_JITTER_S))
+            part = ranges[int(read_loop_time() / self._interval_s) % len(ranges)]
             (step,) = (
                 ["read"] if part.is_unreachable else self._random.choices([*self._shares], [*self._shares.values()])
             )

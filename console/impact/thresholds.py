@@ -33,6 +33,7 @@ HIGH_LATENCY_MARGIN_MS = 2.0
 ERROR_RATE_RATIO = 3.0  # to the baseline error rate, because benchmarks always have some deadlocks and conflicts
 MAX_ERROR_GAP_S = 5.0  # between the errors of one period; a pool discovers its broken connections one at a time
 MIN_UNEXPLAINED_ERRORS = 3  # for a period without a fault; during a fault, every error counts
+MAX_TOLERATED_ERROR_SHARE = 0.01  # of requests; with more errors, service has not returned
 
 # Missing data
 MAX_MISSING_SAMPLES = 3  # a longer silence of a source is not measured

@@ -15,6 +15,7 @@ from .labeled_enum import LabeledEnum
 from .oracles import Oracle, OracleResult
 
 CLIENTS = 9
+MAX_CHECK_RATE = 100.0  # ops/s
 KEY_PREFIX = "chaos-console-check."
 DATABASE_PREFIX = "chaos_console_check_"  # of a check through SQL
 ACCOUNTS = 5
@@ -175,6 +176,7 @@ class CheckRequest(Struct, frozen=True):
     stale_reads: bool = False
     oracles: tuple[Oracle, ...] = ()
     settle_s: float = 0.0  # how long the cluster is given to settle at the end
+    rate: float = MAX_CHECK_RATE  # ops/s
 
 
 class CheckPreview(Struct, frozen=True):

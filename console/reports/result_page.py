@@ -19,6 +19,7 @@ from console.storage.runs import StoredRun
 from console.util.formatting import compact_units, format_quantity, format_utc
 
 from .campaign_report import get_exit_code, list_spending
+from .cluster_page import build_cluster_article
 from .markup import OwnText
 from .markup import build_element as tag
 from .results import Results, RunCheck, list_criteria, list_mandatory_gates
@@ -45,7 +46,12 @@ def build_page(results: Results) -> str:
         tag("title", f"{results.title} · Chaos Console"),
     )
     SubElement(head, "style").text = files(__package__).joinpath("result_page.css").read_text(encoding="utf-8")
-    overview = _build_overview(results) if results.tuning is None else _build_tuning(results.title, results.tuning)
+    if results.cluster is not None:
+        overview = build_cluster_article(results.cluster)
+    elif results.tuning is not None:
+        overview = _build_tuning(results.title, results.tuning)
+    else:
+        overview = _build_overview(results)
     body = tag("body", None if is_single else overview, *articles)
     return f"<!doctype html>\n{tostring(tag('html', head, body, lang='en'), encoding='unicode', method='html')}\n"
 

@@ -10,13 +10,22 @@ from xml.etree.ElementTree import Element, indent, tostring
 from msgspec import Struct, field
 
 from console.model.campaign import CampaignState
+from console.model.cluster_test import ClusterReport, ScenarioVerdict
 from console.model.exit_codes import ExitCode
+from console.model.fault import Outcome
 from console.storage.runs import StoredRun
 
 from .campaign_report import CampaignRecord, choose_exit_code, get_exit_code
+from .cluster_words import list_details, summarize_counts
 from .markup import OwnText
 from .markup import build_element as tag
 from .tuning_report import TuningReport
+
+_EXIT_CODE_BY_SCENARIO_VERDICT = {
+    ScenarioVerdict.PASS: ExitCode.OK,
+    ScenarioVerdict.FAIL: ExitCode.CHECK_FAILED,
+    ScenarioVerdict.INCONCLUSIVE: ExitCode.NOT_RUN,
+}
 
 
 class RunCheck(Struct, frozen=True):
@@ -38,6 +47,7 @@ class Results(Struct):
     left_out: list[tuple[str, str]] = field(default_factory=list)
     campaign: CampaignRecord | None = None
     tuning: TuningReport | None = None
+    cluster: ClusterReport | None = None
     problem: str = ""  # why the command did not come to its end, with `problem_code` as its exit code
     problem_code: int = ExitCode.NOT_RUN
     _names: Counter[str] = field(default_factory=Counter)
@@ -82,6 +92,8 @@ def list_mandatory_gates(run: StoredRun) -> list[RunCheck]:
 def build_junit(results: Results) -> str:
     """Return the file. It has a failure or an error whenever the exit code of the runs is not 0."""
     suites = [_build_run_suite(name, run) for name, run in results.runs]
+    if results.cluster is not None:
+        suites.append(_build_cluster_suite(results.title, results.cluster))
     for name, reason in results.left_out:
         suites.append(_build_suite(name, [_build_case(name, "verdict", tag("skipped", message=reason))]))
     if results.problem:
@@ -109,6 +121,24 @@ def _build_run_suite(name: str, run: StoredRun) -> Element:
         values |= {f"consistency_{name}": check[name] for name in ("verdict", "checked", "unknown", "not_done")}
     suite.insert(0, tag("properties", *(tag("property", name=k, value=v) for k, v in values.items() if v is not None)))
     return suite
+
+
+def _build_cluster_suite(title: str, report: ClusterReport) -> Element:
+    cases = []
+    for scenario in report.scenarios:
+        sentences = (scenario.explanation, *list_details(scenario), scenario.next_step)
+        message = " ".join(filter(None, sentences))
+        if scenario.rollback is not Outcome.COMPLETE:
+            outcome = _build_problem(ExitCode.ROLLBACK, report.stop_reason)
+        elif scenario.verdict is ScenarioVerdict.SKIP or scenario.is_untestable:
+            outcome = tag("skipped", message=message)
+        else:
+            outcome = _build_problem(_EXIT_CODE_BY_SCENARIO_VERDICT[scenario.verdict], message)
+        seconds = sum(run.duration_s for run in report.list_runs(scenario.name))
+        cases.append(_build_case(title, scenario.name, outcome, tag("system-out", message), seconds=seconds))
+    summary = f"{report.verdict.label}: {report.stop_reason or summarize_counts(report)}"
+    cases.append(_build_case(title, "verdict", _build_problem(report.exit_code, summary)))
+    return _build_suite(title, cases)
 
 
 def _build_suite(name: str, cases: Sequence[Element], **attributes: str) -> Element:

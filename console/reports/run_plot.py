@@ -17,6 +17,8 @@ from .markup import build_element as tag
 HEIGHT = 290
 TOP = 54
 BOTTOM = 236
+_SMALL_TOP = 20
+_SMALL_BOTTOM = 72
 LEVEL_COLOURS = {"GREEN": "#3fa34d", "YELLOW": "#e3b505", "ORANGE": "#e07020", "RED": "#c0392b", "BLIND": "#7f8c8d"}
 _MARK_COLOURS: dict[str, str] = {
     RunEvent.INJECTED: "#d9480f",
@@ -58,7 +60,7 @@ def draw_chart(facts: RunFacts) -> Element:
         "svg",
         *_draw_spans(shares, series.get("phase", ()), {"fault": "#e07020"}, y=TOP, height=BOTTOM - TOP, opacity=0.12),
         *_draw_spans(shares, series.get("level", ()), LEVEL_COLOURS, y=BOTTOM + 10, height=8),
-        _draw_curve(shares, ops, top),
+        _draw_curve(shares, ops, top, TOP, BOTTOM - TOP),
         *_draw_axes(end, top),
         *_draw_marks([mark for mark in marks if mark[1] in _MARK_COLOURS]),
         width="100%",
@@ -67,6 +69,36 @@ def draw_chart(facts: RunFacts) -> Element:
         fill=_GREY,
         role="img",
         aria_label="Throughput during the run",
+    )
+
+
+def draw_fault_chart(samples: Sequence[tuple[float, float]], reverted_s: float, baseline_ops: float | None) -> Element:
+    """Return a small throughput chart with the fault shaded. Samples are seconds since the injection, and ops/s."""
+    if len(samples) < 2:
+        return tag("svg", tag("text", "No data.", y=24, fill=_GREY), width="100%", height=40)
+    start = min(samples[0][0], 0.0)
+    width_s = max(samples[-1][0], reverted_s) - start
+    # A catch-up burst is clipped, because it would flatten the rest of the curve.
+    top = 1.5 * (baseline_ops or max(ops for _, ops in samples) or 1.0)
+    shares = [100 * (t - start) / width_s for t, _ in samples]
+    injected_x, reverted_x = (100 * (t - start) / width_s for t in (0.0, reverted_s))
+    height = _SMALL_BOTTOM - _SMALL_TOP
+    shade = {"x": f"{injected_x:.2f}%", "width": f"{reverted_x - injected_x:.2f}%", "y": _SMALL_TOP, "height": height}
+    label_y = _SMALL_BOTTOM + 13
+    return tag(
+        "svg",
+        tag("rect", fill="#e07020", opacity=0.12, **shade),
+        _draw_curve(shares, [min(ops, top) for _, ops in samples], top, _SMALL_TOP, height),
+        tag("line", x2="100%", y1=_SMALL_BOTTOM, y2=_SMALL_BOTTOM, stroke=_GREY, opacity=0.5),
+        tag("text", f"baseline {baseline_ops:,.0f} ops/s" if baseline_ops else "", y=_SMALL_TOP - 5),
+        tag("text", "fault", x=f"{injected_x:.2f}%", y=label_y, text_anchor="middle" if injected_x > 6 else "start"),
+        tag("text", f"ends {reverted_s:.0f}s", x=f"{min(reverted_x, 86):.2f}%", y=label_y, text_anchor="middle"),
+        width="100%",
+        height=label_y + 7,
+        font_size=11,
+        fill=_GREY,
+        role="img",
+        aria_label="Throughput during the fault",
     )
 
 
@@ -88,7 +120,7 @@ def _draw_spans(
             yield tag("rect", tag("title", value), fill=colours[value], **place, **shape)
 
 
-def _draw_curve(shares: Sequence[float], ops: Sequence[float | None], top: float) -> Element:
+def _draw_curve(shares: Sequence[float], ops: Sequence[float | None], top: float, y: int, height: int) -> Element:
     """Return the curve, with a gap wherever throughput was not measured."""
     shapes = []
     for is_measured, group in groupby(zip(shares, ops, strict=True), key=lambda point: point[1] is not None):
@@ -100,7 +132,7 @@ def _draw_curve(shares: Sequence[float], ops: Sequence[float | None], top: float
             shapes.append(tag("polygon", points=OwnText(area), fill=_CURVE_COLOUR, opacity=0.12))
             shapes.append(tag("polyline", points=OwnText(line), fill="none", stroke_linejoin="round", **stroke))
     box = {"viewBox": "0 0 100 100", "preserveAspectRatio": "none", "overflow": "visible"}
-    return tag("svg", *shapes, y=TOP, width="100%", height=BOTTOM - TOP, **box)
+    return tag("svg", *shapes, y=y, width="100%", height=height, **box)
 
 
 def _draw_axes(end: float, top: float) -> Iterator[Element]:

@@ -102,6 +102,7 @@ class CheckController(ClientController[CheckState]):
                 through_sql=preview.through_sql,
                 cluster_id=preview.cluster_id,
                 oracles=request.oracles,
+                check_rate=request.rate,
                 settle_s=request.settle_s,
             )
             database = {"database": format_database(run), "sql": preview.sql_address} if preview.through_sql else {}

@@ -35,6 +35,8 @@ _SENTENCE_BY_ACTION = {
     "confirm": "confirmed the rollback of run {id}",
     "allow": "allowed faults on cluster {cluster_id}",
     "revoke": "revoked fault permission for cluster {cluster_id}",
+    "cluster-test": "started a cluster test: {scenarios}",
+    "cluster-test-ended": "finished a cluster test: {result}",
     "check": "started consistency check {id}",
     "check-ended": "finished consistency check {id}",
     "note": "{text}",

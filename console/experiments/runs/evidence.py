@@ -21,7 +21,7 @@ _CONFIG_PATH_BY_ROLE = {Role.PD: f"{PD_API}/config", Role.STORE: "/config", Role
 
 
 async def read_versions(lab: Lab) -> dict[str, str]:
-    """Return the version of each store and PD member, by component; empty if PD does not answer."""
+    """Return the version of each store, PD member and TiDB server, by component; empty if PD does not answer."""
     try:
         stores = await lab.pd_queries.list_stores()
         names = {name: component for component, name in (await lab.pd_queries.map_member_names()).items()}
@@ -30,12 +30,27 @@ async def read_versions(lab: Lab) -> dict[str, str]:
     members = read_list(read_mapping((await lab.pd.request_any("GET", "/members")).body).get("members"))
     found = {names.get(str(m.get("name"))): m.get("binary_version") for m in map(read_mapping, members)}
     found |= {row["component"]: row["version"] for row in stores if row["state"] != "Tombstone"}
+    found.update((await _read_sql_versions(lab)).items())
     versions = {
         clean_line(name, 100): clean_line(version, 100).removeprefix("v")
         for name, version in found.items()
         if name and version
     }
     return dict(sorted(versions.items()))
+
+
+async def _read_sql_versions(lab: Lab) -> dict[str, str]:
+    """Return the versions of the TiDB servers that answer. They report `8.0.11-TiDB-v8.5.0`."""
+    try:
+        instances = await lab.list_reachable()
+    except PlatformError:
+        return {}
+    versions = {}
+    for server in [each for each in instances if each.role is Role.TIDB and each.running][:MAX_SERVERS]:
+        if url := lab.build_url(server, server.role.health_port):
+            response = await lab.pd.request_member(server.service, url, "GET", "/status")
+            versions[server.service] = str(read_mapping(response.body).get("version", "")).rpartition("TiDB-")[2]
+    return versions
 
 
 async def collect_evidence(lab: Lab, involved_components: Collection[str]) -> Evidence:

@@ -76,6 +76,7 @@ class ServerSpec(Struct, frozen=True):
     errors: str = ""  # the file behind its standard error, where a panic of Go goes
     listening: str = ""  # where the console reaches the port of its clients; empty for the first of `dialled`
     aliases: tuple[str, ...] = ()  # further addresses by which PD or a certificate may know it
+    zone: str = ""  # from its labels in the TiUP topology
 
     @property
     def addresses(self) -> tuple[str, ...]:

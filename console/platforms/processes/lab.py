@@ -213,6 +213,7 @@ class ProcessLab(Lab, ProcessControl):
             published={instance.role.health_port: (host, port)} if port else {},
             addresses=(*instance.addresses, *by_name),
             host=instance.host,
+            zone=instance.zone,
         )
         return replace(facts, **state)
 

@@ -19,6 +19,7 @@ from console.boundary.shapes import read_list, read_mapping
 from console.boundary.text_file import read_file, read_text_file
 from console.boundary.yaml_text import decode_yaml
 from console.model.component import SERVER_ROLES, Role
+from console.model.domains import ZONE_LABELS
 from console.model.platform import PlatformError
 from console.tikv.address import join_address, split_address
 from console.util.finite_number import parse_int
@@ -177,6 +178,7 @@ def _parse_server(
         host=manage_host,
         errors=f"{log}/{unit}_stderr.log",
         aliases=(status, *advertised_status, *as_numbers),
+        zone=_read_zone(read_mapping(row.get("config"))),
     )
     listen_host = _read_word(row.get("listen_host") or common.get("listen_host") or host, place, _HOST_PATTERN)
     choices = [join_address(name, status_port) for name in _list_hosts_to_try(host, manage_host, listen_host)]
@@ -188,6 +190,18 @@ def _parse_server(
         tuple(dict.fromkeys(choices)),
         is_offline=row.get("offline") is True,
     )
+
+
+def _read_zone(config: Mapping[str, Any]) -> str:
+    """Return the zone label in a server's `config`. TiUP accepts nested tables, dotted keys, and any mix of both."""
+    labels = dict[str, object]()
+    for key, value in {**config, **read_mapping(config.get("server"))}.items():
+        name = str(key).removeprefix("server.")
+        if name == "labels":
+            labels |= read_mapping(value)
+        elif name.startswith("labels."):
+            labels[name.removeprefix("labels.")] = value
+    return next((clean_line(labels[key], 100) for key in ZONE_LABELS if labels.get(key)), "")
 
 
 def _list_hosts_to_try(host: str, manage_host: str, listen_host: str) -> list[str]:

@@ -1,0 +1,245 @@
+"""The command `cluster test`: check that the cluster survives losing a server, a host or a zone."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import sys
+import time
+from collections.abc import Sequence
+from pathlib import Path
+
+import click
+from msgspec import Struct
+
+from console.experiments.cluster_test.plan import PlannedScenario, plan_test
+from console.experiments.cluster_test.scenarios import SCENARIOS, Scenario
+from console.experiments.cluster_test.setup import describe_workload, list_servers, start_workload
+from console.experiments.cluster_test.steps import complete_report, run_scenarios
+from console.experiments.cluster_test.watch import ClusterWatch
+from console.experiments.runs.harness import RunHarness
+from console.model.cluster_test import DEFAULT_RTO_S, ClusterReport, ScenarioVerdict
+from console.model.exit_codes import ExitCode
+from console.model.platform import PlatformError
+from console.model.session_api import RefusedError
+from console.reports.results import Results
+from console.session.options import Options
+from console.util.safe_output import clean_line
+
+from .cluster_result import format_plan, plan_to_data, print_result, save_page, to_data
+from .common import (
+    ClusterCommand,
+    CommandError,
+    Seconds,
+    build_not_found_failure,
+    build_options,
+    build_unobserved_failure,
+    cluster_options,
+    emit_json,
+    run_async,
+    run_session,
+    wait_until_observed,
+)
+from .history_record import raw_option
+from .load_option import add_load_command, load_option
+from .option_groups import ClusterArgs, group_options
+from .result_output import collect_results, result_options
+from .run_harness import require_harness
+
+MIN_RTO_S = 1.0
+MAX_RTO_S = 500.0  # a fault lasts at most 600s
+MAX_REPEATS = 20
+OBSERVE_TIMEOUT_S = 60.0
+HEALTH_TIMEOUT_S = 20.0
+MAX_ANSWER_BYTES = 1024
+_SCENARIO_NAMES = [scenario.name for scenario in SCENARIOS]
+
+
+class _TestArgs(Struct, frozen=True, kw_only=True):
+    """The options specific to `cluster test`."""
+
+    only: Sequence[str]
+    rto_s: float
+    repeat: int
+    load_command: str | None
+    is_raw: bool
+    dry_run: bool
+    yes: bool
+    as_json: bool
+
+
+@click.group()
+def cluster() -> None:
+    """Test whether your cluster survives losing a server, a host or a zone."""
+
+
+@cluster.command("test", cls=ClusterCommand)
+@click.option(
+    "--only", multiple=True, metavar="NAME[,NAME]", help=f"Run only these scenarios: {', '.join(_SCENARIO_NAMES)}."
+)
+@click.option(
+    "--rto",
+    "rto_s",
+    type=Seconds(),
+    default=DEFAULT_RTO_S,
+    help="Recovery time objective: service must return within this time. Default: 30s.",
+)
+@click.option(
+    "--repeat", type=click.IntRange(1, MAX_REPEATS), default=1, help="Runs per scenario; the worst one counts."
+)
+@load_option
+@raw_option
+@click.option("--dry-run", is_flag=True, help="Print the plan without running it.")
+@click.option("--yes", is_flag=True, help="Skip the confirmation prompt.")
+@click.option("--json", "as_json", is_flag=True, help="Print only the result, as one JSON object.")
+@result_options
+@cluster_options
+@group_options("args", _TestArgs)
+def test_cluster(junit: Path | None, html: Path | None, args: _TestArgs, cluster_args: ClusterArgs) -> int:
+    """Fail servers, a host and a zone under load, and check that service returns and no write is lost.
+
+    Plans the scenarios from the topology, and asks once. A full test takes about 20 minutes. A scenario that would lose
+    quorum fails without being run. Ctrl+C reverts the active fault and reports the results so far.
+
+    Exit 0 passed, 1 failed, 3 refused by a safety rule, 4 revert not COMPLETE, 6 inconclusive.
+
+    \b
+    Examples:
+      chaos-console cluster test --sim --stores 6 --zones 3 --speed 5
+      chaos-console cluster test --tiup lab --sql 10.0.1.5:3390 --html report.html
+      chaos-console cluster test --only zone-kill --repeat 3 --rto 20s --yes
+    """
+    scenarios = _choose_scenarios(args.only)
+    if not MIN_RTO_S <= args.rto_s <= MAX_RTO_S:
+        raise CommandError(f"--rto must be {MIN_RTO_S:g}s to {MAX_RTO_S:g}s, got {args.rto_s:g}s", ExitCode.USAGE)
+    if not (args.yes or args.dry_run or sys.stdin.isatty()):
+        raise CommandError("confirmation requires a terminal; pass --yes to skip it", ExitCode.USAGE)
+    options = build_options(cluster_args, own=True, record=not args.dry_run)
+    if options.pd:
+        raise CommandError("--pd is observe-only; a test requires a platform that can inject faults", ExitCode.USAGE)
+    options = add_load_command(options, args.load_command)
+    options.settings.safety.raw |= args.is_raw
+    if args.dry_run:
+        return run_async(_print_plan(options, scenarios, args))
+    return collect_results("cluster test", junit, html, lambda results: _test(results, options, scenarios, args))
+
+
+def _choose_scenarios(only: Sequence[str]) -> list[Scenario]:
+    names = {name.strip() for value in only for name in value.split(",")}
+    for name in sorted(names.difference(_SCENARIO_NAMES)):
+        raise build_not_found_failure("scenario", name, _SCENARIO_NAMES)
+    return [scenario for scenario in SCENARIOS if scenario.name in names or not names]
+
+
+async def _prepare(
+    harness: RunHarness, scenarios: Sequence[Scenario], rto_s: float
+) -> tuple[ClusterReport, list[PlannedScenario]]:
+    """Return an empty report and the plan. Raises CommandError."""
+    session = harness.session
+    if not await wait_until_observed(session, OBSERVE_TIMEOUT_S, well_is_enough=True):
+        raise build_unobserved_failure(session)
+    watch = ClusterWatch(harness, rto_s)
+    if not await harness.wait_until(lambda: not watch.find_unhealthy_server(), HEALTH_TIMEOUT_S):
+        problem = f"the test requires a healthy cluster, but {watch.find_unhealthy_server()}"
+        raise CommandError(f"{problem}; see `chaos-console status`", ExitCode.NOT_RUN)
+    try:
+        plan = await plan_test(harness, scenarios, watch.fault_duration_s)
+    except RefusedError as error:
+        raise CommandError(str(error), ExitCode.REFUSED) from error
+    except PlatformError as error:
+        raise CommandError(str(error), ExitCode.UNREACHABLE) from error
+    report = ClusterReport(
+        project=harness.project,
+        mode=harness.mode.value,
+        began_wall=time.time(),
+        rto_s=rto_s,
+        servers=await list_servers(harness),
+        workload=describe_workload(harness),
+        record=str(harness.record_path or ""),
+    )
+    return report, plan
+
+
+async def _print_plan(options: Options, scenarios: Sequence[Scenario], args: _TestArgs) -> int:
+    async with run_session(options, "plan printed") as session:
+        report, plan = await _prepare(require_harness(session, options.home), scenarios, args.rto_s)
+    if args.as_json:
+        emit_json(plan_to_data(report, plan, args.repeat))
+    else:
+        click.echo(format_plan(report, plan, args.repeat, options.speed))
+    has_failure = any(each.result and each.result.verdict is ScenarioVerdict.FAIL for each in plan)
+    return ExitCode.CHECK_FAILED if has_failure else ExitCode.OK
+
+
+def _test(results: Results, options: Options, scenarios: Sequence[Scenario], args: _TestArgs) -> int:
+    """Run the test. Once it has begun, print the result however it ends."""
+    try:
+        run_async(_run_test(results, options, scenarios, args))
+    except (KeyboardInterrupt, SystemExit):
+        if results.cluster is not None:
+            _print(results, options, args, ExitCode.INTERRUPTED)
+        raise
+    assert results.cluster is not None
+    _print(results, options, args, results.cluster.exit_code)
+    return results.cluster.exit_code
+
+
+def _print(results: Results, options: Options, args: _TestArgs, exit_code: int) -> None:
+    assert results.cluster is not None
+    page = save_page(results, options.home)
+    if args.as_json:
+        emit_json(to_data(results.cluster, page, exit_code))
+    else:
+        print_result(results.cluster, page)
+
+
+async def _run_test(results: Results, options: Options, scenarios: Sequence[Scenario], args: _TestArgs) -> None:
+    async with run_session(options, "test finished") as session:
+        harness = require_harness(session, options.home)
+        report, plan = await _prepare(harness, scenarios, args.rto_s)
+        click.echo(format_plan(report, plan, args.repeat, options.speed) + "\n", err=True)
+        names = [each.scenario.name for each in plan if each.result is None]
+        if names and not args.yes and not await _confirm("Run the test?"):
+            raise CommandError("nothing was run", ExitCode.USAGE)
+
+        began = session.now()
+
+        def print_step(step: str, detail: str) -> None:
+            minutes, seconds = divmod(int(session.now() - began), 60)
+            click.echo(f"{minutes:3}:{seconds:02}  {step:<12} {clean_line(detail, 300)}", err=True)
+
+        if names:
+            confirmed_by = "--yes" if args.yes else "prompt"
+            await harness.actor.record_action("cluster-test", scenarios=names, rto_s=args.rto_s, confirmed=confirmed_by)
+            await _start_workload(harness, report)
+            print_step("workload", report.workload)
+        results.cluster = report
+        try:
+            await run_scenarios(harness, plan, report, args.repeat, print_step)
+        except asyncio.CancelledError:
+            report.stop_reason = "interrupted"
+            raise
+        finally:
+            complete_report(report, plan)
+        await harness.actor.record_action("cluster-test-ended", result=report.verdict.value)
+
+
+async def _start_workload(harness: RunHarness, report: ClusterReport) -> None:
+    harness.session.reading.set_wanted(is_wanted=True)  # Read probes tell a storage outage from a proxy's.
+    try:
+        report.workload = await start_workload(harness)
+    except RefusedError as error:
+        raise CommandError(f"failed to start the workload: {error}", ExitCode.NOT_RUN) from error
+
+
+async def _confirm(question: str) -> bool:
+    """Ask at the terminal. The event loop keeps running, so that monitoring stays fresh and Ctrl+C works."""
+    click.echo(f"{question} [y/N]: ", err=True, nl=False)
+    loop = asyncio.get_running_loop()
+    has_input = asyncio.Event()
+    loop.add_reader(sys.stdin, has_input.set)
+    try:
+        await has_input.wait()
+    finally:
+        loop.remove_reader(sys.stdin)
+    return os.read(sys.stdin.fileno(), MAX_ANSWER_BYTES).strip().lower() in (b"y", b"yes")

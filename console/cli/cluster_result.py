@@ -1,0 +1,202 @@
+"""The plan and the result of `cluster test`, as text and as JSON."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any
+
+import click
+from msgspec import to_builtins
+
+from console.experiments.cluster_test.plan import PlannedScenario
+from console.experiments.cluster_test.scenarios import Scope, estimate_duration_s
+from console.model.cluster_test import ClusterReport, ScenarioMeasurement, ScenarioResult, ScenarioVerdict
+from console.model.component import format_names
+from console.model.view import Mode
+from console.reports.cluster_words import (
+    format_verdict,
+    list_details,
+    list_figures,
+    summarize_counts,
+    summarize_topology,
+)
+from console.reports.result_page import build_page
+from console.reports.results import Results
+from console.util.data_folder import make_private_folder
+from console.util.formatting import pluralize
+
+from .common import print_table
+from .wrapped_text import wrap_text
+
+PAGES_FOLDER = "cluster-tests"
+LABEL_WIDTH = 10
+NAME_WIDTH = 21
+_COLUMNS = ("scenario", "outage", "recovery", "lowest", "errors", "rejoin", "lost", "result")
+_DOMAIN_SCOPES = (Scope.HOST, Scope.ZONE)
+
+
+def _estimate_s(plan: Sequence[PlannedScenario], repeats: int) -> float:
+    runs = [estimate_duration_s(each.scenario, each.target) for each in plan if each.result is None and each.target]
+    return repeats * sum(runs)
+
+
+def _describe_cluster(report: ClusterReport) -> str:
+    name = f"{report.project} (simulated)" if report.mode == Mode.SIMULATED else report.project
+    return f"{name}: {summarize_topology(report.servers)}"
+
+
+def _format_fact(label: str, text: str) -> str:
+    return wrap_text(text, label.ljust(LABEL_WIDTH))
+
+
+def format_plan(report: ClusterReport, plan: Sequence[PlannedScenario], repeats: int, speed: float) -> str:
+    """Return the plan, with everything that the user confirms by starting the test."""
+    lines = [
+        _format_fact("Cluster", _describe_cluster(report)),
+        _format_fact("Workload", f"{report.workload}, and a consistency check on its own test data"),
+        _format_fact("Pass", f"service returns within {report.rto_s:g}s during the fault, and no write is lost"),
+        "",
+        *(wrap_text(_describe_step(each), each.scenario.name.ljust(NAME_WIDTH)) for each in plan),
+        "",
+    ]
+    running = [each for each in plan if each.result is None]
+    if any(each.scenario.scope in _DOMAIN_SCOPES for each in running):
+        lines.append(wrap_text("Host and zone scenarios may exceed safety.limit."))
+    if running:
+        minutes = max(1, round(_estimate_s(plan, repeats) / speed / 60))
+        summary = f"{pluralize(repeats * len(running), 'run')}, about {pluralize(minutes, 'minute')}."
+        lines.append(wrap_text(f"{summary} Each run targets what is busiest at that time."))
+    return "\n".join(lines).rstrip()
+
+
+def _describe_step(planned: PlannedScenario) -> str:
+    if planned.result is not None:
+        return f"{planned.result.verdict.value}: {planned.result.explanation}"
+    target = planned.target
+    assert target is not None
+    if planned.scenario.scope is Scope.EVERY_SERVER:
+        return f"restart {target.title} one at a time, evicting leaders first"
+    servers = f" ({format_names(target.servers)})" if planned.scenario.scope in _DOMAIN_SCOPES else ""
+    return f"{planned.scenario.kind} on {target.title}{servers}"
+
+
+def print_result(report: ClusterReport, page: Path | None) -> None:
+    """Print the details first, so that the table and the verdict stay visible on a short terminal."""
+    scenarios = report.scenarios
+    for scenario in scenarios:
+        _print_details(scenario)
+    click.echo()
+    print_table([(each.name, *list_figures(each), format_verdict(each)) for each in scenarios], _COLUMNS)
+    click.echo()
+    if report.stop_reason:
+        click.echo(_format_fact("Stopped", report.stop_reason))
+    if page is not None:
+        click.echo(_format_fact("Report", str(page)))
+    cluster = "the simulator" if report.mode == Mode.SIMULATED else report.project
+    repeats = max((len(report.list_runs(each.name)) for each in scenarios), default=1)
+    conditions = f"RTO {report.rto_s:g}s" + (f", worst of {repeats} runs" if repeats > 1 else "")
+    summary = f"{report.verdict.label}: {summarize_counts(report)} on {cluster} ({conditions})"
+    click.echo(_format_fact("Result", summary))
+
+
+def _print_details(scenario: ScenarioResult) -> None:
+    needs_attention = scenario.verdict in (ScenarioVerdict.FAIL, ScenarioVerdict.INCONCLUSIVE)
+    sentences = [scenario.explanation] if needs_attention else []
+    sentences += list_details(scenario)
+    if not sentences:
+        return
+    click.echo()
+    click.echo(wrap_text(f"{scenario.name}: {' '.join(sentences)}"))
+    if scenario.next_step:
+        click.echo(wrap_text(scenario.next_step, "  Next: "))
+
+
+def save_page(results: Results, home: Path) -> Path | None:
+    """Keep the HTML report in the data directory, because the test is too long to repeat for a forgotten `--html`."""
+    assert results.cluster is not None
+    path = home / PAGES_FOLDER / f"{time.strftime('%Y%m%d-%H%M%S', time.gmtime(results.cluster.began_wall))}.html"
+    try:
+        make_private_folder(path.parent)
+        path.write_text(build_page(results), encoding="utf-8")
+    except OSError as error:
+        click.echo(f"chaos-console: failed to write {path}: {error.strerror or error}", err=True)
+        return None
+    return path
+
+
+def _describe_test(report: ClusterReport) -> dict[str, Any]:
+    return {
+        "project": report.project,
+        "mode": report.mode,
+        "rto_s": report.rto_s,
+        "workload": report.workload,
+        "servers": to_builtins(report.servers),
+    }
+
+
+def plan_to_data(report: ClusterReport, plan: Sequence[PlannedScenario], repeats: int) -> dict[str, Any]:
+    """Return the object that `--dry-run --json` prints."""
+    scenarios = [
+        {
+            "name": each.scenario.name,
+            "fault": each.scenario.kind,
+            "target": each.target.title if each.target else None,
+            "servers": list(each.target.servers) if each.target else [],
+            "result": each.result.verdict.value if each.result else None,
+            "explanation": each.result.explanation if each.result else None,
+        }
+        for each in plan
+    ]
+    return {**_describe_test(report), "estimate_s": _estimate_s(plan, repeats), "scenarios": scenarios}
+
+
+def to_data(report: ClusterReport, page: Path | None, exit_code: int) -> dict[str, Any]:
+    """Return the object that `--json` prints."""
+    scenarios = [
+        {"name": worst.name, **_run_to_data(worst), "runs": list(map(_run_to_data, report.list_runs(worst.name)))}
+        for worst in report.scenarios
+    ]
+    return {
+        **_describe_test(report),
+        "result": report.verdict.value,
+        "stopped": report.stop_reason or None,
+        "scenarios": scenarios,
+        "report": None if page is None else str(page),
+        "record": report.record or None,
+        "exit_code": exit_code,
+    }
+
+
+def _run_to_data(run: ScenarioResult) -> dict[str, Any]:
+    return {
+        "result": run.verdict.value,
+        "explanation": run.explanation,
+        "next_step": run.next_step or None,
+        "target": run.target or None,
+        "servers": list(run.servers),
+        "impact": None if run.measurement is None else _measurement_to_data(run.measurement),
+        "data": {"status": run.data.verdict.value, "detail": run.data.detail, "operations": run.data.operations},
+        "rollback": run.rollback.value,
+    }
+
+
+def _measurement_to_data(measurement: ScenarioMeasurement) -> dict[str, Any]:
+    numbers = {
+        "outage_s": measurement.outage_s,
+        "recovery_s": measurement.recovery_s,
+        "blocked_s": measurement.blocked_s,
+        "fault_s": measurement.reverted_s,
+        "baseline_ops": measurement.baseline_ops,
+        "lowest_ops": measurement.lowest_ops,
+        "tool_down_s": measurement.tool_down_s,
+        "rejoin_outage_s": measurement.rejoin_outage_s,
+    }
+    return {
+        **{name: None if value is None else round(value, 1) for name, value in numbers.items()},
+        "capacity": round(measurement.capacity, 2),
+        "errors": measurement.errors,
+        "errors_by_code": dict(measurement.error_codes),
+        "rejoin": measurement.rejoin or None,
+    }

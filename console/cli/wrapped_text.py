@@ -1,0 +1,25 @@
+"""Wraps result text to the terminal."""
+
+from __future__ import annotations
+
+import shutil
+import textwrap
+
+from console.util.safe_output import clean_line
+
+MAX_TEXT_COLUMNS = 100
+MAX_TEXT_LENGTH = 2000
+
+
+def wrap_text(text: str, label: str = "") -> str:
+    """Return the text after a label, with later lines aligned under it. Without a label, they are indented."""
+    later_indent = " " * len(label) + ("" if label.strip() else "  ")
+    lines = textwrap.wrap(
+        clean_line(text, MAX_TEXT_LENGTH),
+        min(shutil.get_terminal_size().columns, MAX_TEXT_COLUMNS),
+        initial_indent=label,
+        subsequent_indent=later_indent,
+        break_long_words=False,
+        break_on_hyphens=False,
+    )
+    return "\n".join(lines)

@@ -1,0 +1,1 @@
+"""`cluster test`: the scenarios, their plan, measurement and verdict, and the steps that run them."""

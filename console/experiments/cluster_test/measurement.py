@@ -1,0 +1,140 @@
+"""Reduces the client impact of one scenario to the figures that an operator reports."""
+
+from __future__ import annotations
+
+import statistics
+from collections.abc import Sequence
+
+from console.impact.attribution import FaultSpan, ImpactSummary, summarize_faults
+from console.impact.measurement import ClientImpact
+from console.impact.periods import ImpactPeriod, ImpactType, Source, clip_periods, measure_overlap, merge_periods
+from console.impact.thresholds import (
+    HOLD_S,
+    MAX_TOLERATED_ERROR_SHARE,
+    MIN_UNEXPLAINED_ERRORS,
+    RECOVERED_SHARE,
+)
+from console.impact.words import summarize_impact
+from console.model.application import Period
+from console.model.cluster import Interval
+from console.model.cluster_test import ScenarioMeasurement
+from console.util.structs import replace
+
+CHART_LEAD_S = 10.0  # before the injection
+FINAL_WINDOW_S = 10.0
+
+
+def measure_fault(
+    impact: ClientImpact, fault: Period, baseline_ops: float | None, capacity: float, *, is_series: bool = False
+) -> ScenarioMeasurement:
+    """Return the figures of the time in which the fault was active.
+
+    Args:
+        fault: From the injection until the revert began, or until now.
+        baseline_ops: The throughput before the injection.
+        capacity: The fraction of servers that remains. Throughput only has to return to that fraction.
+        is_series: The fault is a rolling restart, whose recovery time is that of its longest interruption.
+    """
+    summary = _summarize(impact, fault)
+    during = replace(summary, periods=tuple(each for each in _list_felt(summary) if each.began < fault.ended))
+    samples = _list_samples(impact)
+    fault_samples = [each for each in samples if fault.began < each.t <= fault.ended]
+    final_samples = [each for each in fault_samples if each.t > fault.ended - FINAL_WINDOW_S]
+
+    required_ops = RECOVERED_SHARE * capacity * (baseline_ops or 0.0)
+    disruptions = _list_disruptions(during.periods, samples, required_ops, impact.t)
+    error_ends = [period.ended for period in during.periods if _has_many_errors(period)]
+    return ScenarioMeasurement(
+        is_measured=_is_measured(impact, fault, fault_samples) and bool(baseline_ops),
+        is_felt=bool(during.periods),
+        outage_s=_find_longest(during, ImpactType.STALLED, fault),
+        recovery_s=_find_recovery_s(disruptions, fault, is_series=is_series),
+        blocked_s=_find_longest(summary, ImpactType.BLOCKED, fault),
+        reverted_s=fault.seconds,
+        baseline_ops=baseline_ops,
+        lowest_ops=min((each.ops for each in fault_samples), default=None),
+        final_ops=statistics.fmean(each.ops for each in final_samples) if final_samples else None,
+        capacity=capacity,
+        errors=during.errors,
+        error_codes=during.error_codes,
+        is_failing_at_end=any(ended >= fault.ended - HOLD_S for ended in error_ends),
+        tool_down_s=sum(period.seconds for period in during.tool_downtimes),
+    )
+
+
+def add_rejoin(measurement: ScenarioMeasurement, impact: ClientImpact, fault: Period) -> ScenarioMeasurement:
+    """Add the impact that began after the revert, and the samples for the chart."""
+    summary = _summarize(impact, fault)
+    after = replace(summary, periods=tuple(each for each in _list_felt(summary) if each.began >= fault.ended))
+    shown = (each for each in _list_samples(impact) if each.t >= fault.began - CHART_LEAD_S)
+    return replace(
+        measurement,
+        rejoin=summarize_impact(after, names_clients=False) if after.periods else "",
+        rejoin_outage_s=max((period.seconds for period in after.select(ImpactType.STALLED)), default=0.0),
+        samples=tuple((round(each.t - fault.began, 1), round(each.ops, 1)) for each in shown),
+    )
+
+
+def _summarize(impact: ClientImpact, fault: Period) -> ImpactSummary:
+    return summarize_faults(impact, [FaultSpan("", fault.began, is_exact=True)])[""]
+
+
+def _list_felt(summary: ImpactSummary) -> list[ImpactPeriod]:
+    """Return the periods that the workload showed, as opposed to the console's probes."""
+    return [period for period in summary.periods if period.source is not Source.PROBES]
+
+
+def _list_samples(impact: ClientImpact) -> Sequence[Interval]:
+    return impact.traffic.samples if impact.traffic is not None else ()
+
+
+def _list_disruptions(
+    periods: Sequence[ImpactPeriod], samples: Sequence[Interval], required_ops: float, now: float
+) -> list[Period]:
+    """Return the times without normal service: stalls, errors, and throughput below the remaining capacity."""
+    disruptions = []
+    for period in periods:
+        if period.type in (ImpactType.STALLED, ImpactType.NO_TRAFFIC) or _has_many_errors(period):
+            is_unresolved = period.is_ongoing and period.type is not ImpactType.FAILING
+            disruptions.append(Period(period.began, now) if is_unresolved else period.span)
+        elif period.type is ImpactType.DEGRADED:
+            disruptions += _list_shortfalls(period, samples, required_ops)
+    return merge_periods(disruptions)
+
+
+def _list_shortfalls(period: ImpactPeriod, samples: Sequence[Interval], required_ops: float) -> list[Period]:
+    """Return the slow samples of a slowdown. Each is averaged with its neighbors, so that noise does not count."""
+    inside = [each for each in samples if period.began < each.t <= period.ended]
+    shortfalls = []
+    for sample in inside:
+        nearby_ops = statistics.fmean(each.ops for each in inside if abs(each.t - sample.t) <= HOLD_S / 2)
+        if max(sample.ops, nearby_ops) < required_ops:
+            shortfalls.append(Period(sample.t - sample.seconds, sample.t))
+    return shortfalls
+
+
+def _has_many_errors(period: ImpactPeriod) -> bool:
+    """Return whether errors interrupt service. A pool that finds one stale connection late does not."""
+    if period.type is not ImpactType.FAILING or period.errors < MIN_UNEXPLAINED_ERRORS:
+        return False
+    return period.errors >= MAX_TOLERATED_ERROR_SHARE * (period.baseline_ops or 0.0) * period.seconds
+
+
+def _find_recovery_s(disruptions: Sequence[Period], fault: Period, *, is_series: bool) -> float | None:
+    if not disruptions:
+        return 0.0
+    if is_series:
+        return max(period.seconds for period in disruptions)
+    if disruptions[-1].ended >= fault.ended - HOLD_S:
+        return None
+    return disruptions[-1].ended - fault.began
+
+
+def _find_longest(summary: ImpactSummary, impact_type: ImpactType, fault: Period) -> float:
+    spans = clip_periods((period.span for period in summary.select(impact_type)), fault)
+    return max((span.seconds for span in spans), default=0.0)
+
+
+def _is_measured(impact: ClientImpact, fault: Period, fault_samples: Sequence[Interval]) -> bool:
+    gaps = (period.span for period in impact.periods if period.type is ImpactType.UNKNOWN)
+    return bool(fault_samples) and sum(measure_overlap(gap, fault) for gap in gaps) <= HOLD_S

@@ -1,0 +1,153 @@
+"""The scenarios of `cluster test`, and the choice of their targets from the current topology."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from enum import Enum, auto
+
+from msgspec import Struct
+
+from console.impact.sources import has_tidb
+from console.model.cluster import Cluster
+from console.model.component import Role, natural_sort_key
+from console.model.domains import Domain, DomainType
+from console.model.fault import InjectionRequest
+from console.model.health.component_health import list_components
+from console.model.locations import list_domains
+from console.model.vocabulary import FaultWord
+
+RESTART_ORDER = (Role.PD, Role.STORE, Role.TIDB)  # as in TiUP
+RESTART_TIMEOUT_S = 300.0  # for one server
+_FAULT_ESTIMATE_S = 75.0
+_RESTART_ESTIMATE_S = 20.0  # for one server
+
+
+class Scope(Enum):
+    """What a scenario takes down."""
+
+    STORE = auto()
+    PD_LEADER = auto()
+    TIDB = auto()
+    HOST = auto()
+    ZONE = auto()
+    EVERY_SERVER = auto()  # one at a time
+
+
+class Scenario(Struct, frozen=True):
+    """One failure to test."""
+
+    name: str
+    title: str
+    kind: FaultWord
+    scope: Scope
+
+
+SCENARIOS = (
+    Scenario("store-kill", "Store crash", FaultWord.KILL, Scope.STORE),
+    Scenario("store-pause", "Store hang", FaultWord.PAUSE, Scope.STORE),
+    Scenario("store-partition", "Store network partition", FaultWord.PARTITION, Scope.STORE),
+    Scenario("store-disk-hang", "Hung disk on a store", FaultWord.DISK_HANG, Scope.STORE),
+    Scenario("pd-leader-kill", "PD leader crash", FaultWord.KILL, Scope.PD_LEADER),
+    Scenario("pd-leader-pause", "PD leader hang", FaultWord.PAUSE, Scope.PD_LEADER),
+    Scenario("pd-leader-partition", "PD leader network partition", FaultWord.PARTITION, Scope.PD_LEADER),
+    Scenario("pd-leader-disk-hang", "Hung disk on the PD leader", FaultWord.DISK_HANG, Scope.PD_LEADER),
+    Scenario("tidb-kill", "TiDB crash", FaultWord.KILL, Scope.TIDB),
+    Scenario("tidb-pause", "TiDB hang", FaultWord.PAUSE, Scope.TIDB),
+    Scenario("tidb-partition", "TiDB network partition", FaultWord.PARTITION, Scope.TIDB),
+    Scenario("host-kill", "Host loss", FaultWord.KILL, Scope.HOST),
+    Scenario("zone-kill", "Zone loss", FaultWord.KILL, Scope.ZONE),
+    Scenario("zone-partition", "Zone network partition", FaultWord.PARTITION, Scope.ZONE),
+    Scenario("rolling-restart", "Rolling restart", FaultWord.ROLLING_RESTART, Scope.EVERY_SERVER),
+)
+_ROLE_BY_SCOPE = {Scope.STORE: Role.STORE, Scope.PD_LEADER: Role.PD, Scope.TIDB: Role.TIDB}
+_DOMAIN_TYPE_BY_SCOPE = {Scope.HOST: DomainType.HOST, Scope.ZONE: DomainType.ZONE}
+ABSENCE_BY_SCOPE = {
+    Scope.STORE: "the cluster has no stores",
+    Scope.PD_LEADER: "PD has no leader",
+    Scope.TIDB: "the cluster has no TiDB servers",
+    Scope.HOST: "all servers are on one host",
+    Scope.ZONE: "the servers are not labeled with different zones",
+    Scope.EVERY_SERVER: "the cluster has no servers",
+}
+
+
+class ScenarioTarget(Struct, frozen=True):
+    """The servers that a scenario would take down."""
+
+    title: str  # such as `tikv1` or `zone b`
+    selector: str
+    servers: tuple[str, ...]
+
+
+def list_targets(scenario: Scenario, cluster: Cluster) -> list[ScenarioTarget]:
+    """Return every possible target, starting with the one that the workload depends on most."""
+    if scenario.scope is Scope.EVERY_SERVER:
+        servers = tuple(name for role in RESTART_ORDER for name in _list_servers(cluster, role))
+        return [ScenarioTarget(f"{len(servers)} servers", "all", servers)] if servers else []
+
+    if scenario.scope in _DOMAIN_TYPE_BY_SCOPE:
+        domains = [each for each in list_domains(cluster) if each.type is _DOMAIN_TYPE_BY_SCOPE[scenario.scope]]
+        domains.sort(key=lambda domain: _rank_domain(domain, cluster), reverse=True)
+        return [ScenarioTarget(each.title, each.selector, _sort(each.servers)) for each in domains]
+
+    names = _list_servers(cluster, _ROLE_BY_SCOPE[scenario.scope])
+    if scenario.scope is Scope.PD_LEADER:
+        names = [name for name in names if name == cluster.leader]
+    names.sort(key=lambda name: _measure_load(name, cluster), reverse=True)
+    return [ScenarioTarget(name, name, (name,)) for name in names]
+
+
+def _list_servers(cluster: Cluster, role: Role) -> list[str]:
+    """Return the cluster's members that the platform can control."""
+    return [name for name in list_components(cluster, role) if name in cluster.instances]
+
+
+def _sort(names: Iterable[str]) -> tuple[str, ...]:
+    return tuple(sorted(names, key=natural_sort_key))
+
+
+def _measure_load(name: str, cluster: Cluster) -> tuple[float, int]:
+    """Return a server's request rate and leader count."""
+    if (store := cluster.stores.get(name)) is not None:
+        rate = store.metrics.rates.get("grpc_n", 0.0) if store.metrics else 0.0
+        return rate, (store.pd.leaders or 0) if store.pd else 0
+    server = cluster.sql_servers.get(name)
+    if server is not None and server.metrics is not None:
+        return server.metrics.rates.get("sql_n", 0.0), 0
+    return 0.0, 0
+
+
+def _rank_domain(domain: Domain, cluster: Cluster) -> tuple[bool, bool, bool, float]:
+    """Rank the worst case highest: stores, a TiDB server and the PD leader fail over at the same time."""
+    stores = domain.servers & cluster.stores.keys()
+    has_pd_leader = has_tidb(cluster) and cluster.leader in domain.servers
+    has_sql_server = not domain.servers.isdisjoint(list_components(cluster, Role.TIDB))
+    return bool(stores), has_sql_server, has_pd_leader, sum(_measure_load(name, cluster)[0] for name in stores)
+
+
+def build_requests(scenario: Scenario, target: ScenarioTarget, duration_s: float) -> list[InjectionRequest]:
+    """Return the requests of one run. A rolling restart has one for each server, so it has no overall time limit."""
+    if scenario.scope is Scope.EVERY_SERVER:
+        return [InjectionRequest(scenario.kind, name, {"evict": 1}, RESTART_TIMEOUT_S) for name in target.servers]
+    is_domain = scenario.scope in _DOMAIN_TYPE_BY_SCOPE
+    return [InjectionRequest(scenario.kind, target.selector, duration_s=duration_s, exceed_limit=is_domain)]
+
+
+def measure_capacity(scenario: Scenario, target: ScenarioTarget, cluster: Cluster) -> float:
+    """Return the fraction of stores or TiDB servers that remains during the fault, whichever is smaller."""
+    fractions = [1.0]
+    for role in (Role.STORE, Role.TIDB):
+        servers = set(list_components(cluster, role))
+        removed = len(servers.intersection(target.servers))
+        if scenario.scope is Scope.EVERY_SERVER:
+            removed = min(removed, 1)
+        if removed < len(servers):
+            fractions.append(1 - removed / len(servers))
+    return min(fractions)
+
+
+def estimate_duration_s(scenario: Scenario, target: ScenarioTarget) -> float:
+    """Return roughly how long one passing run takes."""
+    if scenario.scope is Scope.EVERY_SERVER:
+        return _FAULT_ESTIMATE_S / 2 + _RESTART_ESTIMATE_S * len(target.servers)
+    return _FAULT_ESTIMATE_S

@@ -1,0 +1,154 @@
+"""Judges one run of a scenario, and explains the verdict with the next step."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from msgspec import Struct
+
+from console.diagnose.election_words import describe_pd_wait, describe_raft_wait
+from console.model.cluster_test import DataResult, DataVerdict, ScenarioMeasurement, ScenarioVerdict
+from console.model.election_settings import PdSettings, RaftSettings
+from console.model.vocabulary import FaultWord
+from console.util.formatting import format_duration, join_words, pluralize
+
+from .scenarios import Scenario, Scope
+
+MIN_MENTIONED_DROP = 0.25  # of the baseline, for throughput that stays lower until the revert
+_TUNING_STEP = "Shorten the election timeout. `chaos-console experiment tune {experiment}` measures a safe setting."
+
+
+class ScenarioEvidence(Struct, frozen=True, kw_only=True):
+    """Everything that the verdict on one run depends on."""
+
+    scenario: Scenario
+    target: str
+    rto_s: float
+    measurement: ScenarioMeasurement
+    data: DataResult
+    has_tidb: bool
+    sql_targets: tuple[str, ...] = ()  # the TiDB servers among the targets
+    raft: RaftSettings | None = None  # set if a store was among the targets
+    pd: PdSettings | None = None  # set if the PD leader was among the targets
+    is_storage_available: bool = False  # read probes succeeded at the end of the fault
+    crash: str = ""  # a server that exited unexpectedly
+    unrecovered: str = ""  # why the cluster was still unhealthy long after the revert
+
+
+class Judgment(NamedTuple):
+    """A verdict with its wording."""
+
+    verdict: ScenarioVerdict
+    explanation: str
+    next_step: str = ""
+    is_untestable: bool = False
+
+
+def judge_run(evidence: ScenarioEvidence) -> Judgment:
+    """Return the verdict. Any evidence of failure outranks a gap in the evidence."""
+    return _find_failure(evidence) or _find_gap(evidence) or Judgment(ScenarioVerdict.PASS, _explain_pass(evidence))
+
+
+def _find_failure(evidence: ScenarioEvidence) -> Judgment | None:
+    measurement = evidence.measurement
+    if evidence.data.verdict is DataVerdict.VIOLATED:
+        explanation = f"Acknowledged writes were lost or reordered: {evidence.data.detail.removesuffix('.')}."
+        next_step = f"Keep the server logs and the history in {evidence.data.history}, and report this to PingCAP."
+        return Judgment(ScenarioVerdict.FAIL, explanation, next_step)
+    if evidence.crash:
+        return Judgment(ScenarioVerdict.FAIL, f"{evidence.crash}.", "Save that server's log, and report the crash.")
+
+    is_late = measurement.recovery_s is None or measurement.recovery_s > evidence.rto_s
+    if is_late or measurement.blocked_s > evidence.rto_s:
+        cause, next_step = _diagnose_delay(evidence)
+        return Judgment(ScenarioVerdict.FAIL, f"{_describe_delay(evidence, is_late=is_late)}{cause}.", next_step)
+
+    if evidence.unrecovered:
+        explanation = f"The cluster failed over, but did not recover after the revert: {evidence.unrecovered}."
+        return Judgment(ScenarioVerdict.FAIL, explanation, "Run `chaos-console status`, and read the server logs.")
+    return None
+
+
+def _describe_delay(evidence: ScenarioEvidence, *, is_late: bool) -> str:
+    measurement = evidence.measurement
+    limit = f"(RTO {evidence.rto_s:g}s)"
+    if not is_late:
+        return f"Transactions were blocked for {format_duration(measurement.blocked_s)} {limit}"
+    if measurement.recovery_s is None:
+        symptom = "Requests still failed" if measurement.is_failing_at_end else "Service had not returned"
+        return f"{symptom} after {format_duration(measurement.reverted_s)} without {evidence.target} {limit}"
+    if evidence.scenario.scope is Scope.EVERY_SERVER:
+        return f"One restart interrupted service for {format_duration(measurement.recovery_s)} {limit}"
+    return f"Service took {format_duration(measurement.recovery_s)} to return {limit}"
+
+
+def _diagnose_delay(evidence: ScenarioEvidence) -> tuple[str, str]:
+    """Return a clause with the cause if the evidence supports one, and the next step."""
+    raft, pd = evidence.raft, evidence.pd
+    if raft is not None and raft.max_outage_s > evidence.rto_s:
+        return _format_cause(describe_raft_wait(raft)), _TUNING_STEP.format(experiment="domain-n-1")
+    if pd is not None and pd.max_outage_s > evidence.rto_s:
+        return _format_cause(describe_pd_wait(pd)), _TUNING_STEP.format(experiment="infra-pd-leader-killed")
+    if evidence.sql_targets and evidence.is_storage_available:
+        servers = join_words(evidence.sql_targets)
+        cause = f": storage was available, but clients did not move from {servers} to a healthy TiDB server"
+        return cause, _recommend_proxy_setting(evidence.scenario.kind)
+    if evidence.scenario.kind is FaultWord.DISK_HANG and raft is not None:
+        return "", "Check that PD runs evict-slow-store-scheduler (`pd-ctl scheduler show`)."
+    return "", "Open the recording with `chaos-console replay` to see what the clients waited for."
+
+
+def _format_cause(sentence: str) -> str:
+    clause = sentence.removesuffix(".")
+    return f": {clause if clause.startswith('PD') else clause[0].lower() + clause[1:]}"
+
+
+def _recommend_proxy_setting(kind: FaultWord) -> str:
+    if kind is FaultWord.KILL:
+        return "Use a proxy with health checks. In HAProxy, add `check inter 2000 rise 2 fall 3` to each server."
+    return (
+        "Make the proxy check TiDB's status port and close the sessions of a failed server. In HAProxy, add "
+        "`option httpchk GET /status`, and `check port 10080 on-marked-down shutdown-sessions` to each server."
+    )
+
+
+def _find_gap(evidence: ScenarioEvidence) -> Judgment | None:
+    measurement = evidence.measurement
+    if not measurement.is_measured:
+        explanation = "The workload stopped reporting during the fault, so its impact is unknown."
+        return Judgment(ScenarioVerdict.INCONCLUSIVE, explanation, "Check the workload, and run the test again.")
+
+    # Every request depends on some server of a rolling restart, so no impact is the best result.
+    if not measurement.is_felt and evidence.scenario.scope is not Scope.EVERY_SERVER:
+        if evidence.scenario.scope is Scope.PD_LEADER and not evidence.has_tidb:
+            blocked = format_duration(measurement.blocked_s)
+            explanation = f"This RawKV workload does not need the PD leader; transactions would wait {blocked}."
+            return Judgment(ScenarioVerdict.INCONCLUSIVE, explanation, is_untestable=True)
+        explanation = f"The workload showed no impact at all, so it did not depend on {evidence.target}."
+        next_step = "Use a workload that writes to regions on every store, and connects to every TiDB server."
+        return Judgment(ScenarioVerdict.INCONCLUSIVE, explanation, next_step)
+
+    if evidence.data.verdict is DataVerdict.NOT_CHECKED:
+        explanation = f"Service returned in time, but the data was not checked: {evidence.data.detail}."
+        return Judgment(ScenarioVerdict.INCONCLUSIVE, explanation, "Fix that cause, and run the scenario again.")
+    return None
+
+
+def _explain_pass(evidence: ScenarioEvidence) -> str:
+    measurement = evidence.measurement
+    effects = []
+    if measurement.outage_s:
+        effects.append(f"stalled for {format_duration(measurement.outage_s)}")
+    if measurement.errors:
+        effects.append(f"got {pluralize(measurement.errors, 'error')}")
+    if measurement.tool_down_s:
+        effects.append(f"crashed and restarted within {format_duration(measurement.tool_down_s)}")
+    if not effects:
+        effects.append("were briefly slower" if measurement.is_felt else "were unaffected")
+    clients = f"Clients {join_words(effects)}"
+
+    if evidence.scenario.scope is Scope.EVERY_SERVER:
+        return f"{clients} while {evidence.target} restarted one at a time."
+    share = (measurement.final_ops or 0.0) / (measurement.baseline_ops or 1.0)
+    rate = f" at {share:.0%} of baseline" if share < 1 - MIN_MENTIONED_DROP else ""
+    return f"{clients}, then continued{rate} without {evidence.target}."

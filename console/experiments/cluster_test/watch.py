@@ -1,0 +1,119 @@
+"""The waits of `cluster test`: for a steady state, for the failover, and for the rejoin."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable
+
+from console.experiments.runs.harness import RunHarness
+from console.impact.measurement import ClientImpact, list_fault_times, measure_impact
+from console.impact.periods import ImpactType, Source
+from console.impact.words import label_period, round_rate
+from console.model.application import Period
+from console.model.component import SERVER_ROLES
+from console.model.fault_record import list_injected_spans
+from console.model.health.component_health import evaluate_components
+
+from .measurement import measure_fault
+
+STABLE_S = 10.0  # of normal service before an injection, after a failover, and after a rejoin
+MIN_HOLD_S = 25.0  # longer than a leader lease and an election, so that a late impact is not missed
+OVERTIME_S = 30.0  # beyond the RTO, to measure how late a slow failover is
+MIN_REJOIN_S = 20.0  # PD moves leaders back only after a store's first heartbeats
+MAX_RECOVERY_S = 180.0
+EXPIRY_MARGIN_S = 60.0  # the test reverts each fault itself, this long before the watchdog would
+_HARMLESS_TYPES = (ImpactType.HIGH_LATENCY,)  # a new leader may be farther from the clients for good
+
+
+class ClusterWatch:
+    """Observes the servers and the workload of one test."""
+
+    def __init__(self, harness: RunHarness, rto_s: float) -> None:
+        self._harness = harness
+        self._session = harness.session
+        self.rto_s = rto_s
+        self.fault_duration_s = rto_s + OVERTIME_S + EXPIRY_MARGIN_S
+
+    def measure_impact(self, since: float | None = None) -> ClientImpact:
+        """Return the client impact. The time after `since` counts as a fault even once its incident has ended."""
+        view = self._session.view()
+        spans = list_injected_spans(view.fault_records)
+        if since is not None:
+            spans.append(Period(since, math.inf))
+        return measure_impact(view.cluster, list_fault_times(view.incidents, spans))
+
+    @property
+    def baseline_ops(self) -> float | None:
+        """The workload's normal throughput."""
+        traffic = self.measure_impact().traffic
+        return None if traffic is None else traffic.baseline_ops
+
+    def find_unhealthy_server(self) -> str:
+        """Describe a server that is not healthy, or return an empty string."""
+        for role in SERVER_ROLES:
+            for health in evaluate_components(self._session.cluster, role):
+                if not health.well:
+                    return f"{health.name} is {health.condition.label}: {health.why}"
+        return ""
+
+    async def wait_for_servers(self) -> str:
+        """Wait until every server is healthy. Returns the remaining problem after a timeout."""
+        await self._harness.wait_until(lambda: not self.find_unhealthy_server(), MAX_RECOVERY_S)
+        return self.find_unhealthy_server()
+
+    async def wait_for_steady_state(self) -> str:
+        """Wait for healthy servers and normal throughput. Returns the remaining problem after a timeout."""
+        await self._harness.wait_until(lambda: not self._find_unsteadiness(), MAX_RECOVERY_S)
+        return self._find_unsteadiness()
+
+    def _find_unsteadiness(self) -> str:
+        if problem := self.find_unhealthy_server():
+            return problem
+        impact = self.measure_impact()
+        traffic = impact.traffic
+        if traffic is None or traffic.source is not Source.CLIENT or not impact.is_traffic_live:
+            return "the workload is not reporting"
+        if not traffic.baseline_ops or traffic.span.seconds < STABLE_S:
+            return "the workload has no baseline"
+        for period in reversed(impact.periods):
+            if period.type not in _HARMLESS_TYPES and (period.is_ongoing or period.ended > impact.t - STABLE_S):
+                return f"{period.source.subject}: {label_period(period)}"
+        return ""
+
+    async def watch_failover(
+        self, began: float, baseline_ops: float | None, capacity: float, is_stopped: Callable[[], bool]
+    ) -> None:
+        """Wait until service has returned and stayed, or until it is clearly too late."""
+
+        def has_failed_over() -> bool:
+            impact = self.measure_impact(began)
+            if impact.traffic is None or impact.find_ongoing(ImpactType.BLOCKED) is not None:
+                return False
+            measured = Period(began, impact.traffic.span.ended)
+            recovery_s = measure_fault(impact, measured, baseline_ops, capacity).recovery_s
+            return recovery_s is not None and measured.seconds >= max(MIN_HOLD_S, recovery_s + STABLE_S)
+
+        timeout_s = began + self.rto_s + OVERTIME_S - self._session.now()
+        await self._harness.wait_until(lambda: is_stopped() or has_failed_over(), timeout_s)
+
+    async def watch_rejoin(self) -> str:
+        """Watch the reverted servers return. Returns the remaining problem if the cluster does not recover."""
+        await self._harness.clock.sleep(MIN_REJOIN_S)
+        return await self.wait_for_steady_state()
+
+    def is_storage_available(self) -> bool:
+        """Return whether the read probes and the TSO probe currently succeed."""
+        impact = self.measure_impact()
+        if impact.probes is None or self._session.cluster.reads.find_present_round(impact.t) is None:
+            return False
+        outages = (ImpactType.STALLED, ImpactType.BLOCKED)
+        return not any(period.is_ongoing and period.type in outages for period in impact.probes.periods)
+
+    def describe_state(self) -> str:
+        """Return the present throughput and any ongoing impact, for a progress line."""
+        impact = self.measure_impact()
+        if impact.traffic is None or not impact.is_traffic_live:
+            return "no traffic"
+        rate = f"{round_rate(impact.traffic.latest.ops, impact.traffic.baseline_ops):,.0f} ops/s"
+        ongoing = [label_period(period) for period in impact.periods if period.is_ongoing]
+        return ", ".join([rate, *ongoing])

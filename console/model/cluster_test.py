@@ -1,0 +1,164 @@
+"""The results of `cluster test`, which the terminal, JSON, JUnit and HTML outputs all render."""
+
+from __future__ import annotations
+
+from enum import StrEnum
+
+from msgspec import Struct, field
+
+from .error_codes import ErrorCodes
+from .exit_codes import ExitCode
+from .fault import Outcome
+from .labeled_enum import LabeledEnum
+
+DEFAULT_RTO_S = 30.0  # PingCAP's stated recovery time for a cluster that keeps quorum
+
+
+class ScenarioVerdict(StrEnum):
+    """The verdict on one scenario, best first."""
+
+    SKIP = "SKIP"
+    PASS = "PASS"  # noqa: S105
+    INCONCLUSIVE = "INCONCLUSIVE"
+    FAIL = "FAIL"
+
+
+class OverallVerdict(LabeledEnum):
+    """The verdict on the cluster."""
+
+    PASS = "PASS"  # noqa: S105
+    PARTIAL = "PARTIAL", "PASS WITH GAPS"  # all that could be tested passed
+    INCONCLUSIVE = "INCONCLUSIVE"
+    FAIL = "FAIL"
+
+
+class DataVerdict(LabeledEnum):
+    """What the consistency check says about acknowledged writes."""
+
+    INTACT = "intact", "none"
+    VIOLATED = "violated", "LOST"
+    NOT_CHECKED = "not-checked", "unchecked"
+
+
+class DataResult(Struct, frozen=True):
+    """The result of the consistency check during one scenario."""
+
+    verdict: DataVerdict = DataVerdict.NOT_CHECKED
+    detail: str = ""  # the violation, or why nothing was checked
+    operations: int = 0
+    history: str = ""  # the directory of the recorded history
+
+
+class ScenarioMeasurement(Struct, frozen=True, kw_only=True):
+    """The client impact of one run. Times are seconds since the injection."""
+
+    is_measured: bool  # the workload reported throughout the fault
+    is_felt: bool  # the workload showed any impact
+    outage_s: float  # the longest stall during the fault
+    recovery_s: float | None  # None if service did not return during the fault
+    blocked_s: float  # the longest time in which PD gave no timestamps
+    reverted_s: float
+    baseline_ops: float | None
+    lowest_ops: float | None
+    final_ops: float | None  # the mean of the last seconds of the fault
+    capacity: float  # the remaining fraction of the role that lost the most servers
+    errors: int
+    error_codes: ErrorCodes
+    is_failing_at_end: bool  # requests still returned errors when the fault was reverted
+    tool_down_s: float  # the time in which the user's load tool had crashed
+    rejoin: str = ""  # the impact after the revert, in a few words; empty if there was none
+    rejoin_outage_s: float = 0.0
+    samples: tuple[tuple[float, float], ...] = ()  # time and ops/s, for the chart
+
+    @property
+    def lowest_percent(self) -> float | None:
+        """The lowest throughput during the fault, relative to the baseline."""
+        if self.lowest_ops is None or not self.baseline_ops:
+            return None
+        return min(100.0, 100 * self.lowest_ops / self.baseline_ops)
+
+
+class ScenarioResult(Struct, frozen=True, kw_only=True):
+    """One run of a scenario, or the reason why it was not run."""
+
+    name: str
+    title: str
+    verdict: ScenarioVerdict
+    explanation: str  # one sentence
+    next_step: str = ""
+    target: str = ""  # a server, or a domain such as `zone b`
+    servers: tuple[str, ...] = ()
+    measurement: ScenarioMeasurement | None = None
+    data: DataResult = DataResult()
+    rollback: Outcome = Outcome.COMPLETE
+    is_untestable: bool = False  # this platform or workload cannot exercise it, so repeating the test does not help
+    duration_s: float = 0.0
+
+
+class ServerRow(Struct, frozen=True):
+    """One server in the report's topology."""
+
+    name: str
+    role: str
+    zone: str
+    host: str
+    version: str
+
+
+class ClusterReport(Struct, kw_only=True):
+    """The results so far. The test adds to it as it runs, so that an interrupt still leaves a report."""
+
+    project: str
+    mode: str
+    began_wall: float
+    rto_s: float
+    servers: list[ServerRow] = field(default_factory=list)
+    workload: str = ""
+    runs: list[ScenarioResult] = field(default_factory=list)  # every repeat, in order
+    stop_reason: str = ""  # why scenarios were left out
+    record: str = ""  # the path of the recording
+
+    @property
+    def scenarios(self) -> list[ScenarioResult]:
+        """The worst run of each scenario, in the order of the plan."""
+        names = dict.fromkeys(run.name for run in self.runs)
+        return [max(self.list_runs(name), key=_rank_run) for name in names]
+
+    def list_runs(self, name: str) -> list[ScenarioResult]:
+        """Return all runs of one scenario."""
+        return [run for run in self.runs if run.name == name]
+
+    def count(self, verdict: ScenarioVerdict) -> int:
+        """Return the number of scenarios with a verdict."""
+        return sum(scenario.verdict is verdict for scenario in self.scenarios)
+
+    @property
+    def verdict(self) -> OverallVerdict:
+        """The overall verdict. Scenarios that do not apply to the topology do not affect it."""
+        if self.count(ScenarioVerdict.FAIL):
+            return OverallVerdict.FAIL
+        scenarios = self.scenarios
+        is_open = any(each.verdict is ScenarioVerdict.INCONCLUSIVE and not each.is_untestable for each in scenarios)
+        if is_open or self.stop_reason or not self.count(ScenarioVerdict.PASS):
+            return OverallVerdict.INCONCLUSIVE
+        if any(each.is_untestable for each in scenarios):
+            return OverallVerdict.PARTIAL
+        return OverallVerdict.PASS
+
+    @property
+    def exit_code(self) -> ExitCode:
+        """The exit code of a test that was not interrupted."""
+        if any(run.rollback is not Outcome.COMPLETE for run in self.runs):
+            return ExitCode.ROLLBACK
+        if self.verdict is OverallVerdict.FAIL:
+            return ExitCode.CHECK_FAILED
+        if self.verdict is OverallVerdict.INCONCLUSIVE:
+            return ExitCode.NOT_RUN
+        return ExitCode.OK
+
+
+def _rank_run(run: ScenarioResult) -> tuple[int, bool, float]:
+    recovery_s = 0.0
+    if run.measurement is not None:
+        recovery_s = run.measurement.recovery_s if run.measurement.recovery_s is not None else float("inf")
+    return list(ScenarioVerdict).index(run.verdict), run.data.verdict is DataVerdict.VIOLATED, recovery_s

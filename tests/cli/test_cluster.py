@@ -1,0 +1,60 @@
+"""The command `cluster test`, as a real process against the simulator."""
+
+from __future__ import annotations
+
+import json
+import signal
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from click.testing import CliRunner
+
+from console.cli.cluster import cluster
+
+COMMAND = [sys.executable, "-m", "console", "cluster", "test", "--sim"]
+
+
+@pytest.mark.parametrize(
+    ("words", "message"),
+    [
+        (["--only", "zone-kil", "--yes"], "zone-kill"),
+        (["--rto", "20m", "--yes"], "--rto must be 1s to 500s"),
+        ([], "confirmation requires a terminal"),
+    ],
+)
+def test_bad_request_is_refused_before_anything_starts(words: list[str], message: str) -> None:
+    result = CliRunner().invoke(cluster, ["test", "--sim", *words])
+    assert (result.exit_code, message in result.output) == (2, True)
+
+
+@pytest.mark.thorough
+def test_dry_run_lists_a_quorum_failure() -> None:
+    words = ["--stores", "6", "--zones", "2", "--dry-run", "--json"]
+    done = subprocess.run([*COMMAND, *words], capture_output=True, text=True, timeout=120, check=False)
+    results = {each["name"]: each["result"] for each in json.loads(done.stdout)["scenarios"]}
+    assert (done.returncode, results["store-kill"], results["tidb-kill"], results["zone-kill"]) == (
+        1,
+        None,
+        "SKIP",
+        "FAIL",
+    )
+
+
+@pytest.mark.thorough
+def test_interrupt_reverts_and_still_reports(tmp_path: Path) -> None:
+    words = ["--speed", "2", "--yes", "--json", "--only", "store-kill,store-pause", "--html", str(tmp_path / "r.html")]
+    with subprocess.Popen([*COMMAND, *words], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
+        try:
+            next(line for line in process.stderr if "injected" in line and "pause" in line)
+            process.send_signal(signal.SIGINT)
+            output, _ = process.communicate(timeout=120)
+        finally:
+            process.kill()
+    report = json.loads(output)
+    assert (process.returncode, report["stopped"], report["result"]) == (130, "interrupted", "INCONCLUSIVE")
+    assert [each["result"] for each in report["scenarios"]] == ["PASS", "SKIP"]
+    assert "The test stopped early: interrupted" in (tmp_path / "r.html").read_text()
+    audit = subprocess.run([*COMMAND[:3], "audit", "list"], capture_output=True, text=True, timeout=60, check=True)
+    assert "cluster-test" in audit.stdout

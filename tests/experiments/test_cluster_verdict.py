@@ -1,0 +1,101 @@
+"""The figures and verdict of one `cluster test` scenario, from synthetic client samples."""
+
+from __future__ import annotations
+
+from xml.etree.ElementTree import fromstring
+
+import pytest
+
+from console.experiments.cluster_test.measurement import add_rejoin, measure_fault
+from console.experiments.cluster_test.scenarios import SCENARIOS
+from console.experiments.cluster_test.verdict import ScenarioEvidence, judge_run
+from console.impact.measurement import measure_impact
+from console.model.application import Period
+from console.model.cluster_test import ClusterReport, DataResult, DataVerdict, ScenarioResult, ScenarioVerdict
+from console.reports.result_page import build_page
+from console.reports.results import Results, build_junit
+from tests.impact.clusters import DURING_FAULT, FAULT_AT, build_cluster
+
+TIDB_KILL = next(each for each in SCENARIOS if each.name == "tidb-kill")
+INTACT = DataResult(DataVerdict.INTACT)
+
+
+def measure(percents, errors=(), capacity=0.5, fault_s=None):
+    impact = measure_impact(build_cluster(percents, errors=errors), DURING_FAULT)
+    fault = Period(FAULT_AT, FAULT_AT + (fault_s or len(percents)))
+    return add_rejoin(measure_fault(impact, fault, 100.0, capacity), impact, fault)
+
+
+def judge(measurement, data=INTACT, **facts):
+    return judge_run(
+        ScenarioEvidence(
+            scenario=TIDB_KILL, target="tidb0", rto_s=30, measurement=measurement, data=data, has_tidb=True, **facts
+        )
+    )
+
+
+@pytest.mark.parametrize(("capacity", "verdict"), [(0.5, "PASS"), (0.9, "FAIL")])
+def test_throughput_must_return_only_to_the_remaining_capacity(capacity, verdict) -> None:
+    assert judge(measure([0] * 10 + [50] * 50, capacity=capacity)).verdict == verdict
+
+
+def test_recovery_ends_with_the_last_interruption() -> None:
+    measurement = measure([0] * 10 + [100] * 20 + [0] * 5 + [100] * 20)
+    assert (round(measurement.outage_s), round(measurement.recovery_s), measurement.lowest_percent) == (10, 35, 0)
+    assert judge(measurement).explanation.startswith("Service took 35s to return (RTO 30s)")
+
+
+def test_lasting_errors_fail_at_full_throughput_and_name_the_proxy() -> None:
+    measurement = measure([100] * 60, errors=[5] * 60)
+    judgment = judge(measurement, sql_targets=("tidb0",), is_storage_available=True)
+    assert judgment.verdict is ScenarioVerdict.FAIL
+    assert "clients did not move from tidb0" in judgment.explanation
+    assert "health checks" in judgment.next_step
+    assert "clients did not move" not in judge(measurement, sql_targets=("tidb0",)).explanation
+
+
+def test_one_late_error_does_not_delay_recovery() -> None:
+    measurement = measure([100] * 60, errors=[8, *[0] * 44, 1, *[0] * 14])
+    assert (measurement.errors, measurement.recovery_s, judge(measurement).verdict) == (9, 1, "PASS")
+
+
+def test_service_that_returns_only_with_the_revert_fails() -> None:
+    measurement = measure([0] * 20 + [100] * 30, fault_s=20)
+    assert (measurement.recovery_s, judge(measurement).verdict) == (None, "FAIL")
+
+
+def test_rejoin_is_reported_apart_from_the_outage() -> None:
+    measurement = measure([0] * 10 + [100] * 25 + [0] * 4 + [100] * 20, fault_s=30)
+    assert (round(measurement.outage_s), round(measurement.rejoin_outage_s)) == (10, 4)
+
+
+@pytest.mark.parametrize(
+    ("percents", "facts", "verdict", "words"),
+    [
+        ([100] * 30, {}, "INCONCLUSIVE", "did not depend on tidb0"),
+        ([0] * 5 + [100] * 25, {"data": DataResult(detail="no consent")}, "INCONCLUSIVE", "not checked: no consent"),
+        ([0] * 5 + [100] * 25, {"crash": "tikv1 crashed"}, "FAIL", "tikv1 crashed"),
+        ([0] * 5 + [100] * 25, {"unrecovered": "tidb0 is down"}, "FAIL", "did not recover"),
+        ([100] * 30, {"data": DataResult(DataVerdict.VIOLATED, "7 is missing")}, "FAIL", "7 is missing"),
+    ],
+)
+def test_timely_recovery_alone_is_not_a_pass(percents, facts, verdict, words) -> None:
+    judgment = judge(measure(percents), **facts)
+    assert (judgment.verdict, words in judgment.explanation) == (verdict, True)
+
+
+def test_reports_keep_outside_text_as_text() -> None:
+    result = ScenarioResult(
+        name="zone-kill",
+        title="Zone loss",
+        verdict=ScenarioVerdict.FAIL,
+        explanation="zone <script>a</script> is late.",
+        next_step="Run `<b>`.",
+        measurement=measure([0] * 40),
+    )
+    report = ClusterReport(project="<i>", mode="LIVE", began_wall=0.0, rto_s=30, runs=[result])
+    results = Results("cluster test", cluster=report)
+    page = build_page(results)
+    assert ("<script>" in page, "<code>&lt;b&gt;</code>" in page, "<polyline" in page) == (False, True, True)
+    failure = fromstring(build_junit(results)).find(".//testcase[@name='zone-kill']/failure")
+    assert failure.get("message").startswith(result.explanation)
