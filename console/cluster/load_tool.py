@@ -51,5 +51,5 @@ def _update_workload(load: Workload, tool: LoadToolState) -> Workload:
         # The first report of a new process follows, and it counts from zero.
         return replace(load, last_summary=None, counters=SummaryCounters(count=0, restarts=load.counters.restarts))
     if not tool.is_on and load.counted_by == "client":
-        return replace(load, finished=True, last_summary=None)
+        return replace(load, finished=True)
     return load

@@ -185,7 +185,14 @@ def _drop_assumed_reports(intervals: list[Interval], after: float) -> ErrorCodes
 def _start_interval(load: Workload, previous: Interval | None, t: float, row: IntervalRow) -> Interval:
     """Return an empty interval from the previous report until `t`. A restarted tool begins with its own time."""
     own_s = row.active_s or row.elapsed_s or 0.0
-    seconds = own_s if previous is None or load.finished or load.last_summary is None else t - previous.t
+    is_first = previous is None or load.finished or load.last_summary is None
+    if is_first and row.active_s is not None:
+        # go-tpc counts from its first completion, which can be just before the report.
+        seconds = max(own_s, _estimate_report_period(load))
+        return Interval(
+            t=t, seconds=min(_MAX_INTERVAL_S, seconds), count=0, ops=0.0, mean_us=None, errors=0, p99_us=None
+        )
+    seconds = own_s if previous is None or is_first else t - previous.t
     if row.elapsed_s is not None:
         seconds = min(seconds, row.elapsed_s)
     elif previous is not None and seconds > own_s + previous.seconds + MAX_REPORT_DELAY_S:
@@ -193,6 +200,11 @@ def _start_interval(load: Workload, previous: Interval | None, t: float, row: In
     seconds = min(_MAX_INTERVAL_S, max(seconds, row.active_s or 0.0))
     idle_s = 0.0 if row.active_s is None else seconds
     return Interval(t=t, seconds=seconds, count=0, ops=0.0, mean_us=None, errors=0, p99_us=None, idle_s=idle_s)
+
+
+def _estimate_report_period(load: Workload) -> float:
+    lengths = [interval.seconds for interval in load.intervals[-MIN_BASELINE_INTERVALS:]]
+    return max(1.0, median(lengths)) if lengths else 1.0
 
 
 def _add_row(interval: Interval, row: IntervalRow) -> Interval:
@@ -222,7 +234,7 @@ def add_skipped_report(cluster: Cluster, now: float) -> Cluster:
     load = cluster.workload
     if load.finished or len(load.intervals) < MIN_REPORTS_FOR_PERIOD:
         return cluster
-    period_s = max(1.0, median(interval.seconds for interval in load.intervals[-MIN_BASELINE_INTERVALS:]))
+    period_s = _estimate_report_period(load)
     due = load.intervals[-1].t + period_s
     if not due + MAX_REPORT_DELAY_S < now <= due + period_s + MAX_REPORT_DELAY_S or not _can_report(cluster):
         return cluster

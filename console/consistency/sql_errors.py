@@ -29,7 +29,7 @@ _REMEDY_BY_CODE = {
         LOGIN_DENIED_CODES, f"{_SEE_SETTINGS}; caching_sha2_password and REQUIRE SSL users require `tls = true`"
     ),
     **dict.fromkeys(
-        (CANNOT_CONNECT_CODE, TIMEOUT_CODE), "check that its SQL port is reachable, or pass --sql HOST:PORT"
+        (CANNOT_CONNECT_CODE, TIMEOUT_CODE), "check that its SQL port is reachable; --sql HOST:PORT sets the endpoint"
     ),
 }
 

@@ -59,7 +59,9 @@ def summarize_impact(summary: ImpactSummary, *, is_final: bool = True, names_cli
     blocked = summary.find_longest(ImpactType.BLOCKED)
     effects = _list_effects(summary, is_final=is_final)
     subject = _find_source(summary).subject
-    if _is_raw_only(summary):
+    if summary.tool_downtimes and len(effects) == 1:
+        subject = ""  # that effect has its own
+    elif _is_raw_only(summary):
         subject = "RawKV" if subject == "clients" else subject
     elif subject == "clients" and not names_clients and blocked is None:
         subject = ""
@@ -71,7 +73,9 @@ def summarize_impact(summary: ImpactSummary, *, is_final: bool = True, names_cli
 
 def _find_source(summary: ImpactSummary) -> Source:
     stall = summary.find_longest(ImpactType.STALLED)
-    return stall.source if stall is not None else summary.source or Source.CLIENT
+    if stall is not None:
+        return stall.source
+    return Source.CLIENT if summary.tool_downtimes else summary.source or Source.CLIENT
 
 
 def _is_raw_only(summary: ImpactSummary) -> bool:
@@ -102,8 +106,7 @@ def _list_effects(summary: ImpactSummary, *, is_final: bool) -> list[str]:
     if summary.errors:
         effects.append(("" if effects else "had ") + pluralize(summary.errors, "error"))
     if summary.tool_downtimes:
-        down = f"load tool down {_format_downtime(summary)}"
-        effects.append(down if effects else f"had their {down}")
+        effects.append(f"load tool down {_format_downtime(summary)}")
     elif summary.select(ImpactType.NO_TRAFFIC):
         effects.append("did not return" if effects else "stopped and did not return")
     return effects

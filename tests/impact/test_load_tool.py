@@ -106,6 +106,14 @@ def test_baseline_survives_a_crash_without_a_fault() -> None:
     assert measure_impact(script.cluster, ()).traffic.baseline_ops == 100
 
 
+def test_silent_crash_is_summarized_as_the_tools_own() -> None:
+    script = Script()
+    script.run_process(*[100] * 30)
+    script.report("restarting")
+    script.wait(5)
+    assert summarize_impact(script.summarize()) == "load tool down 5s"
+
+
 def test_stall_before_a_crash_ends_with_it() -> None:
     script = Script()
     script.run_process(*[100] * 30, *[0] * 10)
@@ -168,6 +176,15 @@ def test_first_go_tpc_report_is_as_long_as_its_longest_row() -> None:
     script.feed("line", GO_TPC.format(op="PAYMENT", takes=10.0, count=190))
     (interval,) = script.cluster.workload.intervals
     assert (interval.seconds, interval.ops, interval.idle_s) == (10, 20, 0)
+
+
+def test_go_tpc_rate_is_not_inflated_by_a_late_first_transaction() -> None:
+    script = Script("go-tpc")
+    script.run_process(4, 4, 4)
+    script.crash(3)
+    script.report("running")
+    script.feed("line", GO_TPC.format(op="PAYMENT", takes=0.0, count=1))
+    assert script.cluster.workload.intervals[-1].ops == 1
 
 
 def test_flood_of_errors_is_counted_exactly_once() -> None:
