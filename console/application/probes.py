@@ -28,6 +28,7 @@ from console.model.observation import Observation
 from console.observe.clock import Clock
 from console.util.formatting import elide_middle
 
+from .hung_requests import HungRequests
 from .logs import ProbeLog
 
 PROBE_PERIOD_S = 1 / PROBES_PER_S
@@ -48,7 +49,7 @@ class Application(Protocol):
     def end(self) -> str:
         """How its process has ended by itself; empty while it runs, or if the console has not started it."""
 
-    async def start(self, pd_endpoints: Sequence[str]) -> None:
+    async def start(self, pd_endpoints: Sequence[str], sql_endpoint: str = "") -> None:
         """Start its process. Raises ProgramError."""
 
     async def stop(self) -> None:
@@ -79,12 +80,15 @@ class _Tally:
     is_paused: bool = False
 
 
-async def send_probe(application: Application, log: ProbeLog, timeout_s: float) -> ProbeResult:
+async def send_probe(
+    application: Application, log: ProbeLog, timeout_s: float, hung_requests: HungRequests | None = None
+) -> ProbeResult:
     """Send one probe with a new ID, and log its outcome. A canceled probe remains unknown."""
     number = log.add_probe()
     try:
         async with asyncio.timeout(timeout_s):
-            result = await application.probe(log.format_id(number))
+            request = application.probe(log.format_id(number))
+            result = await (request if hung_requests is None else hung_requests.send(request))
     except TimeoutError:
         result = ProbeResult(ProbeOutcome.UNKNOWN, f"timed out after {PROBE_DEADLINE_S:g}s", ProbeErrorKind.TIMEOUT)
     log.set_result(number, result)
@@ -111,6 +115,7 @@ class Prober:
         self._tally = _Tally(clock.now())
         self._has_passed = False
         self._is_pause_requested = False
+        self._hung_requests: HungRequests | None = None
 
     async def run(self) -> None:
         """Probe and report until cancelled."""
@@ -141,10 +146,21 @@ class Prober:
         finally:
             self._is_pause_requested = False
 
+    @contextlib.asynccontextmanager
+    async def watch_hangs(self) -> AsyncIterator[None]:
+        """Keep waiting for a few timed-out probes during a block, and report how long they remain unanswered."""
+        hung_requests = self._hung_requests = HungRequests(self._clock)
+        try:
+            yield
+        finally:
+            self._hung_requests = None
+            await hung_requests.close()
+
     async def _send_probe(self) -> None:
         sent = self._clock.now()
         self._open.add(sent)
-        result = await send_probe(self._application, self._log, self._clock.to_real_seconds(PROBE_DEADLINE_S))
+        timeout_s = self._clock.to_real_seconds(PROBE_DEADLINE_S)
+        result = await send_probe(self._application, self._log, timeout_s, self._hung_requests)
         self._open.discard(sent)
         if result.error:
             self._tally.failed.append(sent)
@@ -173,5 +189,6 @@ class Prober:
             paused=tally.is_paused,
             panics=self._application.take_panics(),
             end=end,
+            hung_s=0.0 if self._hung_requests is None else round(self._hung_requests.oldest_age_s, AGE_DIGITS),
         )
         self._emit(Observation(now, APPLICATION, REPORT_KIND, msgspec.to_builtins(report)))

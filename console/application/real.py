@@ -10,7 +10,14 @@ from console.model.application import MAX_QUOTED_ERROR_LENGTH, ProbeErrorKind, P
 from console.settings import ApplicationSettings
 
 from .checks import CheckRunner
-from .command_line import ID_VARIABLE, PD_VARIABLE, build_command, find_command_mistake, find_program_mistake
+from .command_line import (
+    ID_VARIABLE,
+    PD_VARIABLE,
+    build_command,
+    build_sql_variables,
+    find_command_mistake,
+    find_program_mistake,
+)
 from .http_probe import HttpProbe
 from .logs import ApplicationLogs
 from .probes import PROBE_DEADLINE_S, send_probe
@@ -41,8 +48,8 @@ class RealApplication:
         code = None if self._program is None else self._program.exit_code
         return "" if code is None else describe_exit(code)
 
-    async def start(self, pd_endpoints: Sequence[str]) -> None:
-        self._variables = {PD_VARIABLE: ",".join(pd_endpoints)}
+    async def start(self, pd_endpoints: Sequence[str], sql_endpoint: str = "") -> None:
+        self._variables = {PD_VARIABLE: ",".join(pd_endpoints), **build_sql_variables(sql_endpoint)}
         if mistake := find_command_mistake(check=self._settings.check, verify=self._settings.verify):
             raise ProgramError(mistake)
         if self._settings.url and self._http is None:

@@ -16,7 +16,7 @@ from console.settings import ApplicationSettings
 from console.util.formatting import format_utc
 
 from .checks import CheckRunner
-from .command_line import PD_VARIABLE, PROBES_VARIABLE, build_command
+from .command_line import PD_VARIABLE, PROBES_VARIABLE, build_command, build_sql_variables
 from .logs import MAX_PROBES, ApplicationLogs
 from .program import ProgramError, describe_exit, give_to_user
 
@@ -40,7 +40,7 @@ class VerifyCommand:
         self._logs = logs
         self._runner = CheckRunner()
 
-    async def run(self, pd_endpoints: Sequence[str]) -> VerifyAttempt:
+    async def run(self, pd_endpoints: Sequence[str], sql_endpoint: str = "") -> VerifyAttempt:
         """Run the command with its timeout."""
         if not self._logs.probes.is_complete:
             return VerifyAttempt(f"the probe log is limited to {MAX_PROBES:,} probes", could_run=False)
@@ -49,7 +49,8 @@ class VerifyCommand:
             with tempfile.NamedTemporaryFile("w", prefix="chaos-console-probes-", suffix=".txt") as file:
                 give_to_user(file.fileno())
                 await asyncio.to_thread(self._write_probes, file)
-                return await self._run_command({PD_VARIABLE: ",".join(pd_endpoints), PROBES_VARIABLE: file.name})
+                variables = {PD_VARIABLE: ",".join(pd_endpoints), PROBES_VARIABLE: file.name}
+                return await self._run_command(variables | build_sql_variables(sql_endpoint))
         except (OSError, ProgramError) as error:
             return VerifyAttempt(str(error), could_run=False)
 

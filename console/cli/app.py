@@ -9,6 +9,7 @@ from pathlib import Path
 import click
 from msgspec import Struct
 
+from console.application.interface import asks_for_sql
 from console.experiments.application_verdict import APPLICATION_FAULTS, ApplicationFault, FaultTrial
 from console.faults.api_version import USES_API_V2, requests_api_v2, uses_api_v2
 from console.faults.guard import describe_disarmed
@@ -48,6 +49,7 @@ from .run_harness import require_harness
 from .scratch import LabArgs, lab_options, open_own_lab
 
 _FAULT_NAMES = [fault.name for fault in APPLICATION_FAULTS]
+DEFAULT_TIDB_SERVERS = 2  # the fewest that can fail over
 _API_V2_REFUSAL = f"{USES_API_V2}, so `app test` cannot measure its availability; use an API V1 cluster"
 
 
@@ -83,20 +85,26 @@ def test_application(
 ) -> int:
     """Inject faults that commonly break clients, and check that your app and its data survive each.
 
-    Starts a scratch lab unless you specify a cluster, then runs PROGRAM. Without PROGRAM, probes a running app. A full
-    test takes about ten minutes. To try it on the simulator, use --url sim:stuck or --url sim:healthy.
+    Starts a scratch lab unless you specify a cluster, then runs PROGRAM. Without PROGRAM, probes a running app. A SQL
+    placeholder adds two TiDB servers behind HAProxy, and four TiDB faults. A full test takes 10 to 20 minutes. To
+    try it on the simulator, use --url sim:stuck or --url sim:healthy.
 
     \b
     Placeholders, also set as environment variables:
-      {pd}      PD_ENDPOINTS  PD addresses (host:port,host:port)
-      {id}      PROBE_ID      Unique probe ID, for the request or --check
-      {probes}  PROBE_LOG     File of probe IDs and outcomes, for --verify
+      {sql}       SQL_ENDPOINT  SQL endpoint (host:port)
+      {sql_host}  SQL_HOST      Its host
+      {sql_port}  SQL_PORT      Its port
+      {pd}        PD_ENDPOINTS  PD addresses (host:port,host:port)
+      {id}        PROBE_ID      Unique probe ID, for the request or --check
+      {probes}    PROBE_LOG     File of probe IDs and outcomes, for --verify
 
     Exit 0 passed, 1 failed, 3 refused by a safety rule, 4 revert not COMPLETE, 6 not ready or inconclusive.
 
     \b
     Examples:
       chaos-console app test --url http://127.0.0.1:8080/order -- python shop.py
+      chaos-console app test --url http://127.0.0.1:8080/order \\
+        -- ./shop --dsn 'root@tcp({sql})/test'
       chaos-console app test --url http://127.0.0.1:8080/pay -d 'id={id}' \\
         --verify './audit {probes}' -- ./bank --pd '{pd}'
       chaos-console app test --tiup lab --check './order.sh' --only store-kill
@@ -118,7 +126,8 @@ def _test_and_print(
         raise CommandError("--pd is observe-only; a test requires a platform that can inject faults", ExitCode.USAGE)
     if options.read_only:
         raise CommandError("READ_ONLY: cannot inject faults in read-only mode", ExitCode.REFUSED)
-    lab = _request_lab(options, lab_args)
+    needs_sql = bool(args.only) and any(fault.needs_sql for fault in faults)
+    lab = _request_lab(options, lab_args, needs_sql=needs_sql, has_endpoint=cluster_args.sql is not None)
     result = run_async(_run_test(options, lab, faults, results, is_chosen=bool(args.only)))
     if args.as_json:
         emit_json(to_data(result))
@@ -135,22 +144,31 @@ def _choose_faults(only: Sequence[str]) -> list[ApplicationFault]:
     return [fault for fault in APPLICATION_FAULTS if fault.name in names or not names]
 
 
-def _request_lab(options: Options, lab_args: LabArgs) -> ScratchRequest | None:
+def _request_lab(options: Options, lab_args: LabArgs, *, needs_sql: bool, has_endpoint: bool) -> ScratchRequest | None:
     """Return the scratch lab to start; None for a cluster that is named, or the lab of `up --scratch`.
 
     Raises CommandError.
+
+    Args:
+        needs_sql: The user has selected a TiDB fault.
+        has_endpoint: `--sql` was given, which implies an existing cluster.
     """
     assert options.application is not None
+    needs_sql = needs_sql or asks_for_sql(options.application)
     is_wanted = lab_args.is_given
-    is_named = options.sim is not None or bool(options.project or options.wanted_address)
-    if is_wanted and (options.sim is not None or options.project or options.address):
+    is_named = options.sim is not None or has_endpoint or bool(options.project or options.wanted_address)
+    if is_wanted and (options.sim is not None or has_endpoint or options.project or options.address):
         raise CommandError("cannot specify a cluster: the test starts its own scratch lab", ExitCode.USAGE)
-    if not is_wanted and (is_named or find_running_record() is not None):
+    kept_lab = find_running_record()
+    can_use_kept_lab = kept_lab is not None and (kept_lab.spec.tidb > 0 or not needs_sql)
+    if not is_wanted and (is_named or can_use_kept_lab):
         return None
     if not options.application.command:
         remedy = "specify its cluster (--live, --project, --local, --tiup, --kube), or pass its command after `--`"
         raise CommandError(f"a running app cannot use a new scratch lab: {remedy}", ExitCode.USAGE)
-    request = lab_args.build_request(ScratchSpec())
+    request = lab_args.build_request(ScratchSpec(tidb=DEFAULT_TIDB_SERVERS if needs_sql else 0))
+    if needs_sql and not request.spec.tidb:
+        raise CommandError("a SQL placeholder or TiDB fault requires --tidb 1 or more", ExitCode.USAGE)
     if requests_api_v2(request.spec):
         raise CommandError(_API_V2_REFUSAL, ExitCode.NOT_RUN)
     return request
@@ -203,6 +221,8 @@ async def _run_test(
                 else:
                     _add_unplayed(results, trial)
         except NotReadyError as error:
+            if lab is not None and not lab.spec.tidb:
+                click.echo("this lab has no TiDB; for a SQL app, use {sql} in its command, or pass --tidb 2", err=True)
             raise await report_unready(session, options.home, error) from error
         except (StorageError, OSError) as error:
             raise CommandError(f"failed to save the test: {error}", ExitCode.NOT_RUN) from error
@@ -213,6 +233,7 @@ async def _run_test(
             regions=test.coverage.regions,
             regions_text=test.coverage.describe(),
             probe_uses_cluster=test.probe_uses_cluster,
+            tables=test.tables,
             view=session.view(),
         )
 

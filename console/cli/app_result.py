@@ -18,6 +18,7 @@ from console.model.view import Mode, View
 from console.settings import ApplicationSettings
 from console.tikv.server_ends import list_seen_crashes
 from console.util.formatting import elide_middle, join_words, pluralize
+from console.util.safe_output import clean_line
 from console.util.structs import replace
 
 from .common import print_table
@@ -38,6 +39,7 @@ class ApplicationResult(Struct, frozen=True, kw_only=True):
     regions: int | None
     regions_text: str
     probe_uses_cluster: bool | None
+    tables: Sequence[str] | None = None  # None for a KV app
     view: View  # the last one
 
     @property
@@ -75,6 +77,7 @@ def to_data(result: ApplicationResult) -> dict[str, Any]:
             "output": [] if failed is None else list(failed.data.output),
         },
         "regions": result.regions,
+        "tables": result.tables,
         "probe_uses_cluster": result.probe_uses_cluster,
         "faults": [
             {**to_builtins(trial), "longest_stall_s": round(trial.longest_stall_s, 1), "result": _name_result(trial)}
@@ -128,6 +131,8 @@ def _format_return(seconds: float | None) -> str:
 
 def _list_facts(result: ApplicationResult) -> list[tuple[str, str]]:
     facts = [("Data", _describe_data(result)), ("Regions", result.regions_text)]
+    if result.tables:
+        facts.append(("Tables", clean_line(", ".join(result.tables), MAX_FACT_LENGTH)))
     if result.probe_uses_cluster is None and result.exit_code is ExitCode.OK:
         facts.append(("Warning", "no cluster outage interrupted the probe; make sure that it uses the cluster"))
     facts += [("Crash", crash.summary) for crash in list_seen_crashes(result.view.cluster, result.view.incidents)]

@@ -10,7 +10,15 @@ import msgspec
 from console.impact.thresholds import (
     MAX_APP_SILENCE_S,
 )
-from console.model.application import ApplicationReport, ApplicationState, DataStatus, Panic, Period, Verification
+from console.model.application import (
+    ApplicationReport,
+    ApplicationState,
+    DataStatus,
+    Panic,
+    Period,
+    SqlRound,
+    Verification,
+)
 from console.model.cluster import Cluster, Interval, SummaryCounters, Workload
 from console.model.observation import Observation
 from console.util.structs import replace
@@ -22,6 +30,10 @@ MAX_STALLS = 200
 MAX_PROBES = 2400  # ten minutes
 MAX_VERIFICATIONS = 100
 MAX_PANICS = 50
+MAX_HANGS = 50
+MAX_SQL_ROUNDS = 600
+MAX_METRICS_AGE_S = 3.0  # a failed server keeps its last rates
+SAME_REQUEST_S = 0.1  # probes are sent further apart
 MAX_SPENT_US = 2**63
 
 
@@ -53,6 +65,20 @@ def fold_verification(cluster: Cluster, obs: Observation) -> Cluster:
     return replace(cluster, application=application)
 
 
+def fold_sql_round(cluster: Cluster, obs: Observation) -> Cluster:
+    """Fold `sql`."""
+    try:
+        sql_round = msgspec.convert(obs.data, SqlRound)
+    except msgspec.ValidationError:
+        return cluster
+    if cluster.application is None or not 0 <= sql_round.seconds < math.inf:
+        return cluster
+    metrics = (server.metrics for server in cluster.sql_servers.values() if server.metrics is not None)
+    has_lock_waits = any(each.rates.get("sql_lock_waits") for each in metrics if obs.t - each.at <= MAX_METRICS_AGE_S)
+    rounds = (*cluster.application.sql_rounds, replace(sql_round, t=obs.t, has_lock_waits=has_lock_waits))
+    return replace(cluster, application=replace(cluster.application, sql_rounds=rounds[-MAX_SQL_ROUNDS:]))
+
+
 def keep_application_count(before: Cluster, after: Cluster) -> Cluster:
     """Keep the application probes as the source of throughput.
 
@@ -64,7 +90,7 @@ def keep_application_count(before: Cluster, after: Cluster) -> Cluster:
 
 
 def _is_possible(report: ApplicationReport) -> bool:
-    ages = (*report.passed, *report.failed, report.waited_s)
+    ages = (*report.passed, *report.failed, report.waited_s, report.hung_s)
     return (
         0.001 <= report.seconds < math.inf
         and 0 < report.within_s < math.inf
@@ -99,7 +125,17 @@ def _add_report(before: ApplicationState | None, report: ApplicationReport, t: f
         verifications=before.verifications,
         has_verified=before.has_verified,
         is_paused=report.paused,
+        hangs=_add_hang(before.hangs, Period(t - report.hung_s, t)),
+        sql_rounds=before.sql_rounds,
     )
+
+
+def _add_hang(hangs: tuple[Period, ...], hang: Period) -> tuple[Period, ...]:
+    if not hang.seconds:
+        return hangs
+    if hangs and abs(hangs[-1].began - hang.began) < SAME_REQUEST_S:
+        return (*hangs[:-1], hang)
+    return (*hangs, hang)[-MAX_HANGS:]
 
 
 def _add_interval(load: Workload, report: ApplicationReport, t: float) -> Workload:

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Mapping
 
 import msgspec
 
-from console.model.application import APPLICATION, REPORT_KIND, VERIFY_KIND
+from console.model.application import APPLICATION, REPORT_KIND, SQL_ROUND_KIND, VERIFY_KIND
 from console.model.cluster import (
     BUSY_MEMORY_S,
     BUSY_PRESSURE,
@@ -176,7 +176,11 @@ _FOLDERS_BY_SOURCE: dict[str, dict[str, _Folder]] = {
     **dict.fromkeys(PLATFORM_SOURCES, _FOLDERS_OF_PLATFORMS),
     CHECK: {"state": _fold_check},
     READER: {ROUND_KIND: reads.fold_round, PAUSE_KIND: reads.fold_pause},
-    APPLICATION: {REPORT_KIND: application.fold_report, VERIFY_KIND: application.fold_verification},
+    APPLICATION: {
+        REPORT_KIND: application.fold_report,
+        VERIFY_KIND: application.fold_verification,
+        SQL_ROUND_KIND: application.fold_sql_round,
+    },
     OWN_LOAD: {"state": own_load.fold_state},
     YCSB: _FOLDERS_OF_LOAD_OUTPUT,
     LOAD_TOOL: {**_FOLDERS_OF_LOAD_OUTPUT, STATE_KIND: load_tool.fold_state},

@@ -8,6 +8,7 @@ from collections.abc import Iterator, Sequence
 from console.model.application import DataStatus, ProbeErrorKind, Verification
 from console.util.formatting import join_words
 
+from .application_pool_advice import advise_on_pool
 from .application_verdict import FaultTrial, Survival
 
 _DATA_ADVICE = (
@@ -35,7 +36,8 @@ def list_advice(trials: Sequence[FaultTrial]) -> list[str]:
         for sentence in _advise(trial):
             faults_by_advice[sentence].append(trial.fault)
     advice = [f"{join_words(faults)}: {sentence}" for sentence, faults in faults_by_advice.items()]
-    return [*advice, _IDEMPOTENCY_WARNING] if faults_by_advice.keys() & _RETRY_ADVICE else advice
+    suggests_retries = faults_by_advice.keys() & {*_RETRY_ADVICE, *map(advise_on_pool, trials)}
+    return [*advice, _IDEMPOTENCY_WARNING] if suggests_retries else advice
 
 
 def advise_on_data(failure: Verification) -> str:
@@ -54,7 +56,9 @@ def _advise(trial: FaultTrial) -> Iterator[str]:
         yield _PANIC_ADVICE
     if trial.data.shows_damage:
         return  # Damaged data can explain any outage, so advice on timeouts would be a guess.
-    if trial.verdict is Survival.AFTER_REVERT:
+    if pool_advice := advise_on_pool(trial):
+        yield pool_advice
+    elif trial.verdict is Survival.AFTER_REVERT:
         yield _TIMEOUT_ADVICE if trial.error_kind is ProbeErrorKind.TIMEOUT else _FAILOVER_ADVICE
     elif trial.verdict is Survival.NEVER:
         yield _advise_on_stuck_app(trial)

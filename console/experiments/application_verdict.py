@@ -10,6 +10,7 @@ from console.impact.lag import (
     find_cluster_return,
     find_lag,
     find_lease,
+    find_worst_hang,
     is_serving,
     list_cluster_outages,
     list_outages,
@@ -26,11 +27,13 @@ from console.model.exit_codes import ExitCode
 from console.model.fault import Outcome
 from console.model.labeled_enum import LabeledEnum
 from console.model.probe_errors import ProbeCounts, count_probes, discount_baseline_errors, has_sustained_errors
+from console.model.sql_activity import SqlDriver
 from console.model.vocabulary import FaultWord
 from console.util.formatting import format_duration
 from console.util.structs import replace
 
 BUSIEST_STORE = ""  # stands for the store that counts most requests, which leads the application's keys
+APP_SQL_SERVER = "app-sql-server"  # stands for the TiDB server that holds the app's active connections
 MAX_QUOTED_PANICS = 3
 MIN_ERROR_WINDOW_S = 15.0  # a shorter period of errors is a burst
 MAX_SERIAL_LATENCY_S = 1.0  # slower probes overlap, so an outage leaves a backlog of them
@@ -54,6 +57,11 @@ class ApplicationFault(Struct, frozen=True):
     fails_over: bool = True  # the cluster serves again while the fault lasts
     needs_scratch: bool = False  # it takes every server away
 
+    @property
+    def needs_sql(self) -> bool:
+        """Whether it applies only to SQL apps."""
+        return self.selector == APP_SQL_SERVER
+
 
 APPLICATION_FAULTS = (
     # It runs first because it shows whether the probe depends on the cluster, which every other verdict assumes.
@@ -65,6 +73,10 @@ APPLICATION_FAULTS = (
         fails_over=False,
         needs_scratch=True,
     ),
+    ApplicationFault("tidb-kill", "TiDB kill", FaultWord.KILL, APP_SQL_SERVER),
+    ApplicationFault("tidb-pause", "TiDB pause", FaultWord.PAUSE, APP_SQL_SERVER),
+    ApplicationFault("tidb-partition", "TiDB partition", FaultWord.PARTITION, APP_SQL_SERVER),
+    ApplicationFault("tidb-restart", "TiDB restart", FaultWord.RESTART, APP_SQL_SERVER, fails_over=False),
     ApplicationFault("store-kill", "store kill", FaultWord.KILL, BUSIEST_STORE),
     ApplicationFault("store-pause", "store pause", FaultWord.PAUSE, BUSIEST_STORE),
     ApplicationFault("store-partition", "store partition", FaultWord.PARTITION, BUSIEST_STORE),
@@ -130,6 +142,8 @@ class FaultTrial(Struct, frozen=True):
     data: Verification = NOT_VERIFIED
     probe_uses_cluster: bool | None = None  # None if this fault does not show it
     logs: tuple[str, ...] = ()  # paths
+    hung_s: float = 0.0  # how long a request remained unanswered after its probe timed out; only under TiDB faults
+    driver: SqlDriver | None = None  # None unless it is a SQL app
 
     @property
     def longest_stall_s(self) -> float:
@@ -188,6 +202,12 @@ def evaluate_trial(
     verdict, reason = _judge(fault, replace(cluster, application=application), injected, lag_s)
     if verdict in (Survival.SURVIVED, Survival.LATE, Survival.NOT_JUDGED):
         verdict, reason = _judge_error_rate(fault, cluster, injected, baseline.counts) or (verdict, reason)
+    application_back_s = outage.ended - zero if outage else 0.0
+    hang, hang_lag_s = find_worst_hang(cluster, watched) or (Period(zero, zero), 0.0)
+    if verdict in (Survival.SURVIVED, Survival.LATE) and hang_lag_s > max(lag_s, application.within_s):
+        verdict, reason = _judge_hang(fault, hang, hang_lag_s, injected, application.within_s)
+        lag_s = hang_lag_s
+        application_back_s = hang.ended - zero
     if verdict is not Survival.CRASHED and verdict.is_blame:
         doubt = doubt or _find_probe_problem(measured, baseline, zero)
     if doubt:
@@ -195,7 +215,6 @@ def evaluate_trial(
         reason = doubt
     stalls = clip_periods(list_stalls(application), watched)
     panics = dict.fromkeys(panic.text for panic in application.panics if panic.t > zero)
-    application_back_s = outage.ended - zero if outage else 0.0
     has_recovered = is_serving(application) and verdict is not Survival.NEVER
     has_failed_probe = measured.failures[-1:] > (zero,)
     return FaultTrial(
@@ -211,6 +230,7 @@ def evaluate_trial(
         error_kind=measured.error_kind if has_failed_probe else ProbeErrorKind.OTHER,
         probe_uses_cluster=_find_dependence(measured, outages, cluster_outages, cluster_down),
         panics=tuple(panics)[:MAX_QUOTED_PANICS],
+        hung_s=round(hang.seconds, 1),
     )
 
 
@@ -244,6 +264,23 @@ def _judge(fault: ApplicationFault, cluster: Cluster, injected: Period, lag_s: f
         served = format_duration(lag_at_revert_s)
         return Survival.AFTER_REVERT, f"the app stayed down until the revert, {served} after the cluster recovered"
     return Survival.LATE, f"the app recovered {lag} after the cluster (limit: {application.within_s:g}s)"
+
+
+def _judge_hang(
+    fault: ApplicationFault, hang: Period, lag_s: float, injected: Period, within_s: float
+) -> tuple[Survival, str]:
+    """Return the verdict on a request that remained unanswered for too long, although later ones may have passed."""
+    duration = format_duration(hang.seconds)
+    if fault.fails_over and hang.ended >= injected.ended - MAX_APP_SILENCE_S:
+        return (
+            Survival.AFTER_REVERT,
+            f"a request hung until the revert, for {duration}, although the cluster had failed over",
+        )
+    lag = format_duration(lag_s)
+    return (
+        Survival.LATE,
+        f"a request hung for {duration}, until {lag} after the cluster recovered (limit: {within_s:g}s)",
+    )
 
 
 def _judge_error_rate(

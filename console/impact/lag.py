@@ -1,15 +1,17 @@
 """The outages of the application, and how far they outlast those of the cluster (docs/applications.md).
 
-The cluster serves while the console's own reads are served and PD gives timestamps. The *lag* of an outage is its
-longest part in which the cluster served.
+The cluster serves while the console's own reads are served and PD gives timestamps. For a SQL app, it also needs
+working TiDB servers, an endpoint that has failed over, and rows that no failed server keeps locked. The *lag* of an
+outage is its longest part in which the cluster served.
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import pairwise
 
-from console.model.application import ApplicationPhase, ApplicationState, Period
+from console.model.application import ApplicationPhase, ApplicationState, Period, SqlRound
 from console.model.cluster import Cluster
 from console.model.election_settings import RaftSettings, read_raft_settings
 from console.util.formatting import format_duration
@@ -19,6 +21,10 @@ from .periods import ImpactType, clip_periods, merge_periods
 from .thresholds import MAX_APP_SILENCE_S, MAX_ERROR_GAP_S, MAX_MISSING_SAMPLES
 
 LEASE_MARGIN_S = 1.0  # one round of read probes
+ORPHANED_LOCK_S = 24.0  # TiDB's lock TTL of 20s, plus one retry of the waiter and the delay of its metrics
+MIN_LOCK_WAIT_ROUNDS = 3  # TiDB's background jobs wait for a lock now and then, but a blocked client does each second
+MAX_SQL_ROUND_GAP_S = 3.0  # between the end of one round and the start of the next; a longer gap is not measured
+SQL_ROUND_S = 3.5  # at most, while a server hangs
 
 
 def list_stalls(application: ApplicationState) -> list[Period]:
@@ -56,7 +62,43 @@ def list_cluster_outages(cluster: Cluster) -> list[Period]:
         outages += period.gaps or [period.span]
     if cluster.t - rounds[-1].t > MAX_MISSING_SAMPLES * rounds[-1].seconds:
         outages.append(Period(rounds[-1].t, cluster.t))
+    if cluster.application is not None:
+        outages += _list_sql_outages(cluster.application.sql_rounds, cluster.t)
+        outages += _list_lock_outages(cluster.application.sql_rounds)
     return merge_periods(outages)
+
+
+def _list_sql_outages(rounds: Sequence[SqlRound], now: float) -> Iterator[Period]:
+    """Yield the time from each failed round until the next round, and the time without rounds."""
+    for current, following in pairwise(rounds):
+        next_began = following.t - following.seconds
+        if current.error:
+            yield Period(current.t - current.seconds, following.t if following.error else next_began)
+        elif next_began - current.t > MAX_SQL_ROUND_GAP_S:
+            yield Period(current.t, next_began)
+    for last in rounds[-1:]:
+        if last.error:
+            yield Period(last.t - last.seconds, now)
+        elif now - last.t > MAX_SQL_ROUND_GAP_S + SQL_ROUND_S:
+            yield Period(last.t, now)
+
+
+def _list_lock_outages(rounds: Sequence[SqlRound]) -> Iterator[Period]:
+    """Yield the time from a TiDB server's failure until the last wait for a lock that it may have left behind.
+
+    No client can use those rows until the lock expires. Later waits are the app's own.
+    """
+    failed_at = -math.inf
+    wait_rounds = 0
+    for previous, current in pairwise(rounds):
+        if set(current.failed_servers) - set(previous.failed_servers):
+            failed_at = current.t - current.seconds
+            wait_rounds = 0
+        if not current.has_lock_waits or current.t - current.seconds > failed_at + ORPHANED_LOCK_S:
+            continue
+        wait_rounds += 1
+        if wait_rounds >= MIN_LOCK_WAIT_ROUNDS:
+            yield Period(failed_at, current.t)
 
 
 def find_cluster_return(cluster_outages: Iterable[Period], period: Period) -> float:
@@ -90,6 +132,14 @@ def measure_lag(cluster: Cluster, period: Period) -> float:
     outages = clip_periods(list_outages(cluster.application), period)
     lease_s = find_lease(cluster)
     return max((find_lag(cluster_outages, outage, lease_s).seconds for outage in outages), default=0.0)
+
+
+def find_worst_hang(cluster: Cluster, period: Period) -> tuple[Period, float] | None:
+    """Return the unanswered request with the longest lag within a period, and that lag."""
+    hangs = () if cluster.application is None else clip_periods(cluster.application.hangs, period)
+    cluster_outages = list_cluster_outages(cluster) if hangs else []
+    lags = [(hang, find_lag(cluster_outages, hang, find_lease(cluster)).seconds) for hang in hangs]
+    return max(lags, key=lambda pair: pair[1], default=None)
 
 
 def describe_lag(cluster: Cluster) -> str:

@@ -12,6 +12,7 @@ from .labeled_enum import LabeledEnum
 APPLICATION = "application probes"  # the source of its observations; no component has a blank in its name
 REPORT_KIND = "report"
 VERIFY_KIND = "verify"
+SQL_ROUND_KIND = "sql"
 DEFAULT_WITHIN_S = 10.0
 DEFAULT_STARTUP_TIMEOUT_S = 60.0
 DEFAULT_VERIFY_TIMEOUT_S = 60.0
@@ -129,6 +130,17 @@ class ApplicationReport(Struct, frozen=True, omit_defaults=True):
     end: str = ""  # how its process has ended, as in `exit code 1`
     error_kind: ProbeErrorKind = ProbeErrorKind.OTHER
     paused: bool = False  # no probe was sent, because the verify command needs an idle app
+    hung_s: float = 0.0  # the age of the oldest request that timed out and is still unanswered, if those are watched
+
+
+class SqlRound(Struct, frozen=True, omit_defaults=True):
+    """One round of the console's SQL probe (`application/sql_probe.py`). The fold adds the last two fields."""
+
+    seconds: float = 0.0  # how long it took
+    error: str = ""  # why SQL was unavailable; empty if it was available
+    failed_servers: tuple[str, ...] = ()  # they accepted no login, which alone is no outage
+    t: float = 0.0  # when it finished
+    has_lock_waits: bool = False  # a TiDB server was waiting for another transaction's lock
 
 
 class Panic(Struct, frozen=True):
@@ -156,3 +168,5 @@ class ApplicationState(Struct, frozen=True):
     verifications: tuple[Verification, ...] = ()  # the latest ones
     has_verified: bool = False  # the verify command has passed at least once
     is_paused: bool = False  # as in the latest report
+    hangs: tuple[Period, ...] = ()  # the latest requests that outlived their probe, each until it was last unanswered
+    sql_rounds: tuple[SqlRound, ...] = ()  # the latest ones; none unless it is a SQL app

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import re
+from collections import Counter
 from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
@@ -20,7 +21,7 @@ from console.model.election_settings import RAFT_FIGURES
 from console.model.observation import NOT_ASKED, Observation
 from console.tikv.http_connections import HttpConnections
 from console.tikv.tls import NO_TLS, TlsAccess
-from console.util.finite_number import is_in_counter_range
+from console.util.finite_number import is_in_counter_range, parse_int
 
 from .clock import Clock
 from .pace import FIXED_PACE, PERIODS, Pace, Poll
@@ -153,6 +154,13 @@ _SQL_LINE = re.compile(
     r"(?:\{([^\n]*)\})? ([0-9.e+]{1,40})\r?$",
     re.MULTILINE,
 )
+_LOCK_WAITS_LINE = re.compile(
+    r'^tidb_tikvclient_lock_resolver_actions_total\{[^\n]{0,200}type="not_expired"[^\n]{0,200}\} ([0-9.e+]{1,40})\r?$',
+    re.MULTILINE,
+)
+_STORE_REQUESTS_LINE = re.compile(
+    r"^tidb_tikvclient_request_seconds_count\{([^\n]*)\} ([0-9.e+]{1,40})\r?$", re.MULTILINE
+)
 _NAME_BY_SQL_SERIES = {"total": "sql_n", "sum": "sql_s", "count": "sql_timed_n"}
 _UNCOUNTED_COMMANDS = ("Ping", "Quit", "Sleep", "InitDB", "StmtPrepare", "StmtClose", "StmtReset")
 
@@ -172,7 +180,28 @@ def reduce_sql_metrics(text: str) -> dict[str, float]:
             with contextlib.suppress(ValueError):
                 if is_in_counter_range(total := out.get(each, 0.0) + float(value)):
                     out[each] = total
+    # TiDB counts this about once per second for each statement that waits for a lock.
+    if (match := _LOCK_WAITS_LINE.search(text)) and (lock_waits := _parse_count(match[1])) is not None:
+        out["sql_lock_waits"] = lock_waits
     return out
+
+
+def count_store_requests(text: str) -> Counter[int]:
+    """Return the requests that a TiDB server sent for its clients, by store ID. `scope="true"` marks internal ones."""
+    counts = Counter[int]()
+    for labels, value in _STORE_REQUESTS_LINE.findall(text):
+        store_id = parse_int(_read_label(labels, "store"))
+        if store_id is not None and _read_label(labels, "scope") != "true":
+            counts[store_id] += int(_parse_count(value) or 0)
+    return counts
+
+
+def _parse_count(text: str) -> float | None:
+    try:
+        count = float(text)
+    except ValueError:
+        return None
+    return count if is_in_counter_range(count) else None
 
 
 def _find_lines(text: str) -> Iterator[str]:

@@ -33,12 +33,14 @@ from console.tikv.region_responses import format_key
 from console.tikv.region_split import list_undecodable_boundaries
 from console.util.formatting import elide_middle
 
+from .application_sql import build_sql_probe
 from .change_counter import ChangeCounter
 from .resources import SessionResources
 
 if TYPE_CHECKING:
     from console.application.logs import ApplicationLogs
     from console.application.probes import Application, Prober
+    from console.application.sql_probe import SqlProbe
 
     from .application_verifier import DataVerifier
 
@@ -47,6 +49,7 @@ PD_TIMEOUT_S = 20.0
 CONNECT_TIMEOUT_S = 3.0
 MAX_TRIED_STORES = 3
 _PROBES_TASK = "probes of the application"
+_SQL_TASK = "SQL probe"
 _VERIFY_TASK = "verification after faults"
 # Addresses are substituted into arguments, which may be shell scripts.
 _PLAIN_ADDRESS = re.compile(r"[\w.:\[\]-]+", re.ASCII)
@@ -93,6 +96,8 @@ class ApplicationController:
         self._application: Application | None = None
         self._prober: Prober | None = None
         self._first_start: asyncio.Task[NotReadyError | None] | None = None
+        self.sql_probe: SqlProbe | None = None  # None unless it is a SQL app
+        self.sql_problem = ""  # why that probe is not running
 
     @property
     def settings(self) -> ApplicationSettings | None:
@@ -115,8 +120,9 @@ class ApplicationController:
             self._resources,
             self._logs,
             self._feed,
-            pause_probes=lambda: contextlib.nullcontext() if self._prober is None else self._prober.pause(),
+            pause_probes=self.pause_probes,
             list_pd_endpoints=self._list_pd_endpoints,
+            get_sql_endpoint=self._get_sql_endpoint,
         )
 
     @cached_property
@@ -155,6 +161,14 @@ class ApplicationController:
         """Return a context in which the verify command runs only on request."""
         return contextlib.nullcontext() if self.verifier is None else self.verifier.take_control()
 
+    def pause_probes(self) -> contextlib.AbstractAsyncContextManager[None]:
+        """Return a context in which no probe is pending."""
+        return contextlib.nullcontext() if self._prober is None else self._prober.pause()
+
+    def watch_hangs(self) -> contextlib.AbstractAsyncContextManager[None]:
+        """Return a context in which the console measures how long timed-out probes remain unanswered."""
+        return contextlib.nullcontext() if self._prober is None else self._prober.watch_hangs()
+
     async def save_logs(self, folder: Path) -> list[Path]:
         """Save the app output, probe errors and verify output since the last call. Raises OSError."""
         return [] if self.settings is None else await self._logs.save(folder)
@@ -175,8 +189,9 @@ class ApplicationController:
         await self._record_start(self.settings)
         pd_endpoints = await self.wait_for_pd_endpoints()
         await self._refuse_damaged_lab()
+        await self._start_sql_probe(self.settings)
         try:
-            await application.start(pd_endpoints)
+            await application.start(pd_endpoints, self._get_sql_endpoint())
         except ProgramError as failure:
             raise NotReadyError(str(failure)) from failure
         began = clock.now()
@@ -192,6 +207,31 @@ class ApplicationController:
             timeout = f"the {self.settings.startup_timeout:g}s startup timeout"
             error = await self.explain_failure(f"no probe passed within {timeout}")
             raise NotReadyError("; ".join(filter(None, (error.reason, application.find_start_hint()))), error.output)
+
+    def _get_sql_endpoint(self) -> str:
+        return "" if self.sql_probe is None else self.sql_probe.endpoint
+
+    async def _start_sql_probe(self, settings: ApplicationSettings) -> None:
+        """Start it once. Raises NotReadyError if the app needs an endpoint that cannot be verified."""
+        from console.application.interface import asks_for_sql
+
+        if self.sql_probe is not None or settings.is_simulated:
+            return
+        resources = self._resources
+        lab = None if resources.actor is None else resources.actor.lab
+        try:
+            probe = await build_sql_probe(lab, settings, resources.settings.sql)
+            if probe is None:
+                return
+            await probe.check_login()
+        except PlatformError as error:
+            if asks_for_sql(settings):
+                raise NotReadyError(str(error)) from error
+            self.sql_problem = f"TiDB availability cannot be measured: {error}"
+            self._emit(Noted(resources.clock.now(), "app", self.sql_problem, "warn"))
+            return
+        self.sql_probe = probe
+        self._tasks.start(_SQL_TASK, probe.run(resources.clock, self._feed))
 
     async def explain_failure(self, what: str) -> NotReadyError:
         """Return the error of an application that has ended, or of which `what` holds."""
@@ -230,6 +270,7 @@ class ApplicationController:
             self._first_start.cancel()
             await asyncio.wait({self._first_start})
         await self._tasks.stop(_VERIFY_TASK)
+        await self._tasks.stop(_SQL_TASK)
         await asyncio.gather(self._stop(), *(() if self.verifier is None else (self.verifier.close(),)))
 
     async def _stop(self) -> None:

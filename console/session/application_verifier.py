@@ -41,6 +41,7 @@ class DataVerifier:
     Args:
         pause_probes: Returns a context in which no probe is pending.
         list_pd_endpoints: Returns the `host:port` of each PD member.
+        get_sql_endpoint: Returns the app's SQL endpoint, or an empty string.
     """
 
     def __init__(
@@ -51,6 +52,7 @@ class DataVerifier:
         *,
         pause_probes: Callable[[], contextlib.AbstractAsyncContextManager[None]],
         list_pd_endpoints: Callable[[], Sequence[str]],
+        get_sql_endpoint: Callable[[], str],
     ) -> None:
         assert resources.application is not None
         self._resources = resources
@@ -58,6 +60,7 @@ class DataVerifier:
         self._feed = feed
         self._pause_probes = pause_probes
         self._list_pd_endpoints = list_pd_endpoints
+        self._get_sql_endpoint = get_sql_endpoint
         self._tasks = Tasks()
         self._runners = 0
         self._timeout_s = resources.application.verify_timeout
@@ -82,7 +85,7 @@ class DataVerifier:
             attempts: list[VerifyAttempt] = []
             while True:
                 began = clock.now()
-                attempts.append(await self._command.run(self._list_pd_endpoints()))
+                attempts.append(await self._command.run(self._list_pd_endpoints(), self._get_sql_endpoint()))
                 if not attempts[-1].error or not attempts[-1].could_run or began >= deadline:
                     break
                 await clock.sleep(min(RETRY_PERIOD_S, deadline - clock.now()))
@@ -125,6 +128,8 @@ class DataVerifier:
         rounds = (each for each in cluster.reads.rounds if each.t >= began - each.seconds)
         if any(each.is_stall or each.is_timestamp_stall for each in rounds):
             return "the cluster was unavailable"
+        if cluster.application and any(each.error for each in cluster.application.sql_rounds if each.t >= began):
+            return "TiDB was unavailable"
         if result.was_app_down and cluster.application and cluster.application.error_kind in _REJECTIONS:
             return "the app was rejecting requests"
         if result.has_timed_out and self.is_failing:

@@ -78,8 +78,8 @@ class SimulatedApplication:
         self._kind = kind
         self._shop: _Shop | None = None
 
-    async def start(self, pd_endpoints: Sequence[str]) -> None:
-        del pd_endpoints
+    async def start(self, pd_endpoints: Sequence[str], sql_endpoint: str = "") -> None:
+        del pd_endpoints, sql_endpoint
 
     async def stop(self) -> None:
         self._shop = None

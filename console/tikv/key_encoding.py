@@ -2,8 +2,26 @@
 
 from __future__ import annotations
 
+from typing import NamedTuple
+
 _GROUP_BYTES = 8
 _FULL_GROUP_MARKER = 0xFF  # each byte of padding lowers the marker by one
+
+
+class KeyRange(NamedTuple):
+    """Stored keys from `start` up to, but excluding, `end`. An empty `end` is the end of the key space."""
+
+    start: bytes
+    end: bytes
+
+
+ALL_KEYS = KeyRange(b"", b"")
+
+
+def encode_table_range(table_id: int) -> KeyRange:
+    """Return the range of a TiDB table's rows and indexes, whose keys start with `t` and the sign-flipped ID."""
+    start, end = (b"t" + ((1 << 63) + number).to_bytes(8, "big") for number in (table_id, table_id + 1))
+    return KeyRange(encode_key(start), encode_key(end))
 
 
 def encode_key(key: bytes) -> bytes:

@@ -9,10 +9,12 @@ from urllib.parse import quote
 
 from msgspec import Struct, field
 
+from console.boundary import caps
 from console.boundary.shapes import read_list, read_mapping
 from console.model.platform import PlatformError
 from console.util.finite_number import parse_int
 
+from .key_encoding import KeyRange
 from .pd_client import PdClient
 from .region_responses import is_learner
 
@@ -77,3 +79,13 @@ def parse_region(body: Any) -> RegionRoute | None:
 
 def _is_id(value: Any) -> bool:
     return isinstance(value, int) and 0 <= value < 2**64
+
+
+async def list_regions_in(pd: PdClient, keys: KeyRange) -> list[RegionRoute]:
+    """Return the first regions that overlap a key range. Raises PlatformError."""
+    query = f"key={quote(keys.start, safe='')}&end_key={quote(keys.end, safe='')}&limit={caps.MAX_LISTED_REGIONS}"
+    response = await pd.request_any("GET", f"/regions/key?{query}")
+    if not response.ok:
+        raise PlatformError(f"failed to list regions ({response.failure})")
+    regions = filter(None, map(parse_region, read_list(read_mapping(response.body).get("regions"))))
+    return [region for region in regions if not keys.end or region.start < keys.end]  # Older PD ignores `end_key`.

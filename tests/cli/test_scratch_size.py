@@ -39,6 +39,32 @@ def test_size_options_reach_the_lab(specs: list[ScratchSpec], command: list[str]
     assert specs == [ScratchSpec(stores=4, tidb=2, zones=4)]
 
 
+@pytest.mark.parametrize(
+    ("words", "tidb"),
+    [
+        (["--", "app", "root@tcp({sql})/test"], 2),
+        (["--", "sh", "-c", "app -P $SQL_PORT"], 2),
+        (["--verify", "audit {sql_host}", "--", "app"], 2),
+        (["--only", "tidb-kill", "--", "app"], 2),
+        (["--tidb", "1", "--", "app", "{sql}"], 1),
+        (["--", "sh", "-c", "app -h $SQL_HOST"], 0),  # the user's own variable
+        (["--", "app", "{pd}"], 0),
+    ],
+)
+def test_sql_placeholder_starts_two_tidb_servers(
+    specs: list[ScratchSpec], monkeypatch: pytest.MonkeyPatch, words: list[str], tidb: int
+) -> None:
+    monkeypatch.setenv("SQL_HOST", "127.0.0.1")
+    assert run([*APP_TEST, *words]) == ExitCode.NOT_RUN
+    assert specs == [ScratchSpec(tidb=tidb)]
+
+
+@pytest.mark.parametrize("options", [["--tidb", "0"], ["--tidb", "2", "--sql", "127.0.0.1:1"]])
+def test_contradictory_sql_options_start_no_lab(specs: list[ScratchSpec], options: list[str]) -> None:
+    assert run([*APP_TEST, *options, "--", "app", "{sql}"]) == ExitCode.USAGE
+    assert specs == []
+
+
 @pytest.mark.parametrize("command", [["up"], ["experiment", "run", "domain-n-1", "--sim"]])
 def test_tidb_requires_a_scratch_lab(specs: list[ScratchSpec], command: list[str]) -> None:
     assert run([*command, "--tidb", "2"]) == ExitCode.USAGE

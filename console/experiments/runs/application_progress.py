@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from console.model.component import SERVER_ROLES
+from console.model.fault_catalogue import FAULTS
+from console.model.vocabulary import FaultWord
 
 from .harness import POLL_S, RunHarness
 
@@ -33,9 +34,10 @@ class ProgressReporter:
         clock = self._harness.clock
         began = clock.now()
         restarted: list[str] = []
+        roles = FAULTS[FaultWord.ROLLING_RESTART].targets
         while True:
             await clock.sleep(POLL_S)
-            servers = [each for each in self._harness.session.cluster.instances.values() if each.role in SERVER_ROLES]
+            servers = [each for each in self._harness.session.cluster.instances.values() if each.role in roles]
             for server in servers if reports_restarts else ():
                 if server.service not in restarted and max(server.died_at or 0.0, server.started_at or 0.0) > began:
                     restarted.append(server.service)

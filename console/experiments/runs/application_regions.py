@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Sequence
 
 from msgspec import Struct
 
@@ -10,6 +11,7 @@ from console.faults.scratch.data_split import KeySample, choose_split_keys, list
 from console.faults.scratch.readiness import advance_layout, list_regions
 from console.faults.write_consent import Writer, request_consent
 from console.model.platform import PlatformError
+from console.tikv.key_encoding import ALL_KEYS, KeyRange
 from console.util.formatting import pluralize
 
 from .harness import POLL_S, RunHarness
@@ -46,8 +48,8 @@ class RegionSpreader:
         """Whether it has requested any split."""
         return bool(self._split_keys)
 
-    async def split_regions(self) -> RegionCoverage:
-        """Sample the app's keys, split at their quantiles, and spread the leaders."""
+    async def split_regions(self, ranges: Sequence[KeyRange] = (ALL_KEYS,)) -> RegionCoverage:
+        """Sample the app's keys in these ranges, split at their quantiles, and spread the leaders."""
         scratch = await self._harness.find_scratch()
         if scratch is None:
             return RegionCoverage(note="not measured; regions are split only in a scratch lab")
@@ -56,7 +58,7 @@ class RegionSpreader:
             consent = await request_consent(lab, await lab.list_instances(), Writer.SPLIT)
             if consent.refusal:
                 return RegionCoverage(note=f"not split: {consent.refusal}")
-            sample = await self._sample_keys()
+            sample = await self._sample_keys(ranges)
             if not sample.keys:
                 return RegionCoverage(regions=0, leader_stores=0, note="the app wrote no data during warm-up")
             self._split_keys = choose_split_keys(sample)
@@ -72,12 +74,12 @@ class RegionSpreader:
         )
         return RegionCoverage(len(covered), len({region.leader for region in covered}), "; ".join(filter(None, notes)))
 
-    async def _sample_keys(self) -> KeySample:
+    async def _sample_keys(self, ranges: Sequence[KeyRange]) -> KeySample:
         client = self._harness.session.reading.create_client()
         try:
             async with asyncio.timeout(SAMPLE_TIMEOUT_S):
                 client.set_routes(await list_regions(self._harness.actor.lab.pd))  # PD cannot look up the empty key.
-                return await sample_keys(client)
+                return await sample_keys(client, ranges)
         finally:
             await client.close()
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import AsyncIterator, Callable, Sequence
 
 from console.experiments.application_verdict import (
@@ -18,18 +19,22 @@ from console.impact.lag import (
     is_serving,
 )
 from console.model.application import DataStatus, Period, ProbeErrorKind
+from console.model.component import Role
 from console.model.fault import Injection, InjectionRequest, Outcome, Refusal
+from console.model.platform import PlatformError
 from console.model.refusal_code import RefusalCode
 from console.model.run_values import RunEvent
 from console.model.vocabulary import FaultWord
 from console.observe.supervised_source import run_meanwhile
 from console.session.application_controller import UNREADY_LOGS_FOLDER, NotReadyError
+from console.tikv.key_encoding import ALL_KEYS
 from console.util.correlation import use_correlation_id
 from console.util.structs import replace
 
 from .application_progress import ProgressReporter
 from .application_regions import RegionCoverage, RegionSpreader
 from .application_run import TrialRecord, store_trial
+from .application_sql import SqlTargets
 from .application_watch import STEADY_S, ApplicationWatch, UnsteadyError
 from .harness import RunHarness
 
@@ -53,8 +58,14 @@ class ApplicationTest:
         self._watch = ApplicationWatch(harness, session.application.settings.within)
         self._spreader = RegionSpreader(harness)
         self._stop_reason = ""  # why no further fault is run
+        self._sql: SqlTargets | None = None  # None unless it is a SQL app
         self.coverage = RegionCoverage()
         self.probe_uses_cluster: bool | None = None  # None until a fault shows it either way
+
+    @property
+    def tables(self) -> list[str] | None:
+        """The tables that a SQL app uses; None for a KV app."""
+        return None if self._sql is None else [table.name for table in self._sql.tables]
 
     async def prepare(self) -> None:
         """Wait for the app, split its data, and measure the baseline. Raises NotReadyError."""
@@ -62,10 +73,14 @@ class ApplicationTest:
         self._session.reading.set_wanted(is_wanted=True)  # Only read probes tell when the cluster is available.
         await application.wait_until_ready()
         is_scratch = await self._harness.find_scratch() is not None
-        if is_scratch:
+        await self._identify_tables()
+        if self.tables == []:
+            self.coverage = RegionCoverage(note="not measured; the probe touches no table")
+            return
+        if is_scratch and self._sql is None:
             self._progress.report("warm-up", "app ready; sampling its keys")
             await self._watch.warm_up()
-        self.coverage = await self._spreader.split_regions()
+        self.coverage = await self._spreader.split_regions((ALL_KEYS,) if self._sql is None else self._sql.key_ranges)
         if is_scratch:
             self._progress.report("regions", self.coverage.describe())
         self._progress.report("baseline", f"measuring for {STEADY_S:g}s")
@@ -76,21 +91,45 @@ class ApplicationTest:
         if self._spreader.has_split:  # Otherwise the first fault would be blamed for a bug that needs no fault.
             await application.require_valid_data()
 
+    async def _identify_tables(self) -> None:
+        """Find the tables if it is a SQL app. Raises NotReadyError."""
+        application = self._session.application
+        if application.sql_problem:
+            raise NotReadyError(application.sql_problem)
+        if application.sql_probe is None:
+            return
+        self._progress.report("warm-up", "app ready; identifying its tables")
+        sql = self._sql = SqlTargets(self._harness, application.sql_probe)
+        try:
+            await sql.identify_tables()
+        except PlatformError as error:
+            raise NotReadyError(f"its tables are unknown: {error}") from error
+        if self._watch.application.end:
+            raise await application.explain_failure("it exited")
+        if sql.tables:
+            self._progress.report("tables", sql.describe())
+        if sql.are_tables_proven or not sql.tables:
+            self.probe_uses_cluster = bool(sql.tables)
+        if not application.sql_probe.endpoint:
+            self._progress.report("warning", "without --sql HOST:PORT, a proxy's failover time counts against the app")
+
     async def play_faults(self, faults: Sequence[ApplicationFault], *, is_chosen: bool) -> AsyncIterator[FaultTrial]:
         """Yield the result of each fault. Raises StorageError and OSError.
 
         Args:
             is_chosen: The user named the faults, so an unavailable one is refused instead of skipped.
         """
-        scratch = await self._harness.find_scratch()
+        if self._sql is None and not is_chosen:
+            faults = [fault for fault in faults if not fault.needs_sql]
         for number, fault in enumerate(faults, 1):
             self._progress.report(f"{number} of {len(faults)}", fault.name)
             if self._stop_reason:
                 trial = FaultTrial(fault.name, Survival.NOT_PLAYED, self._stop_reason)
-            elif fault.needs_scratch and scratch is None:
-                trial = FaultTrial(
-                    fault.name, Survival.NOT_PLAYED, "requires a scratch lab", refused=RefusalCode.UNAVAILABLE
-                )
+            elif self._sql is not None and not self._sql.tables:
+                trial = FaultTrial(fault.name, Survival.NOT_JUDGED, self._sql.describe(), probe_uses_cluster=False)
+                self._stop_reason = "the probe touches no table"
+            elif requirement := await self._find_requirement(fault):
+                trial = FaultTrial(fault.name, Survival.NOT_PLAYED, requirement, refused=RefusalCode.UNAVAILABLE)
             else:
                 progress = self._progress.report_periodically(
                     self._watch.describe_state, reports_restarts=fault.kind is FaultWord.ROLLING_RESTART
@@ -98,6 +137,19 @@ class ApplicationTest:
                 async with run_meanwhile("progress", progress), self._session.application.control_verification():
                     trial = await self._play_fault(fault)
             yield replace(trial, refused="") if trial.refused == RefusalCode.UNAVAILABLE and not is_chosen else trial
+
+    async def _find_requirement(self, fault: ApplicationFault) -> str:
+        """Return what this test lacks for a fault, or an empty string."""
+        if fault.needs_scratch and await self._harness.find_scratch() is None:
+            return "requires a scratch lab"
+        if fault.needs_sql and (self._sql is None or not self._count_sql_servers()):
+            return "requires a SQL app, and TiDB servers that the console manages"
+        if fault.needs_sql and fault.fails_over and self._count_sql_servers() == 1:
+            return "requires a second TiDB server to fail over to"
+        return ""
+
+    def _count_sql_servers(self) -> int:
+        return sum(each.role is Role.TIDB for each in self._session.cluster.instances.values())
 
     async def _play_fault(self, fault: ApplicationFault) -> FaultTrial:
         if fault.selector == BUSIEST_STORE and (problem := await self._spreader.spread_leaders()):
@@ -109,16 +161,21 @@ class ApplicationTest:
             output = self._session.application.list_last_lines() if self._watch.application.end else ()
             logs = await self._session.application.save_logs(self._harness.home / UNREADY_LOGS_FOLDER)
             return FaultTrial(fault.name, Survival.NOT_JUDGED, str(error), output=output, logs=tuple(map(str, logs)))
+        try:
+            selector = await self._find_target(fault)
+        except PlatformError as error:
+            return FaultTrial(fault.name, Survival.NOT_JUDGED, f"nothing was injected: {error}")
         record = TrialRecord(self._harness, fault, self._progress.report)
+        hang_watch = self._session.application.watch_hangs() if fault.needs_sql else contextlib.nullcontext()
         with use_correlation_id(record.run_id):
-            async with run_meanwhile("samples", record.keep_sampling()):
-                trial = await self._run_trial(fault, record)
+            async with run_meanwhile("samples", record.keep_sampling()), hang_watch:
+                trial = await self._run_trial(fault, selector, record)
             if trial.verdict is Survival.NOT_PLAYED:
                 return trial
             trial = await self._run_control(self._check_probe(trial))
             return await store_trial(record, await self._verify_data(trial, record))
 
-    async def _run_trial(self, fault: ApplicationFault, record: TrialRecord) -> FaultTrial:
+    async def _run_trial(self, fault: ApplicationFault, selector: str, record: TrialRecord) -> FaultTrial:
         session = self._session
         doubt = ""
         held_error = ""
@@ -140,7 +197,7 @@ class ApplicationTest:
             held_error_kind = self._watch.application.error_kind
             record.begin_revert()
 
-        cycle = await self._harness.run_fault(self._build_request(fault), hold, "test finished")
+        cycle = await self._harness.run_fault(self._build_request(fault, selector), hold, "test finished")
         if isinstance(cycle, Refusal):
             return await self._refuse(fault, cycle)
         record.end_revert(cycle.reverts)
@@ -149,7 +206,7 @@ class ApplicationTest:
             self._stop_reason = f"{fault.name} revert status: {rollback.value}"
             doubt = doubt or self._stop_reason
         elif not await self._watch.watch_recovery(lambda: False):
-            doubt = doubt or "cluster recovery was not observed after the revert"
+            doubt = doubt or f"cluster recovery was not observed after the revert{self._watch.describe_sql_error()}"
         cluster_down = held if fault.needs_scratch else None
         trial = evaluate_trial(
             fault, session.cluster, injected, doubt, baseline=self._watch.baseline, cluster_down=cluster_down
@@ -168,10 +225,18 @@ class ApplicationTest:
             error_kind=error_kind,
             output=session.application.list_last_lines() if is_down else (),
             rollback=rollback,
+            driver=None if self._sql is None else self._sql.driver,
         )
 
-    def _build_request(self, fault: ApplicationFault) -> InjectionRequest:
-        selector = self._find_busiest_store() if fault.selector == BUSIEST_STORE else fault.selector
+    async def _find_target(self, fault: ApplicationFault) -> str:
+        """Return the selector that aims a fault at the app. Raises PlatformError."""
+        if self._sql is not None and fault.needs_sql:
+            return await self._sql.find_server()
+        if fault.selector != BUSIEST_STORE:
+            return fault.selector
+        return self._find_busiest_store() if self._sql is None else await self._sql.find_store()
+
+    def _build_request(self, fault: ApplicationFault, selector: str) -> InjectionRequest:
         return InjectionRequest(
             fault.kind,
             selector,
@@ -206,7 +271,7 @@ class ApplicationTest:
         if has_ended():
             raise UnsteadyError("the fault was reverted before the test finished")
         if not has_failed_over:
-            raise UnsteadyError("cluster recovery was not observed during the fault")
+            raise UnsteadyError(f"cluster recovery was not observed during the fault{self._watch.describe_sql_error()}")
         record.add_mark(RunEvent.FAILED_OVER, self._watch.describe_state())
 
     def _check_probe(self, trial: FaultTrial) -> FaultTrial:

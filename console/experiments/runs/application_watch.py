@@ -151,7 +151,7 @@ class ApplicationWatch:
         if cluster.reads.pause_reason:
             return f"cluster availability is unknown: {cluster.reads.pause_reason}"
         if self.measure_service(since) < CALM_S:
-            return "the cluster is unstable"
+            return f"the cluster is unstable{self.describe_sql_error()}"
         if self._measured.passes[-1] < cluster.t - MAX_APP_SILENCE_S or not is_serving(self.application):
             return f"the app is unstable ({self._measured.error or 'no probe passes'})"
         return ""
@@ -170,6 +170,8 @@ class ApplicationWatch:
             return served_s >= CALM_S
         if served_s >= self._within_s + ERROR_WATCH_S:
             return True
+        if application.hangs and application.hangs[-1].ended == application.t:
+            return min(served_s, application.hangs[-1].seconds) >= self._within_s + PATIENCE_S
         if not is_serving(application):
             down_s = max((application.t - each.began for each in list_outages(application)[-1:]), default=0.0)
             return min(served_s, down_s) >= self._within_s + PATIENCE_S
@@ -184,6 +186,12 @@ class ApplicationWatch:
         """Return for how long the cluster has been continuously available, counted from `since` at most."""
         cluster = self._session.cluster
         return cluster.t - find_cluster_return(list_cluster_outages(cluster), Period(since, cluster.t))
+
+    def describe_sql_error(self) -> str:
+        """Return a recent error of the SQL probe in parentheses, or an empty string."""
+        since = self._session.cluster.t - CALM_S
+        errors = [each.error for each in self._measured.sql_rounds if each.error and each.t >= since]
+        return f" ({errors[-1]})" if errors else ""
 
     def describe_state(self) -> str:
         """Return whether the cluster and the app are available now."""

@@ -9,7 +9,7 @@ from msgspec import Struct
 
 from console.model.consistency import KEY_PREFIX, OperationOutcome
 from console.model.platform import PlatformError
-from console.tikv.key_encoding import encode_key, find_encoded_prefix
+from console.tikv.key_encoding import ALL_KEYS, KeyRange, encode_key, find_encoded_prefix
 from console.tikv.raw_client import RawClient
 from console.tikv.region_route import RegionRoute
 
@@ -33,10 +33,10 @@ class KeySample(Struct, frozen=True):
         return sorted([*self.transactional, *self.raw])
 
 
-async def sample_keys(client: RawClient) -> KeySample:
+async def sample_keys(client: RawClient, ranges: Sequence[KeyRange] = (ALL_KEYS,)) -> KeySample:
     """Read keys from the write and default column families. A raw scan takes no locks. Raises PlatformError."""
-    versions = await _scan_column_family(client, "write")
-    values = await _scan_column_family(client, "default")
+    versions = await _scan_column_family(client, "write", ranges)
+    values = await _scan_column_family(client, "default", ranges)
     return KeySample(
         transactional=[key for version in versions if (key := find_encoded_prefix(version))],
         raw=[key for key in values if not _is_transactional_value(key) and not key.startswith(_OWN_KEY_PREFIXES)],
@@ -44,11 +44,13 @@ async def sample_keys(client: RawClient) -> KeySample:
     )
 
 
-async def _scan_column_family(client: RawClient, name: str) -> Sequence[bytes]:
-    result = await client.scan_range(b"", b"", MAX_SAMPLED_KEYS, column_family=name)
-    if result.outcome is not OperationOutcome.DONE:
-        raise PlatformError(f"key scan failed: {result.error}")
-    keys: Sequence[bytes] = result.found[0]
+async def _scan_column_family(client: RawClient, name: str, ranges: Sequence[KeyRange]) -> Sequence[bytes]:
+    keys: list[bytes] = []
+    for start, end in ranges:
+        result = await client.scan_range(start, end, MAX_SAMPLED_KEYS // len(ranges), column_family=name)
+        if result.outcome is not OperationOutcome.DONE:
+            raise PlatformError(f"key scan failed: {result.error}")
+        keys += result.found[0]
     return keys
 
 

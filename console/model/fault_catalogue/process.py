@@ -124,7 +124,7 @@ COMPOSITE_FAULTS = (
             "Restarts the targets one at a time. Target: all (of one role) or a percentage. The kill switch "
             "stops it after the current restart. A workload that fails to reconnect is restarted."
         ),
-        targets=STORE_OR_PD,
+        targets=(*STORE_OR_PD, Role.TIDB),
         params=(
             Param("grace", default=STOP_GRACE_S, low=0, high=60, unit="s", help="time until SIGKILL for each target"),
             Param("evict", default=0, low=0, high=1, unit="", help="1 moves leaders away first, as TiUP does"),

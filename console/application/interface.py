@@ -1,0 +1,28 @@
+"""Tells from an app's settings whether it asks for the SQL endpoint or for PD."""
+
+from __future__ import annotations
+
+import os
+
+from console.settings import ApplicationSettings
+
+from .command_line import PD_VARIABLE, SQL_VARIABLES, fill_placeholders, uses_sql_endpoint
+
+
+def asks_for_sql(settings: ApplicationSettings) -> bool:
+    """Return whether a command or request has a SQL placeholder. `$SQL_HOST` is none if the user has set it."""
+    text = _join_texts(settings)
+    for variable in filter(os.environ.__contains__, SQL_VARIABLES.values()):
+        text = text.replace(f"${variable}", "").replace(f"${{{variable}}}", "")
+    return uses_sql_endpoint(text)
+
+
+def asks_for_pd(settings: ApplicationSettings) -> bool:
+    """Return whether a command or request has the PD placeholder."""
+    text = _join_texts(settings)
+    return fill_placeholders(text, {PD_VARIABLE: ""}) != text
+
+
+def _join_texts(settings: ApplicationSettings) -> str:
+    texts = (*settings.command, settings.url, settings.data, *settings.headers, settings.check, settings.verify)
+    return "\n".join(texts)

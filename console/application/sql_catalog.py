@@ -1,0 +1,66 @@
+"""Reads from TiDB's system tables which statements run where, which tables they use, and with which driver."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable
+
+from console.consistency.sql_pool import SqlSession
+from console.model.sql_activity import SqlDriver, SqlTable, StatementGroup
+
+from .sql_probe import OWN_ALIAS
+
+MAX_ROWS = 5000
+MAX_TABLES = 20
+MAX_PARTITIONS = 20
+_MEMORY_SCHEMAS = ("information_schema.", "performance_schema.", "metrics_schema.")
+# The summary restarts every 30 minutes. Its history includes the current window, and keeps the previous one.
+_STATEMENTS = """SELECT instance, summary_begin_time, digest, IFNULL(table_names, ''), SUM(exec_count)
+FROM information_schema.cluster_statements_summary_history
+WHERE summary_end_time > NOW() - INTERVAL 10 MINUTE AND digest_text NOT LIKE %s
+AND (table_names IS NOT NULL OR stmt_type IN ('Select', 'Show'))
+GROUP BY 1, 2, 3, 4 ORDER BY 5 DESC LIMIT %s"""
+_TABLE = """SELECT table_schema, table_name, tidb_table_id FROM information_schema.tables
+WHERE LOWER(table_schema) = %s AND LOWER(table_name) = %s AND table_type = 'BASE TABLE' LIMIT 1"""
+_PARTITIONS = """SELECT tidb_partition_id FROM information_schema.partitions
+WHERE table_schema = %s AND table_name = %s AND tidb_partition_id IS NOT NULL LIMIT %s"""
+_CLIENT_NAMES = """SELECT DISTINCT attr_value FROM performance_schema.session_connect_attrs
+WHERE attr_name = '_client_name' LIMIT 20"""
+_DRIVER_BY_CLIENT_NAME = {
+    "Go-MySQL-Driver": SqlDriver.GO,
+    "MySQL Connector/J": SqlDriver.CONNECTOR_J,
+    "pymysql": SqlDriver.PYMYSQL,
+}
+_OWN_CLIENT_NAME = "aiomysql"
+
+
+async def count_statements(session: SqlSession) -> Counter[StatementGroup]:
+    """Return the executions by clients other than the console. Transaction control and `SET` are left out."""
+    counts = Counter[StatementGroup]()
+    for server, window, digest, names, count in await session.execute(_STATEMENTS, f"%{OWN_ALIAS}%", MAX_ROWS):
+        tables = [name for name in str(names).split(",") if name]
+        stored_tables = tuple(name for name in tables if not name.startswith(_MEMORY_SCHEMAS))
+        counts[StatementGroup(str(server), str(window), str(digest), stored_tables)] += int(count)
+    return counts
+
+
+async def find_tables(session: SqlSession, names: Iterable[str]) -> list[SqlTable]:
+    """Return the tables with these lowercase `schema.table` names, in order. Views and dropped tables are left out."""
+    tables = []
+    for name in list(names)[:MAX_TABLES]:
+        schema, _, table = name.partition(".")
+        for exact_schema, exact_table, table_id in await session.execute(_TABLE, schema, table):
+            partitions = await session.execute(_PARTITIONS, exact_schema, exact_table, MAX_PARTITIONS)
+            ids = (int(table_id), *(int(row[0]) for row in partitions))
+            tables.append(SqlTable(name, f"{_quote(exact_schema)}.{_quote(exact_table)}", ids))
+    return tables
+
+
+def _quote(identifier: str) -> str:
+    return "`" + identifier.replace("`", "``") + "`"
+
+
+async def list_drivers(session: SqlSession) -> set[SqlDriver]:
+    """Return the drivers that are connected to this one server, as they named themselves at login."""
+    names = {str(row[0]) for row in await session.execute(_CLIENT_NAMES)} - {_OWN_CLIENT_NAME}
+    return {_DRIVER_BY_CLIENT_NAME.get(name, SqlDriver.UNKNOWN) for name in names}

@@ -1,0 +1,173 @@
+"""Measures whether SQL is available to a well-behaved client, as the reference for the app's own recovery.
+
+Each round opens a new connection through the app's endpoint, which shows the proxy's failover, and one to each TiDB
+server, which shows how fast that server recovers from a TiKV or PD fault. Every connection reads one row. Nothing is
+written.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import AsyncIterator, Callable, Iterator
+from random import Random
+
+import aiomysql
+import msgspec
+
+from console.consistency.sql_errors import (
+    DENIED_CODES,
+    MISSING_TABLE_CODES,
+    classify_error,
+    describe_error,
+    suggest_login_remedy,
+)
+from console.consistency.sql_identity import verify_cluster
+from console.consistency.sql_pool import LIST_PERIOD_S, SqlPool, SqlSession
+from console.faults.lab import Lab
+from console.model.application import APPLICATION, SQL_ROUND_KIND, SqlRound
+from console.model.component import Role
+from console.model.observation import Observation
+from console.model.platform import PlatformError
+from console.observe.clock import Clock
+from console.observe.instance_facts import InstanceFacts
+from console.observe.supervised_source import repeat_every
+from console.settings import SqlSettings
+from console.tikv.address import join_address
+from console.tikv.command_line import find_bound_port
+from console.util.safe_output import clean_line
+from console.util.structs import replace
+
+OWN_ALIAS = "chaos_console_probe"  # identifies these statements in TiDB's statement summary
+ROUND_PERIOD_S = 1.0
+ROUND_TIMEOUT_S = 2.0  # the same limit as for an outage of the app
+LOGIN_TIMEOUT_S = 1.5  # at one server; a slower server counts as failed, and is then the proxy's to avoid
+INSPECTION_TIMEOUT_S = 20.0
+MAX_PROBED_SERVERS = 16
+MAX_ERROR_LENGTH = 160
+
+
+async def find_server_address(lab: Lab, server: InstanceFacts) -> str:
+    """Return the `host:port` at which this host reaches a TiDB server's SQL port. Raises PlatformError."""
+    port = find_bound_port(server.command, "-P") or Role.TIDB.traits.client_port
+    return join_address(*await lab.open_port(server, port))
+
+
+class SqlProbe:
+    """The console's SQL connections in a session with a SQL app.
+
+    Args:
+        settings: With the app's endpoint as `address`, which is empty if it is unknown.
+    """
+
+    def __init__(self, lab: Lab, settings: SqlSettings) -> None:
+        self.endpoint = settings.address
+        self.table = ""  # the quoted name of the table to read; empty until the app's tables are known
+        self._lab = lab
+        self._settings = settings
+        self._servers: list[InstanceFacts] = []
+        self._pools: dict[str, SqlPool] = {}  # by address; each reads the login once
+
+    async def check_login(self) -> None:
+        """Raise PlatformError with a fix unless the console can log in, at a TiDB server of this cluster."""
+        async with self.inspect() as session:
+            await verify_cluster(session, self._lab.pd)
+
+    @contextlib.asynccontextmanager
+    async def inspect(self, server: InstanceFacts | None = None) -> AsyncIterator[SqlSession]:
+        """Yield a connection to a server, or else through the endpoint, for a limited time. Raises PlatformError."""
+        address = self.endpoint if server is None else await find_server_address(self._lab, server)
+        try:
+            async with asyncio.timeout(INSPECTION_TIMEOUT_S), self._connect(address) as session:
+                yield session
+        except (aiomysql.Error, OSError, EOFError) as error:
+            reason = clean_line(describe_error(error), MAX_ERROR_LENGTH)
+            remedy = suggest_login_remedy(classify_error(error))
+            raise PlatformError(f"failed to query {address or 'TiDB'} ({reason}); {remedy}") from error
+
+    async def list_servers(self) -> list[InstanceFacts]:
+        """Return the TiDB servers in any state. If the platform does not respond, return the last list."""
+        with contextlib.suppress(PlatformError):
+            instances = await self._lab.request_once("endpoints", self._lab.list_reachable, LIST_PERIOD_S)
+            self._servers = [each for each in instances if each.role is Role.TIDB][:MAX_PROBED_SERVERS]
+        return self._servers
+
+    @contextlib.contextmanager
+    def suspend_reads(self) -> Iterator[None]:
+        """Read no table during a block, so that the stores receive only the requests of other clients."""
+        table = self.table
+        self.table = ""
+        try:
+            yield
+        finally:
+            self.table = table
+
+    async def run(self, clock: Clock, emit: Callable[[Observation], None]) -> None:
+        """Emit one round per second until canceled."""
+
+        async def emit_round() -> None:
+            began = clock.now()
+            sql_round = await self.probe_once()
+            now = clock.now()
+            sql_round = replace(sql_round, seconds=round(now - began, 3))
+            emit(Observation(now, APPLICATION, SQL_ROUND_KIND, msgspec.to_builtins(sql_round)))
+
+        await repeat_every(clock, ROUND_PERIOD_S, emit_round)
+
+    async def probe_once(self) -> SqlRound:
+        """Probe the endpoint and all servers concurrently."""
+        servers = await self.list_servers()
+        endpoint_error, server_errors = await asyncio.gather(
+            self._probe_endpoint(), asyncio.gather(*map(self._probe_server, servers))
+        )
+        failed = tuple(each.service for each, error in zip(servers, server_errors, strict=True) if error is None)
+        error = next(filter(None, (*server_errors, endpoint_error)), "")
+        if not self.endpoint and len(failed) == len(servers):
+            error = "no TiDB server accepts connections"
+        return SqlRound(error=clean_line(error, MAX_ERROR_LENGTH), failed_servers=failed)
+
+    async def _probe_endpoint(self) -> str:
+        """Return the error, or an empty string."""
+        if not self.endpoint:
+            return ""
+        try:
+            async with asyncio.timeout(ROUND_TIMEOUT_S), self._connect(self.endpoint) as session:
+                await self._read_row(session)
+        except Exception as error:  # noqa: BLE001 - the driver raises whatever its parser meets
+            return f"new connections to {self.endpoint} fail: {describe_error(error)}"
+        return ""
+
+    async def _probe_server(self, server: InstanceFacts) -> str | None:
+        """Return the error of the query, an empty string if it passed, or None if the server accepted no login."""
+        has_logged_in = False
+        try:
+            async with asyncio.timeout(LOGIN_TIMEOUT_S) as limit:
+                async with self._connect(await find_server_address(self._lab, server)) as session:
+                    has_logged_in = True
+                    limit.reschedule(asyncio.get_running_loop().time() + ROUND_TIMEOUT_S)
+                    await self._read_row(session)
+        except Exception as error:  # noqa: BLE001 - the driver raises whatever its parser meets
+            return f"queries on {server.service} fail: {describe_error(error)}" if has_logged_in else None
+        return ""
+
+    async def _read_row(self, session: SqlSession) -> None:
+        source = f" FROM {self.table} LIMIT 1" if self.table else ""
+        try:
+            await session.execute(f"SELECT 1 AS {OWN_ALIAS}{source}")
+        except aiomysql.Error as error:
+            if classify_error(error) not in (*DENIED_CODES, *MISSING_TABLE_CODES):  # These are answers, not outages.
+                raise
+
+    @contextlib.asynccontextmanager
+    async def _connect(self, address: str) -> AsyncIterator[SqlSession]:
+        """Yield a new connection. With an empty address, it goes to any server that accepts it."""
+        if address not in self._pools:
+            if len(self._pools) > 2 * MAX_PROBED_SERVERS:  # Forwarded ports change with each restart.
+                self._pools.clear()
+            self._pools[address] = SqlPool(self._lab, replace(self._settings, address=address), 0, Random())
+        pool = self._pools[address]
+        with pool.borrow() as session:
+            await pool.connect(session)
+            yield session
+            await session.connection.ensure_closed()
+            session.close()

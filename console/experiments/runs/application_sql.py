@@ -1,0 +1,144 @@
+"""Finds the tables of a SQL app, and the TiDB server and the store that a fault must hit to reach it."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections import Counter
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+from console.application import sql_catalog
+from console.model.application import Period
+from console.model.platform import PlatformError
+from console.model.probe_errors import count_probes
+from console.model.sql_activity import SqlActivity, SqlDriver, SqlTable, find_probe_tables
+from console.observe.instance_facts import InstanceFacts
+from console.observe.tikv_metrics import count_store_requests
+from console.tikv.address import find_component_at
+from console.tikv.key_encoding import KeyRange, encode_table_range
+from console.tikv.region_route import list_regions_in
+from console.util.formatting import join_words
+
+from .harness import RunHarness
+
+if TYPE_CHECKING:
+    from console.application.sql_probe import SqlProbe
+
+PROBING_S = 10.0
+PAUSED_S = 5.0
+AIMING_S = 3.0
+METRICS_DEADLINE_S = 5.0
+MAX_NAMED_TABLES = 5
+
+
+class SqlTargets:
+    """What a test knows about a SQL app. Call `identify_tables` first. Methods raise PlatformError."""
+
+    def __init__(self, harness: RunHarness, probe: SqlProbe) -> None:
+        self._harness = harness
+        self._probe = probe
+        self.tables: Sequence[SqlTable] = ()
+        self.are_tables_proven = False  # see `ProbeTables`
+        self.has_seen_statements = False
+        self.driver = SqlDriver.UNKNOWN
+
+    @property
+    def key_ranges(self) -> list[KeyRange]:
+        """The key ranges of the app's rows and indexes."""
+        return [encode_table_range(table_id) for table in self.tables for table_id in table.ids]
+
+    def describe(self) -> str:
+        """Return one line about the tables."""
+        if not self.tables:
+            remedy = "use a probe that reads or writes a table"
+            if not self.has_seen_statements:
+                remedy += (
+                    ". TiDB shows no statements at all: grant PROCESS to the user under [sql] if the app logs in as "
+                    "another, or put {pd} in the command of a KV app"
+                )
+            return f"the probe touches no table, so it can pass while the data is unavailable; {remedy}"
+        names = [table.name for table in self.tables]
+        more = [f"{len(names) - MAX_NAMED_TABLES} more"] if len(names) > MAX_NAMED_TABLES else []
+        subject = "the probe uses" if self.are_tables_proven else "the probe and other clients use"
+        return f"{subject} {join_words([*names[:MAX_NAMED_TABLES], *more])}"
+
+    async def identify_tables(self) -> None:
+        """Watch the statements with and without probes. This also lets the probes write some data."""
+        session = self._harness.session
+        began = session.now()
+        probing = await self._measure_activity(PROBING_S)
+        assert session.cluster.application is not None
+        probes = count_probes(session.cluster.application, Period(began, session.now())).passed
+        async with session.application.pause_probes():
+            paused = await self._measure_activity(PAUSED_S)
+        found = find_probe_tables(probing, paused, probes)
+        async with self._probe.inspect() as connection:
+            self.tables = await sql_catalog.find_tables(connection, found.names)
+        self.are_tables_proven = found.is_proven and bool(self.tables)
+        self.has_seen_statements = bool(probing.counts)
+        self._probe.table = self.tables[0].quoted_name if self.tables else ""
+        self.driver = await self._identify_driver()
+
+    async def _measure_activity(self, seconds: float) -> SqlActivity:
+        clock = self._harness.clock
+        async with self._probe.inspect() as connection:
+            before = await sql_catalog.count_statements(connection)
+        began = clock.now()
+        await clock.sleep(seconds)
+        async with self._probe.inspect() as connection:
+            return SqlActivity(await sql_catalog.count_statements(connection) - before, clock.now() - began)
+
+    async def _identify_driver(self) -> SqlDriver:
+        """Return the driver if all clients use the same one. It only makes advice more specific."""
+        drivers = set[SqlDriver]()
+        for server in await self._probe.list_servers():
+            with contextlib.suppress(PlatformError):
+                async with self._probe.inspect(server) as connection:
+                    drivers |= await sql_catalog.list_drivers(connection)
+        return drivers.pop() if len(drivers) == 1 else SqlDriver.UNKNOWN
+
+    async def find_server(self) -> str:
+        """Return the TiDB server that holds the app's active connections: the one that runs most of its statements."""
+        names = {table.name for table in self.tables}
+        activity = await self._measure_activity(AIMING_S)
+        counts = activity.sum_by(lambda group: (group.server,) if names.intersection(group.tables) else ())
+        if not counts:
+            raise PlatformError(f"no TiDB server ran a statement on the app's tables for {AIMING_S:g}s")
+        ((address, _),) = counts.most_common(1)
+        server = find_component_at(address, await self._probe.list_servers())
+        if server is None:
+            raise PlatformError(f"the app uses the TiDB server at {address}, which the console does not manage")
+        return server
+
+    async def find_store(self) -> str:
+        """Return the store that gets most client requests, among those that lead a region of the app's tables.
+
+        The stores' own counters would not do: TiDB's polling of its system tables can outweigh a small app.
+        """
+        lab = self._harness.actor.lab
+        leaders = {region.leader for each in self.key_ranges for region in await list_regions_in(lab.pd, each)}
+        with self._probe.suspend_reads():
+            before = await self._count_requests()
+            await self._harness.clock.sleep(AIMING_S)
+            requests = await self._count_requests() - before
+        stores = self._harness.session.cluster.stores.values()
+        counts = {each.name: requests[each.pd.id] for each in stores if each.pd and each.pd.id in leaders}
+        if not counts:
+            raise PlatformError("PD reports no leader for the regions of the app's tables")
+        return max(sorted(counts), key=counts.__getitem__)
+
+    async def _count_requests(self) -> Counter[int]:
+        return sum(await asyncio.gather(*map(self._read_requests, await self._probe.list_servers())), Counter[int]())
+
+    async def _read_requests(self, server: InstanceFacts) -> Counter[int]:
+        lab = self._harness.actor.lab
+        url = lab.build_url(server, server.role.health_port)
+        if url is None:
+            return Counter()
+        response = await lab.pd.request_member(
+            server.service, url, "GET", "/metrics", deadline_s=METRICS_DEADLINE_S, as_text=True
+        )
+        if not response.ok:
+            raise PlatformError(f"failed to read the metrics of {server.service} ({response.failure})")
+        return count_store_requests(str(response.body))

@@ -1,0 +1,83 @@
+"""The statements that TiDB counted, and which of them the app's probe causes."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterable, Mapping
+from enum import StrEnum
+from typing import NamedTuple
+
+from msgspec import Struct
+
+MIN_PER_PROBE = 0.2  # executions; a periodic job that happens to miss the pause runs less often
+MAX_PAUSED_SHARE = 0.5  # of a statement's rate, that may remain while the probes are paused
+
+
+class SqlDriver(StrEnum):
+    """The client libraries for which advice names exact settings."""
+
+    UNKNOWN = "unknown"
+    GO = "go-sql-driver/mysql"
+    CONNECTOR_J = "Connector/J"
+    PYMYSQL = "PyMySQL"
+
+
+class SqlTable(NamedTuple):
+    """One of the app's tables."""
+
+    name: str  # `schema.table`, in lowercase
+    quoted_name: str  # safe to use in a statement
+    ids: tuple[int, ...]  # of the table and its partitions; each is the prefix of a key range
+
+
+class StatementGroup(NamedTuple):
+    """One row of TiDB's statement summary."""
+
+    server: str  # its status address
+    window: str  # the summary period
+    digest: str
+    tables: tuple[str, ...]  # those that are stored in TiKV
+
+
+class SqlActivity(Struct, frozen=True):
+    """The executions during one period."""
+
+    counts: Mapping[StatementGroup, int]
+    seconds: float
+
+    def sum_by(self, list_keys: Callable[[StatementGroup], Iterable[str]]) -> Counter[str]:
+        """Return the executions for each key of the statements."""
+        totals = Counter[str]()
+        for group, count in self.counts.items():
+            totals.update(dict.fromkeys(list_keys(group), count))
+        return totals
+
+
+class ProbeTables(Struct, frozen=True):
+    """The tables that the probe uses, busiest first. There are none if it touches no table."""
+
+    names: tuple[str, ...] = ()
+    is_proven: bool = False  # their traffic stopped with the probes; otherwise they are simply all tables in use
+
+
+def find_probe_tables(probing: SqlActivity, paused: SqlActivity, probes: int) -> ProbeTables:
+    """Compare a period with `probes` passed probes to one without any, to tell the probe from background traffic."""
+
+    def list_caused(list_keys: Callable[[StatementGroup], Iterable[str]]) -> set[str]:
+        background = paused.sum_by(list_keys)
+        return {
+            key
+            for key, count in probing.sum_by(list_keys).items()
+            if count >= MIN_PER_PROBE * probes
+            and background[key] / paused.seconds <= MAX_PAUSED_SHARE * count / probing.seconds
+        }
+
+    caused_digests = list_caused(lambda group: (group.digest,))
+    caused_tables = list_caused(lambda group: group.tables)
+    caused_tables.update(table for group in probing.counts if group.digest in caused_digests for table in group.tables)
+    used_tables = [table for table, _ in probing.sum_by(lambda group: group.tables).most_common()]
+    if caused_tables:
+        return ProbeTables(tuple(table for table in used_tables if table in caused_tables), is_proven=True)
+    if caused_digests:  # The probe runs statements, but only those like `SELECT 1`.
+        return ProbeTables()
+    return ProbeTables(tuple(used_tables))

@@ -1,0 +1,42 @@
+"""Decides whether the session's app is a SQL client, and finds its endpoint."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from console.faults.lab import Lab
+from console.faults.sql_endpoint import find_sql_address
+from console.model.component import Role
+from console.model.platform import PlatformError
+from console.settings import ApplicationSettings, SqlSettings
+from console.util.structs import replace
+
+if TYPE_CHECKING:
+    from console.application.sql_probe import SqlProbe
+
+
+async def build_sql_probe(lab: Lab | None, application: ApplicationSettings, sql: SqlSettings) -> SqlProbe | None:
+    """Return the SQL probe for a SQL app, or None for a KV app. Raises PlatformError.
+
+    On a cluster with TiDB, an app counts as a SQL app unless it asks only for PD.
+    """
+    from console.application.interface import asks_for_pd, asks_for_sql
+
+    is_required = asks_for_sql(application)
+    if not is_required and (lab is None or asks_for_pd(application)):
+        return None
+    if lab is None:
+        raise PlatformError("{sql} requires a cluster on which the console can inject faults")
+    address = await find_sql_address(lab, sql)
+    servers = [each for each in await lab.list_reachable() if each.role is Role.TIDB]
+    if not is_required and not servers:
+        return None
+    if not address and not servers:
+        raise PlatformError("{sql} has no value, because this cluster has no TiDB; `app test --tidb 2` starts one")
+    from console.application.sql_probe import SqlProbe, find_server_address
+
+    if not address and len(servers) == 1:
+        address = await find_server_address(lab, servers[0])
+    if is_required and not address:
+        raise PlatformError("{sql} has no value; pass --sql HOST:PORT with the endpoint that your clients use")
+    return SqlProbe(lab, replace(sql, address=address))

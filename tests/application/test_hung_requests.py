@@ -1,0 +1,39 @@
+"""Test that timed-out probes are watched within a limit, and never outlive the watch."""
+
+from __future__ import annotations
+
+import asyncio
+
+from console.application.hung_requests import MAX_HUNG_REQUESTS, HungRequests
+from console.model.application import ProbeResult
+from console.observe.clock import Clock
+
+
+async def test_timed_out_requests_continue_until_answered_or_closed() -> None:
+    hung_requests = HungRequests(Clock())
+    answers = [asyncio.Event() for _ in range(MAX_HUNG_REQUESTS + 2)]
+    pending = set(answers)
+
+    async def request(answer: asyncio.Event) -> ProbeResult:
+        try:
+            await answer.wait()
+        finally:
+            pending.remove(answer)
+        return ProbeResult()
+
+    async def settle() -> None:
+        for _ in range(5):
+            await asyncio.sleep(0)
+
+    for answer in answers:
+        probe = asyncio.create_task(hung_requests.send(request(answer)))
+        await settle()
+        probe.cancel()
+        await settle()
+    assert pending == set(answers[:MAX_HUNG_REQUESTS])
+    answers[0].set()
+    await settle()
+    assert (len(pending), hung_requests.oldest_age_s > 0) == (MAX_HUNG_REQUESTS - 1, True)
+    await hung_requests.close()
+    await settle()
+    assert (pending, hung_requests.oldest_age_s) == (set(), 0)

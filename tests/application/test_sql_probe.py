@@ -1,0 +1,109 @@
+"""Test the SQL probe against a real MariaDB, a closed port, and a server that accepts connections but hangs."""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Iterator
+from typing import Any
+
+import pymysql
+import pytest
+
+from console.application.sql_probe import SqlProbe
+from console.model.component import Role
+from console.model.platform import PlatformError
+from console.observe.instance_facts import InstanceFacts
+from console.session.application_sql import build_sql_probe
+from console.settings import ApplicationSettings, SqlSettings
+from tests.mariadb import MariaDb, run_mariadb
+from tests.ports import reserve_port
+
+pytestmark = pytest.mark.thorough
+
+
+class SqlLab:
+    """Lists one TiDB server for each port."""
+
+    pd = None
+
+    def __init__(self, *ports: int) -> None:
+        self._servers = [InstanceFacts(str(port), "", f"tidb{n}", Role.TIDB, "lab") for n, port in enumerate(ports)]
+
+    async def list_reachable(self) -> list[InstanceFacts]:
+        return self._servers
+
+    async def request_once(self, _question: str, send: Any, _keep_s: float) -> Any:
+        return await send()
+
+    async def open_port(self, server: InstanceFacts, _port: int) -> tuple[str, int]:
+        return "127.0.0.1", int(server.id)
+
+    async def find_scratch(self) -> None:
+        return None
+
+
+@pytest.fixture(scope="module")
+def database() -> Iterator[MariaDb]:
+    with run_mariadb() as server:
+        server.run("CREATE DATABASE shop", "CREATE TABLE shop.orders (id INT)")
+        yield server
+
+
+@pytest.fixture
+def ports(database: MariaDb) -> Iterator[dict[str, int]]:
+    with reserve_port() as closed, socket.create_server(("127.0.0.1", 0)) as hung:
+        yield {"up": database.port, "closed": closed, "hung": hung.getsockname()[1]}
+
+
+@pytest.mark.parametrize(
+    ("endpoint", "servers", "error", "failed"),
+    [
+        ("up", ("up", "closed", "hung"), "", ("tidb1", "tidb2")),
+        ("closed", ("up",), "new connections to", ()),
+        ("hung", ("up",), "new connections to", ()),
+        ("", ("closed", "up"), "", ("tidb0",)),
+        ("", ("closed",), "no TiDB server", ("tidb0",)),
+    ],
+)
+async def test_failed_server_is_an_outage_only_while_clients_are_sent_to_it(
+    ports: dict[str, int], endpoint: str, servers: tuple[str, ...], error: str, failed: tuple[str, ...]
+) -> None:
+    address = endpoint and f"127.0.0.1:{ports[endpoint]}"
+    result = await SqlProbe(SqlLab(*(ports[name] for name in servers)), SqlSettings(address=address)).probe_once()
+    assert (result.error[: len(error) or None], result.failed_servers) == (error, failed)
+
+
+async def test_server_that_cannot_read_the_table_is_an_outage(database: MariaDb) -> None:
+    probe = SqlProbe(SqlLab(database.port), SqlSettings())
+    probe.table = "`shop`.`orders`"
+    with pymysql.connect(host="127.0.0.1", port=database.port, user="root") as blocker:
+        blocker.cursor().execute("LOCK TABLES shop.orders WRITE")
+        assert (await probe.probe_once()).error == "queries on tidb0 fail: timeout"
+        with probe.suspend_reads():
+            assert (await probe.probe_once()).error == ""
+    probe.table = "`shop`.`dropped`"
+    assert (await probe.probe_once()).error == ""
+
+
+async def test_login_check_rejects_other_databases_and_wrong_users(database: MariaDb) -> None:
+    with pytest.raises(PlatformError, match="is not a TiDB server"):
+        await SqlProbe(SqlLab(), SqlSettings(address=database.address)).check_login()
+    with pytest.raises(PlatformError, match=r"see \[sql\]"):
+        await SqlProbe(SqlLab(), SqlSettings(user="nobody", address=database.address)).check_login()
+
+
+@pytest.mark.parametrize(
+    ("word", "servers", "endpoint"),
+    [("{sql}", (1,), "127.0.0.1:1"), ("", (1, 2), ""), ("{pd}", (1, 2), None), ("", (), None)],
+)
+async def test_app_is_a_sql_app_unless_it_asks_only_for_pd(
+    word: str, servers: tuple[int, ...], endpoint: str | None
+) -> None:
+    probe = await build_sql_probe(SqlLab(*servers), ApplicationSettings(command=["app", word]), SqlSettings())
+    assert (probe and probe.endpoint) == endpoint
+
+
+@pytest.mark.parametrize(("servers", "remedy"), [((), "--tidb 2"), ((1, 2), "--sql HOST:PORT")])
+async def test_placeholder_without_an_endpoint_names_the_fix(servers: tuple[int, ...], remedy: str) -> None:
+    with pytest.raises(PlatformError, match=remedy):
+        await build_sql_probe(SqlLab(*servers), ApplicationSettings(command=["app", "{sql}"]), SqlSettings())

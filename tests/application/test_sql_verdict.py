@@ -1,0 +1,127 @@
+"""Test the verdicts and advice of `app test` for SQL apps, with made-up seconds."""
+
+from __future__ import annotations
+
+from collections.abc import Container
+
+import pytest
+
+from console.cluster.fold import fold_all
+from console.experiments.application_advice import list_advice
+from console.experiments.application_verdict import APPLICATION_FAULTS, FaultTrial, Survival, evaluate_trial
+from console.model.application import APPLICATION, REPORT_KIND, SQL_ROUND_KIND, Period, ProbeErrorKind
+from console.model.cluster import SQL_METRICS_KIND, Cluster, SqlServer
+from console.model.observation import Observation
+from console.model.reads import READER, ROUND_KIND
+from console.model.sql_activity import SqlDriver
+from console.observe.tikv_metrics import count_store_requests, reduce_sql_metrics
+from console.tikv.key_encoding import encode_table_range
+
+PAUSE = next(fault for fault in APPLICATION_FAULTS if fault.name == "tidb-pause")
+INJECTED = Period(20.0, 80.0)
+LOCK_WAITS = 'tidb_tikvclient_lock_resolver_actions_total{{type="not_expired"}} {}\n'
+
+
+def evaluate(
+    *,
+    silent: Container[int] = (),
+    sql_down: Container[int] = (),
+    unprobed: Container[int] = (),
+    lock_waits: Container[int] = (),
+    failed: Container[int] = range(21, 81),
+    hangs: tuple[range, ...] = (),
+) -> FaultTrial:
+    """Each container has the seconds in which the app, SQL, the SQL probe, a row or tidb0 is unavailable."""
+    observations = []
+    waits = 0
+    for t in range(1, 121):
+        waits += t in lock_waits
+        hung_s = next((t - hang.start for hang in hangs if t in hang[10:]), 0)
+        report = {"phase": "running", "seconds": 1, "within_s": 10, "passed": [] if t in silent else [0.0]}
+        sql = {"seconds": 0.1, "error": "refused" * (t in sql_down), "failed_servers": ["tidb0"] * (t in failed)}
+        observations += [
+            Observation(t, READER, ROUND_KIND, {"seconds": 1, "regions": 1}),
+            Observation(t, "tidb1", SQL_METRICS_KIND, reduce_sql_metrics(LOCK_WAITS.format(waits))),
+            Observation(t, APPLICATION, REPORT_KIND, {**report, "hung_s": hung_s}),
+            *([] if t in unprobed else [Observation(t, APPLICATION, SQL_ROUND_KIND, sql)]),
+        ]
+    return evaluate_trial(PAUSE, fold_all(observations, Cluster(sql_servers={"tidb1": SqlServer()})), INJECTED)
+
+
+@pytest.mark.parametrize(
+    ("seconds", "verdict"),
+    [
+        ({"silent": range(21, 36)}, Survival.LATE),
+        ({"silent": range(21, 36), "sql_down": range(21, 28)}, Survival.SURVIVED),  # the proxy's failover
+        ({"silent": range(21, 45), "sql_down": range(21, 28)}, Survival.LATE),
+        ({"silent": range(21, 45), "unprobed": range(21, 45)}, Survival.SURVIVED),
+        ({"silent": range(21, 82), "sql_down": range(21, 23)}, Survival.AFTER_REVERT),
+        ({"silent": range(21, 42)}, Survival.LATE),
+        ({"silent": range(21, 42), "lock_waits": range(25, 41)}, Survival.SURVIVED),  # an orphaned lock
+        ({"silent": range(21, 42), "lock_waits": (30, 41)}, Survival.LATE),  # a background job
+        ({"silent": range(21, 42), "lock_waits": range(25, 41), "failed": ()}, Survival.LATE),
+        ({"silent": range(21, 70), "lock_waits": range(25, 70)}, Survival.LATE),  # no orphaned lock lasts this long
+        ({"hangs": (range(21, 81),)}, Survival.AFTER_REVERT),
+        ({"hangs": (range(21, 51),)}, Survival.LATE),
+        ({"hangs": (range(21, 36),), "sql_down": range(21, 28)}, Survival.SURVIVED),
+        ({"hangs": (range(21, 42),), "lock_waits": range(25, 41)}, Survival.SURVIVED),
+    ],
+)
+def test_only_time_in_which_sql_was_available_counts_against_the_app(seconds: dict, verdict: Survival) -> None:
+    assert evaluate(**seconds).verdict is verdict
+
+
+def test_hung_request_fails_although_later_probes_pass() -> None:
+    trial = evaluate(hangs=(range(21, 81),))
+    assert (trial.stalls, trial.hung_s, trial.lag_s, trial.application_back_s) == ((), 59, 59, 60)
+
+
+def test_overlapping_hangs_are_not_added_up() -> None:
+    assert evaluate(hangs=(range(21, 33), range(24, 37))).hung_s == 12
+
+
+def build_trial(fault: str, verdict: Survival, driver: SqlDriver | None, **fields: object) -> FaultTrial:
+    return FaultTrial(fault, verdict, driver=driver, **fields)
+
+
+@pytest.mark.parametrize(
+    ("trial", "named"),
+    [
+        (build_trial("tidb-pause", Survival.AFTER_REVERT, SqlDriver.GO, hung_s=30), {"readTimeout"}),
+        (build_trial("tidb-partition", Survival.LATE, SqlDriver.CONNECTOR_J, hung_s=30), {"socketTimeout"}),
+        (
+            build_trial("tidb-pause", Survival.AFTER_REVERT, SqlDriver.UNKNOWN, error_kind=ProbeErrorKind.TIMEOUT),
+            {"readTimeout", "socketTimeout", "read_timeout"},
+        ),
+        (build_trial("tidb-kill", Survival.NEVER, SqlDriver.PYMYSQL, error="HTTP 500"), {"pool_pre_ping"}),
+        (build_trial("tidb-pause", Survival.AFTER_REVERT, SqlDriver.GO, error="HTTP 500"), set()),
+        (build_trial("store-pause", Survival.LATE, SqlDriver.GO, error_kind=ProbeErrorKind.TIMEOUT), set()),
+        (build_trial("cluster-restart", Survival.NEVER, None, error="HTTP 500"), set()),
+    ],
+)
+def test_advice_names_a_pool_setting_only_with_evidence(trial: FaultTrial, named: set[str]) -> None:
+    advice = " ".join(list_advice([trial]))
+    assert {
+        each for each in ("readTimeout", "socketTimeout", "read_timeout", "pool_pre_ping") if each in advice
+    } == named
+
+
+def test_internal_requests_do_not_count_for_a_store() -> None:
+    page = "".join(
+        f'tidb_tikvclient_request_seconds_count{{scope="{scope}",store="{store}",type="{kind}"}} {count}\n'
+        for scope, store, kind, count in (
+            ("true", 1, "Get", 900),
+            ("false", 2, "Get", 3),
+            ("false", 2, "Prewrite", 4),
+            ("false", 3, "Get", "1e+999"),
+        )
+    )
+    assert +count_store_requests(page) == {2: 7}
+
+
+def test_table_range_matches_the_region_boundaries_of_tidb() -> None:
+    start, end = encode_table_range(110)
+    assert (start.hex().upper(), end.hex().upper()) == (
+        "7480000000000000FF6E00000000000000F8",
+        "7480000000000000FF6F00000000000000F8",
+    )
