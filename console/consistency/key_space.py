@@ -30,6 +30,7 @@ LIST_PERIOD_S = 1.0  # between two looks at the platform's stores
 REACH_TIMEOUT_S = 10.0
 SPREAD_TIMEOUT_S = 10.0
 SPREAD_STEP_S = 0.5  # at the start
+SQL_SPREAD_STEP_S = 1.0  # more frequent statements would pass for a user's steady traffic in TiDB's metrics
 SPREAD_PERIOD_S = 2.0  # later
 
 
@@ -103,7 +104,7 @@ class KeySpace:
             async with asyncio.timeout(SPREAD_TIMEOUT_S):
                 while await self._note_stores_without_leader():
                     await self._spread_leaders()
-                    await asyncio.sleep(SPREAD_STEP_S)
+                    await asyncio.sleep(SQL_SPREAD_STEP_S if self.sql else SPREAD_STEP_S)
 
     async def keep_spreading(self) -> None:
         """PD moves leaders as it likes, and gives none to a store that has just returned.

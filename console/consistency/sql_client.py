@@ -72,6 +72,7 @@ class SqlClient:
         self._cluster = cluster
         self._profile = profile
         self._pool = SqlPool(lab, settings, profile.connections, Random(run_id))
+        self._admin_pool = SqlPool(lab, settings, 1, Random(run_id))  # for schema changes and region lookups
         self._database = format_database(run_id)
         self._kv = f"{self._database}.kv"
         self._bank = f"{self._database}.bank"
@@ -81,7 +82,7 @@ class SqlClient:
 
     async def check_reach(self) -> None:
         """Raise PlatformError unless the login succeeds, and leads to the cluster under test."""
-        result = await self._run(self._verify_cluster, LOGIN_DEADLINE_S)
+        result = await self._run(self._verify_cluster, admin_timeout_s=LOGIN_DEADLINE_S)
         if result.error:
             remedy = sql_errors.suggest_login_remedy(result.code)
             raise PlatformError(f"failed to connect to TiDB ({result.error}); {remedy}")
@@ -135,13 +136,15 @@ class SqlClient:
             await self._verify_cluster(session)
             await session.execute(statement)
 
-        return await self._run(change, SCHEMA_DEADLINE_S)
+        return await self._run(change, admin_timeout_s=SCHEMA_DEADLINE_S)
 
     async def map_leaders(self) -> dict[int, int]:
         """Return the leading store of each region of the tables, in the order of their keys, as far as TiDB tells."""
         leaders = {}
         for table in self._tables:
-            result = await self._run(partial(_select_all, statement=f"SHOW TABLE {table} REGIONS"), DEADLINE_S)
+            result = await self._run(
+                partial(_select_all, statement=f"SHOW TABLE {table} REGIONS"), admin_timeout_s=DEADLINE_S
+            )
             if result.found:
                 for row in result.found[0]:
                     if len(row) > LEADER_COLUMN and isinstance(row[0], int) and isinstance(row[LEADER_COLUMN], int):
@@ -227,13 +230,18 @@ class SqlClient:
         """Return None, for the same reason."""
         return None
 
-    async def _run(self, work: _Work, timeout_s: float | None = None, *, commits: bool = False) -> RawResult:
-        """Send one request, as a transaction if it `commits`. Raises SqlSetupError."""
+    async def _run(self, work: _Work, *, commits: bool = False, admin_timeout_s: float | None = None) -> RawResult:
+        """Send one request, as a transaction if it `commits`. Raises SqlSetupError.
+
+        Args:
+            admin_timeout_s: Makes it an administrative request, which leaves the measured connections alone.
+        """
+        pool = self._pool if admin_timeout_s is None else self._admin_pool
         is_committing = False
         try:
-            with self._pool.borrow() as session:
-                async with asyncio.timeout(timeout_s or self._profile.timeout_s):
-                    await self._pool.connect(session)
+            with pool.borrow() as session:
+                async with asyncio.timeout(admin_timeout_s or self._profile.timeout_s):
+                    await pool.connect(session)
                     self.sent[session.host] += 1
                     if commits:
                         await session.execute("BEGIN /*T! PESSIMISTIC */")
@@ -264,6 +272,7 @@ class SqlClient:
     async def close(self) -> None:
         """Close all connections."""
         self._pool.close()
+        self._admin_pool.close()
 
 
 async def _select_all(session: SqlSession, statement: str) -> tuple[Any, ...]:

@@ -75,6 +75,7 @@ class Execution:
         self._file = FileHypothesis(self.state, context, self._stop_method)
         self._rollbacks = FileRollbacks(self.state, context, self._add_mark)
         self._dry = experiment.runtime.dry
+        self._is_impact_final = False
         self._ramp = LoadRamp(context.now, context.cluster, self._wait_for, self.state.loads)
 
     async def run(self) -> RunState:
@@ -123,6 +124,7 @@ class Execution:
         state = self.state
         if state.began is not None and Oracle.SETTLED in criteria.list_oracles(state.experiment.criteria):
             self._add_mark(RunEvent.WAITING, f"up to {state.experiment.recovery_s:g}s for the cluster to settle")
+        self._is_impact_final = True  # The end of the check changes the source of traffic, which drops its samples.
         state.check = await self._context.stop_check() or check_state
         self._add_mark(RunEvent.CHECKED, format_counts((state.evaluate_check() or state.check).analysis))
         for result in state.check.oracles:
@@ -200,7 +202,8 @@ class Execution:
             state.raft = find_slowest(read_raft_settings(cluster))
             state.incidents |= {i.id: i for i in incidents if i.ended is None or i.opened >= state.began}
             fault_times = list_fault_times(incidents, [Period(state.began, math.inf)])
-            state.impact = summarize_span(measure_impact(cluster, fault_times), state.began)
+            if not self._is_impact_final:
+                state.impact = summarize_span(measure_impact(cluster, fault_times), state.began)
             if cluster.workload.by_application and cluster.reads.find_present_round(cluster.t) is not None:
                 state.application_lag_s = measure_lag(cluster, Period(state.began, cluster.t))
         watch = self._watches.get(state.phase)

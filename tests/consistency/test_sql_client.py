@@ -255,9 +255,13 @@ async def test_connections_are_reused_until_they_expire(
         monkeypatch.setattr(sql_pool, "MAX_LIFETIME_S", lifetime_s)
         profile = replace(PATIENT, connections=3)
         async with open_proxy(server) as proxy, open_client(lab, proxy.settings, profile) as client:
+            await client.create_tables([b"a"])
+            proxy.connections = 0
             for _ in range(9):
-                await client.check_reach()
-        return proxy.connections
+                await client.get(b"k")
+            connections = proxy.connections
+            await client.drop_database(60.0)
+        return connections
 
     assert [await count_connections(3600.0), await count_connections(0.0)] == [3, 9]
 
@@ -277,8 +281,10 @@ async def test_refused_connection_moves_on_to_the_next_server(server: MariaDb, l
     with reserve_port() as closed_port:
         lab.sql_servers = (build_tidb("tidb0", closed_port), build_tidb("tidb1", server.port))
         async with open_client(lab, SqlSettings(), replace(PATIENT, connections=12)) as client:
+            await client.create_tables([b"a"])
+            client.sent.clear()
             for _ in range(12):
-                await client.check_reach()
+                await client.get(b"k")
             assert client.sent == {"tidb1": 12}
         # An endpoint is never bypassed.
         async with open_client(lab, SqlSettings(address=f"127.0.0.1:{closed_port}")) as client:

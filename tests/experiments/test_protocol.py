@@ -21,6 +21,7 @@ from console.experiments.run_state import RunInterruptedError, RunState
 from console.experiments.validation import check_experiment
 from console.impact.attribution import ImpactSummary
 from console.model.cluster import Cluster, Interval, Member, PdStore, Probe, Regions, SourceHealth, Store, Workload
+from console.model.consistency import CheckState
 from console.model.election_advice import ElectionSettings
 from console.model.election_settings import RaftSettings
 from console.model.experiment import Experiment, HypothesisState, Run, Runtime, Sample, Status, Step
@@ -356,6 +357,26 @@ async def test_untrusted_text_stays_text_in_the_report() -> None:
     assert "\x1b" not in text
     assert "<script" not in text
     assert "\n# b" not in text
+
+
+async def test_impact_survives_the_end_of_the_check() -> None:
+    class CheckedWorld(FakeWorld):
+        has_stopped_check = False
+
+        def cluster(self) -> Cluster:
+            cluster = super().cluster()
+            return replace(cluster, workload=Workload()) if self.has_stopped_check else cluster
+
+        async def start_check(self) -> CheckState:
+            return CheckState("run")
+
+        async def stop_check(self) -> None:
+            self.has_stopped_check = True
+            for _ in range(5):
+                await self.sleep(1.0)
+
+    run = await run_experiment(CheckedWorld(loss=1.0), replace(build_experiment(), consistency=True))
+    assert run.outage.startswith("Clients stalled for")
 
 
 async def test_outage_is_reported_with_its_cost() -> None:
