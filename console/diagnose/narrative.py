@@ -11,10 +11,10 @@ from console.detect.symptoms import MOMENT_S, SYMPTOMS, EvidenceStrength, descri
 from console.impact.attribution import ImpactSummary, summarize_span
 from console.impact.measurement import list_fault_times, measure_impact
 from console.impact.periods import Source
-from console.impact.words import describe_impact
+from console.impact.words import list_impact_sentences
 from console.model.cluster import Cluster
 from console.model.component import ROLE_BY_FAMILY, SERVER_ROLES, Role, format_names, natural_sort_key
-from console.model.diagnosis import Ambiguity, Diagnosis, Hypothesis
+from console.model.diagnosis import Ambiguity, Diagnosis, DiagnosisSections, Hypothesis, format_confidence
 from console.model.fault_catalogue import LOAD_FAULTS
 from console.model.health.cluster_level import CLIENT_SYMPTOMS, STALL_SYMPTOMS, find_lost_majority, is_host_busy
 from console.model.health.component_health import is_down
@@ -120,16 +120,19 @@ def diagnose(
         headline = "Most likely " + (headline if signature.during.startswith("{") else _lower_first(headline))
     if impact is None:
         impact = summarize_span(measure_impact(cluster, list_fault_times([incident])), incident.began, incident.ended)
-    clients = _describe_clients(incident, impact, cluster.t)
-    sentences = (
-        headline,
-        *_describe_domain(names, incident, cluster),
-        *_describe_reasons(best, explained_names, incident, cluster.traits.noun, signature),
-        # The speed of clients says nothing about wrong data.
-        "" if fault == FaultWord.INCONSISTENCY else clients,
-        explain_outage(fault, names, incident, cluster, impact),
-        *_describe_response(best, names, incident, cluster),
-        _describe_rivals(best, rivals if fault == best.fault else hypotheses),
+    # The speed of clients says nothing about wrong data.
+    clients = [] if fault == FaultWord.INCONSISTENCY else _describe_clients(incident, impact, cluster.t)
+    members = list(_describe_domain(names, incident, cluster))
+    reasons = list(_describe_reasons(best, explained_names, incident, cluster.traits.noun, signature))
+    election = explain_outage(fault, names, incident, cluster, impact)
+    response = list(_describe_response(best, names, incident, cluster))
+    alternatives = _describe_rivals(best, rivals if fault == best.fault else hypotheses)
+    sentences = (headline, *members, *reasons, *clients, election, *response, alternatives)
+    sections = DiagnosisSections(
+        headline=headline,
+        cause=tuple(filter(None, (_name_cause(signature, best.confidence), alternatives, *members))),
+        evidence=tuple(filter(None, (*reasons, *response))),
+        impact=tuple(filter(None, (*clients, election))),
     )
     repair = (
         load_signatures()[rivals[0].fault].adapt_to((), cluster.traits) if fault == FaultWord.QUORUM_LOSS else signature
@@ -152,7 +155,15 @@ def diagnose(
         is_over=is_over,
         stalled_s=None if impact.stalled_s is None else round(impact.stalled_s, 1),
         domain="" if incident.domain is None or fault == FaultWord.QUORUM_LOSS else incident.domain.selector,
+        sections=sections,
     )
+
+
+def _name_cause(signature: Signature, confidence: float) -> str:
+    if signature.fault == FaultWord.UNKNOWN:
+        return "Unknown."
+    noun = signature.noun.removeprefix("a ").removeprefix("an ")
+    return f"{noun[0].upper()}{noun[1:]} ({format_confidence(confidence)})."
 
 
 def _choose_explained(best: Hypothesis, names: list[str], incident: Incident, cluster: Cluster) -> list[str]:
@@ -290,24 +301,23 @@ def _describe_finding(finding: Finding, incident: Incident, noun: str, *, is_nam
     return f"{text if starts_with_name else text[:1].upper() + text[1:]}.{count}"
 
 
-def _describe_clients(incident: Incident, impact: ImpactSummary, now: float) -> str:
-    """Return what the clients feel now and felt at worst, as far as that was measured."""
+def _describe_clients(incident: Incident, impact: ImpactSummary, now: float) -> list[str]:
+    """Return sentences on the present and the worst client impact, as far as that was measured."""
     is_silent = any(f.symptom is Symptom.NO_LINES or f.fault is FaultWord.CLIENT_PAUSED for f in incident.findings)
     if is_silent:
-        return "Throughput at the time is unknown." if incident.cause_ended else "Throughput is unknown."
+        return ["Throughput at the time is unknown." if incident.cause_ended else "Throughput is unknown."]
     is_open = incident.ended is None
     if is_open and now - incident.began < MOMENT_S and not impact.periods:
-        return ""  # no stall can have been measured yet
+        return []  # No stall can have been measured yet.
+
+    sentences = list_impact_sentences(impact, is_open=is_open)
+    if is_open or impact.periods or impact.is_elsewhere:
+        return sentences
+    has_client_symptom = any(f.symptom in CLIENT_SYMPTOMS for f in incident.findings)
     has_errors = any(f.symptom in _CONNECTION_ERRORS and not f.is_left_over for f in incident.findings)
-    is_felt = (
-        bool(impact.periods) or impact.is_elsewhere or any(f.symptom in CLIENT_SYMPTOMS for f in incident.findings)
-    )
-    errors = (
-        "The client logged connection errors, but throughput held."
-        if has_errors and not is_felt and not is_open
-        else ""
-    )
-    return " ".join(filter(None, (describe_impact(impact, is_open=is_open), errors)))
+    if has_errors and not has_client_symptom:
+        sentences.append("The client logged connection errors, but throughput held.")
+    return sentences
 
 
 def _describe_response(

@@ -51,6 +51,7 @@ class ImpactSummary(Struct, frozen=True):
     recovered: float | None = None  # when clients were back to normal, whichever fault delayed that; None until then
     latest_ops: float | None = None  # the present throughput, while the fault lasts
     baseline_ops: float | None = None
+    has_tidb: bool = False
 
     def select(self, impact_type: ImpactType) -> list[ImpactPeriod]:
         """Return its periods of one type."""
@@ -182,6 +183,7 @@ def _summarize_fault(
         is_shared=any(measure_overlap(each.span, other.span) > HOLD_S for each in own for other in rivals),
         is_elsewhere=has_foreign and not own,
         recovered=_find_recovery(own, impact),
+        has_tidb=impact.has_tidb,
         latest_ops=measurement.latest.ops if measurement and is_present else None,
         baseline_ops=measurement.baseline_ops if measurement and is_present else None,
     )

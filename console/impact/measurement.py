@@ -66,6 +66,7 @@ class ClientImpact(Struct, frozen=True):
     probes: Measurement | None = None
     shown: Measurement | None = None  # the one that describes the present
     is_traffic_live: bool = False  # a client is running, and its samples are fresh
+    has_tidb: bool = False
 
     def find_ongoing(self, impact_type: ImpactType) -> ImpactPeriod | None:
         """Return the ongoing period of a type, if there is one."""
@@ -107,8 +108,10 @@ def measure_impact(cluster: Cluster, faults: Faults) -> ClientImpact:
     is_probing = cluster.reads.find_present_round(cluster.t) is not None
     probe_periods = _end_unless(probes.periods if probes else (), is_live=is_probing)
     traffic = _measure_traffic(cluster, faults, probe_periods)
+    has_tidb = sources.has_tidb(cluster)
     if traffic is None:
-        return ClientImpact(cluster.t, probe_periods, probes=probes, shown=probes if is_probing else None)
+        shown_probes = probes if is_probing else None
+        return ClientImpact(cluster.t, probe_periods, probes=probes, shown=shown_probes, has_tidb=has_tidb)
 
     silence_s = cluster.t - traffic.samples[-1].t
     max_silence_s = MAX_MISSING_SAMPLES * max(1.0, *(sample.seconds for sample in traffic.samples[-3:]))
@@ -127,7 +130,15 @@ def measure_impact(cluster: Cluster, faults: Faults) -> ClientImpact:
     prefers_traffic = (is_live or is_unresolved) and traffic.source is not Source.STORES
     shown = traffic if prefers_traffic or not is_probing else probes
     periods.sort(key=lambda each: each.began)
-    return ClientImpact(cluster.t, tuple(periods), traffic=traffic, probes=probes, shown=shown, is_traffic_live=is_live)
+    return ClientImpact(
+        cluster.t,
+        tuple(periods),
+        traffic=traffic,
+        probes=probes,
+        shown=shown,
+        is_traffic_live=is_live,
+        has_tidb=has_tidb,
+    )
 
 
 class _Memoized(Generic[P, T]):

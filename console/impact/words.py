@@ -80,6 +80,8 @@ def _find_source(summary: ImpactSummary) -> Source:
 
 def _is_raw_only(summary: ImpactSummary) -> bool:
     """Return whether requests continued while TSO was unavailable, which only RawKV requests can."""
+    if summary.has_tidb:
+        return False
     is_blocked_only = bool(summary.periods) and all(each.type is ImpactType.BLOCKED for each in summary.periods)
     return is_blocked_only and summary.is_complete and summary.source in (Source.CLIENT, Source.CHECK, Source.PROBES)
 
@@ -122,13 +124,18 @@ def _summarize_no_impact(summary: ImpactSummary, subject: str) -> str:
 
 
 def describe_impact(summary: ImpactSummary, *, is_open: bool) -> str:
-    """Return the impact in full sentences. It is empty while a new incident has too few samples to say anything.
+    """Return the sentences of `list_impact_sentences` as one text."""
+    return " ".join(list_impact_sentences(summary, is_open=is_open))
+
+
+def list_impact_sentences(summary: ImpactSummary, *, is_open: bool) -> list[str]:
+    """Return the impact, the most important sentence first. A new incident may have too few samples for any.
 
     Args:
         is_open: The incident has not ended, so the text also describes the present.
     """
     if summary.is_elsewhere:
-        return REPORTED_ELSEWHERE
+        return [REPORTED_ELSEWHERE]
     sentences = list[str]()
     if blocked := summary.select(ImpactType.BLOCKED):
         if blocked[-1].is_ongoing:
@@ -138,10 +145,13 @@ def describe_impact(summary: ImpactSummary, *, is_open: bool) -> str:
     if _is_raw_only(summary):
         sentences.append("RawKV requests do not need TSO.")
     effects = _describe_effects(summary, is_open=is_open)
-    sentences += effects or [_describe_no_impact(summary, is_open=is_open)]
+    if effects and (summary.stalled_s or 0.0) > summary.blocked_s - MIN_MISSED_S:
+        sentences = [*effects, *sentences]
+    else:
+        sentences += effects or [_describe_no_impact(summary, is_open=is_open)]
     if summary.is_shared:
         sentences.append("Another fault was active at the same time.")
-    return " ".join(filter(None, sentences))
+    return [sentence for sentence in sentences if sentence]
 
 
 def _describe_effects(summary: ImpactSummary, *, is_open: bool) -> list[str]:

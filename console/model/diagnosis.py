@@ -88,6 +88,15 @@ class Ambiguity(Struct, frozen=True):
     probe: str = ""
 
 
+class DiagnosisSections(Struct, frozen=True):
+    """The sentences of a rule-based narrative by topic, each with the most important first."""
+
+    headline: str
+    cause: tuple[str, ...]
+    evidence: tuple[str, ...]
+    impact: tuple[str, ...]
+
+
 class Diagnosis(Struct, frozen=True):
     """A finished answer; `hypotheses` ranked, best first."""
 
@@ -107,6 +116,7 @@ class Diagnosis(Struct, frozen=True):
     is_over: bool = False  # its cause has ended, so its action is not offered any more
     stalled_s: float | None = None  # the clients' longest stall by the best source; None if that was not measured
     domain: str = ""  # the zone or host that the components make up, such as `zone:b`
+    sections: DiagnosisSections | None = None  # None for a model's answer
 
     @property
     def place(self) -> str:

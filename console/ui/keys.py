@@ -154,7 +154,7 @@ KEY_TABLE: tuple[Key, ...] = (
     Key("command", "colon,ctrl+p", "command", "command line with completion", _W.SCREEN, show=88, priority=True),
     Key("help", "question_mark,f1", "help", "show common keys; tab lists all", _W.SCREEN, show=92, verb="help"),
     Key("detach", "", "detach", "quit without reverting; faults stay until they expire", _W.SCREEN, verb="detach"),
-    Key("quit-soft", "q", "quit", "revert all faults, then quit", _W.SCREEN, show=60, verb="quit"),
+    Key("quit-soft", "q", "quit", "revert all faults, then quit", _W.SCREEN, show=85, verb="quit"),
     Key("next-pane", "tab", "pane", "next pane", _W.DASHBOARD, show=30),
     Key("prev-pane", "shift+tab", "pane", "previous pane", _W.DASHBOARD),
     Key("pane(1)", "1", "topology", "go to Topology", _W.DASHBOARD),

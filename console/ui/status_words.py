@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from enum import StrEnum
 
+from console.impact.attribution import ImpactSummary
+from console.impact.periods import ImpactType
 from console.impact.sources import has_tidb
 from console.model.cluster import MAX_UNREAD_LINES, Interval, SourceHealth
 from console.model.fault import Injection, InjectionState
@@ -185,3 +187,10 @@ def find_stalest_source(view: View, prefixes: tuple[str, ...]) -> tuple[SourceHe
         if name.startswith(prefixes) and (seconds := measure_staleness_s(view, source)) is not None
     ]
     return max(stale_sources, key=lambda f: (f[1], f[0].name), default=None)
+
+
+def choose_impact_tone(impact: ImpactSummary) -> str:
+    """Return the style for a fault's client impact: red for an outage, and amber for anything less."""
+    if impact.select(ImpactType.STALLED) or impact.select(ImpactType.BLOCKED):
+        return "bad"
+    return "warn" if impact.periods else "t"

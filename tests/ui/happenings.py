@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from console.model.diagnosis import Diagnosis, DiagnosisRun, DiagnosisStatus, Hypothesis
+from console.model.diagnosis import Diagnosis, DiagnosisRun, DiagnosisSections, DiagnosisStatus, Hypothesis
 from console.model.fault import Injection, InjectionState, Outcome, Revert, Target
 from console.model.incident import Finding, Incident, Vantage
 from console.model.view import TimelineEvent
@@ -131,6 +131,12 @@ RULES_DIAGNOSIS = replace(
     narrative="tikv1 was killed 22s ago. Its container exited with code 137. It refuses connections. Clients stalled "
     "for 11s and are back at 6,100 ops/s. Its 12 leaders moved to tikv0 and tikv2. PD reports it as Disconnected.",
     hypotheses=(replace(KILL_DIAGNOSIS.hypotheses[0], confidence=0.98, against=()),),
+    sections=DiagnosisSections(
+        headline="tikv1 was killed 22s ago.",
+        cause=("Killed process (98% confidence).",),
+        evidence=("Its container exited with code 137.", "It refuses connections.", "PD reports it as Disconnected."),
+        impact=("Clients stalled for 11s and are back at 6,100 ops/s.",),
+    ),
 )
 
 

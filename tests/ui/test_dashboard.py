@@ -63,8 +63,8 @@ async def test_zoom_opens_the_focused_pane_over_the_whole_screen_and_esc_closes_
         assert diagnosis.size == (size[0], size[1] - d.app.current.query_one("Bars").size.height - 2)
         assert "Topology" not in d.screen_text
         await d.press("tab")
-        assert "5 Diagnosis" not in d.screen_text
-        assert "1 Topology" in d.screen_text
+        assert "Diagnosis" not in d.screen_text
+        assert "Topology" in d.screen_text
         await d.press("5", "escape")
         assert diagnosis.size == before
 

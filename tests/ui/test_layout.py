@@ -63,6 +63,6 @@ async def test_map_chart_and_diagnosis_stay_in_sight_whichever_pane_has_the_focu
 async def test_enter_opens_a_pane_of_one_line_and_escape_closes_it() -> None:
     async with open_app(size=(80, 24), view=fakes.build_explained()) as d:
         await d.press("4", "enter")
-        assert "PD data" in d.screen_text
+        assert "to detect" in d.screen_text
         await d.press("escape")
-        assert "1 Topology" in d.screen_text
+        assert "Topology" in d.screen_text

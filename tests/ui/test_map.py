@@ -192,7 +192,9 @@ async def test_a_tidb_stands_between_the_stores_and_the_clients() -> None:
     view = fakes.build_view()
     instances = {**view.cluster.instances, "tidb0": replace(parts.build_container("tidb0", "paused"), role=Role.TIDB)}
     text = await read_map(replace(view, cluster=replace(view.cluster, instances=instances)))
-    assert "‖ tidb0 paused ─ clients" in text
+    rows = text.splitlines()
+    top = next(number for number, row in enumerate(rows) if re.search("┏━+ tidb0 ━+┓", row))
+    assert ("paused" in rows[top + 1], "clients" in rows[top + 3]) == (True, True)
 
 
 async def test_the_keys_select_on_the_map_and_v_shows_the_table() -> None:
@@ -205,21 +207,21 @@ async def test_the_keys_select_on_the_map_and_v_shows_the_table() -> None:
         assert d.overlay.target == "tikv1"
 
 
-async def test_the_selected_box_has_a_double_border_and_its_hint_outlasts_a_stale_source() -> None:
+async def test_the_selected_box_has_a_pointer_and_its_hint_outlasts_a_stale_source() -> None:
     view = fakes.build_view()
     sources = {name: replace(source, ok=False, last_ok=view.now - 9) for name, source in view.cluster.sources.items()}
     async with open_app(view=replace(view, cluster=replace(view.cluster, sources=sources))) as d:
         await d.press("j")
         text = d.read_text("#topology")
-        assert re.findall("╔═+ (.*?) ═+╗", text) == ["tikv1"]
+        assert re.findall("╭─+ ▸(.*?) ─+╮", text) == ["tikv1"]
         assert re.search(r"▸ tikv1 · \S+ stale 9s", text)
 
 
 async def test_a_demo_highlights_no_box_until_the_presenter_selects_one() -> None:
     async with open_app(view=replace(fakes.build_demo(), is_presented=True)) as d:
-        assert "╔" not in d.read_text("#topology")
+        assert "▸tikv" not in d.read_text("#topology")
         await d.press("j")
-        assert "╔" in d.read_text("#topology")
+        assert "▸tikv" in d.read_text("#topology")
 
 
 async def test_a_click_selects_a_box() -> None:

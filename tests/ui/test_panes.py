@@ -135,7 +135,7 @@ async def test_a_revert_that_failed_is_not_shown_as_running_out() -> None:
 
 
 async def test_timer_has_a_lane_for_every_signal() -> None:
-    text = await read_pane(fakes.build_detected(), "#timer")
+    text = await read_pane(fakes.build_detected(), "#timer", (160, 48))
     for who, when in (("docker", "0.3s"), ("probe", "0.6s"), ("clients", "2.1s"), ("PD noticed", "not yet")):
         assert any(who in r and when in r for r in text.splitlines()), who
     assert "PD has not noticed" in text
@@ -148,8 +148,8 @@ async def test_a_sign_in_the_data_of_pd_is_not_shown_as_its_notice(size: tuple[i
         view.latest_record, lanes=(("docker", view.latest_record.began), ("pd", view.latest_record.began + 11))
     )
     text = await read_pane(replace(view, fault_records=(timer,)), "#timer", size)
-    assert any("PD data" in row and "11.0s" in row for row in text.splitlines())
-    assert any("PD noticed" in row and "not yet" in row for row in text.splitlines())
+    assert any("PD metrics" in row and "11.0s" in row for row in text.splitlines())
+    assert "PD has not noticed yet" in text
 
 
 async def test_stopped_timer_marks_signals_that_never_saw_the_fault() -> None:
@@ -208,10 +208,10 @@ async def test_diagnosis_streams_then_ranks() -> None:
         text = d.read_text("#diagnosis")
         for word in (
             "kill on tikv1 (93% confidence)",
-            "action",
+            "Action",
             "docker start tikvlab-tikv1-1",
             "never run automatically",
-            "risks",
+            "Risks",
         ):
             assert word in text, "what to do comes before why"
         await d.press("E", "G")
@@ -250,7 +250,7 @@ async def test_rule_diagnosis_is_shown_until_a_model_has_answered(status: Diagno
     run = replace(run, started=view.now - 23, first_text=None, finished=None)
     text = await read_pane(replace(view, diagnosis=run), "#diagnosis")
     assert said in text
-    assert "rules  tikv1 was killed 22s ago (98% confidence)." in text
+    assert "tikv1 was killed 22s ago (rule-based)" in text
     assert "paused" not in text
 
 
@@ -312,7 +312,8 @@ async def test_another_incident_has_a_line_while_its_cause_lasts(is_over: bool) 
     view, other = fakes.build_explained(), replace(happenings.OLD_INCIDENT, ended=None)
     frozen = replace(happenings.RULES_DIAGNOSIS, narrative="pd0 has been paused for 7s. More.", is_over=is_over)
     view = replace(view, incidents=(other, happenings.INCIDENT), verdicts={**view.verdicts, other.id: frozen})
-    assert ("pd0 has been paused for 7s. tikv1 was killed" in await read_whole_diagnosis(view)) is not is_over
+    text = await read_whole_diagnosis(view)
+    assert ("tikv1 was killed" in text, "pd0 has been paused for 7s" in text) == (True, not is_over)
 
 
 async def test_a_contradiction_is_shown_with_the_test_that_decides() -> None:
@@ -324,7 +325,7 @@ async def test_a_contradiction_is_shown_with_the_test_that_decides() -> None:
     text = await read_pane(view, "#diagnosis", (160, 60))
     assert "CONTRADICTION" in text
     assert "claude-sonnet-5: kill on tikv1; rules: memory on tikv1" in text
-    assert "next test dmesg or State.OOMKilled" in text
+    assert "Next test dmesg or State.OOMKilled" in text
     agreeing = replace(view, earlier=(happenings.build_diagnosis_run(author="rules"),))
     assert find_contradiction(agreeing) is None
 
@@ -443,3 +444,11 @@ def test_only_the_cause_that_slows_the_clients_shows_their_loss() -> None:
     slow, dead = (view.verdicts[timer.incident].narrative for timer in view.fault_records)
     assert "ops/s (baseline " in slow
     assert "is reported under another incident" in dead
+
+
+@pytest.mark.parametrize("size", [(80, 24), (120, 40), (160, 48)])
+async def test_every_size_shows_cause_impact_and_action(size: tuple[int, int]) -> None:
+    text = await read_pane(fakes.build_explained(), "#diagnosis", size)
+    labels = re.findall(r"│ (Cause|Evidence|Impact|Action)\b", text)
+    assert labels == ["Cause", "Evidence", "Impact", "Action"]
+    assert "more below" not in text

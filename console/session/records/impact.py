@@ -101,6 +101,7 @@ def reword_diagnoses(record: FaultRecord, cluster: Cluster) -> FaultRecord:
         diagnosis = replace(
             blind,
             narrative=worded.narrative,
+            sections=worded.sections,
             stalled_s=worded.stalled_s,
             is_over=worded.is_over,
             ambiguity=worded.ambiguity,

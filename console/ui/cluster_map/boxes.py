@@ -26,7 +26,7 @@ from console.util.structs import replace
 
 from .canvas import INJECTED_MARK, LINE_STYLE, Canvas
 from .cell_grid import CELL_SIZES, draw_cells, fit_grid
-from .nodes import APPLICATION_TITLE, EMPTY_CELL, MapContent, Node, find_worse_link, join_labels
+from .nodes import APPLICATION_TITLE, EMPTY_CELL, MAX_SORTED_BY_NAME, MapContent, Node, find_worse_link, join_labels
 from .store_list import draw_store_list
 
 MIN_BOX_WIDTH = 12  # the longest word of a status between two walls
@@ -48,7 +48,11 @@ RING_TITLE = " store links "
 RAIL_TITLE = " to PD "
 _PLAIN_WALLS = "╭╮╰╯─│┤├┬"
 _HEAVY_WALLS = "┏┓┗┛━┃┨┠┯"  # of a store that is unhealthy, so that it stands out without color too
-_DOUBLE_WALLS = "╔╗╚╝═║╢╟╤"  # of the selected box
+# The left end, middle and right end of a bus, by whether a link goes up and whether one goes down.
+_JUNCTIONS = {(False, False): "───", (True, False): "└┴┘", (False, True): "┌┬┐", (True, True): "├┼┤"}
+SQL_BOX_WIDTH = 14
+SQL_BOX_ROWS = 3
+MIN_PARTIAL_LIST_ROWS = 6  # a shorter list of a large group says less than one cell for each store
 
 
 class BoxPlan(Struct, frozen=True):
@@ -64,11 +68,13 @@ class BoxPlan(Struct, frozen=True):
     stem_rows: int  # for the link of each box to PD, and as many for that to the clients
     has_ring: bool
     frame_rows: int = 0  # of the application's box; without them it is one line
+    sql_rows: int = 0  # of the TiDB boxes, which lie between the stores and the clients
+    load_rows: int = 0  # in each box, for its request rate and latency
 
     @property
     def box_rows(self) -> int:
         """The rows of a box, with its status and its frame."""
-        return self.region_rows + self.detail_rows + 1 + FRAME_ROWS
+        return self.region_rows + self.detail_rows + self.load_rows + 1 + FRAME_ROWS
 
     @property
     def lefts(self) -> list[int]:
@@ -96,8 +102,14 @@ def _plan_tiers(content: MapContent, columns: int, rows: int, tiers: int) -> Box
     width = max(MIN_BOX_WIDTH, min(MAX_BOX_WIDTH, (room + GOOD_GAP) // in_row - GOOD_GAP))
     gap = min(MAX_GAP, (room - in_row * width) // max(1, in_row - 1))
     cells = max(1, *(len(node.cells) for node in content.nodes))
-    list_lengths = (len(node.listed_stores) for node in content.nodes)
-    listed = max((length for length in list_lengths if length <= MIN_INNER_ROWS + spare // tiers), default=0)
+    sql_rows = SQL_BOX_ROWS if tiers == 1 and spare > SQL_BOX_ROWS and _has_room_for_sql(content, room) else 0
+    has_load = any(node.load for node in content.nodes) and spare - sql_rows > 2 * tiers
+    load_rows = 1 if has_load else 0
+    spare -= sql_rows + tiers * load_rows
+    max_list_rows = MIN_INNER_ROWS + spare // tiers
+    listed = max(
+        (min(len(node.stores), max_list_rows) for node in content.nodes if _can_list(node, max_list_rows)), default=0
+    )
     # The spare rows go to the parts in the order of their worth, the names of stores first.
     unlisted_rows = spare - tiers * max(0, listed - MIN_INNER_ROWS)
     ring_rows = min(1, unlisted_rows) if tiers == 1 and in_row > 2 else 0
@@ -132,7 +144,13 @@ def _plan_tiers(content: MapContent, columns: int, rows: int, tiers: int) -> Box
         stem_rows=stem_rows,
         has_ring=has_ring,
         frame_rows=frame_rows,
+        sql_rows=sql_rows,
+        load_rows=load_rows,
     )
+
+
+def _has_room_for_sql(content: MapContent, columns: int) -> bool:
+    return 0 < len(content.sql_nodes) * (SQL_BOX_WIDTH + MIN_GAP) <= columns
 
 
 def draw_boxes(canvas: Canvas, content: MapContent, plan: BoxPlan) -> None:
@@ -156,8 +174,14 @@ def draw_boxes(canvas: Canvas, content: MapContent, plan: BoxPlan) -> None:
         _draw_tier(canvas, content, nodes=lower, plan=plan, upper_bus=clients_row + 1, links=(Links.CLIENTS, Links.PD))
     elif plan.has_ring:
         ring_columns = range(plan.left - 1, plan.lefts[-1] + plan.width + 1)
-        _draw_ring(canvas, content, ring_columns, range(link_row, clients_row + plan.frame_rows + 2))
+        _draw_ring(canvas, content, ring_columns, range(link_row, clients_row + plan.sql_rows + plan.frame_rows + 2))
+    if plan.sql_rows:
+        _draw_sql_servers(canvas, content.sql_nodes, middle, clients_row, centres)
     _draw_tier(canvas, content, nodes=upper, plan=plan, upper_bus=pd_bus, links=(Links.PD, Links.CLIENTS))
+    if plan.sql_rows:
+        clients_row += plan.sql_rows
+        boxed = {node.stores[0] for node in content.sql_nodes}
+        content = replace(content, servers=tuple(label for label in content.servers if label.name not in boxed))
     if plan.frame_rows:
         _draw_application(canvas, content, plan, middle, clients_row)
         return
@@ -167,6 +191,35 @@ def draw_boxes(canvas: Canvas, content: MapContent, plan: BoxPlan) -> None:
     if servers:
         servers.append(("", ((" ─ ", LINE_STYLE),)))
     _write_centred(canvas, middle, clients_row, [*servers, ("", clients)])
+
+
+def _draw_sql_servers(
+    canvas: Canvas, nodes: Sequence[Node], middle: int, top: int, store_centres: Sequence[int]
+) -> None:
+    """Draw a box for each TiDB server, hanging from the bus below the stores."""
+    pitch = SQL_BOX_WIDTH + MIN_GAP
+    first_left = middle - (len(nodes) * pitch - MIN_GAP) // 2
+    centres = [first_left + number * pitch + SQL_BOX_WIDTH // 2 for number in range(len(nodes))]
+    _draw_junction(canvas, top - 1, above=store_centres, below=centres)
+    inner_width = SQL_BOX_WIDTH - 2
+    for node, centre in zip(nodes, centres, strict=True):
+        top_left, top_right, bottom_left, bottom_right, edge, wall, *_ = _choose_walls(node)
+        left = centre - SQL_BOX_WIDTH // 2
+        name = node.stores[0]
+        text, style = node.status
+        status = (clip(text, inner_width).center(inner_width), style)
+        canvas.write(left, top, (top_left + edge * inner_width + top_right, node.tone), name=name)
+        canvas.write(left, top + 1, (wall, node.tone), status, (wall, node.tone), name=name)
+        canvas.write(left, top + 2, (bottom_left + edge * inner_width + bottom_right, node.tone), name=name)
+        _write_centred(canvas, centre, top, [(name, ((" ", "t"), *node.build_title(inner_width - 2), (" ", "t")))])
+
+
+def _draw_junction(canvas: Canvas, y: int, above: Sequence[int], below: Sequence[int]) -> None:
+    """Draw a horizontal bus with links that go up and down at these columns."""
+    first, last = min(*above, *below), max(*above, *below)
+    for x in range(first, last + 1):
+        glyphs = _JUNCTIONS[x in above, x in below]
+        canvas.draw_line(x, y, "│" if first == last else glyphs[(x > first) + (x == last)])
 
 
 def _draw_application(canvas: Canvas, content: MapContent, plan: BoxPlan, middle: int, top: int) -> None:
@@ -290,12 +343,13 @@ def _mark_peer_link(canvas: Canvas, content: MapContent, left: Node, right: Node
         canvas.write(x - 1, y, INJECTED_MARK)
 
 
-def _draw_box(canvas: Canvas, node: Node, left: int, top: int, plan: BoxPlan, *, is_last: bool) -> None:
+def _choose_walls(node: Node) -> tuple[str, ...]:
     is_unhealthy = node.component_status is not None and not node.component_status.is_over
-    walls = _HEAVY_WALLS if is_unhealthy else _PLAIN_WALLS
-    if node.is_selected:
-        walls = _DOUBLE_WALLS
-    top_left, top_right, bottom_left, bottom_right, edge, wall, to_left, to_right, to_below = tuple(walls)
+    return tuple(_HEAVY_WALLS if is_unhealthy else _PLAIN_WALLS)
+
+
+def _draw_box(canvas: Canvas, node: Node, left: int, top: int, plan: BoxPlan, *, is_last: bool) -> None:
+    top_left, top_right, bottom_left, bottom_right, edge, wall, to_left, to_right, to_below = _choose_walls(node)
     inner_width = plan.width - 2
     name = node.stores[0]
     bottom = top + plan.box_rows - 1
@@ -310,7 +364,10 @@ def _draw_box(canvas: Canvas, node: Node, left: int, top: int, plan: BoxPlan, *,
         canvas.write(left + plan.width - 1, top + 1, (to_right, node.tone))
     columns = range(left + 1, left + 1 + inner_width)
     rows = range(top + 1, bottom)
-    is_listed = 0 < len(node.listed_stores) <= len(rows)
+    is_listed = _can_list(node, len(rows) - plan.load_rows)
+    if node.load and len(node.load) <= inner_width and plan.load_rows:
+        canvas.write(columns.start, rows[-1], (node.load.center(inner_width), "dim"))
+    rows = rows[: len(rows) - plan.load_rows]
     # In a list, the row of the store has the selection and the injection mark.
     titled_node = replace(node, is_selected=False, is_injected=False) if is_listed else node
     title = ((" ", "t"), *titled_node.build_title(inner_width - 2), (" ", "t"))
@@ -321,12 +378,25 @@ def _draw_box(canvas: Canvas, node: Node, left: int, top: int, plan: BoxPlan, *,
         _draw_cells_and_status(canvas, node, _list_words(node, plan), columns, rows)
 
 
+def _can_list(node: Node, row_count: int) -> bool:
+    """Return whether a group shows its stores by name: all of them, or the notable ones of a large group."""
+    if not node.listed_stores:
+        return False
+    return len(node.stores) <= row_count or (
+        len(node.stores) > MAX_SORTED_BY_NAME and row_count >= MIN_PARTIAL_LIST_ROWS
+    )
+
+
 def _draw_listed_stores(canvas: Canvas, node: Node, columns: range, rows: range) -> None:
     """Draw the stores of a group with its status under them. Without a free row, a problem goes on the frame."""
     text, style = node.status
     text = clip(text, len(columns))
-    has_status_row = len(rows) > len(node.listed_stores)
-    draw_store_list(canvas, node.listed_stores, columns, rows[:-1] if has_status_row else rows)
+    has_status_row = len(rows) != len(node.stores)
+    list_rows = rows[:-1] if has_status_row else rows
+    stores = node.listed_stores[: len(list_rows)]
+    if len(stores) < len(node.stores) and style == "dim":
+        text = clip(f"+{len(node.stores) - len(stores)} more", len(columns))
+    draw_store_list(canvas, stores, columns, list_rows)
     if has_status_row or style != "dim":
         y = rows[-1] if has_status_row else rows.stop
         canvas.write(columns.start + (len(columns) - len(text)) // 2, y, (text, style))

@@ -12,6 +12,7 @@ from console.impact.periods import ImpactType, Source
 from console.model.application import ApplicationPhase
 from console.model.cluster import Cluster
 from console.model.component import Role, natural_sort_key
+from console.model.domains import DomainType, normalize_domain_name
 from console.model.health.cluster_status import ClusterStatus, build_cluster_status, evaluate_shown_regions
 from console.model.health.component_health import (
     ComponentHealth,
@@ -22,6 +23,7 @@ from console.model.health.component_health import (
 )
 from console.model.health.component_status import UNSEEN, ComponentStatus, Links, LinkState
 from console.model.health.region_health import FRESH_CHANGE_S, PeerState, RegionHealth, is_list_current
+from console.model.locations import map_locations
 from console.model.view import View
 from console.model.vocabulary import FaultWord
 from console.ui.formatting import format_count, round_to_two_digits
@@ -31,10 +33,13 @@ from console.ui.vantage_words import choose_status_glyph, choose_status_tone
 from console.util.formatting import pluralize
 
 from .canvas import INJECTED_MARK
+from .server_load import describe_sql_load, describe_store_load
 
 APPLICATION_TITLE = " application "
 MAX_SINGLE_STORES = 6  # more are grouped by zone or by host
 MAX_LISTED_STORES = 32  # of a group; no box has rows for more
+MAX_SORTED_BY_NAME = 8  # stores of a group; a longer list may be cut off
+SELECTION_MARK: Span = ("▸", "t")
 MAX_COUNTED_WORD = 8  # characters of a status that leave room for a count in the narrowest box
 _MAX_COUNTED_CELLS = 120  # more than a box can show
 LEADER_CELL: Span = ("★", "accent")
@@ -67,14 +72,15 @@ class Node(Struct, frozen=True):
     component_status: ComponentStatus | None = None  # of a group, only if all its stores are unhealthy
     is_injected: bool = False
     is_selected: bool = False
-    listed_stores: tuple[ListedStore, ...] = ()  # of a group; they replace its cells where they fit
+    listed_stores: tuple[ListedStore, ...] = ()  # of a group, the most notable first if it has too many to list
+    load: str = ""  # request rate and latency; shown in a wide box
 
     @property
     def tone(self) -> str:
         """The style of its frame."""
         if self.component_status is not None:
             return choose_status_tone(self.component_status)
-        return "key" if self.is_selected else "dim"
+        return "dim"
 
     def get_link_state(self, link: Links) -> LinkState:
         """Return the state of one of its links."""
@@ -82,10 +88,9 @@ class Node(Struct, frozen=True):
 
     def build_title(self, room: int) -> Line:
         """Return its name in so many cells, with the mark of an injection. A long name keeps its end."""
-        if self.is_injected:
-            room -= 1
+        room -= self.is_injected + self.is_selected
         name = self.title if len(self.title) <= room else f"…{self.title[len(self.title) - room + 1 :]}"
-        return line((name, "selected" if self.is_selected else "strong"), INJECTED_MARK if self.is_injected else "")
+        return _format_name(name, self.component_status, is_selected=self.is_selected, is_injected=self.is_injected)
 
     def fit_cells(self, room: int) -> list[Span]:
         """Return at most so many cells. Followers are left out first; of still more, each stands for an equal share."""
@@ -113,6 +118,7 @@ class MapContent(Struct, frozen=True):
     members: tuple[Label, ...]
     nodes: tuple[Node, ...]
     servers: tuple[Label, ...]  # those of the plain roles, such as TiDB
+    sql_nodes: tuple[Node, ...]  # the TiDB servers among them, for a map with room for their boxes
     clients: tuple[Line, ...]  # its forms, the longest first
     injected_cuts: frozenset[frozenset[str]]  # the pairs of stores between which a cut was injected
     leaderless: int | None  # regions; None without a present list of all of them
@@ -128,6 +134,15 @@ class MapContent(Struct, frozen=True):
         return any(
             not pair.isdisjoint(left.stores) and not pair.isdisjoint(right.stores) for pair in self.injected_cuts
         )
+
+
+def _format_name(name: str, status: ComponentStatus | None, *, is_selected: bool, is_injected: bool) -> Line:
+    """Return a server's name. Only a failure is highlighted; the selection is a pointer and an underline."""
+    if status is not None and status.is_sure and not status.is_over:
+        style = "chip-bad" if choose_status_tone(status) == "bad" else "chip-warn"
+    else:
+        style = "selected" if is_selected else "t"
+    return line(SELECTION_MARK if is_selected else "", (name, style), INJECTED_MARK if is_injected else "")
 
 
 def _name_status(component_status: ComponentStatus) -> Span:
@@ -165,13 +180,16 @@ class MapReader:
 
     Args:
         selected: The component that the operator has selected.
+        shows_load: The map is wide enough for the load of stores, which changes with every scrape.
     """
 
-    def __init__(self, view: View, selected: str) -> None:
+    def __init__(self, view: View, selected: str, *, shows_load: bool = False) -> None:
+        self._shows_load = shows_load
         self._view = view
         self._cluster = view.cluster
         self._status = build_cluster_status(view)
         self._selected = selected
+        self._zones = _map_zones(view.cluster)
         shown_injections = view.begun
         self._injected = {target.service for injection in shown_injections for target in injection.targets}
         self._cuts = frozenset(
@@ -197,6 +215,7 @@ class MapReader:
             members=tuple(self._build_label(health.name, health) for health in members),
             nodes=tuple(self._build_nodes(max_nodes)),
             servers=tuple(self._build_label(name, None) for name in list_plain_servers(cluster)),
+            sql_nodes=tuple(map(self._build_sql_node, list_components(cluster, Role.TIDB))),
             clients=self._describe_clients() if application is None else self._draw_application(application),
             transactions=self._describe_transactions(),
             application=application,
@@ -213,15 +232,42 @@ class MapReader:
             glyph = UNKNOWN_GLYPH
         else:
             glyph = LEADER_CELL if is_leader else WELL_GLYPH
-        word = () if component_status is None else (" ", _name_status(component_status))
-        mark = INJECTED_MARK if name in self._injected else ""
-        text = line(glyph, " ", (name, "selected" if name == self._selected else "t"), mark, *word)
-        return Label(name, text, component_status, is_leader or bool(mark) or name == self._selected)
+        status = self._describe_server(name)
+        text = line(glyph, " ", *self._format_name(name), " " if status[0] else "", status)
+        return Label(name, text, component_status, is_leader or name in self._injected or name == self._selected)
+
+    def _format_name(self, name: str) -> Line:
+        status = self._status.unhealthy_components.get(name)
+        return _format_name(name, status, is_selected=name == self._selected, is_injected=name in self._injected)
+
+    def _describe_server(self, name: str) -> Span:
+        """Return the status of an unhealthy server, or else the QPS of a TiDB server."""
+        if (component_status := self._status.unhealthy_components.get(name)) is not None:
+            return _name_status(component_status)
+        return ("" if self._status.is_unknown else describe_sql_load(self._cluster, name), "dim")
+
+    def _build_sql_node(self, name: str) -> Node:
+        return Node(
+            title=clean_text(name),
+            stores=(name,),
+            cells=(),
+            status=self._describe_server(name),
+            detail=("", "dim"),
+            component_status=self._status.unhealthy_components.get(name),
+            is_injected=name in self._injected,
+            is_selected=name == self._selected,
+        )
+
+    def _describe_load(self, stores: Sequence[str]) -> str:
+        if not self._shows_load or self._status.is_unknown:
+            return ""
+        serving = [name for name in stores if name not in self._status.lost]
+        return describe_store_load(self._cluster, serving) if serving else ""
 
     def _build_nodes(self, max_nodes: int) -> list[Node]:
         """Return a node for each group. If they are too many, those without any news share the last node."""
         stores = list_components(self._cluster, Role.STORE, voters=False)
-        groups = _group_stores(self._cluster, stores)
+        groups = _group_stores(self._cluster, stores, self._zones)
         if len(groups) > max_nodes:
             notable = {*self._status.unhealthy_components, *self._injected, self._selected}
             unhealthy = self._status.unhealthy_components.keys()
@@ -255,7 +301,7 @@ class MapReader:
             detail = ("", "dim")
         else:
             status = (_describe_leaders(self._count_leaders(name)), "dim")
-            detail = ("" if pd.state in ("Up", None) else f"PD: {pd.state}", "dim")
+            detail = (self._name_zone(name) if pd.state in ("Up", None) else f"PD: {pd.state}", "dim")
             if HOT_CELL in cells:
                 detail = ("hot region", HOT_CELL[1])
         is_injected = name in self._injected
@@ -268,7 +314,11 @@ class MapReader:
             component_status=component_status,
             is_injected=is_injected,
             is_selected=name == self._selected,
+            load=self._describe_load([name]),
         )
+
+    def _name_zone(self, store: str) -> str:
+        return f"zone {clean_text(self._zones[store])}" if store in self._zones else ""
 
     def _count_leaders(self, name: str) -> int | None:
         store = self._cluster.stores.get(name)
@@ -278,9 +328,7 @@ class MapReader:
 
     def _build_listed_store(self, name: str) -> ListedStore:
         component_status = self._status.unhealthy_components.get(name)
-        mark = INJECTED_MARK if name in self._injected else ""
-        style = "t" if component_status is None else choose_status_tone(component_status)
-        title = line((name, "selected" if name == self._selected else style), mark)
+        title = self._format_name(name)
         if component_status is not None:
             status = line(_name_status(component_status))
             return ListedStore(name, choose_status_glyph(component_status), title, (status,))
@@ -288,7 +336,18 @@ class MapReader:
         if leaders is None:
             return ListedStore(name, UNKNOWN_GLYPH, title, ())
         counts = (line((_describe_leaders(leaders), "dim")), line((str(leaders), "dim"), LEADER_CELL))
+        if load := self._describe_load([name]):
+            with_rate = line(*counts[1], (f"  {load.partition(' · ')[0]:>11}", "dim"))
+            return ListedStore(name, WELL_GLYPH, title, (with_rate, *counts))
         return ListedStore(name, WELL_GLYPH, title, counts)
+
+    def _list_stores(self, names: list[str]) -> tuple[ListedStore, ...]:
+        """Return the rows of a group. A large group lists its unhealthy and marked stores first, then the busiest."""
+        if len(names) > MAX_SORTED_BY_NAME:
+            marked = {*self._injected, self._selected}
+            unhealthy = self._status.unhealthy_components
+            names = sorted(names, key=lambda n: (n not in unhealthy, n not in marked, -(self._count_leaders(n) or 0)))
+        return tuple(map(self._build_listed_store, names[:MAX_LISTED_STORES]))
 
     def _list_region_cells(self, name: str) -> tuple[Span, ...]:
         """Return a cell for each region. A region has the same place in every store, so its leader is seen to move."""
@@ -344,7 +403,8 @@ class MapReader:
             component_status=unhealthy_components[unhealthy[-1]] if len(unhealthy) == len(names) else None,
             is_injected=is_injected,
             is_selected=self._selected in names,
-            listed_stores=tuple(map(self._build_listed_store, names)) if len(names) <= MAX_LISTED_STORES else (),
+            listed_stores=self._list_stores(names),
+            load=self._describe_load(names),
         )
 
     def _describe_application(self) -> Span | None:
@@ -370,8 +430,8 @@ class MapReader:
 
     def _describe_clients(self) -> tuple[Line, ...]:
         loads = list_components(self._cluster, Role.LOAD)
-        mark = INJECTED_MARK if self._injected.intersection(loads) else ""
-        head = line(("clients", "selected" if self._selected in loads else "strong"), mark)
+        is_injected = not self._injected.isdisjoint(loads)
+        head = _format_name("clients", None, is_selected=self._selected in loads, is_injected=is_injected)
         component_status = next(
             (self._status.unhealthy_components[name] for name in loads if name in self._status.lost), None
         )
@@ -394,22 +454,29 @@ def _rank_status(component_status: ComponentStatus) -> tuple[bool, bool, int]:
     return component_status.is_over, not component_status.is_sure, component_status.link_state.value
 
 
-def _group_stores(cluster: Cluster, stores: Sequence[str]) -> Mapping[str, list[str]]:
-    """Return the stores by the title of their node: their own name, or if they are many their zone or host."""
+def _map_zones(cluster: Cluster) -> dict[str, str]:
+    """Return the zone of each store. Without a platform, only PD's labels say."""
+    zones = {
+        name: normalize_domain_name(DomainType.ZONE, store.pd.zone)
+        for name, store in cluster.stores.items()
+        if store.pd is not None and store.pd.zone
+    }
+    return zones | map_locations(DomainType.ZONE, cluster.instances.values(), cluster)
+
+
+def _group_stores(cluster: Cluster, stores: Sequence[str], zones: Mapping[str, str]) -> Mapping[str, list[str]]:
+    """Return the stores by the title of their node: their zone if they share it, their host if many, or their name."""
+    zone_count = len({zones.get(name) for name in stores})
+    is_crowded = len(stores) > MAX_SINGLE_STORES
     groups = dict[str, list[str]]()
     for name in stores:
-        place = _find_place(cluster, name) if len(stores) > MAX_SINGLE_STORES else ""
-        groups.setdefault(place or name, []).append(name)
+        title = name
+        if name in zones and (is_crowded or 1 < zone_count < len(stores)):
+            title = f"zone {zones[name]}"
+        elif is_crowded and name in cluster.instances:
+            title = cluster.instances[name].host or name
+        groups.setdefault(title, []).append(name)
     return {title: groups[title] for title in sorted(groups, key=natural_sort_key)}
-
-
-def _find_place(cluster: Cluster, name: str) -> str:
-    """Return the zone of a store, by its platform or else by its label in PD; without one, its host."""
-    instance = cluster.instances.get(name)
-    pd = cluster.stores[name].pd if name in cluster.stores else None
-    if instance is not None and instance.zone:
-        return instance.zone
-    return (pd.zone if pd is not None else "") or (instance.host if instance is not None else "")
 
 
 def _describe_service(view: View, status: ClusterStatus) -> Span:

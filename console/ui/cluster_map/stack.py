@@ -38,7 +38,7 @@ def draw_stack(canvas: Canvas, content: MapContent, rows: int) -> None:
         canvas.write(x, top, *text, name=name)
         x += measure_width(text)
     canvas.write(right - len(_PEERS_TITLE), top, (_PEERS_TITLE, "dim"))
-    title_width = min(MAX_TITLE_WIDTH, max((len(node.title) + 1 for node in content.nodes), default=0))
+    title_width = min(MAX_TITLE_WIDTH, max((len(node.title) + 2 for node in content.nodes), default=0))
     for y in range(top + 1, top + height):
         is_among_boxes = top + pitch <= y <= top + height - pitch
         canvas.draw_line(left, y, "│" if y <= top + height - pitch else "")
@@ -71,8 +71,7 @@ def draw_stack(canvas: Canvas, content: MapContent, rows: int) -> None:
 
 def _draw_box(canvas: Canvas, node: Node, left: int, y: int, width: int, title_width: int) -> None:
     inner_width = width - 2
-    bracket_style = "selected" if node.is_selected else node.tone
-    brackets = (("[", bracket_style), (" " * inner_width, "t"), ("]", bracket_style))
+    brackets = (("[", node.tone), (" " * inner_width, "t"), ("]", node.tone))
     canvas.write(left, y, *brackets, name=node.stores[0])
     canvas.write(left + 1, y, *node.build_title(title_width))
     status_width = min(STATUS_WIDTH, inner_width - title_width - MIN_CELLS - 2)

@@ -9,7 +9,7 @@ from console.ui.styled_text import Line, cut, line, measure_width, pad
 from .canvas import Canvas
 from .nodes import WELL_GLYPH, ListedStore
 
-MAX_ROW_WIDTH = 24
+MAX_ROW_WIDTH = 32
 MIN_PADDED_WIDTH = 14  # a narrower box has no room for a margin
 MIN_GLYPH_WIDTH = 12  # in a narrower row, only an unhealthy store has a glyph
 

@@ -1,4 +1,4 @@
-"""The base class of all panes, with the view, a numbered title and a one-line summary for a collapsed pane."""
+"""The base class of all panes, with the view, a title and a one-line summary for a collapsed pane."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _CLUSTER_STATE_PANES = (ChapterFocus.TOPOLOGY, ChapterFocus.DIAGNOSIS)
 class Pane(Listing):
     """One pane of the dashboard; it draws only `view`."""
 
-    number = 0
+    number = 0  # its key; shown only while it is collapsed, because framed panes are not laid out in this order
     title = ""
     short_title = ""  # the title for a collapsed pane
     view: reactive[View] = reactive(BLANK_VIEW, repaint=False, init=False)
@@ -49,8 +49,8 @@ class Pane(Listing):
     def build_heading(self) -> Line:
         mark = (f" /{self.filter_text}", "accent") if self.filter_text else ""
         if self.is_highlighted:
-            return line((f" {self.number} {self.title} ", "chip-act"), mark)
-        return line((f"{self.number} {self.title}", "title-focus" if self.has_focus else "title"), mark)
+            return line((f" {self.title} ", "chip-act"), mark)
+        return line((self.title, "title-focus" if self.has_focus else "title"), mark)
 
     def validate_view(self, view: View) -> View:
         """Return the view to draw: the last known state, if this pane would otherwise be blank."""

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import sys
+from collections.abc import Sequence
 from typing import cast
 
 from console.model.diagnosis import (
@@ -10,25 +12,25 @@ from console.model.diagnosis import (
     DiagnosisRun,
     DiagnosisStatus,
     Hypothesis,
-    format_confidence,
     remove_delay,
 )
 from console.model.fault import Injection, InjectionState
 from console.model.health.cluster_level import list_reasons
 from console.model.health.cluster_status import Impact, build_cluster_status
 from console.model.view import View
-from console.model.vocabulary import FaultWord
 from console.ui.base_app import BaseApp
 from console.ui.formatting import format_count, format_seconds
 from console.ui.keys import Where, build_bindings
 from console.ui.messages import DecidingTestRequested, Notice
+from console.ui.status_words import choose_impact_tone
 from console.ui.styled_text import EMPTY_LINE, Line, Span, draw_bar, join_parts, line, measure_width, pad, wrap
-from console.ui.widgets.listing import Row
+from console.ui.widgets.listing import Row, dim_line
 from console.util.safe_output import clean_block
 from console.util.structs import replace
 
 from .base import NAME_WIDTH, Pane
 from .faults import list_shown_injections
+from .labeled_rows import LABEL_WIDTH, LabeledRow, fit_rows
 
 _STATUS_WORDS = {
     DiagnosisStatus.STREAMING: ("streaming", "accent"),
@@ -37,7 +39,6 @@ _STATUS_WORDS = {
     DiagnosisStatus.FAILED: ("failed", "bad"),
 }
 _SEVERITY_STYLES = {"critical": "chip-bad", "warning": "chip-warn", "info": "chip-info"}
-LABEL_WIDTH = 10
 BAR_WIDTH = 16
 MAX_OTHER_INCIDENTS = 3
 MIN_SHOWN_CONFIDENCE = 0.05  # of a rival
@@ -91,11 +92,17 @@ def find_open_diagnosis(view: View) -> Diagnosis | None:
     status = build_cluster_status(view)
     cause = next((cause for cause in status.causes if cause.incident.id == run.incident), None)
     if cause is not None and cause.is_in_force and cause.diagnosis.is_over:
-        return replace(cause.diagnosis, narrative=f"{cause.diagnosis.headline}. No symptoms now; fault still active.")
+        return _mark_still_active(cause.diagnosis)
     if cause is None or cause.diagnosis.is_over:
         return _choose_author(view)
     diagnosis = _choose_author(view)
     return diagnosis and replace(diagnosis, severity=status.raise_severity(diagnosis.severity))
+
+
+def _mark_still_active(diagnosis: Diagnosis) -> Diagnosis:
+    note = "No symptoms now; fault still active."
+    sections = diagnosis.sections and replace(diagnosis.sections, evidence=(note,))
+    return replace(diagnosis, narrative=f"{diagnosis.headline}. {note}", sections=sections)
 
 
 def _choose_author(view: View) -> Diagnosis | None:
@@ -224,43 +231,71 @@ class DiagnosisView(Pane):
         if run is None:
             return [Row(r) for r in unseen or self._build_no_diagnosis(columns)]
         diagnosis = find_open_diagnosis(self.view)
-        is_model = run.author != RULES_AUTHOR
-        is_of_rules = not is_model or run.diagnosis is None or diagnosis is not run.diagnosis
-        rows = [*self._build_status_lines(run, columns), EMPTY_LINE] if is_model else []
+        above = [*self._build_notes(run, diagnosis, columns), *unseen]
+        others = build_other_incidents(self.view, run, columns)
+        below = self._build_follow_up(run, diagnosis, columns)
+        rows = [*above, *others]
+        if diagnosis is not None:
+            height = sys.maxsize if self.shows_evidence else self.body_height - len([*rows, *filter(None, below)])
+            rows += self._build_diagnosis(run, diagnosis, columns, height)
+        rows += below
+
+        is_history = diagnosis is not None and diagnosis.is_over and not build_cluster_status(self.view).causes
+        if is_history and not unseen:
+            rows = [dim_line(row) for row in rows]
+        filled_rows = [row for row in rows if row]
+        fits_without_gaps = not self.streaming and len(filled_rows) <= self.body_height < len(rows)
+        return [Row(r) for r in (filled_rows if fits_without_gaps else rows)]
+
+    def _build_notes(self, run: DiagnosisRun, diagnosis: Diagnosis | None, columns: int) -> list[Line]:
+        """Return the model's status, and a note if the incident was a false alarm."""
+        rows = [] if run.author == RULES_AUTHOR else [*self._build_status_lines(run, columns), EMPTY_LINE]
         has_stalled = diagnosis is not None and bool(diagnosis.stalled_s)
         if not has_stalled and any(i.flicker for i in self.view.incidents if i.id == run.incident):
             rows.append(line(("withdrawn: false alarm, no action needed", "warn")))
-        other_lines = [*unseen, *build_other_incidents(self.view, run, columns)]
-        rows += other_lines  # above the narrative, whose length would push them out of sight
-        if diagnosis is not None:
-            rows += build_narrative(diagnosis, columns, is_of_rules=is_of_rules, is_beside_model=is_model)
-        rows += self._build_contradiction(run, columns)
-        action = (
-            [] if diagnosis is None else build_action(diagnosis, self.view.find_cause(run.incident), self.view, columns)
-        )
-        if is_model and is_of_rules and run.text:  # the pane follows its end, where the model writes
-            if self.streaming:
-                rows += action
-            rows += [EMPTY_LINE, *_wrap_paragraph(run.text.rstrip(), columns, "dim", line(("model", "head")), 7)]
-            action = [] if self.streaming else action
-        rows += action + self._build_ambiguity(run, columns)
+        return rows
+
+    def _build_diagnosis(self, run: DiagnosisRun, diagnosis: Diagnosis, columns: int, height: int) -> list[Line]:
+        """Return the headline and the labeled rows. Client impact is always measured, never a model's claim."""
+        measured = self.view.verdicts.get(run.incident, diagnosis)
+        sections = diagnosis.sections
+        if sections is None:
+            headline = diagnosis.summary
+            rows = [LabeledRow("Cause", ((diagnosis.narrative, "t"),))]
+            impact = measured.sections.impact if measured.sections else ()
+        else:
+            headline = sections.headline.removesuffix(".") + ("" if run.author == RULES_AUTHOR else " (rule-based)")
+            rows = [
+                LabeledRow("Cause", _style_sentences(sections.cause)),
+                LabeledRow("Evidence", _style_sentences(sections.evidence), is_optional=True),
+            ]
+            impact = sections.impact
+        rows.append(LabeledRow("Impact", _style_sentences(impact, self._choose_impact_style(run))))
+
+        cause = self.view.find_cause(run.incident)
+        rows.append(LabeledRow("Action", describe_action(diagnosis, cause, self.view)))
+        if run.score is not None:
+            rows.append(LabeledRow("Injected", ((run.score.describe_outcome(), "t"),)))
+        head = _wrap_paragraph(headline, columns, "strong")
+        lines = [*head, EMPTY_LINE, *fit_rows(rows, columns, height - len(head))]
+        return lines if cause is not None else lines + build_commands(diagnosis, columns)
+
+    def _choose_impact_style(self, run: DiagnosisRun) -> str:
+        records = (record for record in self.view.fault_records if record.has_incident(run.incident))
+        return next((choose_impact_tone(record.impact) for record in records), "t")
+
+    def _build_follow_up(self, run: DiagnosisRun, diagnosis: Diagnosis | None, columns: int) -> list[Line]:
+        """Return what follows the diagnosis. The pane scrolls with a streaming answer, so that comes last."""
+        rows = [*self._build_contradiction(run, columns), *self._build_ambiguity(run, columns)]
+        is_model = run.author != RULES_AUTHOR
+        is_model_shown = run.diagnosis is not None and diagnosis is not None and diagnosis.sections is None
+        if is_model and run.text and not is_model_shown:
+            rows += [EMPTY_LINE, *_wrap_paragraph(run.text.rstrip(), columns, "dim", line(("Model", "head")), 7)]
         if diagnosis is not None and not self.streaming and self.shows_evidence:
             rows += build_hypotheses(diagnosis, columns)
         if run.note and not is_model:
             rows += [EMPTY_LINE, *_wrap_paragraph(run.note, columns, "dim")]
-        if (
-            diagnosis is not None
-            and diagnosis.is_over
-            and not other_lines
-            and not build_cluster_status(self.view).causes
-        ):
-            rows = [line(*((text, "dim") for text, _ in row)) for row in rows]
-        if run.score is not None:
-            label = line(("injected", "head"))
-            rows += [EMPTY_LINE, *_wrap_paragraph(run.score.describe_outcome(), columns, "accent", label, LABEL_WIDTH)]
-        filled_rows = [row for row in rows if row]
-        fits_without_gaps = not self.streaming and len(filled_rows) <= self.body_height < len(rows)
-        return [Row(r) for r in (filled_rows if fits_without_gaps else rows)]
+        return rows
 
     def _build_no_diagnosis(self, columns: int) -> list[Line]:
         if self.view.is_opinion_hidden:
@@ -307,7 +342,7 @@ class DiagnosisView(Pane):
         rows = [EMPTY_LINE, line(("▲ CONTRADICTION ", "chip-warn")), *_wrap_paragraph(message, columns, "warn")]
         test = find_deciding_test(run, other_run)
         return rows + (
-            _wrap_paragraph(test, columns, "strong", line(("next test", "head")), LABEL_WIDTH) if test else []
+            _wrap_paragraph(test, columns, "strong", line(("Next test", "head")), LABEL_WIDTH) if test else []
         )
 
     def _build_ambiguity(self, run: DiagnosisRun, columns: int) -> list[Line]:
@@ -316,11 +351,11 @@ class DiagnosisView(Pane):
         if ambiguity is None:
             return []
         question = f"{ambiguity.between[0]} or {ambiguity.between[1]}?"
-        rows = [EMPTY_LINE, *_wrap_paragraph(question, columns, "warn", line(("undecided", "head")), LABEL_WIDTH)]
-        rows += _wrap_paragraph(ambiguity.test, columns, "t", line(("next test", "head")), LABEL_WIDTH)
+        rows = [EMPTY_LINE, *_wrap_paragraph(question, columns, "warn", line(("Undecided", "head")), LABEL_WIDTH)]
+        rows += _wrap_paragraph(ambiguity.test, columns, "t", line(("Next test", "head")), LABEL_WIDTH)
         result = self.view.looks.get(run.incident, "")
         if result:
-            rows += _wrap_paragraph(result, columns, "t", line(("result", "head")), LABEL_WIDTH)
+            rows += _wrap_paragraph(result, columns, "t", line(("Result", "head")), LABEL_WIDTH)
         if ambiguity.probe:
             hint = " reruns the test" if result else " runs this read-only test"
             rows.append(line(*pad(EMPTY_LINE, LABEL_WIDTH), ("enter", "key"), (hint, "dim")))
@@ -360,21 +395,8 @@ def _build_severity(diagnosis: Diagnosis) -> Span:
     return f" {diagnosis.severity} ", _SEVERITY_STYLES.get(diagnosis.severity, "badge")
 
 
-def build_narrative(diagnosis: Diagnosis, columns: int, *, is_of_rules: bool, is_beside_model: bool) -> list[Line]:
-    """Return the headline with its confidence, and the rest of the narrative.
-
-    A model's first sentence may be anything, so its headline is made of its fault and component.
-    """
-    if not is_of_rules:
-        head = _wrap_paragraph(diagnosis.summary, columns, "strong")
-        head[-1] = join_parts([head[-1], line(_build_severity(diagnosis))], columns, ("  ", "t"))
-        return [*head, *_wrap_paragraph(diagnosis.narrative, columns)]
-    later_sentences = diagnosis.narrative.partition(". ")[2]
-    confidence = "" if diagnosis.fault == FaultWord.UNKNOWN else f" ({format_confidence(diagnosis.confidence)})"
-    headline = f"{diagnosis.headline}{confidence}."
-    label, indent = (line(("rules", "head")), 7) if is_beside_model else (EMPTY_LINE, 0)
-    rows = _wrap_paragraph(headline, columns, "strong", label, indent)
-    return rows + (_wrap_paragraph(later_sentences, columns, indent=indent) if later_sentences else [])
+def _style_sentences(sentences: Sequence[str], first_style: str = "t") -> tuple[Span, ...]:
+    return tuple((text, "t" if index else first_style) for index, text in enumerate(sentences))
 
 
 def build_other_incidents(view: View, run: DiagnosisRun, columns: int) -> list[Line]:
@@ -388,31 +410,37 @@ def build_other_incidents(view: View, run: DiagnosisRun, columns: int) -> list[L
     return [row for headline in headlines for row in _wrap_paragraph(headline, columns, "strong")]
 
 
-def build_action(diagnosis: Diagnosis, cause: Injection | None, view: View, columns: int) -> list[Line]:
-    """Return action, commands and risks; for an injected fault the revert; nothing once the cause has ended."""
+def describe_action(diagnosis: Diagnosis, cause: Injection | None, view: View) -> tuple[Span, ...]:
+    """Return the recommended action, or how to revert an injected fault. An ended cause needs none."""
+    if diagnosis.is_over:
+        return ()
+    if cause is None:
+        return ((diagnosis.action, "t"),)
+    if view.playback is not None or cause.state is InjectionState.REVERTING:
+        return ()
+    if view.read_only:
+        return (("Revert this fault from where it was injected.", "t"),)
+    if len(list_shown_injections(view)) == 1:
+        return (("Press x to revert the fault.", "t"),)
+    return ((f"Type :revert {cause.place} to revert it.", "t"),)
+
+
+def build_commands(diagnosis: Diagnosis, columns: int) -> list[Line]:
+    """Return the repair commands and their risks, unless the cause has ended."""
     if diagnosis.is_over:
         return []
-    label = line(("action", "head"))
-    if cause is not None:
-        if view.playback is not None or cause.state is InjectionState.REVERTING:
-            return []
-        if view.read_only:
-            return [EMPTY_LINE, *_wrap_paragraph("Revert this fault from where it was injected.", columns)]
-        revert_hint = ("x", "key") if len(list_shown_injections(view)) == 1 else (f":revert {cause.place}", "key")
-        hint = line(revert_hint, (" reverts the fault.", "t"))
-        return [EMPTY_LINE, hint if measure_width(hint) <= columns else line(revert_hint, (" reverts it.", "t"))]
-    rows = _wrap_paragraph(diagnosis.action, columns, "strong", label, LABEL_WIDTH)
+    rows = list[Line]()
     for n, command in enumerate(diagnosis.commands):
-        rows += _wrap_paragraph(command, columns, "info", line(("" if n else "commands", "head")), LABEL_WIDTH)
+        rows += _wrap_paragraph(command, columns, "info", line(("" if n else "Commands", "head")), LABEL_WIDTH)
     if diagnosis.commands:
         hint = ("never run automatically; ", "dim"), ("c", "key"), (" copy", "dim")
         rows.append(line((" " * LABEL_WIDTH, "t"), *hint))
     for n, suggested in enumerate(diagnosis.suggested):
-        label = line(("" if n else "model", "head"))
+        label = line(("" if n else "Model", "head"))
         rows += _wrap_paragraph(f"suggested (unverified): {suggested}", columns, "dim", label, LABEL_WIDTH)
     for n, risk in enumerate(diagnosis.risks):
-        rows += _wrap_paragraph(risk, columns, "warn", line(("" if n else "risks", "head")), LABEL_WIDTH)
-    return [EMPTY_LINE, *rows]
+        rows += _wrap_paragraph(risk, columns, "warn", line(("" if n else "Risks", "head")), LABEL_WIDTH)
+    return rows
 
 
 def build_hypotheses(diagnosis: Diagnosis, columns: int) -> list[Line]:

@@ -38,7 +38,7 @@ LABEL_WIDTH = 10
 WORD_WIDTH = 10  # of the longest peer with its word
 OTHER_COLUMNS_WIDTH = 42  # that the stores' columns leave to region, state and last change
 _PEER_GLYPHS: dict[PeerState, Span] = {
-    PeerState.LEADER: ("★", "ok"),
+    PeerState.LEADER: ("★", "accent"),
     PeerState.FOLLOWER: ("·", "dim"),
     PeerState.LEARNER: ("○", "info"),
     PeerState.LAGGING: ("▲", "warn"),
@@ -216,7 +216,7 @@ def _build_store_rows(view: View, columns: int) -> list[Row]:
             "state": describe_pd_state(pd_stores[name]),
             "regions": (format_count(pd_stores[name].regions or 0), "t"),
             "leaders": (format_count(leaders[name]), "strong"),
-            "bar": draw_bar(leaders[name] / max_leaders, BAR_WIDTH, "ok"),
+            "bar": draw_bar(leaders[name] / max_leaders, BAR_WIDTH, "accent"),
         }
         rows.append(Row(table.build_row(cells)))
     if len(pd_stores) > len(shown_stores):
@@ -263,7 +263,7 @@ def _build_cells(health: RegionHealth, view: View) -> dict[str, Cell]:
     return {
         "id": line(str(region.id), ("!" if region.is_hot and not is_only_hot else "", "warn")),
         "state": ("hot", "warn") if is_only_hot else _build_state(health),
-        "leader": line((health.leader or "—", "ok" if health.leader else "dim")),
+        "leader": line((health.leader or "—", "accent" if health.leader else "dim")),
         "peers": line(describe_other_peers(health)),
         "change": operator or _build_change(region, view),
         "start": line((format_key(region.start) or "—", "dim")),

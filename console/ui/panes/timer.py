@@ -1,4 +1,4 @@
-"""The Detection timer pane: the time to detect in large digits, and a lane for each vantage point.
+"""The Detection and impact pane: the time to detect and the client impact in large digits, and each source's time.
 
 Every time counts from the same zero: the moment before the fault was injected, or the beginning of an incident that no
 injection explains.
@@ -11,6 +11,7 @@ from collections.abc import Sequence
 from itertools import zip_longest
 from typing import NamedTuple
 
+from console.impact.periods import ImpactType, Source
 from console.model.cluster import name_vantage
 from console.model.fault_outcome import NOT_INJECTED, OVER_FIRST, REVERTED_FIRST
 from console.model.fault_record import FaultRecord
@@ -18,7 +19,8 @@ from console.model.health.cluster_status import build_cluster_status
 from console.model.incident import Vantage
 from console.model.view import View
 from console.ui.formatting import format_seconds
-from console.ui.styled_text import EMPTY_LINE, Line, Span, clip, fit_words, join_parts, line, measure_width, pad, wrap
+from console.ui.status_words import choose_impact_tone
+from console.ui.styled_text import EMPTY_LINE, Line, Span, clip, cut, join_parts, line, measure_width, pad, wrap
 from console.ui.widgets.large_digits import DIGIT_ROWS, draw_large_digits
 from console.ui.widgets.listing import Row
 from console.util.formatting import format_duration
@@ -26,16 +28,26 @@ from console.util.formatting import format_duration
 from .base import Pane
 
 FIGURE_WIDTH = 20  # for `123.4 s` in large digits
-TITLE_WIDTH = 24  # of the pane's name in its frame
-NAME_WIDTH = 11
+MIN_LANES_WIDTH = 28
+IDLE_TEXT = "Inject a fault (f) to measure the time to detect it and its client impact."
+TITLE_WIDTH = 29  # of the pane's name in its frame
+NAME_WIDTH = 13
 VALUE_WIDTH = 8
 MIN_TRACK_WIDTH = 5
 SAME_TIME_S = 0.05  # a smaller difference counts as the same time
 _TRACK_SCALES_S = (5, 10, 30, 60, 120, 300, 600)
+DIAGNOSED = "diagnosed"
 PD_NOTICED = "PD noticed"  # PD itself says that something is wrong
-PD_DATA = "PD data"  # the console finds a sign in what PD reports, whether PD has noticed or not
+PD_DATA = "PD metrics"  # the console found a symptom in PD's metrics before PD itself reported a problem
 _NAME_BY_LANE = {Vantage.PD.value: PD_DATA, Vantage.WORKLOAD.value: "clients"}
-IDLE_RECORD = FaultRecord("", 0.0, running=False)
+_CAPTION_BY_IMPACT_TYPE = {  # the first type with a period is shown
+    ImpactType.STALLED: "{subject} stalled",
+    ImpactType.BLOCKED: "txns blocked",
+    ImpactType.DEGRADED: "{subject} slowed",
+    ImpactType.FAILING: "with errors",
+    ImpactType.HIGH_LATENCY: "high latency",
+    ImpactType.NO_TRAFFIC: "no traffic",
+}
 
 
 class Lane(NamedTuple):
@@ -43,6 +55,14 @@ class Lane(NamedTuple):
 
     name: str
     seconds: float | None  # since the timer's zero; None if it has not happened
+
+
+class Figure(NamedTuple):
+    """A duration in large digits."""
+
+    seconds: str  # `--` if it is not known
+    caption: str
+    style: str
 
 
 def list_shown_records(view: View) -> list[FaultRecord]:
@@ -63,26 +83,44 @@ def format_figure(record: FaultRecord, now: float) -> str:
     return f"{max(0.0, record.detected - record.began):.1f}"
 
 
-def _name_figure(record: FaultRecord) -> str:
-    return "to detect" if record.injection or record is IDLE_RECORD else NOT_INJECTED
+def describe_detection(record: FaultRecord, now: float) -> Figure:
+    """Return the time to detect."""
+    caption = "to detect" if record.injection else NOT_INJECTED
+    return Figure(format_figure(record, now), caption, "dim" if record.detected is None else "strong")
+
+
+def describe_client_impact(record: FaultRecord) -> Figure:
+    """Return the duration of the worst client impact."""
+    impact = record.impact
+    for impact_type, caption in _CAPTION_BY_IMPACT_TYPE.items():
+        if (period := impact.find_longest(impact_type)) is not None:
+            subject = "reads" if period.source is Source.PROBES else period.source.subject
+            return Figure(f"{period.seconds:.0f}", caption.format(subject=subject), choose_impact_tone(impact))
+    if impact.is_elsewhere:
+        return Figure("--", "see other fault", "dim")
+    if not impact.is_complete:
+        return Figure("--", "not measured", "dim")
+    return Figure("0", "reads stalled" if impact.source is Source.PROBES else "client impact", "dim")
 
 
 def list_lanes(record: FaultRecord, view: View) -> list[Lane]:
     """Return the vantage points, the diagnosis and PD's own notice."""
     lane_times = dict(record.lanes)
     times = [(_NAME_BY_LANE.get(v) or name_vantage(v.value, view.cluster), lane_times.get(v)) for v in Vantage]
-    times.sort(key=lambda pair: pair[0] == PD_DATA)
-    times.insert(-1, ("diagnosed", record.diagnosed))
+    pd_data = lane_times.get(Vantage.PD)
+    times = [pair for pair in times if pair[0] != PD_DATA]
+    times.append((DIAGNOSED, record.diagnosed))
+    if pd_data is not None and (record.pd_noticed is None or pd_data < record.pd_noticed - SAME_TIME_S):
+        times.append((PD_DATA, pd_data))
     return [_build_lane(record, name, t) for name, t in (*times, (PD_NOTICED, record.pd_noticed))]
 
 
 def list_later_lanes(record: FaultRecord) -> list[Lane]:
-    """Return the other milestones that were reached, the most important first. `recovered` refers to the clients."""
+    """Return the other milestones that were reached, the most important first."""
     times = (
-        ("recovered", record.clients_recovered),
+        ("clients back", record.clients_recovered),
         ("reverted", record.reverted),
         ("healthy", record.healthy),
-        ("verified", record.verified),
         ("first token", record.first_token),
     )
     return [_build_lane(record, name, t) for name, t in times if t is not None]
@@ -96,9 +134,17 @@ def _sort_lanes(lanes: Sequence[Lane]) -> list[Lane]:
     return sorted(lanes, key=lambda lane: lane.seconds or 0.0)
 
 
-def _join_lanes(lanes: Sequence[Lane]) -> Line:
-    parts = (line((f"{lane.name} ", "dim"), format_seconds(lane.seconds or 0.0)) for lane in _sort_lanes(lanes))
-    return join_parts(parts, sys.maxsize)
+def _join_lanes(lanes: Sequence[Lane], columns: int) -> Line:
+    """Return as many of the first lanes as fit, in the order in which they happened."""
+    for count in range(len(lanes), 0, -1):
+        joined = join_parts(map(_format_lane, _sort_lanes(lanes[:count])), sys.maxsize)
+        if measure_width(joined) <= columns:
+            return joined
+    return EMPTY_LINE
+
+
+def _format_lane(lane: Lane) -> Line:
+    return line((f"{lane.name} ", "dim"), format_seconds(lane.seconds or 0.0))
 
 
 def compare_with_pd(record: FaultRecord) -> Span:
@@ -120,67 +166,77 @@ def compare_with_pd(record: FaultRecord) -> Span:
     return ("PD has not noticed yet", "t") if record.running else ("PD did not notice", "dim")
 
 
+def _describe_impact_in_words(record: FaultRecord) -> Line:
+    if not record.impact.periods:
+        return EMPTY_LINE
+    figure = describe_client_impact(record)
+    return line((f"{figure.caption} {figure.seconds}s", figure.style))
+
+
 class DetectionTimer(Pane):
     """A timer for each present cause."""
 
     number = 4
-    title = "Detection timer"
+    title = "Detection and impact"
     short_title = "Detection"
 
     def build_rows(self, columns: int) -> list[Row]:
-        records = list_shown_records(self.view) or [IDLE_RECORD]
-        height = (self.body_height + 1) // len(records) - 1  # an empty row parts the figures
-        if height < DIGIT_ROWS or columns < FIGURE_WIDTH + NAME_WIDTH + VALUE_WIDTH:
-            lines = [row for record in records for row in self._draw_in_words(record, columns, height, len(records))]
-            if len(records) == 1:
-                lines += [self._draw_lane(lane, records[0], columns) for lane in list_lanes(records[0], self.view)]
-        elif len(records) == 1 and height > DIGIT_ROWS:
-            lines = self._draw_with_lanes(records[0], columns, height)
+        records = list_shown_records(self.view)
+        if not records:
+            return [Row(line((text, "dim"))) for text in wrap(IDLE_TEXT, columns)]
+        if len(records) > 1:
+            lines = [row for record in records for row in self._draw_in_words(record, columns, len(records))]
+        elif self.body_height >= DIGIT_ROWS and columns >= 2 * FIGURE_WIDTH:
+            lines = self._draw_with_figures(records[0], columns)
         else:
-            lines = [row for record in records for row in (EMPTY_LINE, *self._draw_brief(record, columns))][1:]
+            lines = [join_parts(self._list_parts(records[0]), columns)]
+            lines += [self._draw_lane(lane, records[0], columns) for lane in list_lanes(records[0], self.view)]
         return [Row(each) for each in lines]
 
-    def _draw_in_words(self, record: FaultRecord, columns: int, height: int, count: int) -> list[Line]:
-        """Return a timer without large digits. One of several begins with its title."""
-        parts = self._list_parts(record)
-        if count == 1:
-            return [join_parts(parts, columns)]
+    def _draw_in_words(self, record: FaultRecord, columns: int, count: int) -> list[Line]:
+        """Return one of several faults, on two lines if there is room."""
         title = line((record.title, "act"))
-        other_parts = [part for part in parts if part != title]
-        if height < 1:
-            return [join_parts([title, *other_parts], columns)]
-        return [title, line("  ", *join_parts(other_parts, columns - 2))]
+        parts = [part for part in self._list_parts(record) if part != title]
+        if self.body_height < 2 * count:
+            return [join_parts([title, *parts], columns)]
+        return [title, line("  ", *join_parts(parts, columns - 2))]
 
-    def _draw_figure(self, record: FaultRecord) -> list[Line]:
-        style = "dim" if record.detected is None else "strong"
-        top, middle, bottom = draw_large_digits(format_figure(record, self.view.now), style)
-        return [top, (*middle, (" s", style)), bottom]
+    def _draw_with_figures(self, record: FaultRecord, columns: int) -> list[Line]:
+        """Return both figures side by side. The lanes go to their right, or else on the lines below."""
+        has_lanes = columns >= 2 * FIGURE_WIDTH + MIN_LANES_WIDTH and self.body_height > DIGIT_ROWS
+        width = FIGURE_WIDTH if has_lanes else columns // 2
+        detection = self._draw_figure(describe_detection(record, self.view.now), width)
+        impact = self._draw_figure(describe_client_impact(record), width)
+        lines = [(*left, *right) for left, right in zip(detection, impact, strict=True)]
+        if self.body_height == DIGIT_ROWS:
+            return lines
 
-    def _draw_with_lanes(self, record: FaultRecord, columns: int, height: int) -> list[Line]:
-        words, style = ("timer starts on injection", "dim") if record is IDLE_RECORD else compare_with_pd(record)
-        left_lines = [*self._draw_figure(record), line((_name_figure(record), "dim"))]
-        left_lines += [line((row, style)) for row in wrap(words, FIGURE_WIDTH - 2)]
+        comparison = line(compare_with_pd(record))
+        if not has_lanes:
+            reached = _sort_lanes([lane for lane in list_lanes(record, self.view) if lane.seconds is not None])
+            by_priority = [*reached[:1], *sorted(reached[1:], key=lambda lane: lane.name != DIAGNOSED)]
+            return [*lines, comparison, _join_lanes(by_priority, columns)]
+        lines += [EMPTY_LINE, comparison]
         lanes = list_lanes(record, self.view)
-        if len(lanes) + len(later_lanes := list_later_lanes(record)) <= height:
-            lanes += _sort_lanes(later_lanes)
-        right = [self._draw_lane(lane, record, columns - FIGURE_WIDTH) for lane in lanes]
-        return [(*pad(a, FIGURE_WIDTH), *b) for a, b in zip_longest(left_lines, right, fillvalue=EMPTY_LINE)]
+        if self._has_room_for_later_lanes(record):
+            lanes += _sort_lanes(list_later_lanes(record))
+        tracks = [self._draw_lane(lane, record, columns - 2 * width) for lane in lanes]
+        return [(*pad(a, 2 * width), *b) for a, b in zip_longest(lines, tracks, fillvalue=EMPTY_LINE)]
 
-    def _draw_brief(self, record: FaultRecord, columns: int) -> list[Line]:
-        """Return the figure with three lines beside it."""
-        room = columns - FIGURE_WIDTH
-        if record is IDLE_RECORD:
-            right = [EMPTY_LINE, fit_words("starts on injection", room, "dim"), EMPTY_LINE]
+    def _has_room_for_later_lanes(self, record: FaultRecord) -> bool:
+        lane_count = len(list_lanes(record, self.view)) + len(list_later_lanes(record))
+        return self.body_width >= 2 * FIGURE_WIDTH + MIN_LANES_WIDTH and lane_count <= self.body_height
+
+    def _draw_figure(self, figure: Figure, width: int) -> list[Line]:
+        """Return the digits with the caption below, or beside them in a low pane."""
+        unit = "" if figure.seconds == "--" else " s"
+        top, middle, bottom = draw_large_digits(figure.seconds, figure.style)
+        caption = (figure.caption, "dim" if figure.style == "dim" else "t")
+        if self.body_height > DIGIT_ROWS:
+            lines = [top, (*middle, (unit, figure.style)), bottom, line(caption)]
         else:
-            parts = [line((_name_figure(record), "dim"))]
-            if record.diagnosed is not None:
-                parts.append(line((f"diagnosed {format_seconds(record.diagnosed - record.began)}", "dim")))
-            right = [
-                line((record.title, "act")),
-                join_parts(parts, room),
-                join_parts([line(compare_with_pd(record))], room),
-            ]
-        return [(*pad(a, FIGURE_WIDTH), *b) for a, b in zip(self._draw_figure(record), right, strict=True)]
+            lines = [(*top, (unit, figure.style)), (*middle, (" ", "t"), caption), bottom]
+        return [pad(cut(each, width - 1), width) for each in lines]
 
     def _draw_lane(self, lane: Lane, record: FaultRecord, room: int) -> Line:
         """Return one lane: its name, a track up to its time, and the time."""
@@ -189,7 +245,7 @@ class DetectionTimer(Pane):
         if lane.seconds is not None:
             is_first = record.detected is not None and lane.seconds == max(0.0, record.detected - record.began)
             value = (format_seconds(lane.seconds), "accent" if is_first else "strong")
-        elif record is IDLE_RECORD or is_blind_spot or record.ended is not None:
+        elif is_blind_spot or record.ended is not None:
             value = ("—", "faint")
         else:
             value = ("not yet" if record.running else "never", "dim")
@@ -209,37 +265,35 @@ class DetectionTimer(Pane):
 
     def _list_parts(self, record: FaultRecord) -> list[Line]:
         """Return a timer in words."""
-        if record is IDLE_RECORD:
-            return [line(("starts on injection", "dim"))]
         title = line((record.title, "act"))
+        impact = _describe_impact_in_words(record)
         if not record.injection and not record.before:
-            return [title, line((NOT_INJECTED, "dim")), line(compare_with_pd(record))]
+            return [title, line((NOT_INJECTED, "dim")), impact, line(compare_with_pd(record))]
         if record.detected is not None and not record.before:
             detection_line = line(("detected in ", "dim"), (f"{format_figure(record, self.view.now)}s", "strong"))
-            return [detection_line, line(compare_with_pd(record)), title]
+            return [detection_line, impact, line(compare_with_pd(record)), title]
         waited_text = (
             f" ({format_duration(self.view.now - record.began)})" if record.running and not record.before else ""
         )
-        return [line(compare_with_pd(record), (waited_text, "dim")), title]
+        return [line(compare_with_pd(record), (waited_text, "dim")), impact, title]
 
     def build_status(self) -> Line:
         records = list_shown_records(self.view)
-        has_lanes = len(records) == 1 and self.body_height > DIGIT_ROWS  # every other form names its faults itself
+        has_lanes = len(records) == 1 and self.body_height >= DIGIT_ROWS  # every other form names its faults itself
         return line((clip(records[0].title, self.body_width - TITLE_WIDTH), "act")) if has_lanes else EMPTY_LINE
 
     def build_footer(self) -> Line:
         """Return the later events, where they have no lanes."""
         records = list_shown_records(self.view)
         later_lanes = list_later_lanes(records[0]) if len(records) == 1 else []
-        if not later_lanes or len(later_lanes) + len(list_lanes(records[0], self.view)) <= self.body_height:
+        if not later_lanes or self._has_room_for_later_lanes(records[0]):
             return EMPTY_LINE
-        # The most important ones that fit are shown in the order in which they happened.
-        while later_lanes and measure_width(_join_lanes(later_lanes)) > self.body_width - 2:
-            later_lanes.pop()
-        return _join_lanes(later_lanes)
+        return _join_lanes(later_lanes, self.body_width - 2)
 
     def build_summary(self) -> list[Line]:
-        records = list_shown_records(self.view) or [IDLE_RECORD]
+        records = list_shown_records(self.view)
+        if not records:
+            return [line(("starts on injection", "dim"))]
         if len(records) == 1:
             return self._list_parts(records[0])
         return [line((f"{each.title} ", "act"), self._describe_figure(each)) for each in records]

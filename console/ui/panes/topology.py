@@ -30,6 +30,7 @@ from .topology_table import TopologyTable
 _TARGET_ROLES = (Role.PD, Role.STORE, *PLAIN_ROLES, Role.LOAD)  # in the order of the table's rows
 TITLE_MARGIN = 4  # cells of the frame between the title and the status
 SEPARATOR_WIDTH = 3
+MIN_LOAD_COLUMNS = 72  # for three boxes with their request rate and latency
 BODY_OFFSET = (2, 1)  # of the first cell of the body from the corner of the frame
 
 
@@ -69,7 +70,8 @@ class Topology(TopologyTable):
         rows = self.body_height
         # The default selection would draw an audience's attention to a store that the demo is not about.
         is_hidden = self.view.is_presented and self.view.drill is None and not self._has_user_selected
-        self._content = MapReader(self.view, "" if is_hidden else self.cursor).read_content(max(1, rows - LABEL_ROWS))
+        reader = MapReader(self.view, "" if is_hidden else self.cursor, shows_load=columns >= MIN_LOAD_COLUMNS)
+        self._content = reader.read_content(max(1, rows - LABEL_ROWS))
         if self._drawn_map is None or self._drawn_map[:3] != (self._content, columns, rows):
             self._drawn_map = (self._content, columns, rows, self._draw_map(self._content, columns, rows))
         return self._drawn_map[3]
@@ -117,7 +119,7 @@ class Topology(TopologyTable):
     # frame
 
     def build_status(self) -> Line:
-        selected = line(("▸ ", "accent"), (self.cursor, "t")) if self._content is not None and self.cursor else ()
+        selected = line(("▸ ", "t"), (self.cursor, "t")) if self._content is not None and self.cursor else ()
         switch = line(("v", "key"), (" map" if self.shows_table else " table", "dim"))
         room = self.body_width - measure_width(self.build_heading()) - TITLE_MARGIN
         staleness = self.build_staleness()

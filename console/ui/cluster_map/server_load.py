@@ -1,0 +1,51 @@
+"""The request rate and latency that the map shows for stores and TiDB servers, from their own metrics."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from console.model.cluster import Cluster, StoreMetrics
+from console.ui.formatting import format_count, format_milliseconds, round_to_two_digits, shorten_number
+
+MIN_SHOWN_MS = 0.1
+MAX_METRICS_AGE_S = 60.0  # a large cluster is scraped a few stores at a time
+
+
+def _read_rate(metrics: StoreMetrics | None, name: str, now: float) -> float | None:
+    if metrics is None or now - metrics.at > MAX_METRICS_AGE_S:
+        return None
+    return metrics.rates.get(name)
+
+
+def read_request_rate(cluster: Cluster, store: str) -> float | None:
+    """Return the gRPC requests per second of a store; None if that was not measured recently."""
+    if store not in cluster.stores:
+        return None
+    return _read_rate(cluster.stores[store].metrics, "grpc_n", cluster.t)
+
+
+def describe_store_load(cluster: Cluster, stores: Iterable[str]) -> str:
+    """Return the total request rate and mean latency, such as `1.0k req/s · 0.8ms`.
+
+    The result is empty unless every store was measured, because a partial sum would understate the load.
+    """
+    requests = 0.0
+    seconds = 0.0
+    for name in stores:
+        rate = read_request_rate(cluster, name)
+        if rate is None:
+            return ""
+        requests += rate
+        seconds += _read_rate(cluster.stores[name].metrics, "grpc_s", cluster.t) or 0.0
+    text = f"{shorten_number(round_to_two_digits(requests))} req/s"
+    if not requests or not seconds:
+        return text
+    latency_ms = round_to_two_digits(1000 * seconds / requests)
+    return f"{text} · {format_milliseconds(latency_ms) if latency_ms >= MIN_SHOWN_MS else f'<{MIN_SHOWN_MS}ms'}"
+
+
+def describe_sql_load(cluster: Cluster, name: str) -> str:
+    """Return the client statements per second of a TiDB server, such as `15 QPS`; empty if not measured."""
+    server = cluster.sql_servers.get(name)
+    rate = None if server is None else _read_rate(server.metrics, "sql_n", cluster.t)
+    return "" if rate is None else f"{format_count(round_to_two_digits(rate))} QPS"
