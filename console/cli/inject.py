@@ -164,7 +164,7 @@ def parse_params(pairs: tuple[str, ...], fault: Fault) -> dict[str, float]:
     metavar="NAME=VALUE",
     help="Set a fault parameter; same as NAME=VALUE after the target.",
 )
-@click.option("--watch", is_flag=True, help="Wait until the fault ends; ctrl+c reverts it.")
+@click.option("--watch", is_flag=True, help="Wait until the fault ends; ctrl+c reverts it. Implied by --sim.")
 @click.option(
     "--abort-if",
     multiple=True,
@@ -219,13 +219,8 @@ def inject(
     fault = _find_fault(kind, target)
     duration = _read_duration(words, duration)
     params += tuple(word for word in words if "=" in word and not word.startswith(DURATION_PREFIX))
-    stay = watch or bool(abort_if)
-    if cluster_args.sim and not stay and not dry_run:
-        raise CommandError(
-            "--sim: the simulated cluster stops when this command exits; add --watch or --dry-run, or serve a "
-            "cluster with `sim` and use --docker-host",
-            ExitCode.USAGE,
-        )
+    # The simulated cluster stops with this process, so --sim implies --watch.
+    stay = watch or bool(abort_if) or (cluster_args.sim and not dry_run)
     request = InjectionRequest(
         kind=kind,
         selector=target,

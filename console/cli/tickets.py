@@ -260,6 +260,6 @@ def _to_data(found: list[Ticket]) -> list[dict[str, Any]]:
     """Return tickets as data, times as Unix seconds. Without `incident`, which has a meaning only in its session."""
     injected_ids = _list_injected_ids(found)
     return [
-        {**{k: v for k, v in to_builtins(t).items() if k != "incident"}, "injected": t.id in injected_ids}
+        {**{k: v for k, v in to_builtins(t).items() if k != "incidents"}, "injected": t.id in injected_ids}
         for t in found
     ]

@@ -117,11 +117,22 @@ def _fold_check(cluster: Cluster, obs: Observation) -> Cluster:
     before = cluster.consistency
     earlier_checks = cluster.earlier_checks
     if before is not None and before.run != state.run:
-        earlier_checks = (*earlier_checks, replace(before, ticks=()))[-MAX_EARLIER_CHECKS:]
+        earlier_checks = _add_earlier_check(earlier_checks, before)
         before = None
     cluster = servers.add_check_interval(cluster, state, obs.t)
     check = _continue_check(before or CheckState(state.run), state)
     return replace(cluster, consistency=check, earlier_checks=earlier_checks)
+
+
+def _add_earlier_check(checks: tuple[CheckState, ...], finished: CheckState) -> tuple[CheckState, ...]:
+    """Append a finished check. Only the newest `MAX_CHECK_TICKS` ticks of all checks together are kept."""
+    kept: list[CheckState] = []
+    remaining = MAX_CHECK_TICKS
+    for check in reversed((*checks, finished)[-MAX_EARLIER_CHECKS:]):
+        ticks = check.ticks[-remaining:] if remaining else ()
+        remaining -= len(ticks)
+        kept.append(replace(check, ticks=ticks))
+    return tuple(reversed(kept))
 
 
 def _continue_check(old_state: CheckState, state: CheckState) -> CheckState:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import shlex
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
 from console.model.exit_codes import ExitCode
@@ -18,7 +19,7 @@ from console.storage import StorageError
 from console.storage.database import open_database
 from console.util.structs import replace
 
-from .demo_run import DemoRun, store_demo_run
+from .demo_run import DemoRun, remove_demo_run, store_demo_run
 from .guided_demo import GuidedDemo
 from .script import Script, ScriptError, find_script
 from .stage import DETECTION_TIMEOUT_S, PlayOptions
@@ -122,23 +123,34 @@ async def play_and_store(
     Returns its exit code and the run, which is None where it cannot be stored.
     """
     demo_run = _begin_run(script, options.target)
-    run = None
+    run: Run | None = None
 
     def add_line(chapter: Chapter, line: str) -> None:
         demo_run.add_line(session.now(), chapter.title, line or chapter.caption)
         options.print_line(chapter, line)
 
+    async def save_run(code: int) -> None:
+        nonlocal run
+        db = session.resources.db
+        if db is None:
+            return
+        previous = run
+        try:
+            run = await store_demo_run(db, session, home, demo_run, play.summarize_end(code))
+            if previous is not None:
+                await remove_demo_run(db, home, previous)
+        except (StorageError, OSError) as error:
+            report_unsaved(error)
+
     await start_stopped_lab(session)
-    play = GuidedDemo(session, script, replace(options, print_line=add_line))
+    # A presenter can open the report from the result screen, so it is saved there and replaced at the end.
+    save_result = None if options.auto else partial(save_run, ExitCode.OK)
+    play = GuidedDemo(session, script, replace(options, print_line=add_line, save_result=save_result))
     code: int = ExitCode.INTERRUPTED
     try:
         code = await play.run()
     finally:
-        if session.resources.db is not None:
-            try:
-                run = await store_demo_run(session.resources.db, session, home, demo_run, play.summarize_end(code))
-            except (StorageError, OSError) as error:
-                report_unsaved(error)
+        await save_run(code)
     return code, run
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import math
+import shutil
 import time
 from collections.abc import Sequence
 from dataclasses import dataclass, field
@@ -186,3 +187,9 @@ async def store_demo_run(db: Database, session: Session, home: Path, demo: DemoR
     await asyncio.to_thread(write_run_files, folder, run, data, recording, (0.0, session.now()))
     await runs.add_run(db, run, str(folder), data)
     return run
+
+
+async def remove_demo_run(db: Database, home: Path, run: Run) -> None:
+    """Remove the row and files that `store_demo_run` wrote. Raises StorageError and OSError."""
+    await runs.remove_run(db, run.id)
+    await asyncio.to_thread(shutil.rmtree, home / "experiments" / run.id)

@@ -29,6 +29,7 @@ from console.model.session_events import Noted
 from console.model.vocabulary import FaultWord
 from console.observe.supervised_source import run_meanwhile
 from console.session.application_controller import NotReadyError
+from console.session.load_tool_controller import LoadToolError
 from console.util.formatting import pluralize
 from console.util.structs import replace
 
@@ -42,8 +43,7 @@ from .stopped_instances import list_stopped_instances, start_instances
 from .tuning_chapters import TuningChapters
 
 if TYPE_CHECKING:
-    from console.session.load_tool_controller import LoadToolError
-from console.session.live import Session
+    from console.session.live import Session
 
 SETTLE_S = 10.0  # until the cluster is called unhealthy
 HEALTH_TIMEOUT_S = 90.0  # until the demo gives up
@@ -534,6 +534,8 @@ class GuidedDemo:
         self._stage.print_line(f"recording: {self._session.view().record_path or 'none'}")
         if comparison:
             self._stage.print_line(comparison)
+        if self._options.save_result is not None:
+            await self._options.save_result()
         await self._stage.wait_for_presenter(part)
 
     # -- output -----------------------------------------------------------------------------------------------------

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING
 
 from msgspec import Struct
@@ -35,6 +35,7 @@ class PlayOptions(Struct, frozen=True):
     target: str = ""  # replaces the script's
     # How long to wait for detection; `print_line(chapter, line)`: receives the output.
     detect_s: float = DETECTION_TIMEOUT_S
+    save_result: Callable[[], Awaitable[None]] | None = None  # makes the report available on the result screen
 
 
 class DemoStage:
@@ -48,6 +49,7 @@ class DemoStage:
         self._script = script
         self._options = options
         self.number = 0  # of the present chapter, from 0
+        self.fault_labels: dict[str, str] = {}  # by injection ID
         self._next_step = ""  # what `space` does, if it is not the next chapter
         self._caption = ""
         self._is_aborted = self._going_back = self._skip = self._is_waiting = False
@@ -106,6 +108,7 @@ class DemoStage:
             following=next_title,
             until=self._wait_deadline,
             focus=DEFAULTS_BY_ACT[part.does].focus,
+            fault_labels=tuple(self.fault_labels.items()),
         )
 
     # -- waiting ----------------------------------------------------------------------------------------------------

@@ -47,6 +47,8 @@ class TuningChapters:
             self._stage.print_line(describe_raft_wait(settings))
         await self._stage.wait_until(lambda: self._measure_stall() is not None, OUTAGE_TIMEOUT_S, skips=False)
         stalled_s = self._measure_stall()
+        if (record := self._session.tracker.latest_injected) is not None:
+            self._stage.fault_labels[record.injection] = "after tuning" if self._is_tuned else "before tuning"
         if self._is_tuned:
             self._after_s = stalled_s
         else:

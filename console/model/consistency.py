@@ -195,15 +195,17 @@ def format_database(run_id: str) -> str:
 
 
 def format_counts(analysis: Analysis) -> str:
-    """Return `4,812 operations checked, 7 unknown, no violation`."""
+    """Return `4,812 operations checked, 7 writes unconfirmed, no violation`."""
     words = {Verdict.VALID: "no violation", Verdict.VIOLATED: "VIOLATED", Verdict.UNKNOWN: "undecided"}
     return f"{format_operation_counts(analysis)}, {words.get(analysis.verdict, analysis.verdict.label)}"
 
 
 def format_operation_counts(analysis: Analysis) -> str:
-    """Return `4,812 operations checked, 7 unknown`."""
+    """Return `4,812 operations checked, 7 writes unconfirmed`. An unconfirmed write may or may not have committed."""
     operations = f"{analysis.checked:,} operation{'' if analysis.checked == 1 else 's'}"
-    return f"{operations} checked, {analysis.unknown:,} unknown"
+    if not analysis.unknown:
+        return f"{operations} checked"
+    return f"{operations} checked, {analysis.unknown:,} write{'' if analysis.unknown == 1 else 's'} unconfirmed"
 
 
 def format_analysis(analysis: Analysis) -> str:

@@ -40,14 +40,11 @@ def _describe_component(cluster: Cluster, name: str) -> str:
     }
     total = sum(leaders_by_store.values())
     if store is not None and name in leaders_by_store and total:
-        first = (
-            " (most of any store)"
-            if leaders_by_store[name] == max(leaders_by_store.values()) and len(leaders_by_store) > 1
-            else ""
-        )
-        parts.append(
-            f"leads {leaders_by_store[name]:,} of {total:,} regions, {100 * leaders_by_store[name] / total:.0f}%{first}"
-        )
+        leaders = leaders_by_store.pop(name)
+        share = f"leads {leaders:,} of {total:,} regions, {100 * leaders / total:.0f}%"
+        if leaders_by_store and leaders > max(leaders_by_store.values()):
+            share += " (most of any store)"
+        parts.append(share)
     instance = cluster.instances.get(name)
     if instance is not None and instance.stats is not None and instance.stats.cpu_pct is not None:
         parts.append(f"uses {instance.stats.cpu_pct:.0f}% of a core")

@@ -94,7 +94,7 @@ class Ticket(Struct, frozen=True):
     record: str = ""  # path of the flight record
     injection: str = ""  # after the reveal: the injected fault, with its id
     run: str = ""
-    incident: str = ""  # its id in the present session, if that has seen it
+    incidents: tuple[str, ...] = ()  # IDs of its occurrences in the current session, oldest first
 
     @property
     def is_open(self) -> bool:

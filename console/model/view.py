@@ -135,6 +135,7 @@ class Chapter(Struct, frozen=True):
     passes: bool = False
     until: float | None = None
     focus: ChapterFocus | None = None  # the screen highlights or opens it
+    fault_labels: tuple[tuple[str, str], ...] = ()  # (injection ID, label) for the result, such as "before tuning"
 
 
 class ExperimentEntry(Struct, frozen=True):

@@ -48,6 +48,7 @@ from .tickets import Tickets
 LOG = logging.getLogger(__name__)
 BEAT_S = 1.0  # while an incident is open or a change is unwritten
 SETTLE_S = 1.5  # so that every vantage point has reported before the cause is named
+LOCATE_S = 15.0  # how long a ticket waits for the failing component to be identified
 MIN_HEALTHY_S = 15.0  # a session without any incident for so long may close earlier tickets
 OLD_CHECK_S = 60.0  # between two looks for tickets whose console is gone
 CLOSE_S = 3.0
@@ -201,7 +202,7 @@ class TicketWriter:
         before = self._written.get(incident.id)
         if before is None:
             return incident.sure and not incident.flicker and diagnosis.severity != "info"
-        if before.ended and self._ticket_book.incidents.get(before.ticket) != incident.id:
+        if before.ended and self._ticket_book.incidents[before.ticket][-1] != incident.id:
             return False  # a later occurrence has taken over its ticket
         return before != self._build_written_state(before.ticket, diagnosed)
 
@@ -212,8 +213,12 @@ class TicketWriter:
         downtime.
         """
         incident = diagnosed.incident
-        is_limit_only = {f.symptom for f in incident.findings if f.alone} == {Symptom.MEMORY_LIMITED}
-        return incident.ended is not None or (self._now() - incident.opened >= SETTLE_S and not is_limit_only)
+        if incident.ended is not None:
+            return True
+        if {f.symptom for f in incident.findings if f.alone} == {Symptom.MEMORY_LIMITED}:
+            return False
+        wait_s = SETTLE_S if incident.components else LOCATE_S
+        return self._now() - incident.opened >= wait_s
 
     def _build_written_state(self, ticket: str, diagnosed: DiagnosedIncident) -> _WrittenState:
         incident = diagnosed.incident
@@ -234,9 +239,6 @@ class TicketWriter:
         incident = diagnosed.incident
         before = self._written.get(incident.id)
         component, symptom = identify_cause(incident)
-        if before is not None:  # a ticket keeps its cause while more findings arrive
-            ticket = await tickets.find_ticket(db, before.ticket)
-            component, symptom = (ticket.component, ticket.symptom) if ticket is not None else (component, symptom)
         recording = self._resources.recording
         snapshot = tickets.IncidentSnapshot(
             lab=self.lab,
@@ -250,6 +252,8 @@ class TicketWriter:
             evidence=_list_evidence(incident, self._resources.pipeline.cluster),
             diagnosis=_build_diagnosis_data("rules", diagnosed.diagnosis),
             record=str(recording.path) if recording is not None else "",
+            ticket=before.ticket if before is not None else "",
+            is_located=bool(incident.components),
         )
         if not self._written:
             await acquire_lease(db, self.lab, self._lease_name, self.who, 0.0)  # valid while this process runs
@@ -258,7 +262,8 @@ class TicketWriter:
             entry = self._describe_end(diagnosed, incident.ended)
             await tickets.record_end(db, self.who, name, self._to_wall_time(incident.ended), entry)
         self._written[incident.id] = self._build_written_state(name, diagnosed)
-        self._ticket_book.incidents[name] = incident.id
+        if before is None or before.ticket != name:
+            self._ticket_book.incidents.setdefault(name, []).append(incident.id)
 
     def _describe_end(self, diagnosed: DiagnosedIncident, ended: float) -> str:
         impact = diagnosed.impact

@@ -96,7 +96,7 @@ class Tickets:
         self.who = who
         self._audit = audit
         self._why_none = why_none
-        self.incidents: dict[str, str] = {}  # incident of this session, by ticket
+        self.incidents: dict[str, list[str]] = {}  # this session's incidents by ticket, oldest first
 
     @staticmethod
     def create(resources: SessionResources) -> Tickets:
@@ -121,7 +121,7 @@ class Tickets:
             lab_tickets = await stored.list_tickets(self._db, self.lab)
         except StorageError as error:
             raise UnavailableError(str(error)) from error
-        return tuple(replace(t, incident=self.incidents.get(t.id, "")) for t in lab_tickets)
+        return tuple(replace(t, incidents=tuple(self.incidents.get(t.id, ()))) for t in lab_tickets)
 
     async def read_history(self, ticket: str) -> tuple[TicketEntry, ...]:
         """Return the history of a ticket; empty if it cannot be read, which `list_tickets` reports."""

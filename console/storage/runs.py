@@ -153,3 +153,13 @@ def _parse_run(row: Row) -> StoredRun:
     values = {k: row[k] for k in row.keys()}  # noqa: SIM118 - a Row iterates over values
     values["experiment"] = resolve_title(values["experiment"])
     return StoredRun(**{**values, "journal": json.loads(values["journal"])})
+
+
+async def remove_run(db: Database, run_id: str) -> None:
+    """Remove a run and its report text. Raises StorageError."""
+
+    def remove_rows(connection: Connection) -> None:
+        connection.execute("DELETE FROM reports WHERE run = ?", (run_id,))
+        connection.execute("DELETE FROM runs WHERE id = ?", (run_id,))
+
+    await db.transact(remove_rows)

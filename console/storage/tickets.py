@@ -1,7 +1,8 @@
-"""Tickets on disk: one per cause, whichever console saw it. Every change of a ticket is an entry of its history.
+"""Ticket storage. Every change to a ticket is recorded in its history.
 
-Several consoles on one lab see the same incident. The first one to write it down creates or reopens the ticket; the
-others find it open, or already ended, and add what they know.
+An incident reopens an earlier ticket only if the component, the symptom and the diagnosed fault all match. Several
+consoles on one lab can see the same incident: the first to write it creates or reopens the ticket, and the others
+update it.
 """
 
 from __future__ import annotations
@@ -16,13 +17,14 @@ from msgspec import Struct
 from msgspec.structs import fields
 
 from console.model.diagnosis import SEVERITIES
-from console.model.ticket import Ticket, TicketAct, TicketEntry, TicketEvent, TicketState
+from console.model.ticket import WHOLE_CLUSTER, Ticket, TicketAct, TicketEntry, TicketEvent, TicketState
 from console.util.safe_output import clean_line, clean_structure
 
 from .database import Database
 
 SAME_MOMENT_S = 2.0  # two consoles see the same beginning or end at slightly different times
 MAX_TEXT_CHARS = 2000  # characters of a note
+MAX_CANDIDATES = 50  # earlier tickets with the same component and symptom
 _STATE_AFTER = {
     TicketAct.ACK: TicketState.ACKNOWLEDGED,
     TicketAct.HOLD: TicketState.HELD,
@@ -44,7 +46,12 @@ def build_no_ticket_error(name: str) -> TicketError:
 
 
 class IncidentSnapshot(Struct, frozen=True):
-    """An incident as one console sees it. `mode` and `project` identify the cluster. Times are Unix seconds."""
+    """An incident as one console sees it. `mode` and `project` identify the cluster. Times are Unix seconds.
+
+    Attributes:
+        ticket: The ticket that this console already wrote for the incident, if any.
+        is_located: False while the failing component is unknown. Such an incident never reopens a ticket.
+    """
 
     lab: str
     project: str
@@ -57,6 +64,8 @@ class IncidentSnapshot(Struct, frozen=True):
     evidence: Sequence[str]
     diagnosis: Mapping[str, object]
     record: str = ""
+    ticket: str = ""
+    is_located: bool = True
 
 
 async def record_incident(db: Database, actor: str, s: IncidentSnapshot) -> str:
@@ -68,9 +77,13 @@ async def record_incident(db: Database, actor: str, s: IncidentSnapshot) -> str:
     diagnosis = json.dumps(clean_structure(dict(s.diagnosis)))
 
     def write_incident(connection: Connection) -> str:
-        old = _find_newest(connection, s)
+        old = _find_matching_ticket(connection, s)
         if old is None:
             return _open_ticket(connection, actor, s, (evidence, diagnosis))
+        if old["component"] == WHOLE_CLUSTER and s.is_located:
+            connection.execute(
+                "UPDATE tickets SET component = ?, symptom = ? WHERE id = ?", (s.component, s.symptom, old["id"])
+            )
         has_recurred = _is_next_occurrence(old, s.began_wall)
         if has_recurred:
             is_resolved = old["state"] == TicketState.RESOLVED
@@ -255,12 +268,23 @@ async def find_similar_tickets(db: Database, lab: str, component: str, symptom: 
     return [_parse_ticket(r) for r in rows]
 
 
-def _find_newest(connection: Connection, s: IncidentSnapshot) -> Row | None:
-    row: Row | None = connection.execute(
-        "SELECT * FROM tickets WHERE lab = ? AND component = ? AND symptom = ? ORDER BY number DESC LIMIT 1",
-        (s.lab, s.component, s.symptom),
-    ).fetchone()
-    return row
+def _find_matching_ticket(connection: Connection, s: IncidentSnapshot) -> Row | None:
+    """Return the ticket that already covers the incident, or else the newest one with the same cause."""
+    if s.ticket:
+        return _find_row(connection, s.ticket)
+    candidates: list[Row] = connection.execute(
+        "SELECT * FROM tickets WHERE lab = ? AND component = ? AND symptom = ? ORDER BY number DESC LIMIT ?",
+        (s.lab, s.component, s.symptom, MAX_CANDIDATES),
+    ).fetchall()
+    for ticket in candidates:
+        if not _is_next_occurrence(ticket, s.began_wall):
+            return ticket
+    if not s.is_located:
+        return None
+    for ticket in candidates:
+        if json.loads(ticket["diagnosis"]).get("fault") == s.diagnosis.get("fault"):
+            return ticket
+    return None
 
 
 def _find_row(connection: Connection, ticket: str) -> Row | None:
@@ -321,7 +345,7 @@ def _add_entry(
 
 
 def _parse_ticket(row: Row) -> Ticket:
-    values: dict[str, Any] = {f.name: row[f.name] for f in fields(Ticket) if f.name != "incident"}
+    values: dict[str, Any] = {f.name: row[f.name] for f in fields(Ticket) if f.name != "incidents"}
     evidence = tuple(json.loads(values["evidence"]))
     diagnosis = json.loads(values["diagnosis"])
     return Ticket(**{**values, "state": TicketState(values["state"]), "evidence": evidence, "diagnosis": diagnosis})

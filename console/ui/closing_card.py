@@ -75,6 +75,7 @@ class ClosingCard:
     def __init__(self, view: View) -> None:
         self._view = view
         self._aliases = _choose_aliases(view.cluster)
+        self._fault_labels = dict(view.chapter.fault_labels) if view.chapter is not None else {}
         faults = [record for record in view.fault_records if record.injection]
         self._fault_count = len(faults)
         self._faults = dict(list(enumerate(faults, 1))[-MAX_OUTCOMES:])  # by their numbers
@@ -152,6 +153,8 @@ class ClosingCard:
     def _build_fault_row(self, record: FaultRecord) -> tuple[str, ...]:
         outcome = build_outcome(record)
         title = self._hide_names(outcome.title)
+        if label := self._fault_labels.get(record.injection):
+            title = f"{title}, {label}"
         duration_text = "ongoing" if record.ended is None else format_duration(record.ended - record.began)
         return (
             title,
@@ -260,7 +263,8 @@ class ClosingCard:
         marks = numbered_marks if self._fault_count > 1 else view.marks
         lines = [EMPTY_LINE, line((subject, "dim")), *draw_chart(shown, impact.periods, marks, axis, rows)]
         if (check := view.cluster.consistency) is not None:
-            lines += [draw_check_line(check, axis), line(" " * AXIS_WIDTH, *draw_check_legend(check))]
+            lines.append(draw_check_line(check, axis, view.cluster.earlier_checks))
+            lines.append(line(" " * AXIS_WIDTH, *draw_check_legend(check)))
         return lines
 
 

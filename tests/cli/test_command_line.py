@@ -41,7 +41,6 @@ def run_console(*arguments: str, **more: str) -> subprocess.CompletedProcess[str
         (("inject", "kill", "tikv0", "--abort-if", "soon", *NO_ENGINE), 2, "BAD_ABORT"),
         (("inject", "game-master", "random", *NO_ENGINE), 5, "the engine socket does not exist"),
         (("inject", "kill", "tikv0", "--sim", "--watch", "--read-only"), 3, "READ_ONLY"),
-        (("inject", "kill", "tikv0", "--sim"), 2, "--docker-host"),
         (("status", "--pd", "127.0.0.1:1", "--sim"), 2, "--pd"),
         (("status", "--pd", ","), 2, "--pd"),
         (("status", "--docker-host", ""), 2, "--docker-host"),

@@ -7,12 +7,17 @@ from contextlib import closing, suppress
 import pytest
 
 from console.cli.main import run
-from console.demo.chaos_demo import ChaosDemo, DemoFailedError
+from console.demo.chaos_demo import ChaosDemo, DemoFailedError, play_and_store
 from console.demo.guided_demo import GuidedDemo
+from console.demo.script import find_script
+from console.demo.stage import PlayOptions
+from console.demo.tape.virtual_session import open_virtual_session, run_in_virtual_time
 from console.model.exit_codes import ExitCode
+from console.model.experiment import Run
 from console.model.fault import DETACHED_OWNER, Injection, InjectionState, Target
 from console.session.offline_revert import list_injections
 from console.sim.server import SimServer
+from console.storage import Database
 from console.storage.journal import Journal
 from console.storage.leases import read_boot_clock, read_boot_id
 
@@ -53,3 +58,30 @@ def test_the_report_of_a_demo_names_the_target_that_was_chosen(tmp_path, monkeyp
     assert report.startswith("# Demo: store-kill on random:pd")
     assert "--scenario store-kill --target random:pd" in report
     assert "## Gates" not in report
+
+
+@pytest.mark.thorough
+def test_the_report_exists_on_the_result_screen_and_is_stored_once(tmp_path):
+    async def present() -> tuple[list[str], list[str], Run | None]:
+        async with open_virtual_session(1) as session:
+            session.resources.db = Database.open_in_memory(tmp_path)
+            options = PlayOptions(lambda chapter, line: None)
+            playing = asyncio.create_task(play_and_store(session, tmp_path, find_script("store-kill"), options, fail))
+            at_result: list[str] = []
+            while not playing.done():
+                await asyncio.sleep(1)
+                chapter = session.view().chapter
+                if chapter is not None and chapter.waiting:
+                    at_result = await list_run_ids(session)
+                    session._demo.next_chapter()
+            return at_result, await list_run_ids(session), playing.result()[1]
+
+    async def list_run_ids(session) -> list[str]:
+        return [row["id"] for row in await session.resources.db.fetch_rows("SELECT id FROM runs", ())]
+
+    def fail(error: Exception) -> None:
+        raise error
+
+    at_result, at_end, stored = run_in_virtual_time(present())
+    assert len(at_result) == 1
+    assert at_end == [stored.id] == [folder.name for folder in (tmp_path / "experiments").iterdir()]

@@ -79,7 +79,7 @@ async def test_two_consoles_keep_one_ticket(bed: RealBed, sessions: Sessions) ->
     async def find_ticket(session: Session) -> Ticket | None:
         """Return the ticket of the death once this session has written its own incident to it."""
         entries = await session.lookups.tickets.list_tickets()
-        return next((t for t in entries if (t.component, t.symptom) == ("tikv1", "exited") and t.incident), None)
+        return next((t for t in entries if (t.component, t.symptom) == ("tikv1", "exited") and t.incidents), None)
 
     for session in (one, two):
         await bed.wait_until(lambda s=session: find_ticket(s), "the ticket in both consoles")  # type: ignore[misc]
@@ -95,7 +95,7 @@ async def test_two_consoles_keep_one_ticket(bed: RealBed, sessions: Sessions) ->
         kept = await find_ticket(session)
         assert kept is not None
         assert kept.count == 1
-        assert kept.incident in {i.id for i in session.view().incidents if i.component == "tikv1"}
+        assert kept.incidents[-1] in {i.id for i in session.view().incidents if i.component == "tikv1"}
         assert [e.what for e in await session.lookups.tickets.read_history(kept.id)] == ["opened", "over"]
 
 

@@ -148,7 +148,38 @@ async def test_the_same_fault_before_the_recovery_reopens_its_ticket(world: Tick
     for earlier in (first, late):
         world.seen = [earlier, second]
         (ticket,) = await world.update_tickets()
-        assert (ticket.is_open, ticket.count, ticket.incident) == (True, 2, "i2")
+        assert (ticket.is_open, ticket.count, ticket.incidents) == (True, 2, ("i1", "i2"))
+
+
+def build_unlocated_incident(id_: str, began: float, ended: float | None = None) -> DiagnosedIncident:
+    stalled = Finding(Vantage.WORKLOAD, Symptom.STALLED, "", began, began, "no requests complete")
+    unknown = Diagnosis("unknown", "cluster", 0.3, "clients stall", (), "", severity="critical")
+    return DiagnosedIncident(Incident(id_, began, began, (stalled,), (), ended, sure=True), unknown)
+
+
+async def test_incidents_with_an_unknown_component_never_share_a_ticket(world: TicketSession) -> None:
+    world.seen = [build_unlocated_incident("i1", 10.0, 30.0), build_unlocated_incident("i2", 60.0, 90.0)]
+    assert sorted(ticket.incidents for ticket in await world.update_tickets()) == [("i1",), ("i2",)]
+
+
+async def test_a_ticket_waits_for_the_component_and_takes_a_late_one(world: TicketSession) -> None:
+    world.seen = [build_unlocated_incident("i1", 100.0)]
+    assert await world.update_tickets() == ()
+    world.now = 100.0 + ticket_writer.LOCATE_S
+    (unlocated,) = await world.update_tickets()
+    world.seen = [build_diagnosed_incident()]
+    (located,) = await world.update_tickets()
+    assert unlocated.component == "cluster"
+    assert (located.id, located.component, located.symptom) == (unlocated.id, "tikv1", "exited")
+
+
+async def test_the_same_symptom_reopens_only_the_ticket_of_the_same_fault(world: TicketSession) -> None:
+    for number, fault in enumerate(("kill", "memory", "kill")):
+        began = 20.0 * number
+        diagnosed = replace_incident(build_diagnosed_incident(f"i{number}", over=began + 10), began=began)
+        world.seen.append(replace(diagnosed, diagnosis=replace(diagnosed.diagnosis, fault=fault)))
+    by_fault = {ticket.diagnosis["fault"]: ticket.incidents for ticket in await world.update_tickets()}
+    assert by_fault == {"kill": ("i0", "i2"), "memory": ("i1",)}
 
 
 async def test_a_ticket_dates_its_figures_and_offers_no_action_after_the_cause(world: TicketSession) -> None:
@@ -186,7 +217,7 @@ async def test_an_incident_that_becomes_sure_without_an_event_gets_a_ticket(
 async def test_ticket_follows_its_incident_until_it_ends(world: TicketSession) -> None:
     world.seen = [build_diagnosed_incident()]
     (kept,) = await world.update_tickets()
-    assert (kept.state, kept.incident, kept.severity, kept.began_wall) == (
+    assert (kept.state, kept.incidents[-1], kept.severity, kept.began_wall) == (
         TicketState.OPEN, "i1", "critical", WALL_OFFSET + 100.0,
     )  # fmt: skip
     assert kept.evidence[0] == "+0.0s probe: refuses connections"

@@ -171,7 +171,7 @@ def build_ticket(number: int, **changes: object) -> Ticket:
 
 
 TICKETS = (
-    build_ticket(3, component="tikv1", state=TicketState.OPEN, incident="inc-3", over_wall=None),
+    build_ticket(3, component="tikv1", state=TicketState.OPEN, incidents=("inc-3",), over_wall=None),
     build_ticket(2, state=TicketState.HELD),
     build_ticket(1, component="pd0", symptom="refused"),
 )

@@ -7,11 +7,14 @@ import xml.etree.ElementTree as ET
 
 import pytest
 
+from console.demo.script import find_script
+from console.demo.tape.virtual_session import play_demo
 from console.model.consistency import Analysis, CheckPhase, CheckState, Verdict
 from console.model.crash import Crash, CrashLog
 from console.model.fault_record import FaultRecord
 from console.session.records.tracker import FaultTracker
 from console.ui.closing_card import ClosingCard
+from console.ui.styled_text import get_plain_text
 from console.util.private_text import hide_private
 from console.util.structs import replace
 from tests.detect.test_exits import ENDED, end_server
@@ -138,3 +141,13 @@ def test_hosts_paths_and_markup_of_a_crash_stay_off_the_card() -> None:
 )
 def test_private_text_is_hidden_and_the_rest_stays(text: str, shown: str) -> None:
     assert hide_private(text) == shown
+
+
+@pytest.mark.thorough
+def test_the_tuning_result_labels_its_rows_and_draws_both_checks() -> None:
+    result = [view for view in play_demo(find_script("tuning"), 1).frames if view.chapter is not None][-1]
+    rows = [get_plain_text(row) for row in ClosingCard(result).draw_body(116, 34)]
+    assert "kill tikv1, before tuning" in rows[2]
+    assert "kill tikv1, after tuning" in rows[3]
+    strip = [row for row in rows if row.startswith("data")][-1]
+    assert len(strip.split()) == 3

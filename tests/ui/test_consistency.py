@@ -31,7 +31,7 @@ async def test_a_refused_check_says_why_and_cannot_be_started() -> None:
 
 async def test_the_bar_has_the_counts_and_the_keys_of_the_lanes_act() -> None:
     async with open_app(size=(80, 24), view=fakes.build_checking()) as d:
-        assert "4,812 operations checked, 7 unknown, no violation" in d.read_text("#throughput")
+        assert "4,812 operations checked, 7 writes unconfirmed, no violation" in d.read_text("#throughput")
         await d.press("C", "S", "x")
         assert "max gap 12.0s" in d.screen_text
         assert " kill on tik" in d.screen_text

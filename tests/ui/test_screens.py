@@ -6,11 +6,13 @@ import pytest
 
 from console.model.cluster import Cluster
 from console.model.view import ComponentDetails
+from console.ui.formatting import format_seconds
 from console.ui.screens.dashboard import Dashboard
 from console.ui.screens.details import DetailsScreen
-from console.ui.screens.incidents import IncidentsScreen
+from console.ui.screens.incidents import IncidentsScreen, build_incident_cells
 from console.ui.screens.timeline import TimelineScreen
 from console.util.structs import replace
+from tests.ui.playing import play
 
 from . import fakes
 from .driving import open_app
@@ -110,6 +112,17 @@ async def test_incidents_on_kubernetes_are_seen_by_the_pods() -> None:
         assert "PODS" in d.read_text("#incidents")
         assert "pods" in d.read_text("#findings")
         assert "docker" not in d.read_text("#findings")
+
+
+@pytest.mark.thorough
+def test_incident_rows_count_from_the_injection_like_the_dashboard() -> None:
+    view = play("disk-slow tikv0", 20)[-1]
+    record = view.latest_record
+    incident = record.incidents[0].incident
+    cells = build_incident_cells(incident, record=record)
+    assert incident.began > record.began + 0.2
+    for lane, detected in record.lanes:
+        assert cells[lane][0] == ("—" if detected is None else format_seconds(detected - record.began))
 
 
 @pytest.mark.thorough

@@ -15,8 +15,8 @@ PROCESS_FAULTS = (
         family="process",
         title="Kill",
         signature=(
-            "exit code 137, connections refused; throughput dips only if the store had leaders; PD reports it "
-            "after 10-20s"
+            "exit code 137, connections refused; requests to its leaders stall until the election, 10-20s by "
+            "default; PD reports it after 10-20s"
         ),
         help="Kills the process with SIGKILL; revert restarts it.",
         targets=ANY_SERVER,

@@ -92,7 +92,8 @@ _SIGNAL_KINDS = (
         process.Kill,
         "SIGKILL, with supervisor restarts suspended",
         signs=(
-            "process exits, connections refused; throughput dips only if it held leaders; PD reports it after 10-20s"
+            "process exits, connections refused; requests to its leaders stall until the election, 10-20s by "
+            "default; PD reports it after 10-20s"
         ),
     ),
     _build_signal_kind(FaultWord.STOP, process.Stop, _STOP_MECHANISM),

@@ -25,9 +25,12 @@ DONE_LOOK = ("▪", "area", "done")
 WARM_UP_S = 1.0
 
 
-def draw_check_line(check: CheckState, axis: TimeAxis) -> Line:
-    """Return the lanes of the check's clients as one line."""
-    columns = zip(*_skip_warm_up(check).draw_lanes(axis.began, axis.step_s, axis.columns), strict=True)
+def draw_check_line(check: CheckState, axis: TimeAxis, earlier: Sequence[CheckState] = ()) -> Line:
+    """Return the results of all clients of a check, and of any `earlier` checks, as one line."""
+    lanes: list[str] = []
+    for each in (*earlier, check):
+        lanes += _skip_warm_up(each).draw_lanes(axis.began, axis.step_s, axis.columns)
+    columns = zip(*lanes, strict=True)
     return (("data".ljust(AXIS_WIDTH), "dim"), *merge_spans(map(_merge_cells, columns)))
 
 
@@ -59,7 +62,7 @@ def describe_check(check: CheckState) -> list[Line]:
         verdict = line(("starting the check", "dim"))
     limit = check.error or (check.describe_unled() if check.is_running else "")
     stale = "stale reads" if check.stale_reads and check.is_running else ""
-    keys = line(("C", "key"), (" lanes", "dim"))
+    keys = line(("C", "key"), (" details", "dim"))
     return [verdict, line((limit, "warn")), line((stale, "warn")), draw_check_legend(check), keys]
 
 

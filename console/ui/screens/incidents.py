@@ -5,7 +5,7 @@ Below the list are the findings of the selected incident and the history of its 
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from textual import on
@@ -15,6 +15,7 @@ from textual.reactive import reactive
 
 from console.model.cluster import Cluster, name_vantage
 from console.model.diagnosis import Diagnosis
+from console.model.fault_record import FaultRecord
 from console.model.incident import Finding, Incident, Vantage
 from console.model.ticket import Ticket, TicketAct, TicketEntry, TicketState
 from console.model.view import View
@@ -218,24 +219,34 @@ def _list_columns(cluster: Cluster) -> tuple[Column, ...]:
 
 
 def build_incident_cells(
-    incident: Incident, diagnosis: Diagnosis | None = None, ticket: Ticket | None = None
+    incident: Incident,
+    diagnosis: Diagnosis | None = None,
+    ticket: Ticket | None = None,
+    record: FaultRecord | None = None,
 ) -> dict[str, Cell]:
-    """Return the cells of one incident; those of the vantage points are the seconds from its onset to detection."""
+    """Return the cells of one incident.
+
+    Detection times count from the injection if `record` has one, as on the dashboard, and otherwise from the onset.
+    """
     is_open = incident.ended is None
-    detection_times = incident.find_detection_times()
+    began = incident.began
+    detection_times: Mapping[str, float | None] = incident.find_detection_times()
+    if record is not None and record.injection and record.incident == incident.id:
+        began = record.began
+        detection_times = dict(record.lanes)
     values: dict[str, Cell] = {
         "state": ("● open" if is_open else "○ ended", "bad" if is_open else "dim"),
         "id": (incident.id, "t"),
         "component": (incident.component if incident.domain is None else incident.domain.selector, "strong"),
         "ticket": build_summary_cell(ticket),
         "said": ("—", "dim") if diagnosis is None else (f"{diagnosis.fault} {100 * diagnosis.confidence:.0f}%", "t"),
-        "began": (format_clock(incident.began), "t"),
+        "began": (format_clock(began), "t"),
         "over": ("—" if incident.ended is None else format_clock(incident.ended), "dim"),
         "findings": (str(len(incident.findings)), "dim"),
     }
     for vantage in Vantage:
         t = detection_times.get(vantage.value)
-        values[vantage.value] = ("—", "dim") if t is None else (format_seconds(t - incident.began), "t")
+        values[vantage.value] = ("—", "dim") if t is None else (format_seconds(t - began), "t")
     return values
 
 
@@ -277,14 +288,14 @@ class IncidentList(Listing):
     def earlier_tickets(self) -> tuple[Ticket, ...]:
         """The tickets without an incident of this session."""
         present = {i.id for i in self.view.incidents}
-        return tuple(t for t in self.tickets if t.incident not in present)
+        return tuple(t for t in self.tickets if present.isdisjoint(t.incidents))
 
     def find_ticket(self, key: str) -> Ticket | None:
         """Return the ticket of a row; the key is that of an incident or of a ticket."""
-        return next((t for t in self.tickets if key and key in (t.incident, t.id)), None)
+        return next((t for t in self.tickets if key == t.id or key in t.incidents), None)
 
     def build_footer(self) -> Line:
-        return line(("seconds from onset to detection", "dim"))
+        return line(("seconds from BEGAN to detection", "dim"))
 
     def build_heading(self) -> Line:
         return line(("Incidents", "title-focus"), (f" /{self.filter_text}" if self.filter_text else "", "accent"))
@@ -306,15 +317,16 @@ class IncidentList(Listing):
         if not newest_first:
             return [Row(line(("No incidents.", "dim")))]
         table = fit_grid(_list_columns(self.view.cluster), columns)
-        diagnoses = self.view.verdicts
-        shown_rows = [
-            Row(table.build_row(build_incident_cells(i, diagnoses.get(i.id), self.find_ticket(i.id))), i.id)
-            for i in newest_first
-            if not i.flicker
-        ]
+        shown_rows = [Row(table.build_row(self._build_cells(i)), i.id) for i in newest_first if not i.flicker]
         if flickers := [i for i in newest_first if i.flicker]:
             shown_rows.append(Row(table.build_row(build_flicker_cells(flickers)), FLICKER_KEY))
         return [Row(table.build_header()), *filter_rows(shown_rows, self.filter_text)]
+
+    def _build_cells(self, incident: Incident) -> dict[str, Cell]:
+        diagnosis = self.view.verdicts.get(incident.id)
+        return build_incident_cells(
+            incident, diagnosis, self.find_ticket(incident.id), self.view.find_record(incident.id)
+        )
 
     def _build_ticket_rows(self, columns: int) -> list[Row]:
         if self.problem:
@@ -399,7 +411,7 @@ class IncidentsScreen(LoadedScreen):
             listing.rebuild()
         wanted_ticket = listing.find_ticket(self.initial_row)
         if wanted_ticket is not None and (
-            listing.select_row(wanted_ticket.incident) or listing.select_row(wanted_ticket.id)
+            any(listing.select_row(key) for key in (*reversed(wanted_ticket.incidents), wanted_ticket.id))
         ):
             self.initial_row = ""
         self._show_selected()

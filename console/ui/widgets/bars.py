@@ -118,7 +118,7 @@ def build_check_bar(check: CheckState, columns: int) -> list[Line]:
     phase = "" if check.phase is CheckPhase.RECORDING else check.phase.label.upper()
     word = phase if phase and check.history and columns < 100 else f"CHECK {phase}".strip()
     head = line((f" {word} ", f"chip-{tone}"), " ")
-    tail = line(("C", "key"), (" lanes ", "dim"))
+    tail = line(("C", "key"), (" details ", "dim"))
     gap = f"{check.longest_gap_s:.1f}s"
     parts = [
         line((format_counts(analysis), "bad" if tone == "bad" else "strong")),
@@ -137,9 +137,9 @@ def build_check_bar(check: CheckState, columns: int) -> list[Line]:
     return [join_ends(line(*head, *shown_parts), tail if is_roomy else EMPTY_LINE, columns), *lower_lines]
 
 
-def build_chapter_bar(chapter: Chapter, columns: int, now: float = 0.0) -> list[Line]:
+def build_chapter_bar(chapter: Chapter, columns: int) -> list[Line]:
     """Return the chapter, as `3/7 Fault`, with its caption: beside it in up to two lines, otherwise under it."""
-    tail = _build_chapter_hint(chapter, columns, now)
+    tail = _build_chapter_hint(chapter, columns)
     head = line((f" {chapter.number}/{chapter.total} {chapter.title} ", "chip-act"), " ")
     beside = wrap(chapter.caption, columns - measure_width(head) - measure_width(tail) - 4)
     if len(beside) <= 2:
@@ -154,12 +154,12 @@ def build_chapter_bar(chapter: Chapter, columns: int, now: float = 0.0) -> list[
     return [join_ends(head, tail, columns), *(line(" ", (row, "strong")) for row in rows)]
 
 
-def _build_chapter_hint(chapter: Chapter, columns: int, now: float) -> Line:
+def _build_chapter_hint(chapter: Chapter, columns: int) -> Line:
     """Return what Space does now, such as `Space: next`; empty if it does nothing."""
     if not chapter.waiting:
         if chapter.until is None:
             return EMPTY_LINE
-        action = f"skip ({max(0.0, chapter.until - now):.0f}s left)"
+        action = "skip the wait"
     elif chapter.passes:
         action = "skip"
     elif chapter.number == chapter.total:
@@ -213,7 +213,7 @@ def build_bars(view: View, columns: int, *, has_status: bool = False) -> list[Li
     if view.cluster.consistency is not None and not has_status:
         out += build_check_bar(view.cluster.consistency, columns)
     if view.chapter is not None:
-        caption = build_chapter_bar(view.chapter, columns, view.now)
+        caption = build_chapter_bar(view.chapter, columns)
         rows = 2 if columns >= WIDE_SCREEN[0] else 3  # enough for a message, so that the panes keep their places
         out += [*caption, *[EMPTY_LINE] * (rows - len(caption))]
     if view.playback is not None:
