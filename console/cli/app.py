@@ -43,6 +43,7 @@ from .common import (
     run_async,
     run_session,
 )
+from .help_text import CommandGroup
 from .option_groups import ClusterArgs, group_options
 from .result_output import collect_results, result_options
 from .run_harness import require_harness
@@ -60,7 +61,7 @@ class _TestArgs(Struct, frozen=True, kw_only=True):
     as_json: bool
 
 
-@click.group()
+@click.group(cls=CommandGroup)
 def app() -> None:
     """Test whether your application survives faults."""
 

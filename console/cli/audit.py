@@ -17,12 +17,13 @@ from console.storage.audit_rows import find_related, format_brief, parse_data
 from console.util.formatting import format_utc_second
 
 from .common import CommandError, emit_json, print_table, query_database, run_async
+from .help_text import CommandGroup, WholeNumber
 
-_last = click.option("--last", type=click.IntRange(1, 100_000), default=30, help="Maximum number of rows.")
+_last = click.option("--last", type=WholeNumber(1, 100_000), default=30, help="Maximum number of rows.")
 _json = click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
 
 
-@click.group()
+@click.group(cls=CommandGroup)
 def audit() -> None:
     """Read the audit log. It records every intent, refusal, injection, revert, operator action, workload change, note,
     ticket and model call.
@@ -55,7 +56,7 @@ def list_rows(last: int, action: str | None, as_json: bool) -> int:
 
 
 @audit.command("show")
-@click.argument("row", type=click.IntRange(1), required=False)
+@click.argument("row", type=WholeNumber(1), required=False)
 @_last
 @_json
 def show_row(row: int | None, last: int, as_json: bool) -> int:

@@ -52,6 +52,7 @@ from .common import (
     wait_until_observed,
 )
 from .experiment_files import ask_for_approval, find_file, raise_problems, read_or_fail
+from .help_text import CommandGroup, WholeNumber
 from .load_option import add_load_command, load_option
 from .option_groups import ClusterArgs
 from .result_output import collect_results, result_options, send_to_run_routes
@@ -160,7 +161,7 @@ def print_summary(record: CampaignRecord) -> None:
     click.echo(f"report: chaos-console experiment campaign report {record.campaign.id}")
 
 
-@click.group()
+@click.group(cls=CommandGroup)
 def campaign() -> None:
     """Run campaigns: resumable sets of experiments that stop when their shared budget is spent."""
 
@@ -230,7 +231,7 @@ def _print_plan(planned: Campaign) -> None:
 @load_option
 @application_options
 @click.option("--yes", is_flag=True, help="Skip the confirmation prompt.")
-@click.option("--limit", type=click.IntRange(1, 50), help="Maximum number of concurrent fault targets.")
+@click.option("--limit", type=WholeNumber(1, 50), help="Maximum number of concurrent fault targets.")
 @click.option("--json", "as_json", is_flag=True, help="Print only the result, as one JSON object.")
 @result_options
 def run_campaign(

@@ -40,6 +40,7 @@ from .common import (
     run_session,
     wait_until_observed,
 )
+from .help_text import CommandGroup, WholeNumber
 from .history_record import raw_option
 from .load_option import add_load_command, load_option
 from .option_groups import ClusterArgs, group_options
@@ -68,7 +69,7 @@ class _TestArgs(Struct, frozen=True, kw_only=True):
     as_json: bool
 
 
-@click.group()
+@click.group(cls=CommandGroup)
 def cluster() -> None:
     """Test whether your cluster survives losing a server, a host or a zone."""
 
@@ -84,9 +85,7 @@ def cluster() -> None:
     default=DEFAULT_RTO_S,
     help="Recovery time objective: service must return within this time. Default: 30s.",
 )
-@click.option(
-    "--repeat", type=click.IntRange(1, MAX_REPEATS), default=1, help="Runs per scenario; the worst one counts."
-)
+@click.option("--repeat", type=WholeNumber(1, MAX_REPEATS), default=1, help="Runs per scenario; the worst one counts.")
 @load_option
 @raw_option
 @click.option("--dry-run", is_flag=True, help="Print the plan without running it.")

@@ -27,6 +27,7 @@ from console.util.quantity import parse_quantity
 from console.util.safe_output import clean_line, clean_structure
 
 from .argument_aliases import RenamedOption
+from .help_text import WholeNumber, describe_range
 from .option_groups import DEFAULT_CLUSTER, Callback, ClusterArgs, PlatformValue, collect_options, group_options
 
 if TYPE_CHECKING:
@@ -98,7 +99,7 @@ class Number(click.FloatRange):
         return number
 
     def _describe_range(self) -> str:
-        return "" if self.min is None and self.max is None else super()._describe_range()
+        return describe_range(self.min, self.max)
 
 
 class Seconds(Number):
@@ -198,7 +199,7 @@ def cluster_options(command: Callback) -> Callback:
             click.option("--sim/--live", "sim", default=None, help="Use a simulated cluster, or require a live one."),
             click.option(
                 "--seed",
-                type=click.IntRange(0, 2**31),
+                type=WholeNumber(0, 2**31),
                 metavar="N",
                 help="Seed for the simulation and random targets.",
             ),
@@ -210,13 +211,13 @@ def cluster_options(command: Callback) -> Callback:
             ),
             click.option(
                 "--stores",
-                type=click.IntRange(3, MAX_SIMULATED_STORES),
+                type=WholeNumber(3, MAX_SIMULATED_STORES),
                 metavar="N",
                 help="Number of stores, for --sim or a new scratch lab.",
             ),
             click.option(
                 "--zones",
-                type=click.IntRange(1, MAX_SIMULATED_ZONES),
+                type=WholeNumber(1, MAX_SIMULATED_ZONES),
                 metavar="N",
                 help="Number of zones, for --sim or a new scratch lab.",
             ),

@@ -12,9 +12,10 @@ from console.model.exit_codes import ExitCode
 
 from .common import CommandError, emit_json, print_table
 from .evaluate import evaluate
+from .help_text import CommandGroup
 
 
-@click.group()
+@click.group(cls=CommandGroup)
 def dev() -> None:
     """Evaluate diagnoses and advice, or build the helper image."""
 

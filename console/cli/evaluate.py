@@ -22,6 +22,7 @@ from console.sim.scenarios import load_scenarios
 
 from .argument_aliases import RenamedOption
 from .common import CommandError, Number, build_options, emit_json, run_async
+from .help_text import WholeNumber
 
 if TYPE_CHECKING:
     from console.sim.evaluate.eval_case import EvalCase
@@ -34,8 +35,8 @@ SEQUENCES_PER_SEED = 12
 
 
 @click.command("eval")
-@click.option("--seed", type=click.IntRange(0, 10**6), default=1, show_default=True, help="First random seed.")
-@click.option("--seeds", type=click.IntRange(1, 1000), help="Number of seeds (default 3; 1 with --quick).")
+@click.option("--seed", type=WholeNumber(0, 10**6), default=1, show_default=True, help="First random seed.")
+@click.option("--seeds", type=WholeNumber(1, 1000), help="Number of seeds (default 3; 1 with --quick).")
 @click.option("--scenario", "ids", multiple=True, metavar="ID", help="Run only this scenario. Repeatable.")
 @click.option("--blind", is_flag=True, help="Evaluate only diagnoses made without platform events.")
 @click.option("--quick", is_flag=True, help="Run one case per scenario; fail if a metric is below its threshold.")
@@ -49,7 +50,7 @@ SEQUENCES_PER_SEED = 12
 @click.option(
     "--sequences",
     "sequence_count",
-    type=click.IntRange(0, 10_000),
+    type=WholeNumber(0, 10_000),
     help="Number of demo-paced fault sequences (default 12 per seed; 0 with --scenario or --blind).",
 )
 @click.option("--recorder", "style", flag_value="recorder", help="Use the recorder's polling rate.")
@@ -75,9 +76,7 @@ SEQUENCES_PER_SEED = 12
     show_default=True,
     help="Use rule-based or model diagnosis.",
 )
-@click.option(
-    "--processes", type=click.IntRange(1, 64), default=2, show_default=True, help="Number of worker processes."
-)
+@click.option("--processes", type=WholeNumber(1, 64), default=2, show_default=True, help="Number of worker processes.")
 @click.option("--json", "as_json", is_flag=True, help="Print JSON instead of Markdown.")
 @click.option("--out", type=click.Path(path_type=Path), help="Output directory for eval.json and eval.md.")
 def evaluate(

@@ -61,6 +61,7 @@ from .experiment_files import ask_for_approval, load_experiment, read_or_fail, r
 from .experiment_runs import compare, runs
 from .experiment_runtime import RuntimeArgs, build_runtime_fields, runtime_options, variable_options
 from .explore import explore
+from .help_text import CommandGroup, WholeNumber
 from .history_record import raw_option
 from .load_option import add_load_command, load_option
 from .option_groups import ClusterArgs, group_options
@@ -86,7 +87,7 @@ class _RunArgs(Struct, frozen=True, kw_only=True):
     read_only: bool
 
 
-@click.group()
+@click.group(cls=CommandGroup)
 def experiment() -> None:
     """Run and check experiments. Each is a Chaos Toolkit file with a hypothesis, steady state, fault and evidence."""
 
@@ -159,11 +160,11 @@ def read_clean_text(path: Path) -> str:
 @read_only_option
 @click.option(
     "--repeat",
-    type=click.IntRange(1, 100),
+    type=WholeNumber(1, 100),
     default=1,
     help="Number of runs; also reports how much the results vary.",
 )
-@click.option("--limit", type=click.IntRange(1, 50), help="Maximum number of concurrent fault targets.")
+@click.option("--limit", type=WholeNumber(1, 50), help="Maximum number of concurrent fault targets.")
 @click.option(
     "--approve",
     metavar="NAME",

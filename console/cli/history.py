@@ -18,12 +18,13 @@ from console.util.own_process import pause_garbage_collection
 from console.util.safe_output import clean_line
 
 from .common import CommandError, emit_json, print_table
+from .help_text import CommandGroup
 from .history_record import EXIT_CODE_BY_VERDICT, record
 
 MAX_SHOWN_ELEMENTS = 1_000  # of a set in the evidence
 
 
-@click.group()
+@click.group(cls=CommandGroup)
 def history() -> None:
     """Check client read/write histories for data loss."""
 

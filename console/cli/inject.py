@@ -24,6 +24,7 @@ from console.model.fault import (
     Preview,
     Refusal,
     Revert,
+    suggest_parameter,
 )
 from console.model.fault_catalogue import FAULTS
 from console.model.platform import OpenError, PlatformError
@@ -217,7 +218,7 @@ def inject(
         kind = str(cluster_args.platform[option])
         cluster_args = replace(cluster_args, platform={**cluster_args.platform, option: ""})
     fault = _find_fault(kind, target)
-    duration = _read_duration(words, duration)
+    duration = _read_duration(words, duration, fault)
     params += tuple(word for word in words if "=" in word and not word.startswith(DURATION_PREFIX))
     # The simulated cluster stops with this process, so --sim implies --watch.
     stay = watch or bool(abort_if) or (cluster_args.sim and not dry_run)
@@ -293,9 +294,12 @@ def _find_option_with_kind(cluster_args: ClusterArgs) -> str | None:
     return None
 
 
-def _read_duration(words: Sequence[str], of_option: float | None) -> float | None:
+def _read_duration(words: Sequence[str], of_option: float | None, fault: Fault) -> float | None:
     """Return the time among the words behind the target, or else that of `--for`. Raises CommandError."""
     texts = [word.removeprefix(DURATION_PREFIX) for word in words if "=" not in word.removeprefix(DURATION_PREFIX)]
+    for word in words:
+        if hint := suggest_parameter(fault, word):
+            raise CommandError(f"{RefusalCode.BAD_DURATION}: {hint}", ExitCode.USAGE)
     try:
         times = [parse_quantity(text, "s") for text in texts]
     except ValueError as error:

@@ -13,6 +13,7 @@ from console.model.session_api import RefusedError
 from console.session.options import Options
 
 from .common import CommandError, Seconds, build_options, cluster_options, emit_json, run_async, run_session
+from .help_text import WholeNumber
 from .history_record import raw_option
 from .option_groups import ClusterArgs
 
@@ -28,7 +29,7 @@ MAX_SECONDS = 86_400
 )
 @click.option(
     "--rate",
-    type=click.IntRange(MIN_RATE, MAX_RATE),
+    type=WholeNumber(MIN_RATE, MAX_RATE),
     help="Operations per second. Default: from the config file.",
 )
 @click.option(

@@ -6,6 +6,7 @@ import contextlib
 import errno
 import logging
 import resource
+from functools import partial
 from pkgutil import resolve_name
 
 import click
@@ -15,7 +16,6 @@ from console import __version__
 from console.extras import load_extra
 from console.model.exit_codes import ExitCode
 from console.settings import get_state_dir
-from console.util.formatting import find_nearest
 from console.util.own_process import pause_garbage_collection
 from console.util.safe_output import clean_line
 from console.util.secrets import register_environment_secrets
@@ -138,9 +138,9 @@ class LazyGroup(click.Group):
     ) -> tuple[str | None, click.Command | None, list[str]]:
         """Resolve a command; the error for an unknown one suggests the nearest name."""
         if args and args[0] not in COMMANDS and not args[0].startswith("-"):
-            nearest_name = find_nearest(args[0], COMMANDS)
-            hint = f"; did you mean {nearest_name!r}?" if nearest_name else ""
-            raise click.UsageError(f"no such command {args[0]!r}{hint}")
+            from .usage_hints import describe_unknown_command
+
+            raise click.UsageError(describe_unknown_command(args, COMMANDS, partial(self.get_command, ctx)))
         return super().resolve_command(ctx, args)
 
 
@@ -206,6 +206,11 @@ def _run_click(arguments: list[str], decision: ExitDecision) -> int:
         words = group.list_commands(error.ctx) if isinstance(group, click.Group) else []
         name = error.ctx.command_path.removeprefix("chaos-console ")
         _print_error(f"{name}: missing command; choose one of: {', '.join(words)} (see --help)")
+        return error.exit_code
+    except click.NoSuchOption as error:
+        from .usage_hints import describe_unknown_option
+
+        _print_error(describe_unknown_option(error))
         return error.exit_code
     except click.ClickException as error:
         _print_error(error.format_message())

@@ -22,6 +22,7 @@ from console.reports.weekly_email import load_week_context
 from .argument_aliases import RenamedOption
 from .common import CommandError, emit_json, print_table, query_database, run_async
 from .experiment_runs import list_stored_runs
+from .help_text import CommandGroup
 from .result_output import find_route, send_report
 
 _SECONDS_BY_UNIT = {"h": 3600.0, "d": 86400.0, "w": 604800.0}
@@ -87,7 +88,7 @@ def kpi(window: float, simulated: bool, route: str | None, as_json: bool) -> int
     return ExitCode.CHECK_FAILED if any(r.result == "FAIL" for r in rows) else ExitCode.OK
 
 
-@click.group(invoke_without_command=True)
+@click.group(cls=CommandGroup, invoke_without_command=True)
 @click.option("--from", "since", metavar="YYYY-MM-DD", help="Start date (UTC).")
 @click.option("--to", "until", metavar="YYYY-MM-DD", help="End date (UTC), inclusive.")
 @click.pass_context

@@ -29,6 +29,7 @@ from .common import (
     wait_until_observed,
 )
 from .experiment_files import ask_for_approval, load_experiment
+from .help_text import WholeNumber
 from .option_groups import ClusterArgs
 from .run_harness import require_harness
 
@@ -49,7 +50,7 @@ if TYPE_CHECKING:
     show_default=True,
     help="Duration of each fault.",
 )
-@click.option("--limit", type=click.IntRange(1, 50), help="Maximum number of concurrent fault targets.")
+@click.option("--limit", type=WholeNumber(1, 50), help="Maximum number of concurrent fault targets.")
 @click.option(
     "--dry-run",
     "--dry",

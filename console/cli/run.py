@@ -17,6 +17,7 @@ from console.util.own_process import pause_garbage_collection
 from .application_options import ApplicationArgs, ApplicationCommand, add_application, application_options
 from .common import CommandError, Number, build_options, cluster_options, run_async
 from .console_screen import check_screen_settings, require_terminal, show_console
+from .help_text import WholeNumber
 from .load_option import add_load_command, load_option
 from .option_groups import ClusterArgs
 from .result_output import send_run_report
@@ -39,7 +40,7 @@ if TYPE_CHECKING:
     help="Maximum frames per second. Reduced on slow connections.",
 )
 @click.option("--web", is_flag=True, help="Serve the console to a local browser.")
-@click.option("--port", type=click.IntRange(1, 65535), default=8321, show_default=True, help="Port for --web.")
+@click.option("--port", type=WholeNumber(1, 65535), default=8321, show_default=True, help="Port for --web.")
 def run(
     read_only: bool,
     theme: str | None,

@@ -12,6 +12,7 @@ import click
 from console.util.own_process import list_termination_signals
 
 from .common import Number
+from .help_text import WholeNumber
 
 MOST_WARM_STORES = 200  # more stores than that have less of a past
 
@@ -31,13 +32,13 @@ MOST_WARM_STORES = 200  # more stores than that have less of a past
     show_default=True,
     help="Simulation speed multiplier.",
 )
-@click.option("--stores", type=click.IntRange(1, 1000), default=3, show_default=True, help="Number of stores.")
+@click.option("--stores", type=WholeNumber(1, 1000), default=3, show_default=True, help="Number of stores.")
 @click.option(
-    "--regions", type=click.IntRange(1, 200_000), default=None, help="Number of regions.  [default: 4 per store]"
+    "--regions", type=WholeNumber(1, 200_000), default=None, help="Number of regions.  [default: 4 per store]"
 )
 @click.option(
     "--target",
-    type=click.IntRange(0, 1_000_000),
+    type=WholeNumber(0, 1_000_000),
     default=3000,
     show_default=True,
     help="Workload operations per second; 0 for unlimited.",
@@ -52,7 +53,7 @@ MOST_WARM_STORES = 200  # more stores than that have less of a past
 )
 @click.option(
     "--hosts",
-    type=click.IntRange(1, 20),
+    type=WholeNumber(1, 20),
     default=1,
     show_default=True,
     help="Number of hosts, each with its own Docker engine.",

@@ -226,7 +226,8 @@ def _describe_health(health: ComponentHealth) -> dict[str, str]:
 
 def _print_status(view: View) -> None:
     data = to_data(view)
-    click.echo(f"{data['project']}  {data['mode']}  {data['level']}  PD leader {data['pd']['leader'] or 'unknown'}")
+    health = f"{data['level']} ({build_cluster_status(view).state.summary})"
+    click.echo(f"{data['project']}  {data['mode']}  {health}  PD leader {data['pd']['leader'] or 'unknown'}")
     members = data["pd"]["members"]
     noun = view.cluster.traits.noun
     several = any(c.host for c in view.cluster.instances.values())

@@ -24,12 +24,13 @@ from console.util.formatting import format_utc_minute, format_utc_second, plural
 
 from .argument_aliases import RenamedOption
 from .common import CommandError, emit_json, print_table, query_database, run_async
+from .help_text import CommandGroup
 
 STILL_INJECTED = "yes; the fault is revealed after it is reverted"
 _json = click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
 
 
-@click.group()
+@click.group(cls=CommandGroup)
 def tickets() -> None:
     """Manage incident tickets. Each cause has one ticket, with evidence and history."""
 

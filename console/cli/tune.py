@@ -35,6 +35,7 @@ from console.util.structs import replace
 
 from .common import CommandError, build_options, emit_json, run_async, run_session
 from .experiment_files import ask_for_approval, load_experiment
+from .help_text import WholeNumber
 from .option_groups import group_options
 from .result_output import collect_results
 from .run_harness import require_harness
@@ -62,7 +63,7 @@ class _TuneArgs(Struct, frozen=True, kw_only=True):
 
 @click.command()
 @click.argument("name")
-@click.option("--repeat", type=click.IntRange(MIN_RUNS, MAX_RUNS), default=MIN_RUNS, help=_REPEAT_HELP)
+@click.option("--repeat", type=WholeNumber(MIN_RUNS, MAX_RUNS), default=MIN_RUNS, help=_REPEAT_HELP)
 @lab_options
 @lab_size_options
 @click.option("--json", "as_json", is_flag=True, help="Print only the result, as one JSON object.")

@@ -34,7 +34,7 @@ _UNITS_BY_METRIC = {
     "leaderless": ("",), "affected": ("",), "rebalance": ("%",), "moving": ("s",), "cpu": ("%",), "stale": ("s",),
 }  # fmt: skip
 _CONDITION_PATTERN = re.compile(
-    r"(?P<metric>[a-z]+)\s*(?P<op>[<>])\s*(?P<value>\d+(?:\.\d+)?)\s*(?P<unit>%|ms|s|/s)?"
+    r"(?P<metric>[a-z][a-z0-9_-]*)\s*(?P<op>[<>])\s*(?P<value>\d+(?:\.\d+)?)\s*(?P<unit>%|ms|s|/s)?"
     r"(?:\s+for\s+(?P<hold>\d+(?:\.\d+)?)\s*s)?"
 )
 
@@ -61,7 +61,10 @@ def parse_condition(text: str) -> AbortCondition:
     """Return the condition that a text describes. Raises AbortError with the reason where it is not one."""
     match = _CONDITION_PATTERN.fullmatch(" ".join(text.lower().split()))
     if match is None:
-        raise AbortError(f"abort condition {text!r}: expected METRIC < or > NUMBER [UNIT] [for N s]")
+        raise AbortError(
+            f"abort condition {text!r}: expected METRIC < or > NUMBER [UNIT] [for N s], such as "
+            f"'latency > 200ms for 5s'; metrics: {', '.join(_UNITS_BY_METRIC)}"
+        )
     metric = match["metric"]
     unit = match["unit"] or ""
     if metric not in _UNITS_BY_METRIC:

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from enum import Enum, StrEnum
 from typing import Any, Final
 
 from msgspec import Struct, field
 
 from console.util.formatting import format_quantity
+from console.util.quantity import parse_quantity
 from console.util.structs import replace
 
 from .cluster import EMPTY_MAPPING
@@ -365,3 +367,18 @@ class Preview(Struct, frozen=True):
         if not self.unlocated:
             return ""
         return f"{format_names(self.unlocated)}: {self.domain.partition(':')[0]} unknown"
+
+
+def suggest_parameter(fault: Fault, word: str) -> str:
+    """Return a hint if a word that was read as a duration is more likely a parameter, such as `200ms` for latency.
+
+    The hint is empty for a valid duration, and for a value that no parameter of the fault accepts.
+    """
+    with suppress(ValueError):
+        if parse_quantity(word, "s") >= 1:
+            return ""
+    for parameter in fault.params:
+        with suppress(ValueError):
+            parse_quantity(word, parameter.unit)
+            return f"{word} is not a fault duration; to set {parameter.name}, use {parameter.name}={word}"
+    return ""

@@ -8,7 +8,7 @@ from msgspec import Struct, field
 
 from console.extras import load_extra
 from console.model.component import natural_sort_key
-from console.model.fault import Fault
+from console.model.fault import Fault, suggest_parameter
 from console.model.health.component_health import list_plain_servers
 from console.model.own_load import parse_load_request
 from console.model.theme_names import THEME_NAMES
@@ -181,6 +181,8 @@ def _parse_injection(words: Sequence[str], view: View) -> Command | Problem:
         name, equals, value = option.partition("=") if "=" in option else ("duration", "", option)
         if fault.kind == FaultWord.CUT_BETWEEN and option in valid_targets:
             return Problem(f"{kind} takes both sides as one argument: {target}~{option}")
+        if hint := suggest_parameter(fault, option):
+            return Problem(hint)
         if name not in units:
             names = ", ".join(p.name for p in fault.params) or "none"
             return Problem(f"{kind} has no parameter {name}; available: {names}")

@@ -19,6 +19,7 @@ from console.cli.common import (
     show_progress,
 )
 from console.cli.completion import FAILURE_MODE, FAILURE_MODE_OR_ALL
+from console.cli.help_text import CommandGroup, WholeNumber
 from console.extras.assessment.question_file import HELD_OUT_GROUP, load_worlds
 from console.model.exit_codes import ExitCode
 from console.model.listed_rows import TrialOutcome
@@ -75,7 +76,7 @@ def evaluate_advisor(*, quick: bool, scripted: bool, as_json: bool, group: str =
     return ExitCode.OK if passed else ExitCode.CHECK_FAILED
 
 
-@click.group()
+@click.group(cls=CommandGroup)
 def catalogue() -> None:
     """Test the console against known cluster failure modes."""
 
@@ -162,7 +163,7 @@ def show_scenario(id_: str, as_json: bool) -> int:
 @click.argument("id_", metavar="ID|all", shell_complete=FAILURE_MODE_OR_ALL)
 @click.option(
     "--seed",
-    type=click.IntRange(0, 10**6),
+    type=WholeNumber(0, 10**6),
     default=1,
     show_default=True,
     help="Random seed for reproducible cases.",

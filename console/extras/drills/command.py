@@ -24,6 +24,7 @@ from console.cli.common import (
 )
 from console.cli.completion import DRILL, DRILL_OR_ALL
 from console.cli.console_screen import require_terminal, show_console
+from console.cli.help_text import CommandGroup, WholeNumber
 from console.cli.option_groups import ClusterArgs
 from console.extras.drills import learning_path
 from console.extras.drills.drill import LEVEL_NAMES, Drill, load_drills
@@ -121,7 +122,7 @@ async def _save_attempt(db: Database, drill: Drill, seed: int, score: Score, ans
 _json = click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
 
 
-@click.group()
+@click.group(cls=CommandGroup)
 def drill() -> None:
     """Practice diagnosing faults on the simulator.
 
@@ -166,7 +167,7 @@ def list_drills(as_json: bool) -> int:
 
 @drill.command("run")
 @click.argument("name", required=False, shell_complete=DRILL_OR_ALL)
-@click.option("--seed", type=click.IntRange(0, 2**31), help="Random seed for the drill variant.")
+@click.option("--seed", type=WholeNumber(0, 2**31), help="Random seed for the drill variant.")
 @click.option(
     "--scripted", is_flag=True, help="Run headless with a scripted operator, once correctly and once incorrectly."
 )

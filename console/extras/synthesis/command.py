@@ -11,6 +11,7 @@ from msgspec import Struct
 
 from console.boundary import caps, text_file
 from console.cli.common import CommandError, emit_json, query_database, run_async
+from console.cli.help_text import CommandGroup
 from console.cli.option_groups import Callback, group_options
 from console.diagnose.llm.message import DiagnosisError
 from console.diagnose.llm.model_client import build_model_settings
@@ -88,7 +89,7 @@ def _add_step_options(command: Callback) -> Callback:
     return command
 
 
-@click.group(invoke_without_command=True)
+@click.group(cls=CommandGroup, invoke_without_command=True)
 @_add_step_options
 @click.pass_context
 def synth(context: click.Context, /, options: _StepArgs) -> int:

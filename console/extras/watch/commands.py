@@ -20,6 +20,7 @@ from console.cli.common import (
     run_async,
     start_session,
 )
+from console.cli.help_text import CommandGroup, WholeNumber
 from console.cli.option_groups import ClusterArgs
 from console.cli.result_output import find_route
 from console.extras.watch.chat import discord
@@ -57,7 +58,7 @@ def show_schedule(as_json: bool) -> int:
     return ExitCode.OK
 
 
-@click.group()
+@click.group(cls=CommandGroup)
 def bot() -> None:
     """Set up Discord and Slack slash commands. `watch --port` serves them."""
 
@@ -106,7 +107,7 @@ def register_commands() -> int:
 
 @click.command()
 @cluster_options
-@click.option("--port", type=click.IntRange(1, 65535), help="Serve /metrics, /health and /ready at this port.")
+@click.option("--port", type=WholeNumber(1, 65535), help="Serve /metrics, /health and /ready at this port.")
 @click.option("--host", default="127.0.0.1", show_default=True, metavar="ADDRESS", help="The address to listen on.")
 def watch(port: int | None, host: str, cluster_args: ClusterArgs) -> int:
     """Monitor, diagnose and alert until interrupted. Never injects faults.
@@ -162,7 +163,7 @@ def _describe_start(project: str, settings: Settings, host: str, port: int | Non
     return f"watching {clean_line(project, 100)}; alerts go to {routes}{page}"
 
 
-@click.group()
+@click.group(cls=CommandGroup)
 def alerts() -> None:
     """List and test alert routes for `watch`."""
 
