@@ -9,9 +9,10 @@ import click
 
 from console.boundary.caps import HISTORY_EVENT
 from console.boundary.json_text import decode_json
-from console.consistency.checker import describe_act
 from console.consistency.history import History
 from console.consistency.history_text import HistoryError, find_history_file
+from console.consistency.violation import describe_act
+from console.consistency.workloads import WORKLOADS
 from console.model.consistency import Model, Operation, format_operation_counts
 from console.model.exit_codes import ExitCode
 from console.util.own_process import pause_garbage_collection
@@ -50,7 +51,7 @@ def _parse_initial(_context: click.Context, _option: click.Parameter, text: str 
     type=click.Choice([model.value for model in Model]),
     default=Model.REGISTER.value,
     show_default=True,
-    help="register: read, write and cas are linearizable. set: no lost elements. bank: constant total.",
+    help=" ".join(f"{model}: {workload.promise}." for model, workload in WORKLOADS.items()),
 )
 @click.option("--initial", metavar="JSON", callback=_parse_initial, help="Initial register value.")
 @click.option("--negative-balances", "may_overdraw", is_flag=True, help="Allow negative balances in a bank history.")

@@ -17,10 +17,11 @@ import msgspec
 
 from console.boundary.caps import HISTORY_FILE, HISTORY_VALUES, MAX_DEPTH, ExcessError
 from console.model.consistency import Analysis, Model, Operation, OperationOutcome, Verdict
+from console.util.formatting import join_words
 from console.util.safe_output import clean_line
 from console.util.structs import replace
 
-from .checker import DEFAULT_BUDGET, MAX_SHOWN_LENGTH, check_history, is_balance, word_seconds
+from .checker import DEFAULT_BUDGET, check_history
 from .history_text import HistoryError, list_values, open_text
 from .model_fit import (
     FrozenMap,
@@ -31,13 +32,17 @@ from .model_fit import (
     list_seen_values,
     was_there_before,
 )
+from .violation import MAX_SHOWN_LENGTH, word_seconds
+from .workloads import WORKLOAD_BY_WRITE_FUNCTION, WORKLOADS
+from .workloads.base import READ, Workload
 
 NS_PER_S = 1_000_000_000
 MAX_START_S = 1_000_000  # a later first time is a date, and times then count from it
 START_MOMENT = -1  # before the first event
 HINT_BUDGET = 1_000_000  # steps of the search for an option under which a history would pass
 _UNEXPLAINED = (Verdict.VIOLATED, Verdict.UNKNOWN)
-_FUNCTION_BY_WORD = {colon + name: name for name in ("read", "write", "cas", "add", "transfer") for colon in ("", ":")}
+_FUNCTIONS = (READ, *WORKLOAD_BY_WRITE_FUNCTION)
+_FUNCTION_BY_WORD = {colon + name: name for name in _FUNCTIONS for colon in ("", ":")}
 _OUTCOME_BY_WORD = {colon + outcome.value: outcome for outcome in OperationOutcome for colon in ("", ":")}
 _NEMESIS_NAMES = ("nemesis", ":nemesis", -1)  # the process that causes the faults
 _PLAIN_TYPES = frozenset((int, str, float, type(None)))
@@ -111,6 +116,7 @@ class History:
         """Read events in JSON or EDN, also packed by gzip. Raises OSError and HistoryError."""
         self.operations: list[Operation] = []
         self._model = model
+        self._workload = WORKLOADS[model]
         self._lines = array("q")  # the line of each event
         self._times = array("d")  # the time of each event
         self._origin_ns: float | None = None
@@ -128,11 +134,9 @@ class History:
                 raise HistoryError("the gzip file is corrupt or truncated") from error
             except UnicodeError as error:
                 raise HistoryError(f"invalid text encoding ({error}); save it as UTF-8") from error
-        if model is Model.BANK:
-            self._check_bank()
-        else:
+        if self._workload.has_key_ranges:
             self._split_keys()
-            self._check_models()
+        self._check_reads(self._check_writes())
         self._has_times = len(self._times) == len(self._lines)
         if self._has_times and any(later_time < earlier_time for earlier_time, later_time in pairwise(self._times)):
             self._order_by_time()
@@ -149,11 +153,11 @@ class History:
         analysis = self._check(self.operations, self._freeze(initial), may_overdraw=may_overdraw)
         if analysis.verdict is not Verdict.VIOLATED:
             return analysis
-        if self._model is Model.BANK:
-            hint = self._suggest_overdraft()
-        else:
+        if self._workload.has_key_ranges:
             self._refuse_other_model()
             hint = self._suggest_initial(analysis) if initial is None else None
+        else:
+            hint = self._suggest_overdraft()
         return replace(analysis, reason=f"{analysis.reason} {hint}") if hint else analysis
 
     def _check(
@@ -274,7 +278,7 @@ class History:
         if event.time is not None:
             self._add_time(event.time)
         if event.f not in _FUNCTION_BY_WORD:
-            raise ValueError(f"f is {event.f[:40]!r}; only read, write, cas, add and transfer can be checked")
+            raise ValueError(f"f is {event.f[:40]!r}; only {join_words(_FUNCTIONS)} can be checked")
         event.f = _FUNCTION_BY_WORD[event.f]
         event.value = self._freeze(event.value)
         if event.type in ("invoke", ":invoke"):
@@ -374,51 +378,45 @@ class History:
             self.operations = [_split_key(operation) for operation in self.operations]
         self._may_have_keys = not is_certain
 
-    def _check_bank(self) -> None:
-        """Raise HistoryError unless the operations are transfers, and reads of which some are of balances."""
-        for operation in self.operations:
-            if operation.function not in ("read", "transfer"):
-                other_model = Model.SET if operation.function == "add" else Model.REGISTER
-                raise HistoryError(
-                    f"{self.name_place(operation.began)}: the bank model does not support {operation.function}; use "
-                    f"--model {other_model}"
-                )
-        reads = [
-            operation
-            for operation in self.operations
-            if operation.function == "read" and operation.outcome is OperationOutcome.DONE
-        ]
-        if reads and not any(_are_balances(operation.value) for operation in reads):
-            raise HistoryError(
-                f"{self.name_place(reads[0].ended)}: a bank read must return {{account: integer balance}}"
-            )
+    def _check_writes(self) -> dict[int | str | None, Workload]:
+        """Return the workload of each written key. Raises HistoryError if a write does not belong to the model.
 
-    def _check_models(self) -> None:
-        """Raise HistoryError if the operations are not those of the model; keys of both models may be mixed."""
-        is_set_by_key: dict[int | str | None, bool] = {}
-        writes = [operation for operation in self.operations if operation.function != "read"]
-        for operation in writes:
-            if operation.function == "transfer":
+        Workloads with key ranges may be mixed in one file, but not on one key.
+        """
+        workload_by_key: dict[int | str | None, Workload] = {}
+        writes = [operation for operation in self.operations if operation.function != READ]
+        for write in writes:
+            workload = WORKLOAD_BY_WRITE_FUNCTION[write.function]
+            may_be_mixed = workload.has_key_ranges and self._workload.has_key_ranges
+            if workload is not self._workload and not may_be_mixed:
+                raise self._build_wrong_model_error(write)
+            earlier_workload = workload_by_key.setdefault(write.key, workload)
+            if earlier_workload is not workload:
+                functions = [each.writes[0] for each in WORKLOADS.values() if each in (earlier_workload, workload)]
                 raise HistoryError(
-                    f"{self.name_place(operation.began)}: the {self._model} model does not support transfer; use "
-                    "--model bank"
+                    f"{self.name_place(write.began)}: the same key has both {join_words(functions)} operations"
                 )
-            if is_set_by_key.setdefault(operation.key, operation.function == "add") != (operation.function == "add"):
-                raise HistoryError(
-                    f"{self.name_place(operation.began)}: the same key has both write and add operations"
-                )
-        if writes and (self._model is Model.SET) not in is_set_by_key.values():
-            other_model = Model.REGISTER if self._model is Model.SET else Model.SET
-            place = self.name_place(writes[0].began)
-            raise HistoryError(
-                f"{place}: the {self._model} model does not support {writes[0].function}; use --model {other_model}"
-            )
-        responses = [
-            operation for operation in self.operations if operation.function == "read" and operation.value is not None
-        ]
-        of_sets = [operation for operation in responses if is_set_by_key.get(operation.key)]
-        if of_sets and not any(type(operation.value) is tuple for operation in of_sets):
-            raise HistoryError(f"{self.name_place(of_sets[0].ended)}: a set read must return a list of elements")
+        if writes and self._workload not in workload_by_key.values():
+            raise self._build_wrong_model_error(writes[0])
+        return workload_by_key
+
+    def _build_wrong_model_error(self, write: Operation) -> HistoryError:
+        problem = f"the {self._model} model does not support {write.function}"
+        right_model = WORKLOAD_BY_WRITE_FUNCTION[write.function].model
+        return HistoryError(f"{self.name_place(write.began)}: {problem}; use --model {right_model}")
+
+    def _check_reads(self, workload_by_key: dict[int | str | None, Workload]) -> None:
+        """Raise HistoryError if all reads of a workload have the wrong shape. A few such reads are violations."""
+        reads_by_workload: dict[Workload, list[Operation]] = {}
+        for operation in self.operations:
+            if operation.function != READ or operation.outcome is not OperationOutcome.DONE:
+                continue
+            workload = workload_by_key.get(operation.key) if self._workload.has_key_ranges else self._workload
+            if workload is not None:
+                reads_by_workload.setdefault(workload, []).append(operation)
+        for workload, reads in reads_by_workload.items():
+            if mismatch := workload.find_malformed_reads(reads):
+                raise HistoryError(f"{self.name_place(mismatch.moment)}: {mismatch.reason}")
 
     def _order_by_time(self) -> None:
         times = self._times
@@ -441,10 +439,3 @@ def _split_key(operation: Operation) -> Operation:
     if operation.value is None:
         return operation
     return replace(operation, key=operation.value[0], value=operation.value[1])
-
-
-def _are_balances(value: Any) -> bool:
-    """Return whether a value is the read of a bank, if perhaps a damaged one."""
-    if not isinstance(value, tuple) or not all(map(is_pair, value)):
-        return False
-    return any(type(account) in (int, str) and is_balance(balance) for account, balance in value)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import ssl
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any
 
 from console.faults.lab import Lab, read_loop_time
@@ -25,6 +25,7 @@ from console.tikv.raw_client import RawClient
 from . import keys
 from .config import REMOVE_TIMEOUT_S, CheckConfig
 from .sql_client import SqlClient, SqlProfile
+from .workloads.base import Workload
 
 LIST_PERIOD_S = 1.0  # between two looks at the platform's stores
 REACH_TIMEOUT_S = 10.0
@@ -91,11 +92,11 @@ class KeySpace:
 
         return use_lab(self._config.project, give_way)
 
-    async def create(self, *, with_bank: bool) -> None:
+    async def create(self, workloads: Sequence[Workload] = ()) -> None:
         """Make the ranges, and give each store one to lead as far as PD agrees. Raises PlatformError."""
         starts = [keys.format_range_start(part, is_encoded=not self.sql) for part in range(self._config.parts)]
         if self.sql:
-            await self.sql.create_tables(starts[1:], with_bank=with_bank)
+            await self.sql.create_tables(starts[1:], workloads)
         else:
             await keys.split_ranges(self._lab.pd, self.cluster, self._config.parts)
             for start in starts:

@@ -29,6 +29,7 @@ from .key_space import KeySpace, KeysRemainError
 from .oracles.checker import OracleClients
 from .oracles.composite_checker import CompositeChecker
 from .recorder import MAX_OPERATIONS, HistorySink, Recorder
+from .workloads import list_workloads
 
 TICK_S = 1.0
 FINAL_READ_TIMEOUT_S = 30.0
@@ -101,7 +102,7 @@ class CheckProcess:
                 continue
             self._state = replace(self._state, stale_reads=line.strip() == b"stale")
             if self._recorder is not None:
-                self._recorder.stale_reads = self._state.stale_reads
+                self._recorder.context.stale_reads = self._state.stale_reads
         self._stop.set()
 
     async def _record_in_own_cluster(self) -> None:
@@ -119,28 +120,26 @@ class CheckProcess:
 
     async def _record(self) -> None:
         config = self._config
-        await self._keys.create(with_bank=True)
+        workloads = list_workloads(through_sql=config.through_sql)
+        await self._keys.create(workloads)
         await self._oracles.prepare()
         self._coverage = FaultCoverage(await self._journal.list_recent())
         folder = Path(config.database).parent / HISTORY_FOLDER / config.run
         with contextlib.ExitStack() as stack:
             folder.mkdir(parents=True, exist_ok=True)
-            sinks: dict[Model, HistorySink] = {
-                model: stack.enter_context(HistoryWriter(folder / f"{model}.jsonl"))
-                for model in Model
-                if self._keys.sql or model is not Model.BANK
-            }
+            sinks: dict[Model, HistorySink] = {}
+            for workload in workloads:
+                sinks[workload.model] = stack.enter_context(HistoryWriter(folder / f"{workload.model}.jsonl"))
             recorder = self._recorder = Recorder(
                 client=self._keys.client,
                 run_id=config.run,
                 parts=config.parts,
-                through_sql=config.through_sql,
                 rate=config.check_rate,
                 now=self._now,
                 sinks=sinks,
-                bank=self._keys.sql,
+                sql=self._keys.sql,
             )
-            recorder.stale_reads = self._state.stale_reads
+            recorder.context.stale_reads = self._state.stale_reads
             self._state = replace(self._state, phase=CheckPhase.RECORDING, history=str(folder), began=self._now())
             self._report()
             await self._run_until_stopped(recorder)

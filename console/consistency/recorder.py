@@ -1,23 +1,21 @@
-"""Clients that read and write registers, sets and accounts, and the verdict on what they saw so far.
+"""Runs the workloads of the consistency check, records their operations, and keeps the verdict up to date.
 
-Every value is unique and no write is repeated. Three clients share a key range and send at the same moments, so that
-their requests overlap, and a range that is away stalls no other. A key retires while its history is short.
+No request is retried. Three clients share a key range and send at the same time, so their requests overlap and an
+unavailable range does not stall the other ranges.
 """
 
 from __future__ import annotations
 
 import asyncio
 import itertools
-import re
 from collections import Counter
 from collections.abc import Callable
 from random import Random
-from typing import Any, Protocol
+from typing import Any, NamedTuple, Protocol
 
 from msgspec import Struct, field
 
 from console.faults.lab import read_loop_time
-from console.model import consistency
 from console.model.consistency import (
     CLIENTS,
     MAX_CHECK_RATE,
@@ -28,348 +26,300 @@ from console.model.consistency import (
     OperationOutcome,
     Verdict,
 )
-from console.tikv.raw_client import RawResult
 from console.util.structs import replace
 
 from .checker import check_history
 from .keys import RETRY_S, format_prefix
+from .tick_lanes import draw_lanes
+from .workloads import WORKLOADS
+from .workloads.base import READ, Context, Key, KeyValueClient, Request, Response, TransactionClient, Workload
 
 CLIENT_GROUPS = 3  # each works on every third range
 MAX_JITTER_S = 0.004
-MAX_OPERATIONS = 500_000  # of one check, which keeps them all
-REGISTER_OPERATIONS = 100  # a register's key retires after so many operations
-REGISTER_UNKNOWN = 3  # or after so many with an unknown outcome
-SET_ELEMENTS = 30  # a set's key retires after so many elements
-SHARE_BY_STEP = {"read": 25, "write": 20, "cas": 20, "add": 20, "read set": 5, "read retired": 10}
-SHARE_BY_BANK_STEP = {"transfer": 10, "read bank": 10}
-MAX_TRANSFER = 20
-REVISIT_PERIOD_S = 1.0  # between two reads from a store that led before: a deposed leader must not answer
-
-
-class BankClient(Protocol):
-    """The calls that need transactions."""
-
-    async def read_balances(self) -> RawResult: ...
-    async def transfer(self, source: int, target: int, amount: int) -> RawResult: ...
-
-
-class KeyClient(Protocol):
-    """The calls of `RawClient` that the recorder makes."""
-
-    sent: Counter[str]
-
-    async def get(self, key: bytes, store: int | None, /, *, is_stale: bool) -> RawResult: ...
-    async def scan(self, prefix: bytes, limit: int, /) -> RawResult: ...
-    async def put(self, key: bytes, value: bytes, /) -> RawResult: ...
-    async def swap(self, key: bytes, expected: bytes | None, value: bytes, /) -> RawResult: ...
-    def list_stores(self, key: bytes, /) -> list[int]: ...
-    def find_former_leader(self, key: bytes, /) -> int | None: ...
+MAX_OPERATIONS = 500_000  # per check, which keeps them all in memory
+EARLIER_KEY_WEIGHT = 10  # of reads of any key that a range has had, relative to `Workload.weights`
+FORMER_LEADER_PERIOD_S = 1.0  # between reads from a former leader, per range
 
 
 class HistorySink(Protocol):
-    """The place where operations are kept, as two events each."""
+    """Stores each operation as two events."""
 
     def add_invocation(self, operation: Operation) -> None:
-        """Take an operation that is about to be sent."""
+        """Store an operation that is about to be sent."""
 
     def add_completion(self, operation: Operation) -> None:
-        """Take an operation that has ended."""
+        """Store an operation that has ended."""
 
 
-class _Key(Struct, eq=False):
-    """A register, or a set, whose elements are keys below `stored`."""
+class _Step(NamedTuple):
+    """One choice of the generator."""
 
-    name: str
-    stored: bytes
-    model: Model
-    operations: list[Operation] = field(default_factory=list)
-    writes: int = 0
-    unknown: int = 0
-    seen: int | None = None  # the newest value that a client knows of
-
-    @property
-    def is_full(self) -> bool:
-        if self.model is Model.SET:
-            return self.writes >= SET_ELEMENTS
-        return len(self.operations) >= REGISTER_OPERATIONS or self.unknown >= REGISTER_UNKNOWN
+    workload: Workload
+    function: str
+    reads_earlier_key: bool = False
 
 
-class _Range(Struct, eq=False):
+_REGISTER_READ = _Step(WORKLOADS[Model.REGISTER], READ)
+
+
+class _KeyRange(Struct, eq=False):
     prefix: bytes
     written_at: float
-    keys: list[_Key] = field(default_factory=list)
-    present: dict[Model, _Key] = field(default_factory=dict)
-    is_unreachable: bool = False  # only reads are sent until one succeeds, for each lost write weakens the check
-    revisited_at: float = 0.0
+    keys: list[Key] = field(default_factory=list)
+    current_keys: dict[Model, Key] = field(default_factory=dict)
+    # After a failed write, only reads are sent until one succeeds, because each unknown outcome weakens the check.
+    is_unreachable: bool = False
+    next_former_leader_read: float = 0.0  # on the event loop's clock
 
 
 class Recorder:
-    """The clients of the check, which write each operation into a history.
+    """The clients of the consistency check.
 
     Args:
         now: The clock of all operations.
-        sinks: For the history of each workload.
-        bank: Without it, there are only registers and sets.
-        rate: The operations per second of all clients together.
+        sinks: The workloads to run, each with the destination of its history.
+        sql: Required for workloads that need transactions.
+        rate: Operations per second of all clients together.
     """
 
     def __init__(
         self,
-        client: KeyClient,
+        client: KeyValueClient,
         run_id: str,
         parts: int,
         now: Callable[[], float],
         sinks: dict[Model, HistorySink],
-        bank: BankClient | None = None,
+        sql: TransactionClient | None = None,
         *,
-        through_sql: bool = False,
         rate: float = MAX_CHECK_RATE,
     ) -> None:
+        workloads = [WORKLOADS[model] for model in sinks]
+        self.context = Context(client, sql, Random(run_id))
         self._interval_s = CLIENTS / rate  # between two requests of a client
-        self._bank = bank
-        self._accounts = _Key(Model.BANK.value, b"", Model.BANK)
-        self._shares = SHARE_BY_STEP | (SHARE_BY_BANK_STEP if bank else {})
-        self._client = client
+        self._weight_by_step = _list_steps(workloads)
         self._now = now
         self._sinks = sinks
-        self._random = Random(run_id)
-        self._ranges = [_Range(format_prefix(part, run_id, is_encoded=not through_sql), now()) for part in range(parts)]
-        self._numbers = itertools.count(1)
+        self._ranges = [_KeyRange(format_prefix(part, run_id, is_encoded=sql is None), now()) for part in range(parts)]
+        self._shared_keys = {
+            workload.model: Key(workload.model.value, b"", workload)
+            for workload in workloads
+            if not workload.has_key_ranges
+        }
         self._key_numbers = itertools.count(1)
-        self._pending_operations: dict[int, tuple[_Key, Operation]] = {}  # by client
-        self._changed_keys: dict[_Key, None] = {}
-        self._undecided_keys: dict[_Key, Analysis] = {}
+        self._pending_by_client: dict[int, tuple[Key, Operation]] = {}
+        self._changed_keys: dict[Key, None] = {}
+        self._undecided_keys: dict[Key, Analysis] = {}
         self._violation: Analysis | None = None
-        self._recent: list[Operation] = []
+        self._tick_operations: list[Operation] = []
         self._error_codes = Counter[str]()
         self._ticked_at = now()
         self._is_stopping = False
         self.outcomes = Counter[OperationOutcome]()
-        self.served: set[str] = set()  # the servers that have served an operation since this was last cleared
+        self.served: set[str] = set()  # the servers that served an operation since this was last cleared
         self.longest_gap_s = 0.0
-        self.stale_reads = False
 
     async def record(self) -> None:
-        """Send requests until `stop` is called, or the history is as long as it may be."""
-        await self._read_bank(0)  # the total before any transfer
+        """Send requests until `stop` is called or the history reaches `MAX_OPERATIONS`."""
+        for key in self._shared_keys.values():
+            await self._send(0, Request(key, READ, None))
         async with asyncio.TaskGroup() as group:
             for client in range(CLIENTS):
                 group.create_task(self._run_client(client))
-        self._note_gaps()
-        self._is_stopping = True
+        self.stop()
 
     def stop(self) -> None:
-        """Let each client end after its present request."""
-        self._note_gaps()
+        """Stop each client after its current request."""
+        self._update_longest_gap()
         self._is_stopping = True
 
     async def read_all(self, timeout_s: float) -> int:
-        """Read every key once more from its leader. Returns how many could not be read in time."""
-        unread_keys = [(part, key) for part in self._ranges for key in part.keys]
+        """Read every key a final time from its leader. Return how many could not be read in time."""
+        unread_keys = [key for key_range in self._ranges for key in key_range.keys]
+        unread_keys += self._shared_keys.values()
         deadline = read_loop_time() + timeout_s
 
-        async def read_some(client: int) -> None:
+        async def read_keys(client: int) -> None:
             while unread_keys and read_loop_time() < deadline:
-                part, key = unread_keys.pop()
-                if not await self._read(client, part, key, is_final=True):
-                    unread_keys.insert(0, (part, key))
+                key = unread_keys.pop()
+                response = await self._send(client, Request(key, READ, None, is_final=True))
+                if response.result.outcome is not OperationOutcome.DONE:
+                    unread_keys.insert(0, key)
                     await asyncio.sleep(RETRY_S)
 
-        await asyncio.gather(*map(read_some, range(CLIENTS)))
-        while not (is_bank_read := await self._read_bank(0)) and read_loop_time() < deadline:  # noqa: ASYNC110
-            await asyncio.sleep(RETRY_S)
-        return len(unread_keys) if is_bank_read else len(unread_keys) + 1
+        await asyncio.gather(*map(read_keys, range(CLIENTS)))
+        return len(unread_keys)
 
     def evaluate(self) -> Analysis:
-        """Check the keys that have changed. A write that still waits for its response counts as unknown."""
-        if self._violation is None:
-            for key in self._changed_keys:
-                waiting_operations = (
-                    op for its_key, op in self._pending_operations.values() if its_key is key and op.function != "read"
-                )
-                analysis = check_history([*key.operations, *waiting_operations], key.model)
-                self._undecided_keys.pop(key, None)
-                if analysis.verdict is Verdict.UNKNOWN:
-                    self._undecided_keys[key] = analysis
-                elif analysis.verdict is Verdict.VIOLATED:
-                    self._violation = analysis
-                    break
+        """Check the keys that changed since the last call, and return the verdict so far."""
+        for key in self._changed_keys:
+            if self._violation is None:
+                self._check_key(key)
+            key.operations = key.workload.compact(key.operations)
         self._changed_keys.clear()
-        reads = (
-            op for op in self._accounts.operations if op.function == "read" and op.outcome is OperationOutcome.DONE
-        )
-        self._accounts.operations = list(itertools.islice(reads, 1))  # all later ones are held to this one alone
+
         checked_count = self.outcomes[OperationOutcome.DONE]
-        plain = Analysis(Verdict.VALID) if checked_count else Analysis(reason="no operation succeeded")
-        worst = self._violation or next(iter(self._undecided_keys.values()), plain)
-        return replace(worst, checked=checked_count, unknown=self.outcomes[OperationOutcome.UNKNOWN])
+        if self._violation is not None:
+            analysis = self._violation
+        elif self._undecided_keys:
+            analysis = next(iter(self._undecided_keys.values()))
+        elif checked_count:
+            analysis = Analysis(Verdict.VALID)
+        else:
+            analysis = Analysis(reason="no operation succeeded")
+        return replace(analysis, checked=checked_count, unknown=self.outcomes[OperationOutcome.UNKNOWN])
+
+    def _check_key(self, key: Key) -> None:
+        """Check one key. A write that is still waiting for its response counts as unknown."""
+        history = [*key.operations]
+        for pending_key, operation in self._pending_by_client.values():
+            if pending_key is key and operation.function != READ:
+                history.append(operation)
+        analysis = check_history(history, key.workload.model)
+        self._undecided_keys.pop(key, None)
+        if analysis.verdict is Verdict.UNKNOWN:
+            self._undecided_keys[key] = analysis
+        elif analysis.verdict is Verdict.VIOLATED:
+            self._violation = analysis
 
     def take_tick(self) -> CheckTick:
         """Return what happened since the last call."""
-        began = self._ticked_at
-        self._ticked_at = self._now()
-        self._note_gaps()
-        cell_s = max(self._ticked_at - began, 1e-6) / consistency.CELLS_PER_TICK
-        lanes = [[consistency.IDLE_CELL] * consistency.CELLS_PER_TICK for _ in range(CLIENTS)]
-        waiting_operations = [
-            (replace(op, ended=self._ticked_at), consistency.WAITING_CELL)
-            for _, op in self._pending_operations.values()
-        ]
-        # A cell shows the worst that happened in it.
-        ordered_operations = sorted(self._recent, key=lambda op: list(OperationOutcome).index(op.outcome))
-        for op, mark in [*waiting_operations, *((op, _choose_mark(op)) for op in ordered_operations)]:
-            first, last = (min(max(0, int((t - began) / cell_s)), len(lanes[0]) - 1) for t in (op.began, op.ended))
-            if op.ended - op.began >= cell_s:
-                lanes[int(op.client)][first : last + 1] = consistency.WAITING_CELL * (last - first) + mark
-            elif mark != consistency.WAITING_CELL:  # a quick one has not waited, though it may span two cells
-                lanes[int(op.client)][last] = mark
-        latencies = [op.ended - op.began for op in self._recent if op.outcome is OperationOutcome.DONE or op.found]
-        sent_counts = dict(self._client.sent)
-        tested_count = len(self._recent)
-        self._recent = []
-        self._client.sent.clear()
+        began, self._ticked_at = self._ticked_at, self._now()
+        self._update_longest_gap()
+        finished, self._tick_operations = self._tick_operations, []
+        pending = [operation for _, operation in self._pending_by_client.values()]
+        latencies = [op.ended - op.began for op in finished if op.outcome is OperationOutcome.DONE or op.found]
         tick = CheckTick(
-            round(began, 3), round(self._ticked_at, 3), tuple(map("".join, lanes)), sent_counts, tested_count
+            began=round(began, 3),
+            ended=round(self._ticked_at, 3),
+            lanes=draw_lanes(began, self._ticked_at, finished, pending),
+            sent=dict(self.context.key_value.sent),
+            tested=len(finished),
+            served=len(latencies),
+            served_s=round(sum(latencies), 4),
+            error_codes=dict(self._error_codes),
         )
-        error_codes = dict(self._error_codes)
+        self.context.key_value.sent.clear()
         self._error_codes.clear()
-        return replace(tick, served=len(latencies), served_s=round(sum(latencies), 4), error_codes=error_codes)
+        return tick
 
-    def _note_gaps(self) -> None:
+    def _update_longest_gap(self) -> None:
         if not self._is_stopping:
-            self.longest_gap_s = max(self.longest_gap_s, self._now() - min(part.written_at for part in self._ranges))
+            oldest_write = min(key_range.written_at for key_range in self._ranges)
+            self.longest_gap_s = max(self.longest_gap_s, self._now() - oldest_write)
 
     async def _run_client(self, client: int) -> None:
-        ranges = self._ranges[client % CLIENT_GROUPS :: CLIENT_GROUPS]
+        random = self.context.random
+        own_ranges = self._ranges[client % CLIENT_GROUPS :: CLIENT_GROUPS]
         while not self._is_stopping and self.outcomes.total() < MAX_OPERATIONS:
             until_next_s = self._interval_s - read_loop_time() % self._interval_s
-            await asyncio.sleep(until_next_s + self._random.uniform(0, MAX_JITTER_S))
-            part = ranges[int(read_loop_time() / self._interval_s) % len(ranges)]
-            (step,) = (
-                ["read"] if part.is_unreachable else self._random.choices([*self._shares], [*self._shares.values()])
-            )
-            if step in SHARE_BY_BANK_STEP:
-                if step == "transfer":
-                    await self._transfer(client)
-                else:
-                    await self._read_bank(client)
-                continue
-            key = self._find_key(part, Model.SET if step in ("add", "read set") else Model.REGISTER)
-            if step.startswith("read"):
-                await self._read(client, part, self._random.choice(part.keys) if step == "read retired" else key)
+            await asyncio.sleep(until_next_s + random.uniform(0, MAX_JITTER_S))
+            key_range = own_ranges[int(read_loop_time() / self._interval_s) % len(own_ranges)]
+            if key_range.is_unreachable:
+                step = _REGISTER_READ
             else:
-                await self._write(client, part, key, step)
+                (step,) = random.choices([*self._weight_by_step], [*self._weight_by_step.values()])
 
-    def _find_key(self, part: _Range, model: Model) -> _Key:
-        if model not in part.present or part.present[model].is_full:
-            name = f"{model[0]}{next(self._key_numbers)}"
-            part.present[model] = _Key(name, part.prefix + f"{name}.".encode(), model)
-            part.keys.append(part.present[model])
-        return part.present[model]
+            if not step.workload.has_key_ranges:
+                key = self._shared_keys[step.workload.model]
+                await self._send(client, Request(key, step.function, self._generate_value(step, key)))
+            elif step.function == READ:
+                await self._read_in_range(client, key_range, step)
+            else:
+                await self._write_in_range(client, key_range, step)
 
-    async def _read(self, client: int, part: _Range, key: _Key, *, is_final: bool = False) -> bool:
-        operation = self._begin(client, key, "read", None)
-        former = None
-        is_stale = self.stale_reads and not is_final
-        revisits = not (is_final or is_stale) and client < CLIENT_GROUPS and read_loop_time() > part.revisited_at
-        if key.model is Model.SET:
-            result = await self._client.scan(key.stored, SET_ELEMENTS * CLIENTS)
-            value: Any = [_decode(k.removeprefix(key.stored)) for k in result.found[0]] if result.found else None
-        else:
-            former = self._client.find_former_leader(key.stored) if revisits else None
-            peer = self._random.choice(self._client.list_stores(key.stored) or [None]) if is_stale else former
-            result = await self._client.get(key.stored, peer, is_stale=is_stale)
-            value = _decode(result.found[0]) if result.found else None
-            if former is not None:
-                part.revisited_at = read_loop_time() + REVISIT_PERIOD_S
-            if peer is None and result.found:
-                key.seen = value if isinstance(value, int) else None
-        if result.outcome is OperationOutcome.DONE:
-            part.is_unreachable = False
-        # A read changes nothing, so one without a response was not done.
-        outcome = OperationOutcome.DONE if result.outcome is OperationOutcome.DONE else OperationOutcome.NOT_DONE
-        self._end(key, replace(operation, value=value, outcome=outcome), result)
-        if former is not None and outcome is not OperationOutcome.DONE:
-            self._recent.pop()  # a former leader has to refuse, so the lanes do not show that
-        return outcome is OperationOutcome.DONE
+    def _generate_value(self, step: _Step, key: Key) -> Any:
+        if step.function == READ:
+            return None
+        return step.workload.generate_value(step.function, key, self.context)
 
-    async def _write(self, client: int, part: _Range, key: _Key, function: str) -> None:
-        number = next(self._numbers)
-        expected = key.seen
-        operation = self._begin(client, key, function, (expected, number) if function == "cas" else number)
+    def _open_key(self, key_range: _KeyRange, workload: Workload) -> Key:
+        """Return the workload's current key in a range, replacing it if it is full."""
+        key = key_range.current_keys.get(workload.model)
+        if key is None or workload.is_full(key):
+            name = f"{workload.model[0]}{next(self._key_numbers)}"
+            key = Key(name, key_range.prefix + f"{name}.".encode(), workload)
+            key_range.current_keys[workload.model] = key
+            key_range.keys.append(key)
+        return key
+
+    async def _read_in_range(self, client: int, key_range: _KeyRange, step: _Step) -> None:
+        key = self._open_key(key_range, step.workload)
+        if step.reads_earlier_key:
+            key = self.context.random.choice(key_range.keys)
+        is_first_in_group = client < CLIENT_GROUPS
+        may_ask_former_leader = is_first_in_group and read_loop_time() > key_range.next_former_leader_read
+
+        response = await self._send(client, Request(key, READ, None, may_ask_former_leader=may_ask_former_leader))
+        if response.is_from_former_leader:
+            key_range.next_former_leader_read = read_loop_time() + FORMER_LEADER_PERIOD_S
+        if response.result.outcome is OperationOutcome.DONE:
+            key_range.is_unreachable = False
+
+    async def _write_in_range(self, client: int, key_range: _KeyRange, step: _Step) -> None:
+        key = self._open_key(key_range, step.workload)
         key.writes += 1
-        result: RawResult
-        if function == "cas":
-            result = await self._client.swap(key.stored, None if expected is None else b"%d" % expected, b"%d" % number)
-        else:
-            stored = key.stored + b"%d" % number if function == "add" else key.stored
-            result = await self._client.put(stored, b"%d" % number)
-        if result.outcome is OperationOutcome.DONE:
-            self._note_gaps()
-            part.written_at = self._now()
-            key.seen = number
-        key.unknown += result.outcome is OperationOutcome.UNKNOWN
-        part.is_unreachable = bool(result.error)
-        found_values = tuple(map(_decode, result.found))
-        self._end(key, replace(operation, outcome=result.outcome, found=found_values), result)
+        response = await self._send(client, Request(key, step.function, self._generate_value(step, key)))
+        if response.result.outcome is OperationOutcome.DONE:
+            self._update_longest_gap()
+            key_range.written_at = self._now()
+        elif response.result.outcome is OperationOutcome.UNKNOWN:
+            key.unknown_writes += 1
+        key_range.is_unreachable = bool(response.result.error)
 
-    async def _read_bank(self, client: int) -> bool:
-        """Return False if there is a bank, and it could not be read."""
-        if self._bank is None:
-            return True
-        operation = self._begin(client, self._accounts, "read", None)
-        result = await self._bank.read_balances()
-        value = result.found[0] if result.found else None
-        self._end(self._accounts, replace(operation, value=value, outcome=result.outcome), result)
-        return result.outcome is OperationOutcome.DONE
-
-    async def _transfer(self, client: int) -> None:
-        assert self._bank is not None
-        source, target = self._random.sample(range(consistency.ACCOUNTS), 2)
-        amount = self._random.randint(1, MAX_TRANSFER)
-        operation = self._begin(client, self._accounts, "transfer", {"from": source, "to": target, "amount": amount})
-        result = await self._bank.transfer(source, target, amount)
-        self._end(self._accounts, replace(operation, outcome=result.outcome), result)
-
-    def _begin(self, client: int, key: _Key, function: str, value: Any) -> Operation:
+    async def _send(self, client: int, request: Request) -> Response:
+        """Send a request, and record its invocation and its completion."""
+        key = request.key
+        sink = self._sinks[key.workload.model]
         began = self._now()
-        operation = Operation(
+        invocation = Operation(
             client=client,
-            function=function,
-            value=value,
+            function=request.function,
+            value=request.value,
             outcome=OperationOutcome.UNKNOWN,
             began=began,
             ended=began,
             key=key.name,
         )
-        self._pending_operations[client] = key, operation
-        self._sinks[key.model].add_invocation(operation)
-        return operation
+        self._pending_by_client[client] = key, invocation
+        sink.add_invocation(invocation)
 
-    def _end(self, key: _Key, operation: Operation, result: RawResult) -> None:
-        operation = replace(operation, ended=self._now(), node=result.store)
-        if result.code:
-            self._error_codes[result.code] += 1
-        del self._pending_operations[int(operation.client)]
+        response = await key.workload.invoke(request, self.context)
+
+        operation = _complete_operation(invocation, response, self._now())
+        del self._pending_by_client[client]
         key.operations.append(operation)
-        self._recent.append(operation)
-        if operation.outcome is OperationOutcome.DONE:
-            self.served.add(operation.node)
         self._changed_keys[key] = None
-        self.outcomes[OperationOutcome.DONE if operation.found else operation.outcome] += (
-            1  # a refused swap has read its key
-        )
-        self._sinks[key.model].add_completion(operation)
+        self._count_operation(operation, response)
+        sink.add_completion(operation)
+        return response
+
+    def _count_operation(self, operation: Operation, response: Response) -> None:
+        is_done = operation.outcome is OperationOutcome.DONE
+        if is_done:
+            self.served.add(operation.node)
+        if is_done or not response.is_from_former_leader:  # a former leader is supposed to refuse
+            self._tick_operations.append(operation)
+        if response.result.code:
+            self._error_codes[response.result.code] += 1
+        # A rejected CAS has read its key, so it counts as checked.
+        self.outcomes[OperationOutcome.DONE if operation.found else operation.outcome] += 1
 
 
-def _choose_mark(operation: Operation) -> str:
-    if operation.outcome is OperationOutcome.DONE or operation.found:
-        return consistency.CELL_BY_FUNCTION[operation.function]
-    return consistency.FAILED_CELL if operation.outcome is OperationOutcome.NOT_DONE else consistency.UNKNOWN_CELL
+def _list_steps(workloads: list[Workload]) -> dict[_Step, int]:
+    """Return the weight of each step of these workloads."""
+    weight_by_step = {}
+    for workload in workloads:
+        for function, weight in workload.weights.items():
+            weight_by_step[_Step(workload, function)] = weight
+    weight_by_step[_REGISTER_READ._replace(reads_earlier_key=True)] = EARLIER_KEY_WEIGHT
+    return weight_by_step
 
 
-def _decode(stored_value: bytes | None) -> int | str | None:
-    """Return the number that a client wrote. Anything else becomes a text, which no client ever wrote."""
-    if stored_value is None:
-        return None
-    return int(stored_value) if re.fullmatch(rb"[1-9][0-9]{0,17}", stored_value) else repr(stored_value[:40])
+def _complete_operation(invocation: Operation, response: Response, ended: float) -> Operation:
+    result = response.result
+    operation = replace(invocation, outcome=result.outcome, found=response.found, ended=ended, node=result.store)
+    if invocation.function != READ:
+        return operation
+    if result.outcome is OperationOutcome.UNKNOWN:  # a read has no effect, so it simply failed
+        return replace(operation, outcome=OperationOutcome.NOT_DONE)
+    return replace(operation, value=response.value)

@@ -21,10 +21,8 @@ from msgspec import Struct
 
 from console.faults.lab import Lab, read_loop_time
 from console.model.consistency import (
-    ACCOUNTS,
     CLIENTS,
     DATABASE_PREFIX,
-    OPENING_BALANCE,
     OperationOutcome,
     format_database,
 )
@@ -41,6 +39,7 @@ from .keys import RETRY_S, RemovalError
 from .sql_errors import SqlSetupError
 from .sql_identity import verify_cluster
 from .sql_pool import SqlPool, SqlSession
+from .workloads.base import RollbackError, Workload
 
 LOGIN_DEADLINE_S = 20.0
 SCHEMA_DEADLINE_S = 90.0  # after a TiDB server dies, schema changes wait for its lease to expire
@@ -58,10 +57,6 @@ class SqlProfile(Struct, frozen=True):
     autocommit: bool = False  # `put` is a single statement, so any failure leaves its outcome unknown
 
 
-class _DeclinedError(Exception):
-    """A transaction has read that it must not write; `args` is what it found."""
-
-
 class SqlClient:
     """Has the calls of `RawClient`. A failed request is never retried, and its result has the MySQL error code."""
 
@@ -73,16 +68,15 @@ class SqlClient:
         self._profile = profile
         self._pool = SqlPool(lab, settings, profile.connections, Random(run_id))
         self._admin_pool = SqlPool(lab, settings, 1, Random(run_id))  # for schema changes and region lookups
-        self._database = format_database(run_id)
-        self._kv = f"{self._database}.kv"
-        self._bank = f"{self._database}.bank"
+        self.database = format_database(run_id)
+        self._kv = f"{self.database}.kv"
         self._tables = [self._kv]
         self._may_exist = True  # the database, unless its creation was refused
         self.sent = Counter[str]()  # by endpoint or TiDB server
 
     async def check_reach(self) -> None:
         """Raise PlatformError unless the login succeeds, and leads to the cluster under test."""
-        result = await self._run(self._verify_cluster, admin_timeout_s=LOGIN_DEADLINE_S)
+        result = await self.run(self._verify_cluster, admin_timeout_s=LOGIN_DEADLINE_S)
         if result.error:
             remedy = sql_errors.suggest_login_remedy(result.code)
             raise PlatformError(f"failed to connect to TiDB ({result.error}); {remedy}")
@@ -91,36 +85,32 @@ class SqlClient:
         await self._cluster.prove()
         await verify_cluster(session, self._pd)
 
-    async def create_tables(self, range_starts: Sequence[bytes], *, with_bank: bool = True) -> None:
-        """Create the database, with a region for each range and each account. Raises PlatformError."""
-        accounts = ", ".join(f"({number}, {OPENING_BALANCE})" for number in range(ACCOUNTS))
+    async def create_tables(self, range_starts: Sequence[bytes], workloads: Sequence[Workload] = ()) -> None:
+        """Create the database, with a region for each key range, and the workloads' tables. Raises PlatformError."""
         starts = ", ".join(f"(x'{start.hex()}')" for start in range_starts)
         statements = [
             f"CREATE TABLE {self._kv} (k VARBINARY(200) {_CLUSTERED_KEY}, v VARBINARY({RECORD_BYTES}) NOT NULL)",
             f"/*T! SPLIT TABLE {self._kv} BY {starts} */",
         ]
-        if with_bank:
-            self._tables.append(self._bank)
-            statements += [
-                f"CREATE TABLE {self._bank} (id INT {_CLUSTERED_KEY}, balance BIGINT NOT NULL)",
-                f"INSERT INTO {self._bank} VALUES {accounts}",
-                f"/*T! SPLIT TABLE {self._bank} BY {', '.join(f'({number})' for number in range(1, ACCOUNTS))} */",
-            ]
-        result = await self._change_schema(f"CREATE DATABASE {self._database}")
+        for workload in workloads:
+            for table, table_statements in workload.list_tables(self.database).items():
+                self._tables.append(table)
+                statements += table_statements
+        result = await self._change_schema(f"CREATE DATABASE {self.database}")
         self._may_exist = result.code not in sql_errors.DENIED_CODES
         while statements and not result.error:
             result = await self._change_schema(statements.pop(0))
         if result.error:
             is_denied = result.code in sql_errors.DENIED_CODES
             remedy = f"; the user requires all privileges on {DATABASE_PREFIX}%" if is_denied else ""
-            raise PlatformError(f"failed to create database {self._database} ({result.error}){remedy}")
+            raise PlatformError(f"failed to create database {self.database} ({result.error}){remedy}")
 
     async def drop_database(self, timeout_s: float) -> None:
         """Drop the database. Raises RemovalError and ClusterReplacedError."""
         deadline = read_loop_time() + timeout_s
         while self._may_exist:
             try:
-                result = await self._change_schema(f"DROP DATABASE IF EXISTS {self._database}")
+                result = await self._change_schema(f"DROP DATABASE IF EXISTS {self.database}")
             except SqlSetupError as error:
                 raise RemovalError(str(error)) from error
             self._cluster.raise_if_replaced()
@@ -136,13 +126,13 @@ class SqlClient:
             await self._verify_cluster(session)
             await session.execute(statement)
 
-        return await self._run(change, admin_timeout_s=SCHEMA_DEADLINE_S)
+        return await self.run(change, admin_timeout_s=SCHEMA_DEADLINE_S)
 
     async def map_leaders(self) -> dict[int, int]:
         """Return the leading store of each region of the tables, in the order of their keys, as far as TiDB tells."""
         leaders = {}
         for table in self._tables:
-            result = await self._run(
+            result = await self.run(
                 partial(_select_all, statement=f"SHOW TABLE {table} REGIONS"), admin_timeout_s=DEADLINE_S
             )
             if result.found:
@@ -163,7 +153,7 @@ class SqlClient:
             rows = await session.execute(f"SELECT v FROM {self._kv} {clause} WHERE k = %s", key.decode())
             return (rows[0][0] if rows else None,)
 
-        return await self._run(read)
+        return await self.run(read)
 
     async def scan(self, prefix: bytes, limit: int) -> RawResult:
         """List the keys with a prefix."""
@@ -174,11 +164,11 @@ class SqlClient:
                 [row[0] for row in await session.execute(statement, prefix.decode(), f"{prefix.decode()}~", limit)],
             )
 
-        return await self._run(read)
+        return await self.run(read)
 
     async def put(self, key: bytes, value: bytes) -> RawResult:
         """Write a key."""
-        result = await self._run(partial(self._write, key=key, value=value), commits=not self._profile.autocommit)
+        result = await self.run(partial(self._write, key=key, value=value), commits=not self._profile.autocommit)
         is_unknown = self._profile.autocommit and bool(result.error)
         return replace(result, outcome=OperationOutcome.UNKNOWN) if is_unknown else result
 
@@ -189,38 +179,14 @@ class SqlClient:
             rows = await session.execute(f"SELECT v FROM {self._kv} WHERE k = %s FOR UPDATE", key.decode())
             first_value = rows[0][0] if rows else None
             if first_value != expected:
-                raise _DeclinedError(first_value)
+                raise RollbackError(first_value)
             await self._write(session, key, value)
 
-        return await self._run(write, commits=True)
+        return await self.run(write, commits=True)
 
     async def _write(self, session: SqlSession, key: bytes, value: bytes) -> None:
         statement = f"INSERT INTO {self._kv} VALUES (%s, %s) ON DUPLICATE KEY UPDATE v = VALUES(v)"
         await session.execute(statement, key.decode(), value.decode())
-
-    async def read_balances(self) -> RawResult:
-        """Read all accounts in one statement."""
-
-        async def read(session: SqlSession) -> tuple[Any, ...]:
-            rows = await session.execute(f"SELECT id, balance FROM {self._bank} LIMIT %s", 2 * ACCOUNTS)
-            return ({str(account): int(balance) for account, balance in rows},)
-
-        return await self._run(read)
-
-    async def transfer(self, source: int, target: int, amount: int) -> RawResult:
-        """Move an amount, if the source has it. The new balances are calculated here, so that a lost update shows."""
-
-        async def write(session: SqlSession) -> None:
-            balances = {}
-            for account in sorted((source, target)):  # in one order for all clients, against deadlocks
-                rows = await session.execute(f"SELECT balance FROM {self._bank} WHERE id = %s FOR UPDATE", account)
-                balances[account] = rows[0][0] + (amount if account == target else -amount)
-            if balances[source] < 0:
-                raise _DeclinedError
-            for account, balance in balances.items():
-                await session.execute(f"UPDATE {self._bank} SET balance = %s WHERE id = %s", balance, account)
-
-        return await self._run(write, commits=True)
 
     def list_stores(self, _key: bytes) -> list[int]:
         """Return no store: TiDB chooses which one it asks."""
@@ -230,7 +196,7 @@ class SqlClient:
         """Return None, for the same reason."""
         return None
 
-    async def _run(self, work: _Work, *, commits: bool = False, admin_timeout_s: float | None = None) -> RawResult:
+    async def run(self, work: _Work, *, commits: bool = False, admin_timeout_s: float | None = None) -> RawResult:
         """Send one request, as a transaction if it `commits`. Raises SqlSetupError.
 
         Args:
@@ -247,9 +213,9 @@ class SqlClient:
                         await session.execute("BEGIN /*T! PESSIMISTIC */")
                     try:
                         found = await work(session)
-                    except _DeclinedError as declined:
+                    except RollbackError as rollback:
                         await session.execute("ROLLBACK")
-                        return RawResult(OperationOutcome.NOT_DONE, session.host, declined.args)
+                        return RawResult(OperationOutcome.NOT_DONE, session.host, rollback.args)
                     if commits:
                         is_committing = True
                         await session.execute("COMMIT")

@@ -18,8 +18,6 @@ CLIENTS = 9
 MAX_CHECK_RATE = 100.0  # ops/s
 KEY_PREFIX = "chaos-console-check."
 DATABASE_PREFIX = "chaos_console_check_"  # of a check through SQL
-ACCOUNTS = 5
-OPENING_BALANCE = 100
 CHECKED_COMPONENT = "data"  # the component of a violation's incident
 MIN_TESTED_OPERATIONS = 20  # that have to meet a fault before the check says anything about it
 CELLS_PER_TICK = 4
@@ -42,11 +40,11 @@ class OperationOutcome(LabeledEnum):
 
 
 class Model(StrEnum):
-    """The promise that a key is held to."""
+    """The name of a workload in `consistency/workloads`."""
 
-    REGISTER = "register"  # read, write and cas are linearizable; it is None at first
-    SET = "set"  # a read has every element whose add was acknowledged before, and none that was never added
-    BANK = "bank"  # transfers keep the total of all accounts, and overdraw none
+    REGISTER = "register"
+    SET = "set"
+    BANK = "bank"
 
 
 class Operation(Struct, frozen=True, omit_defaults=True):

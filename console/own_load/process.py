@@ -105,7 +105,7 @@ class OwnLoadProcess:
             self._files.remove_all(self._config.run)
 
     async def _send_requests(self) -> None:
-        await self._keys.create(with_bank=False)
+        await self._keys.create()
         await self._run_until_stopped(self._traffic.write_records())
         self._traffic.take_tick()
         self._report(LoadPhase.RUNNING)

@@ -11,7 +11,7 @@ from pathlib import Path
 from random import Random
 from typing import Any
 
-from console.consistency.recorder import REGISTER_OPERATIONS
+from console.consistency.workloads.register import MAX_OPERATIONS as REGISTER_OPERATIONS
 from console.model.consistency import CLIENTS
 from tests.consistency.histories import END_OF_HISTORY, build_porcupine, generate_events
 

@@ -8,7 +8,6 @@ from pathlib import Path
 
 import pytest
 
-from console.consistency import recorder
 from console.consistency.config import CONCLUDE_LINE, build_config
 from console.demo.tape.virtual_session import SETTLE_S, LoopClock, run_in_virtual_time
 from console.demo.tape.world_lab import WorldLab
@@ -32,9 +31,8 @@ Check = Callable[..., CheckState]
 
 
 @pytest.fixture
-def check(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Check:
+def check(tmp_path: Path) -> Check:
     """Return a function that plays one fault under a slow check with all oracles."""
-    monkeypatch.setattr(recorder, "BEAT_S", 10 * recorder.BEAT_S)
 
     async def play(act: str, target: str, spec: ClusterSpec, *, reverts: bool, concludes: bool) -> CheckState:
         world = World(spec)
@@ -43,7 +41,7 @@ def check(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Check:
         db = Database.open_in_memory(tmp_path)
         ticking = asyncio.create_task(keep_advancing(lab))
         order = build_config(lab, db.path, Settings(), "run", spec.stores)
-        running = WorldRecorder(lab, db, replace(order, oracles=tuple(Oracle), settle_s=90))
+        running = WorldRecorder(lab, db, replace(order, oracles=tuple(Oracle), settle_s=90, check_rate=10))
         states = running.follow_states()
         while (await anext(states)).analysis.checked < 20:
             continue

@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from console.consistency import keys, recorder
+from console.consistency import keys
 from console.consistency.config import build_config
 from console.demo.tape.virtual_session import (
     SETTLE_S,
@@ -26,6 +26,7 @@ from console.faults.kind import InjectionSpec
 from console.faults.pd.control import CONTROL_PLANE_KINDS
 from console.faults.pd.placement import PLACEMENT_KINDS
 from console.model.consistency import (
+    MAX_CHECK_RATE,
     MIN_TESTED_OPERATIONS,
     CheckPhase,
     CheckRequest,
@@ -88,16 +89,16 @@ async def stage_fault(lab: WorldLab, word: str, names: tuple[str, ...]) -> Calla
 
 
 @pytest.fixture
-def check(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Check:
+def check(tmp_path: Path) -> Check:
     """Return a function that plays one fault under a check, at a third of its usual rate."""
-    monkeypatch.setattr(recorder, "BEAT_S", 3 * recorder.BEAT_S)
 
     async def play(act: str, is_stale: bool, spec: ClusterSpec) -> tuple[CheckState, World]:
         world = World(spec)
         world.advance(SETTLE_S)
         lab, db = WorldLab(world, LoopClock(spec.epoch)), Database.open_in_memory(tmp_path)
         ticking = asyncio.create_task(keep_advancing(lab))
-        running = WorldRecorder(lab, db, build_config(lab, db.path, Settings(), f"run{spec.seed}", spec.stores))
+        config = build_config(lab, db.path, Settings(), f"run{spec.seed}", spec.stores)
+        running = WorldRecorder(lab, db, replace(config, check_rate=MAX_CHECK_RATE / 3))
         states = running.follow_states()
         while (await anext(states)).analysis.checked < 2 * MIN_TESTED_OPERATIONS:
             continue
@@ -291,7 +292,6 @@ def test_a_store_gets_keys_again_or_a_fault_on_it_is_not_tested(
             await session.operations.revert_all("enough", disarm=False)
             return await check.stop()
 
-    monkeypatch.setattr(recorder, "BEAT_S", 3 * recorder.BEAT_S)
     analysis = run_in_virtual_time(play()).analysis
     assert analysis.verdict is (Verdict.VALID if may_lead else Verdict.NOT_TESTED)
     assert ("pause on tikv0 affected no operations" in analysis.reason) is not may_lead

@@ -10,7 +10,6 @@ from typing import Any
 import pytest
 from msgspec.structs import asdict
 
-from console.consistency import recorder
 from console.consistency.config import CheckConfig, build_config
 from console.consistency.keys import split_ranges
 from console.demo.tape.virtual_session import run_in_virtual_time
@@ -55,7 +54,6 @@ def replace_cluster(lab: WorldLab) -> None:
 
 @pytest.mark.parametrize("writer", ["check", "load"])
 def test_writer_ends_with_one_line_and_no_verdict(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, writer: str) -> None:
-    monkeypatch.setattr(recorder, "BEAT_S", 3 * recorder.BEAT_S)
 
     async def play(lab: WorldLab) -> Any:
         db = Database.open_in_memory(tmp_path)

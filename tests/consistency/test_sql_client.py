@@ -270,7 +270,7 @@ async def test_pool_ignores_what_the_platform_knows(server: MariaDb, lab: SqlLab
     async with open_proxy(server) as first, open_proxy(server) as second:
         lab.sql_servers = (build_tidb("tidb0", first.port), replace(build_tidb("tidb1", second.port), paused=True))
         async with open_client(lab, SqlSettings(), SqlProfile(connections=12, timeout_s=3.0)) as client:
-            await client.create_tables([b"a"], with_bank=False)
+            await client.create_tables([b"a"])
             await asyncio.gather(*(client.get(b"k") for _ in range(12)))
             second.is_hung = True
             results = await asyncio.gather(*(client.get(b"k") for _ in range(12)))
@@ -296,7 +296,7 @@ async def test_workload_counts_errors_by_code_and_recovers(server: MariaDb, lab:
     config = LoadConfig(**asdict(common), rate=40, threads=4, records=10)
     profile = SqlProfile(connections=4, timeout_s=60.0, autocommit=True)
     async with open_proxy(server) as proxy, open_client(lab, proxy.settings, profile) as client:
-        await client.create_tables([b"a"], with_bank=False)
+        await client.create_tables([b"a"])
         traffic = Traffic(client, config, asyncio.get_running_loop().time)
         await traffic.write_records()
         assert server.run(f"SELECT COUNT(*) FROM {DATABASE}.kv") == [(10,)]

@@ -1,0 +1,218 @@
+"""Checks whether the history of one register is linearizable.
+
+A register whose values are unique is checked in n log n steps by zones (Gibbons and Korach, "Testing shared memories",
+SIAM J. Comput. 26, 1997, section 4). A write, the swaps that follow from it and the reads of their values form a chain
+that no other write can interrupt. There is an order if each chain agrees with the clock, and no two chains each have
+an operation that ended before one of the other began.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections.abc import Iterator, Sequence
+from itertools import chain
+from math import inf
+from operator import attrgetter
+from typing import Any, NamedTuple
+
+from console.model.consistency import Operation, OperationOutcome
+
+from .search import NO_VALUE, StepBudget, find_effect, search_contradiction
+from .violation import Violation, blame_source, format_value
+
+_GET_BEGAN = attrgetter("began")
+
+
+class _Zone(NamedTuple):
+    """The times of a chain. It has begun to take effect by `first_end`, and goes on until `last_beginning` or later."""
+
+    first_end: float
+    last_beginning: float
+    head: Any  # the first value of the chain
+
+
+def check_register(operations: list[Operation], budget: StepBudget) -> Violation | None:
+    """Return a violation, or None if the history is linearizable. Raises OutOfBudgetError."""
+    writers: dict[Any, Operation] = {}
+    readers: dict[Any, list[Operation]] = {}
+    is_unique = True
+    for operation in operations:
+        saw, left = find_effect(operation)
+        if left is not NO_VALUE:
+            is_unique = is_unique and left is not None and left not in writers
+            writers[left] = operation
+        elif saw is not NO_VALUE and operation.outcome is not OperationOutcome.UNKNOWN:
+            readers.setdefault(saw, []).append(operation)
+    for operation in operations:
+        saw = find_effect(operation).saw
+        if (
+            saw is not NO_VALUE
+            and saw is not None
+            and saw not in writers
+            and operation.outcome is not OperationOutcome.UNKNOWN
+        ):
+            return _blame_missing_write(operation, operations)
+    if is_unique:
+        return _Chains(operations, writers, readers).find_violation()
+    evidence = search_contradiction(operations, budget)
+    if not evidence:
+        return None
+    culprit = evidence[0]
+    conflicting_operations = sorted(evidence[1:], key=_find_end)
+    saw = find_effect(culprit).saw
+    objection = f"no write of {format_value(saw)} fits {'in between' if conflicting_operations else 'before'}"
+    if (
+        len(conflicting_operations) > 1
+        or any(operation.ended >= culprit.began for operation in conflicting_operations)
+        or saw is None
+    ):
+        objection = "no write order explains that"
+    return Violation(culprit, conflicting_operations, objection=objection)
+
+
+def _blame_missing_write(reader: Operation, operations: list[Operation]) -> Violation:
+    saw = find_effect(reader).saw
+    writes = (
+        operation
+        for operation in operations
+        if operation.function != "read" and operation.outcome is OperationOutcome.NOT_DONE
+    )
+    refused_writes = (
+        operation
+        for operation in writes
+        if (operation.value[1] if operation.function == "cas" else operation.value) == saw
+    )
+    return blame_source(reader, next(refused_writes, None))
+
+
+class _Chains:
+    """The check of a register whose values are unique. A chain is named by its first value."""
+
+    def __init__(
+        self, operations: list[Operation], writers: dict[Any, Operation], readers: dict[Any, list[Operation]]
+    ) -> None:
+        self._operations = operations
+        self._writers = writers
+        self._readers = readers
+        self._heads: list[Any] = [None]
+        self._swaps: dict[Any, Operation] = {}  # by the value that each replaced
+        self._zones: list[_Zone] = []
+
+    def find_violation(self) -> Violation | None:
+        return self._link_swaps() or self._measure_zones() or self._compare_zones()
+
+    def _link_swaps(self) -> Violation | None:
+        # An unknown write has happened if its value was seen, also by a swap that has happened. The rest is left out.
+        proven_values = [value for value, writer in self._writers.items() if self._is_proven(value, writer)]
+        for value in proven_values:  # which grows
+            writer = self._writers[value]
+            if writer.function != "cas":
+                self._heads.append(value)
+                continue
+            replaced_value = writer.value[0]
+            source = self._writers.get(replaced_value)
+            if replaced_value is not None and source is None:
+                return _blame_missing_write(writer, self._operations)
+            if (rival := self._swaps.setdefault(replaced_value, writer)) is not writer:
+                first, second = sorted((rival, writer), key=_GET_BEGAN)
+                proofs = [read for operation in (first, second) for read in self._list_proof(operation)]
+                return Violation(second, [first], [*filter(None, [source]), *proofs])
+            if source and not self._is_proven(replaced_value, source):
+                proven_values.append(replaced_value)
+        return None
+
+    def _is_proven(self, value: Any, writer: Operation) -> bool:
+        return writer.outcome is OperationOutcome.DONE or value in self._readers
+
+    def _list_proof(self, swap: Operation) -> list[Operation]:
+        return self._readers.get(swap.value[1], [])[:1] if swap.outcome is OperationOutcome.UNKNOWN else []
+
+    def _list_steps(self, value: Any) -> Iterator[Sequence[Operation]]:
+        """Yield the operations of a chain in their only order; the reads of one value have none among them."""
+        if value is not None:
+            yield (self._writers[value],)
+        yield self._readers.get(value, ())
+        while swap := self._swaps.get(value):
+            value = swap.value[1]
+            yield (swap,)
+            yield self._readers.get(value, ())
+
+    def _measure_zones(self) -> Violation | None:
+        """Find the zone of each chain. Return a violation if a step of one ended before an earlier step began."""
+        unreached_swaps = dict(self._swaps)
+        for head in self._heads:
+            first_end = -inf if head is None else inf
+            last_beginning = -inf
+            latest = None
+            for step in self._list_steps(head):
+                for operation in step:
+                    end = _find_end(operation)
+                    if latest and end < last_beginning:
+                        return _blame_order(latest, operation, self._writers)
+                    first_end = min(first_end, end)
+                for operation in step:
+                    if operation.began > last_beginning:
+                        last_beginning = operation.began
+                        latest = operation
+                    if operation.function == "cas" and operation.outcome is not OperationOutcome.NOT_DONE:
+                        unreached_swaps.pop(operation.value[0], None)
+            self._zones.append(_Zone(first_end, last_beginning, head))
+        for value, swap in unreached_swaps.items():  # swaps in a circle
+            return Violation(swap, (), [self._writers[value]], "that value can only result from this same swap")
+        return None
+
+    def _compare_zones(self) -> Violation | None:
+        """Return a violation if each of two chains has to come before the other."""
+        self._zones.sort(key=attrgetter("first_end"))
+        widest: list[_Zone] = []  # of the zones up to each index, the one with the latest beginning
+        for index, zone in enumerate(self._zones):
+            # These zones have an end before this one's last beginning, so their chains have to come first. Only the
+            # widest of them needs a look: if this chain has to come before any of them, it has to before that one.
+            count = bisect_left(self._zones, zone.last_beginning, 0, index, key=attrgetter("first_end"))
+            rival = widest[count - 1] if count else None
+            if rival is not None and rival.last_beginning > zone.first_end:
+                older = list(chain(*self._list_steps(rival.head)))
+                newer = list(chain(*self._list_steps(zone.head)))
+                return _blame_overlap(older, rival.first_end, newer, self._writers)
+            is_narrower = bool(widest) and widest[-1].last_beginning > zone.last_beginning
+            widest.append(widest[-1] if is_narrower else zone)
+        return None
+
+
+def _blame_order(earlier_operation: Operation, later_operation: Operation, writers: dict[Any, Operation]) -> Violation:
+    """Return the violation within a chain: the later operation ended before the earlier one began."""
+    saw, left = find_effect(earlier_operation)
+    if saw is NO_VALUE or left == find_effect(later_operation).saw:
+        return blame_source(later_operation, earlier_operation)
+    sources = (writers.get(find_effect(operation).saw) for operation in (earlier_operation, later_operation))
+    return Violation(earlier_operation, [later_operation], [operation for operation in sources if operation])
+
+
+def _blame_overlap(
+    older: list[Operation], older_end: float, newer: list[Operation], writers: dict[Any, Operation]
+) -> Violation:
+    """Return the violation of two chains of which each has to precede the other."""
+    replacing_write = min(newer, key=_find_end)
+    stale = min((operation for operation in older if operation.began > replacing_write.ended), key=_GET_BEGAN)
+    following_operation = min(
+        (operation for operation in newer if operation.began > older_end),
+        key=lambda each: (each is not replacing_write, each.began),
+    )
+    preceding_operations = [operation for operation in older if _find_end(operation) < following_operation.began]
+    sources = [
+        writers[saw]
+        for operation in (stale, replacing_write, following_operation)
+        if (saw := find_effect(operation).saw) in writers
+    ]
+    context = (
+        sources
+        if any(operation in sources for operation in preceding_operations)
+        else sources + preceding_operations[-1:]
+    )
+    if following_operation.began > stale.ended:
+        return Violation(following_operation, [replacing_write, stale], context)
+    return Violation(stale, [replacing_write], [*context, following_operation])
+
+
+def _find_end(operation: Operation) -> float:
+    return inf if operation.outcome is OperationOutcome.UNKNOWN else operation.ended

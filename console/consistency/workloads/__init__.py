@@ -1,0 +1,20 @@
+"""The workloads of the consistency check. To add one, see "Add a consistency workload" in `docs/extending.md`."""
+
+from __future__ import annotations
+
+from console.model.consistency import Model
+
+from .bank import BankWorkload
+from .base import Workload
+from .grow_only_set import SetWorkload
+from .register import RegisterWorkload
+
+WORKLOADS: dict[Model, Workload] = {
+    workload.model: workload for workload in (RegisterWorkload(), SetWorkload(), BankWorkload())
+}
+WORKLOAD_BY_WRITE_FUNCTION = {function: workload for workload in WORKLOADS.values() for function in workload.writes}
+
+
+def list_workloads(*, through_sql: bool) -> list[Workload]:
+    """Return the workloads that a check can run with a SQL client or with a RawKV client."""
+    return [workload for workload in WORKLOADS.values() if through_sql or not workload.needs_sql]
