@@ -105,3 +105,8 @@ def test_the_first_line_of_a_module_says_what_it_is(package: str) -> None:
     for path in sorted((ROOT / "console" / package).rglob("*.py")):
         first = path.read_text(encoding="utf-8").partition("\n")[0]
         assert re.match(r'"""\S.{12,}', first), f"{path.relative_to(ROOT)}: {first!r}"
+
+
+def test_only_the_session_package_reads_its_resources() -> None:
+    outside = [path for path in (ROOT / "console").rglob("*.py") if "session" not in path.relative_to(ROOT).parts]
+    assert [path.name for path in outside if re.search(r"session\.resources\b(?! import)", path.read_text())] == []

@@ -116,7 +116,7 @@ async def _run_campaign(
         return record
     except asyncio.CancelledError:
         click.echo(f"interrupted: continue with `chaos-console experiment campaign resume {campaign_id}`", err=True)
-        if campaign_id and (record := await load_campaign_record(session.resources.database, campaign_id)):
+        if campaign_id and session.db and (record := await load_campaign_record(session.db, campaign_id)):
             results.add_campaign(record)
         raise
     except CampaignError as error:

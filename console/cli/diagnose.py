@@ -212,8 +212,8 @@ def _find_host(session: Session, component: str) -> str | None:
 async def _is_injected(session: Session, diagnosed: DiagnosedIncident) -> bool | None:
     """Return whether an injection of any process explains an incident; None if the journal cannot tell, as for a
     cluster that is known only by PD's address."""
-    actor = session.resources.actor
-    clock = session.resources.clock
+    actor = session.actor
+    clock = session.clock
     incident = diagnosed.incident
     if actor is None:
         return None

@@ -87,7 +87,7 @@ async def _record_history(options: Options, request: CheckRequest, seconds: floa
         except RefusedError as error:
             code = ExitCode.REFUSED if preview.refusal else ExitCode.UNREACHABLE
             raise CommandError(f"refused: {error}", code) from error
-        await session.wait_until(lambda: not check.is_running, session.resources.clock.to_real_seconds(seconds))
+        await session.wait_until(lambda: not check.is_running, session.clock.to_real_seconds(seconds))
         state = await check.stop()
         if state is None:
             return None

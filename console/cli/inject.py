@@ -366,8 +366,8 @@ async def _inject_and_leave(
     options: Options, request: InjectionRequest, dry_run: bool
 ) -> tuple[Injection, ...] | Refusal | Preview:
     async with run_session(options, "injected and handed off to the watchdog") as session:
-        if not dry_run and session.resources.actor is not None:
-            session.resources.actor.prepare_injection(request.kind)
+        if not dry_run and session.actor is not None:
+            session.actor.prepare_injection(request.kind)
         await _require_observed(session)
         if dry_run:
             await _wait_for_rates(session, request.kind)
@@ -417,7 +417,7 @@ async def _inject_and_stay(options: Options, request: InjectionRequest, as_json:
             if not as_json and listed[event.text] > printed[event.text]:
                 printed[event.text] += 1
                 click.echo(f"{event.t:8.1f}  {event.source:<10} {event.text}")
-        return not session.resources.actor or not {i.id for i in session.resources.actor.live} & set(ids)
+        return not session.actor or not {i.id for i in session.actor.live} & set(ids)
 
     def has_revert_result() -> bool:
         is_over()
@@ -431,7 +431,7 @@ async def _inject_and_stay(options: Options, request: InjectionRequest, as_json:
             await session.wait_until(lambda: bool(session.view().cluster.workload.intervals), BASELINE_TIMEOUT_S)
         injections = _require_injected(await session.operations.inject(request))
         ids = [i.id for i in injections]
-        if options.speed > 1 and session.resources.embedded:
+        if options.speed > 1 and session.is_embedded:
             session.start_task("simulated expiry", _expire_in_simulated_time(session, injections))
         await session.wait_until(is_over, max(i.expires_wall - i.began_wall for i in session.view().injections) + 90)
         # Log and sinks get it too, before the session ends.
@@ -449,7 +449,7 @@ async def _inject_and_stay(options: Options, request: InjectionRequest, as_json:
 async def _expire_in_simulated_time(session: Session, injections: Sequence[Injection]) -> None:
     """Revert after the duration on the simulation clock. The journal deadline is real time, which would be late."""
     ends_at = max((i.called or session.now()) + i.expires_wall - i.began_wall for i in injections)
-    await session.resources.clock.sleep(ends_at - session.now())
+    await session.clock.sleep(ends_at - session.now())
     active_ids = {i.id for i in session.view().active if i.state is InjectionState.VERIFIED}
     if ids := [i.id for i in injections if i.id in active_ids]:
         await session.operations.revert_injections(ids, DURATION_OVER)
@@ -458,7 +458,7 @@ async def _expire_in_simulated_time(session: Session, injections: Sequence[Injec
 async def _end_watch(session: Session, reason: str) -> tuple[Revert, ...]:
     """Revert the watched injections and close the session. Beside an open console the session does not own them."""
     called_here = [i.id for i in session.view().active if i.called is not None]
-    leftover_injections = [] if session.resources.owns_injections else called_here
+    leftover_injections = [] if session.owns_injections else called_here
     try:
         reverts = await session.operations.revert_injections(leftover_injections, reason) if leftover_injections else ()
     finally:

@@ -119,7 +119,7 @@ async def _run_load(
             click.echo(description, err=True)
             click.echo(f"{'SECOND':>6} {'SERVED':>10} {'OPS/S':>7} {'MEAN MS':>9} {'ERRORS':>6}")
         load.listeners.append(add_tick)
-        real_s = session.resources.clock.to_real_seconds(seconds + 0.5)  # The last second is to be complete.
+        real_s = session.clock.to_real_seconds(seconds + 0.5)  # The last second is to be complete.
         await session.wait_until(lambda: load.state is not None and not load.state.is_running, real_s)
         await load.stop()
         assert load.state is not None

@@ -154,9 +154,9 @@ def record(as_json: bool, seconds: float | None, project: str | None, sim: bool 
 async def _record_session(options: Any, seconds: float) -> str:
     async with run_session(options, "the recording is done") as session:
         await wait_until_observed(session)
-        await session.resources.clock.sleep(seconds)
-    recording = session.resources.recording
+        await session.clock.sleep(seconds)
+    recording = session.recording
     if recording is None or recording.error:
-        reason = recording.error if recording else f"nothing was recorded: {session.resources.no_record_reason}"
+        reason = recording.error if recording else f"nothing was recorded: {session.no_recording_reason}"
         raise CommandError(reason, ExitCode.NOT_RUN)
     return str(recording.path)

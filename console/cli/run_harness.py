@@ -19,6 +19,6 @@ def require_harness(session: Session, home: Path) -> RunHarness:
     """Return the harness for a session. Raises CommandError if the session is read-only."""
     from console.experiments.runs.harness import RunHarness
 
-    if reason := session.resources.read_only:
+    if reason := session.read_only_reason:
         raise CommandError(f"{RefusalCode.READ_ONLY}: {reason}", ExitCode.REFUSED)
     return RunHarness(session, home)

@@ -63,7 +63,7 @@ def spof(as_json: bool, cluster_args: ClusterArgs) -> int:
 async def _read_cluster(options: Any) -> tuple[SinglePointSearch, list[str]]:
     session = await start_session(options)
     try:
-        actor = session.resources.actor
+        actor = session.actor
         if actor is None:
             raise CommandError("--pd is not supported: this command requires a Docker engine", ExitCode.USAGE)
         complete = await wait_until_observed(session)

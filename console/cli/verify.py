@@ -116,7 +116,7 @@ async def _check_cluster(
 async def _check_session(
     db: Database, session: Session, run: StoredRun | None, begun: BegunRun | None
 ) -> list[CheckResult]:
-    actor = session.resources.actor
+    actor = session.actor
     assert actor is not None, "a session on an engine has an actor, if only to look"
     if begun is not None and begun.place.lab != actor.lab.id:
         return [CheckResult("cluster", None, f"the run used a different engine ({clean_line(begun.place.lab, 80)})")]

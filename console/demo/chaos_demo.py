@@ -131,7 +131,7 @@ async def play_and_store(
 
     async def save_run(code: int) -> None:
         nonlocal run
-        db = session.resources.db
+        db = session.db
         if db is None:
             return
         previous = run

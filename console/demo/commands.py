@@ -315,7 +315,7 @@ async def _play_in_lines(options: Any, script: Script, way: Any) -> int:
     from console.demo.chaos_demo import play_and_store
 
     async with run_session(options, "the demo has ended") as session:
-        click.echo(f"{session.resources.mode.value} cluster {clean_line(session.resources.project, 100)}")
+        click.echo(f"{session.mode.value} cluster {clean_line(session.project, 100)}")
         code, _ = await play_and_store(session, options.home, script, way(_LinePrinter().print_line), _report_unsaved)
         _print_card(session.view())
         return code

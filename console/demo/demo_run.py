@@ -110,7 +110,6 @@ def _evaluate_criteria(
 
 async def store_demo_run(db: Database, session: Session, home: Path, demo: DemoRun, demo_end: DemoEnd) -> Run:
     """Store the demo's row and files. Raises StorageError and OSError."""
-    resources = session.resources
     record = session.tracker.latest_injected
     diagnosis = session.diagnoser.find_run(record.incident) if record is not None else None
     reverts = demo_end.reverts
@@ -131,7 +130,7 @@ async def store_demo_run(db: Database, session: Session, home: Path, demo: DemoR
     verdicts = _evaluate_criteria(demo_end, samples, detection_s, recovery_s) if record is not None else ()
     unmet = [f"{compact_units(v.criterion)} failed" for v in verdicts if not v.passed]
     failures = [*demo_end.deviations, *unmet] or ([f"exited with code {demo_end.code}"] if demo_end.code else [])
-    recording = resources.recording.path if resources.recording else None
+    recording = session.recording.path if session.recording else None
     length_s = max(0.0, session.now() - demo.marks[0].t) if demo.marks else 0.0
     recent = [incident for incident in view.incidents if incident.ended is None or incident.ended >= zero]
     failing_components = {component for incident in recent for component in incident.components}
@@ -145,7 +144,7 @@ async def store_demo_run(db: Database, session: Session, home: Path, demo: DemoR
             type="demo",
             target=record.title if record is not None else "",
             hypothesis=DEMO_HYPOTHESIS,
-            environment=resources.mode.value.lower(),
+            environment=session.mode.value.lower(),
             max_targets=demo.max_targets,
             duration_s=demo_end.fault_s,
             rollback_plan=(),
@@ -157,8 +156,8 @@ async def store_demo_run(db: Database, session: Session, home: Path, demo: DemoR
         status=Status.FAILED if failures else Status.CONFIRMED,
         rollback=find_worst_outcome(reverts),
         why="; ".join(failures) or "demo completed",
-        project=resources.project,
-        mode=resources.mode.value,
+        project=session.project,
+        mode=session.mode.value,
         began_wall=demo.began_wall,
         ended_wall=demo.began_wall + length_s,  # the cluster's time, which runs faster in a simulation
         samples=samples,

@@ -120,7 +120,7 @@ class DemoStage:
             next_step: What `space` does, if it does not open the next chapter.
         """
         if self._options.auto:
-            await self._session.resources.clock.sleep(part.read_s)
+            await self._session.clock.sleep(part.read_s)
         else:
             self._continue.clear()
             self._is_waiting = True
@@ -135,7 +135,7 @@ class DemoStage:
 
     async def wait_until(self, condition: Callable[[], bool], seconds: float, *, skips: bool = True) -> bool:
         """Wait on the cluster's clock. The presenter may stop, go back or, if `skips`, continue without waiting."""
-        real = self._session.resources.clock.to_real_seconds(seconds)
+        real = self._session.clock.to_real_seconds(seconds)
         began = self._session.now()
         self._skip = False
 

@@ -20,7 +20,7 @@ async def list_stopped_instances(session: Session) -> list[InstanceFacts]:
 
 
 async def _list_startable_instances(session: Session) -> list[InstanceFacts]:
-    actor = session.resources.actor
+    actor = session.actor
     if actor is None or actor.read_only:
         return []
     try:
@@ -40,7 +40,7 @@ async def start_stopped_lab(session: Session) -> None:
 
 async def start_instances(session: Session, stopped_instances: list[InstanceFacts]) -> None:
     """Start these containers, PD first. A failure becomes a note of the session."""
-    actor = session.resources.actor
+    actor = session.actor
     if actor is None or not stopped_instances:
         return
     session.note(f"starting stopped components for the demo: {', '.join(c.service for c in stopped_instances)}")

@@ -84,9 +84,7 @@ class TuningChapters:
         await self._apply_settings(RaftSettings())
 
     async def _apply_settings(self, settings: RaftSettings) -> None:
-        tune = self._session.resources.tune_simulator
-        assert tune is not None, "a script that tunes is refused on any other cluster"
-        await tune(settings)
+        await self._session.tune_simulator(settings)
         self._is_tuned = settings == TUNED_RAFT
 
     def _is_ready(self) -> bool:

@@ -145,7 +145,7 @@ class Tutorial:
         if not self._requested_steps and not self._end_event.is_set():
             self.done_titles.append(step.title)
             self._show_text(step, f"Done. {step.explanation}")
-            await self._session.resources.clock.sleep(PRAISE_PERIOD_S)
+            await self._session.clock.sleep(PRAISE_PERIOD_S)
         self._number = max(0, self._number + (self._requested_steps or 1))
 
     def _show_text(self, step: TutorialStep, text: str, *, asks: bool = False) -> None:

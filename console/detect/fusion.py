@@ -19,8 +19,8 @@ from typing import NamedTuple
 
 from console.model.component import Role
 from console.model.domains import Domain
-from console.model.health.cluster_level import STALL_SYMPTOMS
 from console.model.incident import Finding, Incident, Vantage
+from console.model.vocabulary import Trait
 from console.tikv.names import guess_role
 from console.util.structs import replace
 
@@ -282,7 +282,7 @@ def _can_be_root(episode: Episode, t: float) -> bool:
     finding = episode.finding
     if not episode.is_rest or episode.strength is not EvidenceStrength.SPREAD:
         return finding.alone
-    return finding.symptom in STALL_SYMPTOMS and min(episode.end, t) - finding.onset > MOMENT_S
+    return finding.symptom.has(Trait.STALL) and min(episode.end, t) - finding.onset > MOMENT_S
 
 
 def _choose_cause(episode: Episode, causes: Iterable[Cause], t: float) -> tuple[MatchRule, Cause | None]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from enum import IntEnum, auto
 
-from console.model.vocabulary import FaultWord, Symptom
+from console.model.vocabulary import FaultWord, Symptom, Trait, list_symptoms
 
 from .cause import LOOP_GAP_S, SHORT_S, STARTING_SYMPTOMS, Cause, Episode
 from .symptoms import MOMENT_S, ORDERLY_ENDS, EvidenceStrength, Kind, Signal, is_own_exit
@@ -17,7 +17,6 @@ DOMAIN_SPREAD_S = 5.0  # between the onsets on the servers of one zone or host, 
 DEATH_GAP_S = 60.0  # from a start to the next death, in one crash loop
 # These signals pause while their cause goes on: a client complains in bursts, and some requests get through a loss.
 _PAUSE_S_BY_SIGNALS = {(Signal.CLIENT, Signal.CLIENT): SHORT_S, (Signal.TIMEOUT, Signal.TIMEOUT): MOMENT_S}
-_DEATH_SYMPTOMS = (Symptom.EXITED, Symptom.CRASHED, Symptom.OOM, Symptom.RESTARTING)
 
 
 class MatchRule(IntEnum):
@@ -55,9 +54,9 @@ def join_same_domain(episode: Episode, cause: Cause, _t: float) -> MatchRule | N
 def join_announced_death(episode: Episode, cause: Cause, _t: float) -> MatchRule | None:
     """A death is one event with the request to stop, with the memory limit that killed, and with its other reports."""
     finding = episode.finding
-    if finding.symptom not in _DEATH_SYMPTOMS:
+    if not finding.symptom.has(Trait.PROCESS_END):
         return None
-    announcing_symptoms = [Symptom.STOPPING, *_DEATH_SYMPTOMS]
+    announcing_symptoms = [Symptom.STOPPING, *list_symptoms(Trait.PROCESS_END)]
     if finding.fault is FaultWord.MEMORY:
         announcing_symptoms.append(Symptom.MEMORY_LIMITED)
     earlier_episodes = (e for e in cause.own if e.finding.component == finding.component and e.end >= finding.onset)
@@ -72,7 +71,9 @@ def join_crash_loop(episode: Episode, cause: Cause, _t: float) -> MatchRule | No
     finding = episode.finding
     if finding.symptom is not Symptom.EXITED or finding.fault in ORDERLY_ENDS:
         return None
-    deaths = [e for e in cause.own if e.finding.symptom in _DEATH_SYMPTOMS and e.finding.component == finding.component]
+    deaths = [
+        e for e in cause.own if e.finding.symptom.has(Trait.PROCESS_END) and e.finding.component == finding.component
+    ]
     if not deaths or deaths[-1].finding.fault in ORDERLY_ENDS or finding.onset - deaths[-1].end > DEATH_GAP_S:
         return None
     if (finding.fault is FaultWord.CRASH) != (deaths[-1].finding.fault is FaultWord.CRASH):

@@ -8,11 +8,11 @@ from functools import cached_property
 
 from console.cluster.pd import OLD_HEARTBEATS_S, is_pd_leader_known
 from console.model.cluster import Cluster, Probe
-from console.model.health.cluster_level import STALL_SYMPTOMS, is_console_delayed, is_host_busy
+from console.model.health.cluster_level import is_console_delayed, is_host_busy
 from console.model.health.component_health import is_waiting_for_scrape, may_wait_for_scrape
 from console.model.incident import Finding
 from console.model.observation import Reach
-from console.model.vocabulary import Symptom
+from console.model.vocabulary import Symptom, Trait
 
 from .symptoms import MOMENT_S, SYMPTOMS, EvidenceStrength, Kind, Signal
 
@@ -55,7 +55,7 @@ class Noise:
         is_out = any(
             row.strength <= EvidenceStrength.ECHO and row.shows & (Kind.OUTAGE | Kind.PEER_LINK) for row in rows
         )
-        is_stalled = any(f.symptom in STALL_SYMPTOMS for f in strong)
+        is_stalled = any(f.symptom.has(Trait.STALL) for f in strong)
         self._stalled_at: float = old_noise._stalled_at if old_noise else -RETRYING_S
         self._out_at: float = old_noise._out_at if old_noise else -CATCH_UP_S
         if is_stalled:

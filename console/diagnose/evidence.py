@@ -13,11 +13,10 @@ from console.detect.detectors.path import NEARLY_CONSTANT
 from console.detect.symptoms import MOMENT_S, SYMPTOMS, EvidenceStrength, Signal
 from console.model.cluster import Cluster, Store, name_vantage
 from console.model.component import Role
-from console.model.health.cluster_level import CLIENT_SYMPTOMS
 from console.model.health.component_health import is_waiting_for_scrape
 from console.model.incident import Finding, Incident
 from console.model.observation import DOCKER, Reach
-from console.model.vocabulary import Symptom
+from console.model.vocabulary import Symptom, Trait, list_symptoms
 from console.tikv.names import find_role
 from console.tikv.server_ends import is_silent_end
 
@@ -188,7 +187,7 @@ def _add_healthy_signs(evidence: Evidence, cluster: Cluster, began: float) -> No
         if Symptom.REFUSED in clues or Symptom.CLOSED in clues:
             evidence.add_clue(Clue.ALIVE_BUT_REFUSED, "its process is running but unreachable")
     comparison = compare_throughput(cluster.workload, began) if evidence.elapsed > MOMENT_S else None
-    is_felt = any(symptom in clues for symptom in CLIENT_SYMPTOMS)
+    is_felt = any(symptom in clues for symptom in list_symptoms(Trait.CLIENT_IMPACT))
     if comparison is not None and not is_felt and comparison[1] >= HEALTHY_THROUGHPUT * comparison[0]:
         by_servers = "server request rates are unchanged"
         evidence.add_clue(

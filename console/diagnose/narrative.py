@@ -16,11 +16,11 @@ from console.model.cluster import Cluster
 from console.model.component import ROLE_BY_FAMILY, SERVER_ROLES, Role, format_names, natural_sort_key
 from console.model.diagnosis import Ambiguity, Diagnosis, DiagnosisSections, Hypothesis, format_confidence
 from console.model.fault_catalogue import LOAD_FAULTS
-from console.model.health.cluster_level import CLIENT_SYMPTOMS, STALL_SYMPTOMS, find_lost_majority, is_host_busy
+from console.model.health.cluster_level import find_lost_majority, is_host_busy
 from console.model.health.component_health import is_down
 from console.model.health.region_health import count_leaders
 from console.model.incident import Finding, Incident
-from console.model.vocabulary import FaultWord, Symptom
+from console.model.vocabulary import FaultWord, Symptom, Trait, list_symptoms
 from console.tikv.names import find_role
 from console.tikv.server_ends import is_silent_end
 from console.util.formatting import format_duration, join_words, pluralize
@@ -38,8 +38,14 @@ MAX_NAMED = 3  # components in a message
 MAX_REASONS = 2  # sentences on how the console knows
 # Sentences of their own tell these.
 _DESCRIBED_APART = (
-    *(*CLIENT_SYMPTOMS, Symptom.LEADERS_LEFT, Symptom.DISCONNECTED, Symptom.LEADER_LOST, Symptom.LEADER_MOVED),
-    *(Symptom.CLOSED, Symptom.STOPPING, Symptom.READS_SLOW),
+    *list_symptoms(Trait.CLIENT_IMPACT),
+    Symptom.LEADERS_LEFT,
+    Symptom.DISCONNECTED,
+    Symptom.LEADER_LOST,
+    Symptom.LEADER_MOVED,
+    Symptom.CLOSED,
+    Symptom.STOPPING,
+    Symptom.READS_SLOW,
 )
 # These come and go, so what a signal sees at one moment may be wrong at the next.
 _RECURRING_FAULTS = (FaultWord.CRASH_LOOP, FaultWord.FLAPPING)
@@ -198,11 +204,11 @@ def _evaluate_severity(
     """
     if _is_harmless(best_hypothesis, incident, cluster):
         return "info"
-    has_stall_symptom = any(f.symptom in STALL_SYMPTOMS for f in incident.findings)
+    has_stall_symptom = any(f.symptom.has(Trait.STALL) for f in incident.findings)
     is_stalled = bool(impact.stalled_s) and (has_stall_symptom or impact.source is Source.TIDB)
     if is_stalled or best_hypothesis.fault in (FaultWord.INCONSISTENCY, FaultWord.QUORUM_LOSS):
         return "critical"
-    if any(f.alone and f.symptom in CLIENT_SYMPTOMS for f in incident.findings):
+    if any(f.alone and f.symptom.has(Trait.CLIENT_IMPACT) for f in incident.findings):
         return "warning"
     may_yet_be_measured = cluster.t - incident.began < MOMENT_S and not incident.began_before_session
     is_unmeasured = impact.stalled_s is None and not may_yet_be_measured
@@ -213,11 +219,11 @@ def _is_harmless(best_hypothesis: Hypothesis, incident: Incident, cluster: Clust
     """Return whether nobody has to be woken: for a brief symptom, a stop that may be a restart, load that no client
     feels, and slowness on a busy host that no fault explains well."""
     strong = {f.symptom for f in incident.findings if f.alone}
-    is_vague = all(SYMPTOMS[s].strength is EvidenceStrength.SPREAD and s not in STALL_SYMPTOMS for s in strong) and (
+    is_vague = all(SYMPTOMS[s].strength is EvidenceStrength.SPREAD and not s.has(Trait.STALL) for s in strong) and (
         best_hypothesis.fault == FaultWord.UNKNOWN or best_hypothesis.confidence < MIN_CERTAIN_CONFIDENCE
     )
     is_unfelt = best_hypothesis.fault in LOAD_FAULTS and not any(
-        f.symptom in CLIENT_SYMPTOMS for f in incident.findings
+        f.symptom.has(Trait.CLIENT_IMPACT) for f in incident.findings
     )
     return (
         not incident.sure or is_unfelt or is_stop_unsettled(incident, cluster.t) or (is_vague and is_host_busy(cluster))
@@ -313,7 +319,7 @@ def _describe_clients(incident: Incident, impact: ImpactSummary, now: float) -> 
     sentences = list_impact_sentences(impact, is_open=is_open)
     if is_open or impact.periods or impact.is_elsewhere:
         return sentences
-    has_client_symptom = any(f.symptom in CLIENT_SYMPTOMS for f in incident.findings)
+    has_client_symptom = any(f.symptom.has(Trait.CLIENT_IMPACT) for f in incident.findings)
     has_errors = any(f.symptom in _CONNECTION_ERRORS and not f.is_left_over for f in incident.findings)
     if has_errors and not has_client_symptom:
         sentences.append("The client logged connection errors, but throughput held.")

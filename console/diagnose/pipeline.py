@@ -12,10 +12,9 @@ from console.impact.measurement import ClientImpact, list_fault_times, measure_i
 from console.impact.periods import ImpactPeriod
 from console.model.cluster import Cluster
 from console.model.diagnosis import SEVERITIES, Diagnosis, Hypothesis
-from console.model.health.cluster_level import CLIENT_SYMPTOMS
 from console.model.incident import Incident
 from console.model.observation import Observation
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultWord, Trait
 
 from .narrative import diagnose
 from .rules import SURE_CONFIDENCE, rank_hypotheses
@@ -37,7 +36,7 @@ def rank_incident(diagnosed_incident: DiagnosedIncident) -> tuple[bool, bool, bo
     """Return a sort key by gravity: open, sure, its cause lasts, felt by clients, severity, confidence."""
     incident = diagnosed_incident.incident
     diagnosis = diagnosed_incident.diagnosis
-    felt = any(f.active and f.symptom in CLIENT_SYMPTOMS for f in incident.findings)
+    felt = any(f.active and f.symptom.has(Trait.CLIENT_IMPACT) for f in incident.findings)
     grave = SEVERITIES.index(diagnosis.severity)
     return incident.ended is None, incident.sure, incident.cause_ended is None, felt, grave, diagnosis.confidence
 
@@ -196,7 +195,7 @@ class DiagnosisPipeline:
 
 def affects_clients(incident: Incident) -> bool:
     """Return whether detection has attached a client symptom to an incident."""
-    return any(finding.symptom in CLIENT_SYMPTOMS and not finding.is_left_over for finding in incident.findings)
+    return any(finding.symptom.has(Trait.CLIENT_IMPACT) and not finding.is_left_over for finding in incident.findings)
 
 
 def _build_span(incident: Incident) -> FaultSpan:

@@ -17,7 +17,7 @@ from console.model.diagnosis import Hypothesis
 from console.model.health.cluster_level import is_host_busy
 from console.model.health.component_health import list_components
 from console.model.incident import Incident
-from console.model.vocabulary import FaultWord, Symptom
+from console.model.vocabulary import FaultWord, Symptom, Trait
 from console.tikv.names import find_role
 from console.util.structs import replace
 
@@ -49,12 +49,6 @@ HOST_COMPONENT = "host"  # the component of a busy host
 # These say what is well. They help to choose between explanations, and are none by themselves.
 REASSURING_CLUES = frozenset(
     (Clue.ANSWERING, Clue.HEARTBEATS_FRESH, Clue.LEADERS_STAYED, Clue.CLIENTS_FINE, Clue.RUNNING)
-)
-# A process that waits for a CPU shows all of these. The kernel's RTT and retransmission counts are not among them.
-_DELAY_SYMPTOMS = (
-    *(Symptom.DELAYED, Symptom.SLOW, Symptom.PATCHY, Symptom.READS_SLOW, Symptom.CLIENT_DEADLINE),
-    *(Symptom.PEERS_SLOW, Symptom.NETWORK_SCORE, Symptom.SLOW_SCORE),
-    *(Symptom.CPU_WAITS, Symptom.COMMIT_WAITS, Symptom.DISK_WAITS),
 )
 MAX_CONTENTION_MS = 1000.0  # a longer delay is not small, even on an overloaded host; scores and percentages are lower
 _THIN_LINK_FAULTS = (FaultWord.LOSS, FaultWord.BANDWIDTH)  # both leave a low and nearly constant rate
@@ -111,7 +105,7 @@ def calibrate_confidence(probability: float, incident: Incident, *, is_settled: 
 def _may_be_contention(incident: Incident, cluster: Cluster, component: str) -> bool:
     """Return whether nothing but small delays on an overloaded host points to a component."""
     findings = [f for f in list_findings(incident, component) if f.alone and f.component == component]
-    are_small_delays = all(f.symptom in _DELAY_SYMPTOMS and (f.value or 0.0) < MAX_CONTENTION_MS for f in findings)
+    are_small_delays = all(f.symptom.has(Trait.DELAY) and (f.value or 0.0) < MAX_CONTENTION_MS for f in findings)
     return is_host_busy(cluster) and bool(findings) and are_small_delays
 
 

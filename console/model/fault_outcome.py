@@ -7,12 +7,11 @@ from msgspec import Struct
 from console.impact.words import summarize_impact
 
 from .fault_record import FaultRecord, RecordedIncident
-from .vocabulary import FaultWord, Symptom
+from .vocabulary import FaultWord, Trait
 
 NOT_INJECTED = "not injected here"
 REVERTED_FIRST = "reverted before PD noticed"
 OVER_FIRST = "ended before PD noticed"  # of a fault that ends by itself
-_NAME_BY_SYMPTOM = {Symptom.HELD_AS_SLOW: "slow-store eviction", Symptom.SNAPSHOTS_NEEDED: "snapshot catch-up"}
 
 
 class FaultOutcome(Struct, frozen=True):
@@ -69,7 +68,7 @@ def _describe_diagnosis(record: FaultRecord) -> str:
 def name_side_effect(side_effect: RecordedIncident) -> str:
     """Return a side effect in a few words. An uncertain diagnosis is not named."""
     incident = side_effect.incident
-    names = [_NAME_BY_SYMPTOM[fact.symptom] for fact in incident.facts if fact.symptom in _NAME_BY_SYMPTOM]
+    names = [fact.symptom.side_effect_name for fact in incident.facts if fact.symptom.has(Trait.SIDE_EFFECT)]
     return f"{next(iter(names), 'degradation')} on {incident.component}"
 
 

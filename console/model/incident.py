@@ -10,7 +10,7 @@ from console.util.structs import replace
 
 from .domains import Domain
 from .labeled_enum import LabeledEnum
-from .vocabulary import FaultWord, Symptom
+from .vocabulary import FaultWord, Symptom, Trait
 
 
 class Vantage(LabeledEnum):
@@ -22,14 +22,6 @@ class Vantage(LabeledEnum):
     WORKLOAD = "workload"
 
 
-# The console concludes these from PD's figures, while PD itself still calls the store Up.
-_SIGNS_IN_PD_DATA = (
-    Symptom.HEARTBEAT_LATE,
-    Symptom.SLOW_SCORE,
-    Symptom.NETWORK_SCORE,
-    Symptom.LEADERS_LEFT,
-    Symptom.PEERS_PENDING,
-)
 PRESENT_AT_START_S = 3.0  # session clock; an incident that began before this time was there before the session
 
 
@@ -121,7 +113,9 @@ class Incident(Struct, frozen=True):
 
     def keep_pd_statements(self) -> Incident:
         """Return the incident with only those findings that PD itself has stated."""
-        pd_statements = (f for f in self.findings if f.vantage is Vantage.PD and f.symptom not in _SIGNS_IN_PD_DATA)
+        pd_statements = (
+            f for f in self.findings if f.vantage is Vantage.PD and not f.symptom.has(Trait.INFERRED_FROM_PD)
+        )
         return replace(self, findings=tuple(pd_statements))
 
     @property

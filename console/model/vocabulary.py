@@ -6,8 +6,10 @@ Records, reports and stored rows hold the values of these enums. To add one, see
 from __future__ import annotations
 
 from collections.abc import Mapping
-from enum import StrEnum
+from enum import Flag, StrEnum, auto
+from functools import cache
 from types import MappingProxyType
+from typing import Self
 
 from .labeled_enum import LabeledEnum
 
@@ -26,16 +28,48 @@ class ClientErrorKind(LabeledEnum):
     PD_ERROR = "pd-error"
 
 
-class Symptom(LabeledEnum):
-    """The kinds of findings: one deviation from the normal state, as one vantage point sees it."""
+class Trait(Flag):
+    """The properties of a symptom that code outside its detector depends on."""
+
+    NONE = 0
+    DOWNTIME = auto()  # the component serves no requests, which counts against uptime
+    PROCESS_END = auto()  # the process has exited
+    MISSES_RAFT_LOG = auto()  # the store falls behind, so it may need snapshots afterwards
+    DELAY = auto()  # CPU contention on the console's host can also cause it
+    INFERRED_FROM_PD = auto()  # derived from PD's metrics while PD still reports the store as Up
+    CLIENT_IMPACT = auto()
+    STALL = auto()  # requests do not complete at all
+    SIDE_EFFECT = auto()  # the cluster's reaction to an earlier fault
+
+
+class Symptom(StrEnum):
+    """One deviation from the normal state, as seen from one vantage point.
+
+    A member is its stored value, its traits, and for a side effect the name under which it is reported.
+    """
+
+    traits: Trait
+    side_effect_name: str
+
+    def __new__(cls, value: str, traits: Trait = Trait.NONE, side_effect_name: str = "") -> Self:
+        """Create a member."""
+        member = str.__new__(cls, value)
+        member._value_ = value
+        member.traits = traits
+        member.side_effect_name = side_effect_name
+        return member
+
+    def has(self, trait: Trait) -> bool:
+        """Return whether the symptom has a trait."""
+        return trait in self.traits
 
     # the engine
-    CRASHED = "crashed"  # the process gave a reason for its own end
-    EXITED = "exited"
-    PAUSED = "paused"
-    RESTARTING = "restarting"
-    NO_NETWORK = "no-network"
-    OOM = "oom"
+    CRASHED = "crashed", Trait.DOWNTIME | Trait.PROCESS_END  # the process gave a reason for its own end
+    EXITED = "exited", Trait.DOWNTIME | Trait.PROCESS_END | Trait.MISSES_RAFT_LOG
+    PAUSED = "paused", Trait.DOWNTIME | Trait.MISSES_RAFT_LOG
+    RESTARTING = "restarting", Trait.DOWNTIME | Trait.PROCESS_END
+    NO_NETWORK = "no-network", Trait.DOWNTIME | Trait.MISSES_RAFT_LOG
+    OOM = "oom", Trait.DOWNTIME | Trait.PROCESS_END
     STOPPING = "stopping"  # the process was asked to end
     CPU_LIMITED = "cpu-limited"  # the limit was lowered
     MEMORY_LIMITED = "memory-limited"
@@ -43,46 +77,49 @@ class Symptom(LabeledEnum):
     CAPPED = "capped"  # the instance sends the same number of bytes every second
     FOREIGN_LOAD = "foreign-load"  # the stores receive more than the watched client sends
     # the console's own requests, to status ports and to PD members
-    REFUSED = "refused"
-    SILENT = "silent"  # accepts the connection and sends nothing
-    UNREACHABLE = "unreachable"  # no connection can be made
+    REFUSED = "refused", Trait.DOWNTIME | Trait.MISSES_RAFT_LOG
+    SILENT = "silent", Trait.DOWNTIME  # accepts the connection and sends nothing
+    UNREACHABLE = "unreachable", Trait.DOWNTIME  # no connection can be made
     CLOSED = "closed"  # the open connection was closed
-    HANGS = "hangs"  # at its own address too it accepts the connection and sends nothing
-    OUT_OF_REACH = "out-of-reach"  # at its own address no connection can be made
-    DELAYED = "delayed"  # every answer is late by the same time
-    SLOW = "slow"  # many answers are late, each by another time
+    HANGS = "hangs", Trait.DOWNTIME  # at its own address too it accepts the connection and sends nothing
+    OUT_OF_REACH = "out-of-reach", Trait.DOWNTIME  # at its own address no connection can be made
+    DELAYED = "delayed", Trait.DELAY  # every answer is late by the same time
+    SLOW = "slow", Trait.DELAY  # many answers are late, each by another time
     LONG_TAIL = "long-tail"  # some of the late answers are far later than the others
     ALL_LATE = "all-late"  # all components at the same moments, so the cause is their common host
-    PATCHY = "patchy"  # some requests fail, others are answered at once
+    PATCHY = "patchy", Trait.DELAY  # some requests fail, others are answered at once
     RESENDS = "resends"  # this machine's kernel had to send packets again
     FAR = "far"  # the round trip of the network path alone takes longer
     QUEUED = "queued"  # and each time by another amount
     # a store's own metrics
-    DISK_WAITS = "disk-waits"
-    COMMIT_WAITS = "commit-waits"
-    CPU_WAITS = "cpu-waits"
+    DISK_WAITS = "disk-waits", Trait.DELAY
+    COMMIT_WAITS = "commit-waits", Trait.DELAY
+    CPU_WAITS = "cpu-waits", Trait.DELAY
     HOST_WAITS = "host-waits"  # all stores together, so the cause is their common host
     FEWER_CORES = "fewer-cores"
     DISK_FULL = "disk-full"
-    DISK_HANGS = "disk-hangs"  # also of a PD member, by its progress in etcd's log
-    SNAPSHOTS_NEEDED = "snapshots-needed"  # after an absence
-    PEERS_LOST = "peers-lost"
-    PEERS_SLOW = "peers-slow"
+    DISK_HANGS = "disk-hangs", Trait.MISSES_RAFT_LOG  # also of a PD member, by its progress in etcd's log
+    SNAPSHOTS_NEEDED = "snapshots-needed", Trait.SIDE_EFFECT, "snapshot catch-up"  # after an absence
+    PEERS_LOST = "peers-lost", Trait.MISSES_RAFT_LOG
+    PEERS_SLOW = "peers-slow", Trait.DELAY
     PD_LOST = "pd-lost"
     # load of the components, by metrics or by the engine
     ALL_BUSY = "all-busy"
     ONE_BUSY = "one-busy"
     CARRIES_ALL = "carries-all"
     # PD
-    HEARTBEAT_LATE = "heartbeat-late"
-    DISCONNECTED = "disconnected"
-    SLOW_SCORE = "slow-score"
-    NETWORK_SCORE = "network-score"  # the stores' scores of their links to one of them
+    HEARTBEAT_LATE = "heartbeat-late", Trait.INFERRED_FROM_PD
+    DISCONNECTED = "disconnected", Trait.DOWNTIME
+    SLOW_SCORE = "slow-score", Trait.INFERRED_FROM_PD | Trait.DELAY
+    NETWORK_SCORE = (
+        "network-score",
+        Trait.INFERRED_FROM_PD | Trait.DELAY,
+    )  # the stores' scores of their links to one of them
     NO_SPACE = "no-space"
-    LEADERS_LEFT = "leaders-left"
+    LEADERS_LEFT = "leaders-left", Trait.INFERRED_FROM_PD
     EVICTED = "evicted"
-    HELD_AS_SLOW = "held-as-slow"
-    PEERS_PENDING = "peers-pending"
+    HELD_AS_SLOW = "held-as-slow", Trait.SIDE_EFFECT, "slow-store eviction"
+    PEERS_PENDING = "peers-pending", Trait.INFERRED_FROM_PD
     UNHEALTHY = "unhealthy"  # one PD member, according to another
     LEADER_LOST = "leader-lost"  # PD's own leader
     LEADER_GONE = "leader-gone"  # the other members say so at once, so its port is closed
@@ -96,11 +133,11 @@ class Symptom(LabeledEnum):
     REGIONS_MERGED = "regions-merged"
     UNPLACED = "unplaced"  # regions lack a replica that no store may take, although all stores are up
     # the workload
-    STALLED = "stalled"
-    FALLEN = "fallen"
-    CLIENT_SLOW = "client-slow"
-    UNSERVED = "unserved"  # regions do not serve the console's own reads
-    READS_SLOW = "reads-slow"
+    STALLED = "stalled", Trait.CLIENT_IMPACT | Trait.STALL
+    FALLEN = "fallen", Trait.CLIENT_IMPACT
+    CLIENT_SLOW = "client-slow", Trait.CLIENT_IMPACT
+    UNSERVED = "unserved", Trait.CLIENT_IMPACT | Trait.STALL  # regions do not serve the console's own reads
+    READS_SLOW = "reads-slow", Trait.DELAY
     NO_LINES = "no-lines"  # the client prints nothing: missing data, not a throughput of zero
     VIOLATION = "violation"  # the consistency check has found operations that contradict each other
     CLIENT_REFUSED = "client-refused"
@@ -109,9 +146,15 @@ class Symptom(LabeledEnum):
     CLIENT_TIMED_OUT = "client-timed-out"
     CLIENT_KEEPALIVE = "client-keepalive"
     CLIENT_NO_CONNECTION = "client-no-connection"
-    CLIENT_DEADLINE = "client-deadline"
+    CLIENT_DEADLINE = "client-deadline", Trait.DELAY
     CLIENT_BUSY = "client-busy"
     CLIENT_PD_ERROR = "client-pd-error"
+
+
+@cache
+def list_symptoms(trait: Trait) -> tuple[Symptom, ...]:
+    """Return the symptoms that have a trait."""
+    return tuple(symptom for symptom in Symptom if symptom.has(trait))
 
 
 # Built at import, so that a complaint without a symptom fails there.

@@ -202,18 +202,18 @@ def _build_head(record: CampaignRecord) -> list[str]:
     rollback = complete if not worst else f"rollback {worst[0].rollback} in `{worst[0].id}`"
     unfinished_count = sum(record.find_run(i) is None for i in record.latest)
     return [
-        f"# Campaign: {_escape_text(c.title)}",
+        f"# Campaign: {escape_markdown(c.title)}",
         "",
-        f"**{c.state.label.upper()}**{f', {_escape_text(c.reason)}' if c.reason else ''}. "
+        f"**{c.state.label.upper()}**{f', {escape_markdown(c.reason)}' if c.reason else ''}. "
         f"{status_counts[CONFIRMED_STATUS]} confirmed, "
         f"{status_counts[REJECTED_STATUS]} rejected, {failed} failed, {unfinished_count} without a result, of "
         f"{len(record.latest)}; {rollback}.",
         "",
-        *([f"**{_escape_text(record.outage)}.**", ""] if record.outage else []),
+        *([f"**{escape_markdown(record.outage)}.**", ""] if record.outage else []),
         f"- Campaign: `{c.id}`, {format_utc(c.began_wall)}"
         + (f" to {format_utc(c.ended_wall)}" if c.ended_wall else ""),
-        f"- File: `{_escape_text(c.source)}`, SHA-256 `{c.digest[:16]}`",
-        f"- Cluster: {c.mode} `{_escape_text(c.project)}`",
+        f"- File: `{escape_markdown(c.source)}`, SHA-256 `{c.digest[:16]}`",
+        f"- Cluster: {c.mode} `{escape_markdown(c.project)}`",
         "",
     ]
 
@@ -254,14 +254,14 @@ def _build_matrix(record: CampaignRecord) -> list[str]:
 
 def _build_row(record: CampaignRecord, i: StoredItem, axes: Sequence[str]) -> str:
     run = record.find_run(i)
-    values = [_escape_cell(i.axes.get(axis, "")) for axis in axes]
+    values = [escape_markdown_cell(str(i.axes.get(axis, ""))) for axis in axes]
     if run is None:
         return _join_cells(
-            [_escape_cell(i.name), *values, i.state.label, "-", "-", "-", "-", f"`{i.run}`" if i.run else "-"]
+            [escape_markdown_cell(i.name), *values, i.state.label, "-", "-", "-", "-", f"`{i.run}`" if i.run else "-"]
         )
     status = shorten_status(run.status)
     times = map(_format_seconds, (run.outage_s, run.detection_s, run.recovery_s))
-    return _join_cells([_escape_cell(i.name), *values, status, run.rollback, *times, f"`{run.id}`"])
+    return _join_cells([escape_markdown_cell(i.name), *values, status, run.rollback, *times, f"`{run.id}`"])
 
 
 def _build_trend(record: CampaignRecord) -> list[str]:
@@ -278,7 +278,7 @@ def _build_trend(record: CampaignRecord) -> list[str]:
                 [v for r in before if (v := pick(r)) is not None],
                 [v for r in experiment_runs if (v := pick(r)) is not None],
             )
-            rows.append(_join_cells([_escape_cell(title), name, *row]))
+            rows.append(_join_cells([escape_markdown_cell(title), name, *row]))
     lines = ["## Trend", "", *format_table_head(*head), *rows] if rows else ["## Trend", "", "no finished runs"]
     return [*lines, ""]
 
@@ -313,7 +313,7 @@ def describe_trend(before: float, now: float) -> str:
 
 def _list_not_run(record: CampaignRecord) -> list[str]:
     rows = [
-        f"- {_escape_text(i.label)}: {i.state.label}{f', {_escape_text(i.reason)}' if i.reason else ''}"
+        f"- {escape_markdown(i.label)}: {i.state.label}{f', {escape_markdown(i.reason)}' if i.reason else ''}"
         for i in record.items
         if i.state in (ItemState.SKIPPED, ItemState.PLANNED, ItemState.STOPPED, ItemState.RUNNING)
     ]
@@ -327,7 +327,7 @@ def _build_rerun_section(record: CampaignRecord) -> list[str]:
         "## Run Again",
         "",
         *resume,
-        f"- all runs: `chaos-console experiment campaign run {_escape_text(shlex.quote(c.source))}`",
+        f"- all runs: `chaos-console experiment campaign run {escape_markdown(shlex.quote(c.source))}`",
     ]
 
 
@@ -337,11 +337,3 @@ def _join_cells(cells: Sequence[object]) -> str:
 
 def _format_seconds(value: float | None) -> str:
     return "-" if value is None else f"{value:.1f}"
-
-
-def _escape_cell(value: object) -> str:
-    return escape_markdown_cell(str(value), 400)
-
-
-def _escape_text(text: str) -> str:
-    return escape_markdown(text, 400)

@@ -24,7 +24,6 @@ from console.util.safe_output import clean_line, clean_lines, clean_structure, e
 ARCHIVE_NAME = "finding.tar.gz"
 EXPERIMENT_FILE = "experiment.yaml"
 MAX_LOG_LINE_LENGTH = 20_000  # A panic has its backtrace on its line.
-MAX_TEXT_LENGTH = 600
 _STEP_MARKS = (RunEvent.INJECTED, RunEvent.STEP_REVERTED, RunEvent.REVERT_STARTED, RunEvent.CRASHED)
 _ADDRESS = re.compile(r"(?<![\w.])\d{1,3}(?:\.\d{1,3}){3}(?!\w|\.\d)|(?<=\[)[0-9a-fA-F]*:[0-9a-fA-F:]+(?=\]:\d)")
 _HOME_FOLDER = re.compile(r"/(?:home|Users)/[^/\s\"']+|/root(?=/)")
@@ -99,25 +98,27 @@ def write_archive(folder: Path, run: Run, experiment: Mapping[str, Any], command
 def build_summary(run: Run, command: str, evidence: Evidence) -> str:
     """Return the text that a maintainer reads first (Markdown)."""
     lines = [
-        f"# {_escape(run.experiment.title)}",
+        f"# {escape_markdown(run.experiment.title)}",
         "",
         "## What happened",
         "",
-        f"The run failed: {_escape(run.why)}.",
+        f"The run failed: {escape_markdown(run.why)}.",
         "",
     ]
     for crash in run.crashes[:1]:
         lines += [*(f"    {clean_line(line)}" for line in crash.log.excerpt), ""]
-    lines += ["## Expected behavior", "", _escape(run.experiment.hypothesis), "", "## Versions", ""]
+    lines += ["## Expected behavior", "", escape_markdown(run.experiment.hypothesis), "", "## Versions", ""]
     lines += format_table_head("server", "version")
     lines += [
         f"| {escape_markdown_cell(name, 100)} | {escape_markdown_cell(version, 100)} |"
         for name, version in run.versions.items()
     ]
-    lines += ["", f"Cluster: {run.mode.lower()}. Run with {_escape(run.how)}.", ""]
+    lines += ["", f"Cluster: {run.mode.lower()}. Run with {escape_markdown(run.how)}.", ""]
     lines += ["## Steps", "", f"The run started at {format_utc(run.began_wall)}.", ""]
     steps = [mark for mark in run.marks if mark.what in _STEP_MARKS]
-    lines += [f"{n}. At {m.t - run.start:.0f}s, {m.label}: {_escape(m.message)}" for n, m in enumerate(steps, 1)]
+    lines += [
+        f"{n}. At {m.t - run.start:.0f}s, {m.label}: {escape_markdown(m.message)}" for n, m in enumerate(steps, 1)
+    ]
     lines += [
         "",
         "## How to reproduce",
@@ -135,7 +136,7 @@ def build_summary(run: Run, command: str, evidence: Evidence) -> str:
     ]
     if run.check is not None:
         lines.append("- `history-*.jsonl` contains every client operation in Jepsen format.")
-    lines += [f"- Missing: {_escape(gap)}" for gap in evidence.gaps]
+    lines += [f"- Missing: {escape_markdown(gap)}" for gap in evidence.gaps]
     lines += [
         "",
         "Secrets, hosts, addresses and home directories are redacted. Logs may still contain data keys.",
@@ -149,7 +150,3 @@ def _format_json(data: Any) -> str:
 
 def _name_file(component: str) -> str:
     return re.sub(r"[^\w-]", "_", component)[:100]
-
-
-def _escape(text: str) -> str:
-    return escape_markdown(text, MAX_TEXT_LENGTH)

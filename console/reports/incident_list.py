@@ -89,15 +89,11 @@ def _describe_incident(group: Sequence[UnplannedOutage], until: float) -> list[s
         parts.append(f"ticket {newest.ticket}")
     name = f"{newest.fault} of {newest.component}" if newest.fault else f"{newest.component} {newest.symptom}".strip()
     learnt = "; ".join(newest.notes) or NOTHING_LEARNT.format(ticket=newest.ticket or "ID")
-    lines = [f"- **{_escape(name)}**: {', '.join(parts)}"]
+    lines = [f"- **{escape_markdown_cell(name)}**: {', '.join(parts)}"]
     if newest.cause:
-        lines.append(f"  - cause: {_escape(newest.cause)}")
-    return [*lines, f"  - lessons learned: {_escape(learnt)}"]
+        lines.append(f"  - cause: {escape_markdown_cell(newest.cause)}")
+    return [*lines, f"  - lessons learned: {escape_markdown_cell(learnt)}"]
 
 
 def _format_weekday_time(wall: float) -> str:
     return datetime.datetime.fromtimestamp(wall, datetime.UTC).strftime("%a %d %b %H:%M UTC")
-
-
-def _escape(text: str) -> str:
-    return escape_markdown_cell(text, 400)

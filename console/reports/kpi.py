@@ -13,20 +13,14 @@ from msgspec import Struct
 from console.model.component import natural_sort_key
 from console.model.listed_rows import Kpi, KpiResult
 from console.model.ticket import Ticket, TicketAct, TicketEntry, TicketEvent, TicketState, parse_lost_operations
-from console.model.vocabulary import Symptom
+from console.model.vocabulary import Trait, list_symptoms
 from console.storage.fault_times import FaultTime, find_fault
 from console.storage.runs import StoredRun
 from console.storage.tickets import INJECTED_ENTRY
 from console.storage.watch_log import WatchedTime
 from console.util.formatting import format_quantity, pluralize
 
-DOWN_SYMPTOMS = frozenset(
-    (
-        Symptom.CRASHED,
-        *(Symptom.EXITED, Symptom.PAUSED, Symptom.RESTARTING, Symptom.NO_NETWORK, Symptom.OOM, Symptom.REFUSED),
-        *(Symptom.SILENT, Symptom.UNREACHABLE, Symptom.HANGS, Symptom.OUT_OF_REACH, Symptom.DISCONNECTED),
-    )
-)
+DOWN_SYMPTOMS = list_symptoms(Trait.DOWNTIME)
 TARGET_UPTIME = 99.9  # percent
 MIN_WATCHED_S = 3600.0  # the shortest watched time that allows a statement on uptime
 TARGET_DETECTION_S = 20.0  # PD itself reports a store as Disconnected after this time

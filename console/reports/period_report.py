@@ -99,7 +99,7 @@ def build_period_report(
         f"- Experiments run: {len(runs)}{f' ({simulated} on simulated clusters)' if simulated else ''}",
         f"- Hypotheses confirmed: {len(confirmed_runs)}",
         f"- Vulnerabilities found: {len(findings)}",
-        *(f"- Target missed: {_escape_cell(text)}" for text in missed_texts),
+        *(f"- Target missed: {escape_markdown_cell(text)}" for text in missed_texts),
         "",
         "## Summary",
         "",
@@ -146,7 +146,7 @@ def _build_summary(runs: Sequence[StoredRun]) -> list[str]:
         statuses = [status_counts[f"{s}"] for s in ("HYPOTHESIS_CONFIRMED", "HYPOTHESIS_REJECTED", "EXPERIMENT_FAILED")]
         detection = _format_range([r.detection_s for r in experiment_runs])
         recovery = _format_range([r.recovery_s for r in experiment_runs])
-        cells = [_escape_cell(name), len(experiment_runs), *statuses, detection, recovery]
+        cells = [escape_markdown_cell(name), len(experiment_runs), *statuses, detection, recovery]
         rows.append("| " + " | ".join(str(c) for c in cells) + " |")
     return [*head, *rows]
 
@@ -163,9 +163,9 @@ def _format_range(values: Sequence[float | None]) -> str:
 def _list_findings(run: StoredRun) -> list[tuple[str, str]]:
     if run.rollback != "COMPLETE":
         finding = f"{run.experiment} ({run.id}): rollback {run.rollback}: {run.why}"
-        return [(_SEVERITY_BY_ROLLBACK[run.rollback], _escape_cell(finding))]
+        return [(_SEVERITY_BY_ROLLBACK[run.rollback], escape_markdown_cell(finding))]
     if run.status == "HYPOTHESIS_REJECTED":
-        return [("high", _escape_cell(f"{run.experiment} ({run.id}): {run.why}"))]
+        return [("high", escape_markdown_cell(f"{run.experiment} ({run.id}): {run.why}"))]
     return []
 
 
@@ -187,7 +187,7 @@ def _build_checklist(runs: Sequence[StoredRun], outages: Sequence[UnplannedOutag
     silent = sorted({o.ticket for o in outages if o.ticket and not o.notes})
     if silent:
         todo.append(f"document the lessons learned from {', '.join(silent[:5])}")
-    return [f"- [ ] {_escape_cell(text)}" for text in todo[:MAX_ADVICE]]
+    return [f"- [ ] {escape_markdown_cell(text)}" for text in todo[:MAX_ADVICE]]
 
 
 def _list_advice(run: StoredRun) -> list[str]:
@@ -195,10 +195,6 @@ def _list_advice(run: StoredRun) -> list[str]:
     given = run.facts.get("advice")
     advice = [str(text) for text in given[:MAX_ADVICE]] if isinstance(given, list) else []
     return advice or ([f"{run.experiment}: {run.why}"] if _list_findings(run) else [])
-
-
-def _escape_cell(text: str) -> str:
-    return escape_markdown_cell(text, 400)
 
 
 def _format_day(wall: float) -> str:

@@ -15,7 +15,7 @@ from console.model.diagnosis import Hypothesis
 from console.model.incident import Vantage
 from console.model.observation import DOCKER
 from console.model.ticket import Ticket, TicketAct, TicketEntry
-from console.util.formatting import format_table_head, format_utc, format_utc_clock, format_utc_date
+from console.util.formatting import format_duration, format_table_head, format_utc, format_utc_clock, format_utc_date
 from console.util.safe_output import escape_markdown, escape_markdown_cell
 
 from .incident_report import IncidentReport
@@ -83,11 +83,11 @@ def build_postmortem(case: PostmortemCase) -> str:
 def _build_head(case: PostmortemCase) -> list[str]:
     t = case.ticket
     return [
-        f"# Post-mortem of {t.id}: {_escape_text(t.component)}, {_escape_text(t.symptom)}",
+        f"# Post-mortem of {t.id}: {escape_markdown(t.component)}, {escape_markdown(t.symptom)}",
         "",
         "**Draft**, generated from recorded data. Blameless: it covers causes and gaps, not people.",
         "",
-        f"- Cluster: `{_escape_text(t.project)}` ({t.mode})",
+        f"- Cluster: `{escape_markdown(t.project)}` ({t.mode})",
         f"- Started: {format_utc(t.began_wall)}; {_describe_duration(case)}",
         f"- Severity: {t.severity}; state: {t.state.label}; occurrence {t.count}"
         + (f" since {format_utc(t.first_wall)}" if t.count > 1 else ""),
@@ -97,14 +97,14 @@ def _build_head(case: PostmortemCase) -> list[str]:
 
 def _describe_duration(case: PostmortemCase) -> str:
     t = case.ticket
-    return "still open" if t.over_wall is None else f"ended after {_format_duration(t.over_wall - t.began_wall)}"
+    return "still open" if t.over_wall is None else f"ended after {format_duration(t.over_wall - t.began_wall)}"
 
 
 def _build_summary(case: PostmortemCase) -> list[str]:
     t = case.ticket
     narrative = str(t.diagnosis.get("narrative") or "")
     injection_text = f"Injected fault: {t.injection}. " if t.injection else ""
-    return ["## Summary", "", _escape_text(f"{injection_text}{narrative}") or "No diagnosis yet.", ""]
+    return ["## Summary", "", escape_markdown(f"{injection_text}{narrative}") or "No diagnosis yet.", ""]
 
 
 def _build_impact(case: PostmortemCase) -> list[str]:
@@ -123,7 +123,7 @@ def _build_impact(case: PostmortemCase) -> list[str]:
         *lines,
         f"- Missed operations: {missed_operations:,.0f}, at a baseline of {baseline_ops:,.0f} ops/s",
         f"- Failed operations: {impact.errors:,}",
-        f"- Error budget: equivalent to a full outage of {_format_duration(outage_s)}, {share:.2g}% of the "
+        f"- Error budget: equivalent to a full outage of {format_duration(outage_s)}, {share:.2g}% of the "
         f"budget for {TARGET_UPTIME:g}% over {BUDGET_DAYS} days",
         "",
     ]
@@ -138,7 +138,8 @@ def _build_timeline(case: PostmortemCase) -> list[str]:
             vantage = case.report.platform if finding.vantage == DOCKER else finding.vantage.label
             rows.append((began + t, f"{vantage}: {finding.text}"))
     table_rows = [
-        f"| {format_utc_clock(wall)} | {_escape_cell(text)} |" for wall, text in sorted(rows, key=lambda r: r[0])
+        f"| {format_utc_clock(wall)} | {escape_markdown_cell(text)} |"
+        for wall, text in sorted(rows, key=lambda r: r[0])
     ]
     return [
         f"## Timeline of {format_utc_date(case.ticket.began_wall)} (UTC)",
@@ -157,7 +158,7 @@ def _describe_entry(entry: TicketEntry) -> str:
 
 def _build_detection(case: PostmortemCase) -> list[str]:
     if case.report is None:
-        return ["## Detection", "", f"Unknown: {_escape_text(case.why_no_report)}.", ""]
+        return ["## Detection", "", f"Unknown: {escape_markdown(case.why_no_report)}.", ""]
     seen = dict(case.report.detected)
     names = {v: case.report.platform if v is Vantage.DOCKER else v.label for v in Vantage}
     rows = [f"| {names[v]} | {f'{seen[v.value]:.1f}s' if v.value in seen else 'never'} |" for v in Vantage]
@@ -167,8 +168,8 @@ def _build_detection(case: PostmortemCase) -> list[str]:
 def _build_explanation(case: PostmortemCase) -> list[str]:
     d = case.ticket.diagnosis
     if case.report is None:
-        narrative = _escape_text(str(d.get("narrative") or "")) or "none"
-        return ["## Explanation", "", f"{narrative} (by {_escape_text(str(d.get('author') or 'nobody'))})", ""]
+        narrative = escape_markdown(str(d.get("narrative") or "")) or "none"
+        return ["## Explanation", "", f"{narrative} (by {escape_markdown(str(d.get('author') or 'nobody'))})", ""]
     best, *rivals = case.report.diagnosis.hypotheses[: 1 + MAX_RIVALS] or (None,)
     lines = [
         "## Diagnosis and alternatives",
@@ -182,16 +183,16 @@ def _build_explanation(case: PostmortemCase) -> list[str]:
 
 
 def _format_hypothesis(h: Hypothesis) -> list[str]:
-    lines = [f"- **{_escape_text(h.fault)}** on {_escape_text(h.component)}, confidence {h.confidence:.2f}"]
-    lines += [f"  - for: {_escape_text(text)}" for text in h.supporting]
-    lines += [f"  - against: {_escape_text(text)}" for text in h.against]
-    return lines + ([f"  - deciding test: {_escape_text(h.test)}"] if h.test else [])
+    lines = [f"- **{escape_markdown(h.fault)}** on {escape_markdown(h.component)}, confidence {h.confidence:.2f}"]
+    lines += [f"  - for: {escape_markdown(text)}" for text in h.supporting]
+    lines += [f"  - against: {escape_markdown(text)}" for text in h.against]
+    return lines + ([f"  - deciding test: {escape_markdown(h.test)}"] if h.test else [])
 
 
 def _build_actions(case: PostmortemCase) -> list[str]:
     """List the acts in the ticket and of the injector; the console cannot know what else was done."""
     acts = case.injector + [(e.at_wall, _describe_entry(e)) for e in case.occurrence if e.what in _OPERATOR_ACTS]
-    rows = [f"- {format_utc_clock(wall)} {_escape_text(text)}" for wall, text in sorted(acts)]
+    rows = [f"- {format_utc_clock(wall)} {escape_markdown(text)}" for wall, text in sorted(acts)]
     return ["## Response", "", *(rows or ["No response is recorded in the ticket."]), ""]
 
 
@@ -214,7 +215,7 @@ def _build_proposals(case: PostmortemCase) -> list[str]:
             proposals.append(f"Add the recommended action to a runbook: {case.report.diagnosis.action}")
     if case.ticket.count > 1:
         proposals.append(f"It has occurred {case.ticket.count} times: fix the root cause.")
-    lines = [f"{n}. {_escape_text(text)}" for n, text in enumerate(proposals, 1)]
+    lines = [f"{n}. {escape_markdown(text)}" for n, text in enumerate(proposals, 1)]
     return ["## Proposed action items", "", *(lines or ["The recording alone suggests no changes."]), ""]
 
 
@@ -242,18 +243,4 @@ def _is_impact_unknown(case: PostmortemCase) -> bool:
 def _build_sources(case: PostmortemCase) -> list[str]:
     t = case.ticket
     rows = (("Ticket", t.id), ("Recording", t.record), ("Run", t.run))
-    return ["## Sources", "", *(f"- {name}: `{_escape_text(text)}`" for name, text in rows if text)]
-
-
-def _format_duration(seconds: float) -> str:
-    if seconds < 90:
-        return f"{seconds:.1f}s"
-    return f"{seconds / 60:.1f}min" if seconds < 5400 else f"{seconds / 3600:.1f}h"
-
-
-def _escape_cell(text: str) -> str:
-    return escape_markdown_cell(text, 600)
-
-
-def _escape_text(text: str) -> str:
-    return escape_markdown(text, 600)
+    return ["## Sources", "", *(f"- {name}: `{escape_markdown(text)}`" for name, text in rows if text)]

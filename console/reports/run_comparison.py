@@ -108,13 +108,13 @@ def build_entry(run: StoredRun) -> ReportEntry:
 
 def to_markdown(comparison: Comparison, *, with_details: bool = False) -> str:
     """Return the comparison as Markdown."""
-    head = [f"# {comparison.first.id} and {comparison.second.id}", "", _escape_cell(comparison.verdict), ""]
+    head = [f"# {comparison.first.id} and {comparison.second.id}", "", escape_markdown_cell(comparison.verdict), ""]
     table = format_table_head("", "first", "second", "second minus first")
-    rows = [
-        f"| {_escape_cell(r.name)} | {_escape_cell(r.first)} | {_escape_cell(r.second)} | {_describe_difference(r)} |"
-        for r in comparison.rows
-        if with_details or not r.is_detail
-    ]
+    rows = []
+    for row in comparison.rows:
+        if with_details or not row.is_detail:
+            cells = " | ".join(map(escape_markdown_cell, (row.name, row.first, row.second)))
+            rows.append(f"| {cells} | {_describe_difference(row)} |")
     return "\n".join([*head, *table, *rows]) + "\n"
 
 
@@ -148,7 +148,7 @@ def _describe_verdict(rows: Sequence[ComparisonRow], obstacle: str) -> str:
 
 def _describe_difference(row: ComparisonRow) -> str:
     word = {True: ", better", False: ", worse", None: ""}[row.better]
-    return f"{_escape_cell(row.difference)}{word}" if row.difference else ""
+    return f"{escape_markdown_cell(row.difference)}{word}" if row.difference else ""
 
 
 def _describe_versions(run: StoredRun) -> str:
@@ -284,7 +284,3 @@ def _read_criterion(run: StoredRun, name: str) -> str:
 def _read_series(block: RunFacts) -> tuple[float | None, ...]:
     series = block.get("series")
     return tuple(series.get("ops") or ()) if isinstance(series, Mapping) else ()
-
-
-def _escape_cell(text: str) -> str:
-    return escape_markdown_cell(text, 400)

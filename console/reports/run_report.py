@@ -141,7 +141,7 @@ def _build_consistency(run: Run) -> list[str]:
                 f", found {v}" for v in op.found
             )
             cells = (op.client, op.key, operation, op.node, op.outcome.label, f"{op.began:.3f}", f"{op.ended:.3f}")
-            lines.append(f"| {' | '.join(_escape_cell(str(cell)) for cell in cells)} |")
+            lines.append(f"| {' | '.join(escape_markdown_cell(str(cell)) for cell in cells)} |")
         lines.append("")
     return [*lines, "```", *check["lanes"], "```", "", LANES_LEGEND, ""]
 
@@ -152,7 +152,7 @@ def _build_crashes(run: Run) -> list[str]:
         return []
     lines = ["## Crashes", ""]
     for crash in run.crashes[:MAX_ROWS]:
-        lines += [f"At {crash.t - run.start:.1f}s, {_escape_text(crash.summary)}", ""]
+        lines += [f"At {crash.t - run.start:.1f}s, {escape_markdown(crash.summary)}", ""]
         if crash.log.excerpt:
             lines += [f"    {clean_line(line)}" for line in crash.log.excerpt]
             lines.append("")
@@ -186,26 +186,26 @@ def _build_head(run: Run) -> list[str]:
     e = run.experiment
     took = run.marks[-1].t - run.start if run.marks else 0.0  # cluster time, which runs faster in a fast simulation
     return [
-        f"# {_escape_text(e.title)}",
+        f"# {escape_markdown(e.title)}",
         "",
         f"**Status: {run.status.value}**, rollback {run.rollback.value}. {_format_sentence(run.why)}",
         "",
         *([f"**{run.outage}.**", ""] if run.outage else []),
         f"- Run: `{run.id}`, {format_utc(run.began_wall)}",
         f"- Duration: {took:.0f}s ({_describe_fault_duration(run)}limit {e.duration_s:g}s)",
-        f"- Environment: {e.environment}, {run.mode} cluster `{_escape_text(run.project)}`",
-        *([f"- Run with: {_escape_text(run.how)}"] if run.how else []),
+        f"- Environment: {e.environment}, {run.mode} cluster `{escape_markdown(run.project)}`",
+        *([f"- Run with: {escape_markdown(run.how)}"] if run.how else []),
         *([f"- Dry run: {e.runtime.dry} were skipped"] if e.runtime.dry else []),
         f"- Type: {e.type}{f', {e.scope}' if e.scope else ''}, failure type {e.failure_type}",
         f"- Blast radius allowed: {pluralize(e.max_targets, 'target')}",
-        *([f"- On call: {_escape_text(e.on_call)}"] if e.on_call else []),
-        *(f"- {CONTEXT_LABELS[name]}: {_escape_text('; '.join(entries))}" for name, entries in e.context.items()),
+        *([f"- On call: {escape_markdown(e.on_call)}"] if e.on_call else []),
+        *(f"- {CONTEXT_LABELS[name]}: {escape_markdown('; '.join(entries))}" for name, entries in e.context.items()),
         "",
         "## Hypothesis",
         "",
-        _escape_text(e.hypothesis),
+        escape_markdown(e.hypothesis),
         "",
-        _escape_text(e.description),
+        escape_markdown(e.description),
         "",
     ]
 
@@ -220,12 +220,12 @@ def _describe_fault_duration(run: Run) -> str:
 
 def _build_execution(run: Run) -> list[str]:
     zero = run.start
-    rows = [f"| {m.t - zero:.1f}s | {m.label} | {_escape_cell(m.message)} |" for m in run.marks]
+    rows = [f"| {m.t - zero:.1f}s | {m.label} | {escape_markdown_cell(m.message)} |" for m in run.marks]
     return ["## Execution Summary", "", *format_table_head("time", "event", "details"), *rows, ""]
 
 
 def _format_sentence(text: str) -> str:
-    message = _escape_text(text).rstrip(".")
+    message = escape_markdown(text).rstrip(".")
     return f"{message[:1].upper()}{message[1:]}."
 
 
@@ -233,7 +233,7 @@ def _build_results(run: Run) -> list[str]:
     lines = ["## Results", "", *format_table_head("Metric", "Expected", "Actual", "Pass/Fail")]
     for v in run.verdicts:
         metric, _, expected = compact_units(v.criterion).partition(" ")
-        name = f"{metric}: {_escape_cell(v.meaning)}" if v.meaning else metric
+        name = f"{metric}: {escape_markdown_cell(v.meaning)}" if v.meaning else metric
         lines.append(f"| {name} | {expected} | {compact_units(v.actual)} | {_PASS_WORDS[v.passed]} |")
     if not run.verdicts:
         lines.append(
@@ -254,9 +254,8 @@ def _build_load_steps(run: Run) -> list[str]:
         offered_text = "unlimited" if load.offered is None else f"{load.offered:,.0f}"
         load_text = "peak" if load.percent is None else f"{load.percent:g}%"
         result_text = f"{_format_number(load.latency_ms, 2)} | {_format_number(load.errors_percent, 3)}"
-        rows.append(
-            f"| {_escape_cell(load.step)} | {load_text} | {offered_text} | {load.reached:,.0f} | {result_text} |"
-        )
+        step = escape_markdown_cell(load.step)
+        rows.append(f"| {step} | {load_text} | {offered_text} | {load.reached:,.0f} | {result_text} |")
     return [
         "## Load steps",
         "",
@@ -282,7 +281,9 @@ def _build_detection(run: Run) -> list[str]:
     rows = [f"| {_VANTAGE_NAMES.get(v, v)} | {seconds:.2f}s |" for v, seconds in run.seen]
     rows += [f"| {words} | not detected |" for v, words in _VANTAGE_NAMES.items() if v not in dict(run.seen)]
     diagnosis = (
-        f"Diagnosis, made without knowledge of the injection: {_escape_text(run.explained)}." if run.explained else ""
+        f"Diagnosis, made without knowledge of the injection: {escape_markdown(run.explained)}."
+        if run.explained
+        else ""
     )
     table = ["## Detection", "", *format_table_head("source", "time to detect"), *rows, ""]
     return [*table, diagnosis, ""] if diagnosis else table
@@ -323,7 +324,7 @@ def _build_unexpected(run: Run) -> list[str]:
 
 
 def _build_advice(run: Run) -> list[str]:
-    lines = [f"{n}. {_escape_text(text)}" for n, text in enumerate(run.advice, 1)]
+    lines = [f"{n}. {escape_markdown(text)}" for n, text in enumerate(run.advice, 1)]
     empty_text = "none: all checks passed" if run.exit_code == 0 else "none"
     return ["## Recommendations", "", *(lines or [empty_text]), ""]
 
@@ -335,10 +336,10 @@ def _build_blast_radius(run: Run) -> list[str]:
     return [
         "## Blast Radius Measured",
         "",
-        f"- Intended: {_escape_text(', '.join(run.intended))} "
+        f"- Intended: {escape_markdown(', '.join(run.intended))} "
         f"(at most {pluralize(run.experiment.max_targets, 'target')})",
-        f"- Affected: {_escape_text(', '.join(run.deviated)) or 'no component deviated'}",
-        f"- Unintended: {_escape_text(', '.join(unintended_components)) or 'none'}",
+        f"- Affected: {escape_markdown(', '.join(run.deviated)) or 'no component deviated'}",
+        f"- Unintended: {escape_markdown(', '.join(unintended_components)) or 'none'}",
         f"- Verdict: {_describe_radius(run, unintended_components)}",
         "",
     ]
@@ -347,8 +348,8 @@ def _build_blast_radius(run: Run) -> list[str]:
 def _describe_radius(run: Run, unintended_components: Sequence[str]) -> str:
     """Return whether the affected components stayed within the intended ones."""
     scope_text = (
-        f"intended {_escape_text(', '.join(run.intended))}; affected "
-        f"{_escape_text(', '.join(run.deviated)) or 'nothing'}"
+        f"intended {escape_markdown(', '.join(run.intended))}; affected "
+        f"{escape_markdown(', '.join(run.deviated)) or 'nothing'}"
     )
     is_in_turn = any(step.reverts for step in run.experiment.method)
     if len(run.intended) > run.experiment.max_targets and not is_in_turn:
@@ -362,14 +363,14 @@ def _build_rollback(run: Run) -> list[str]:
     lines = _format_list(run.reverts) or ["- nothing was injected, so nothing was reverted"]
     if run.reverts:
         lines.append(f"- not manually verified; confirm with `chaos-console verify {run.id} --confirm`")
-    lines += [f"- [ ] manual step: {_escape_text(step)}" for step in run.manual_steps]
+    lines += [f"- [ ] manual step: {escape_markdown(step)}" for step in run.manual_steps]
     return [f"## Rollback Status: {run.rollback.value}", "", *lines, ""]
 
 
 def _build_gates(run: Run) -> list[str]:
     rows = [
         f"| {Gate.find_label(g.name)} | {'mandatory' if g.mandatory else 'optional'} | {_PASS_WORDS[g.passed]} | "
-        f"{_escape_cell(g.message)} |"
+        f"{escape_markdown_cell(g.message)} |"
         for g in run.gates
     ]
     return ["## Gates", "", *format_table_head("gate", "", "passed", "why"), *rows, ""] if rows else []
@@ -386,18 +387,9 @@ def _build_files(run: Run) -> list[str]:
         *(["- `history-register.jsonl`, `history-set.jsonl`: for `history check`"] if run.check else []),
         *([f"- `{ARCHIVE_NAME}`: the finding, for TiKV's maintainers"] if run.status is Status.REJECTED else []),
         "- `ci.sh`: repeats the run and exits with its result",
-        f"- repeat: `{_escape_text(run.rerun_command)}`",
+        f"- repeat: `{escape_markdown(run.rerun_command)}`",
     ]
 
 
 def _format_list(items: Sequence[str]) -> list[str]:
-    return [f"- {_escape_text(item)}" for item in items]
-
-
-def _escape_cell(text: str) -> str:
-    return escape_markdown_cell(text, 500)
-
-
-def _escape_text(text: str) -> str:
-    """Clean untrusted text: one line, no escapes, nothing that a Markdown reader would take for HTML."""
-    return escape_markdown(text, 500)
+    return [f"- {escape_markdown(item)}" for item in items]

@@ -10,6 +10,7 @@ from typing import Any, cast
 from console.detect.crashes import OrderedEnd, list_crashes, list_ordered_ends
 from console.extras import load_extra
 from console.model.crash import Crash
+from console.model.election_settings import RaftSettings
 from console.model.fault import Revert
 from console.model.observation import Observation
 from console.model.session_api import AdvisorApi, Demo, SessionApi
@@ -23,6 +24,7 @@ from .ingestion import Ingestion
 from .lifecycle import close_parts, start_background_tasks
 from .operations import Operations
 from .parts import SessionParts
+from .resources import Experiments
 from .view_builder import build_view
 
 FIRST_PICTURE_TIMEOUT_S = 1.0  # a cluster whose PD is silent is shown without its leader
@@ -274,6 +276,15 @@ class Session(SessionParts):
     def demo(self) -> Demo | None:
         """The guided demo that is presented here."""
         return self._demo
+
+    def set_experiments(self, experiments: Experiments) -> None:
+        """Let the console run the library's experiments."""
+        self.resources.experiments = experiments
+
+    async def tune_simulator(self, settings: RaftSettings) -> None:
+        """Change the Raft settings of all stores. Only an embedded cluster supports this."""
+        assert self.resources.tune_simulator is not None
+        await self.resources.tune_simulator(settings)
 
     def set_demo(self, demo: Demo | None) -> None:
         """Direct the presenter's keys to this demo, or to none. From the first one on, nothing private is shown."""

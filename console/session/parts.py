@@ -4,12 +4,17 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from console.diagnose.pipeline import DiagnosedIncident
+from console.diagnose.pipeline import DiagnosedIncident, DiagnosisPipeline
+from console.faults.actor import Actor
 from console.model.cluster import Cluster
 from console.model.fault import Injection
 from console.model.session_events import SessionEvent
+from console.model.view import Mode
+from console.observe.clock import Clock
 from console.observe.plan import Sources
 from console.observe.supervised_source import Tasks
+from console.settings import Settings
+from console.storage import Database
 
 from .application_controller import ApplicationController
 from .change_counter import ChangeCounter
@@ -17,6 +22,7 @@ from .check_controller import CheckController
 from .deciding_tests import DecidingTests
 from .diagnoser import Diagnoser, ModelTools
 from .diagnosis_policy import DiagnosisPolicy
+from .flight_recorder import Recording
 from .instance_details import ComponentInspector, UsageHistory
 from .load_controller import LoadController
 from .load_tool_controller import LoadToolController
@@ -34,7 +40,10 @@ from .watch_feeds import RepositoryFeed, UnsentAlertFeed
 
 @dataclass(eq=False, kw_only=True)
 class SessionParts:
-    """The base of `Session`. `wiring.py` creates and connects the parts."""
+    """The base of `Session`. `wiring.py` creates and connects the parts.
+
+    Only `console.session` reads `resources`. Other packages use the properties below.
+    """
 
     resources: SessionResources
     changes: ChangeCounter
@@ -60,6 +69,66 @@ class SessionParts:
     policy: DiagnosisPolicy
     deciding_tests: DecidingTests
     lookups: Lookups
+
+    @property
+    def clock(self) -> Clock:
+        """The session clock, which may run faster than real time in a simulation."""
+        return self.resources.clock
+
+    @property
+    def project(self) -> str:
+        """The cluster name."""
+        return self.resources.project
+
+    @property
+    def mode(self) -> Mode:
+        """Whether the cluster is live or simulated."""
+        return self.resources.mode
+
+    @property
+    def is_embedded(self) -> bool:
+        """Whether the cluster is simulated in this process, and ends with it."""
+        return self.resources.embedded
+
+    @property
+    def settings(self) -> Settings:
+        """The settings in effect."""
+        return self.resources.settings
+
+    @property
+    def pipeline(self) -> DiagnosisPipeline:
+        """The pipeline that folds observations, detects incidents and diagnoses them."""
+        return self.resources.pipeline
+
+    @property
+    def actor(self) -> Actor | None:
+        """The fault injector, or None if the session can only observe."""
+        return self.resources.actor
+
+    @property
+    def read_only_reason(self) -> str:
+        """Why no fault can be injected, or an empty string."""
+        return self.resources.read_only
+
+    @property
+    def db(self) -> Database | None:
+        """The database, or None if the session stores nothing."""
+        return self.resources.db
+
+    @property
+    def recording(self) -> Recording | None:
+        """The flight recorder, or None if it is off or failed to start."""
+        return self.resources.recording
+
+    @property
+    def no_recording_reason(self) -> str:
+        """Why there is no flight recorder although one was requested, or an empty string."""
+        return self.resources.no_record_reason
+
+    @property
+    def owns_injections(self) -> bool:
+        """Whether the session reverts its injections when it closes."""
+        return self.resources.owns_injections
 
     def now(self) -> float:
         """Return the session clock in seconds."""

@@ -59,10 +59,14 @@ def compact_units(text: str) -> str:
 
 
 def format_duration(seconds: float) -> str:
-    """Return a duration as one reads it aloud: whole seconds, from two minutes on whole minutes or hours."""
+    """Return a rounded duration in the largest unit of which it has at least two: `90s`, `5min`, `3h`, `9d`."""
     if seconds < 120:
         return f"{max(1, round(seconds))}s"
-    return f"{seconds / 60:.0f}min" if seconds < 7200 else f"{seconds / 3600:.0f}h"
+    if seconds < 2 * 3600:
+        return f"{seconds / 60:.0f}min"
+    if seconds < 2 * 86400:
+        return f"{seconds / 3600:.0f}h"
+    return f"{seconds / 86400:.0f}d"
 
 
 def format_utc(wall: float) -> str:

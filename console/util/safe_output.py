@@ -13,6 +13,7 @@ from .finite_number import COUNTERS_END, is_in_counter_range
 from .secrets import MAX_CACHED_LENGTH, redact_known_secrets, redact_secrets, register_redaction_cache
 
 # CSI, OSC and the other two-character escapes; the remains of an incomplete one are removed character by character.
+MAX_MARKDOWN_CHARS = 600
 _ESCAPE_SEQUENCES = re.compile(
     r"\x1b\[[0-?]*+[ -/]*+[@-~]|\x1b\][^\x07\x1b]*+(?:\x07|\x1b\\)|\x1b[PX^_][^\x1b]*+\x1b\\|\x1b[@-Z\\-_]"
 )
@@ -184,14 +185,15 @@ def _redact_named_value(name: str, text: str) -> str:
     return redact_named_value(name, text)
 
 
-def escape_markdown(text: str, limit: int) -> str:
+def escape_markdown(text: str, limit: int = MAX_MARKDOWN_CHARS) -> str:
     """Return untrusted text for a Markdown file: one line, no escape sequences, and nothing that reads as HTML."""
     return _TAG_START.sub("&lt;", clean_line(text, limit))
 
 
-def escape_markdown_cell(text: str, limit: int) -> str:
+def escape_markdown_cell(text: str, limit: int = MAX_MARKDOWN_CHARS) -> str:
     """Return untrusted text for a cell of a Markdown table."""
     return escape_markdown(text, limit).replace("|", "\\|")
 
 
+MAX_MARKDOWN_CHARS = 600
 _TAG_START = re.compile(r"<(?=[A-Za-z/!?])")

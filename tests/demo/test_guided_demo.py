@@ -81,10 +81,11 @@ class DemoSession:
     def report_action(self, text: str) -> None:
         pass
 
+    actor = None
+
     @property
-    def resources(self) -> Any:
-        clock = SimpleNamespace(to_real_seconds=lambda s: s, sleep=self._sleep)
-        return SimpleNamespace(clock=clock, actor=None)
+    def clock(self) -> Any:
+        return SimpleNamespace(to_real_seconds=lambda s: s, sleep=self._sleep)
 
     async def _sleep(self, seconds: float) -> None:
         self.waited += 1

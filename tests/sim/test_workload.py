@@ -292,7 +292,8 @@ def test_a_hot_key_is_one_region_and_one_store() -> None:
     hot = next(r for r in world.raft.regions.values() if r.leader == 4)
     for region in world.raft.regions.values():
         region.weight = 0.9 if region is hot else 0.1 / 11
-    world.routes.recount_weights()
+    world.routes._store_by_region.clear()  # makes the next refresh count all weights again
+    world.routes.refresh()
     advance(world, 5)
     served = world.workload.served_ops
     assert served[4] > 0.9 * sum(served.values())

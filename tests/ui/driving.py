@@ -99,7 +99,7 @@ class Driver:
     def read_text(self, selector: Selector = Board) -> str:
         """Return the text on these boards."""
         found = self.app.current.query(selector if isinstance(selector, str) else selector.__name__)
-        return "\n".join(b.text_shown for b in found if isinstance(b, Board) and b.size.height)
+        return "\n".join(read_board(b) for b in found if isinstance(b, Board) and b.size.height)
 
     @property
     def screen_text(self) -> str:
@@ -143,3 +143,8 @@ async def open_failing_app(session: FakeSession | None = None, **options: Any) -
         async with open_app(session, **options) as driver:
             yield driver
     assert not isinstance(raised.value, AssertionError)
+
+
+def read_board(board: Board) -> str:
+    """Return the text on a widget, without styles."""
+    return "\n".join("".join(text for text, _ in row) for row in board.rows_shown)

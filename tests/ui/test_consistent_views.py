@@ -25,7 +25,7 @@ from console.util.structs import replace
 from tests.conftest import RECORDS
 from tests.marks import parametrize_first_quick
 
-from .driving import open_app
+from .driving import open_app, read_board
 from .playing import play, play_and_record
 from .time_checks import check_summary, check_times
 
@@ -161,7 +161,7 @@ async def check_views(views: Sequence[View]) -> None:
         for view, table in zip(views, regions, strict=True):
             driver.app.current.show_view(view)
             await driver.pilot.pause()
-            texts = [driver.read_text(Header), *(pane.text_shown for pane in panes)]
+            texts = [driver.read_text(Header), *(read_board(pane) for pane in panes)]
             try:
                 check_frame(*texts)
                 check_regions(*texts[:2], table)

@@ -19,7 +19,7 @@ from console.ui.widgets.header import build_header_parts, compose_header
 from console.util.structs import replace
 
 from . import fakes
-from .driving import open_app, open_failing_app
+from .driving import open_app, open_failing_app, read_board
 from .fake_session import FakeSession
 from .parts import HOSTILE_TEXT
 
@@ -54,7 +54,7 @@ async def test_a_failure_to_connect_is_cleaned_and_redacted() -> None:
     async with app.run_test(size=(120, 40)) as pilot:
         for _ in range(5):
             await pilot.pause()
-        shown = "\n".join(b.text_shown for b in app.screen.query(Board))
+        shown = "\n".join(read_board(b) for b in app.screen.query(Board))
         assert "NO SESSION" in shown
         assert "cannot reach" in shown
         assert "r reconnect" in shown

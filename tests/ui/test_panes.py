@@ -20,7 +20,7 @@ from console.ui.styled_text import get_plain_text
 from console.util.structs import replace
 
 from . import fakes, happenings
-from .driving import open_app
+from .driving import open_app, read_board
 from .parts import FAULT_AT, NOW
 from .playing import play
 
@@ -351,7 +351,7 @@ async def test_a_filter_looks_at_names_and_words_and_not_at_numbers() -> None:
         for wanted, shown_names in (("12", {"tikv12"}), ("leader", {"pd0"}), ("!tikv", {"pd0", "pd1", "pd2", "ycsb"})):
             d.app.current.set_filter(wanted)
             await d.wait_until_idle()
-            assert set(re.findall(r"● (\w+)", pane.text_shown)) == shown_names  # type: ignore[attr-defined]
+            assert set(re.findall(r"● (\w+)", read_board(pane))) == shown_names  # type: ignore[attr-defined]
         d.app.current.set_filter("nobody")
         await d.wait_until_idle()
         assert "no row matches the filter" in d.read_text("#topology")

@@ -21,7 +21,7 @@ from console.util.structs import replace
 from tests.marks import parametrize_first_quick
 
 from . import fakes
-from .driving import open_app
+from .driving import open_app, read_board
 from .playing import play
 from .test_consistent_views import replay
 
@@ -99,11 +99,11 @@ async def test_an_unknown_state_keeps_the_last_known_one_dimmed_with_its_age(siz
     known = fakes.build_explained()
     async with open_app(view=known, size=size) as driver:
         topology = driver.app.current.query_one("#topology", Pane)
-        body = topology.text_shown.splitlines()[1:-1]
+        body = read_board(topology).splitlines()[1:-1]
         await driver.show(overload_host(known, 4))
-        assert topology.text_shown.splitlines()[1:-1] == body
+        assert read_board(topology).splitlines()[1:-1] == body
         assert not {"ok", "bad", "warn"} & {style for row in topology.rows_shown[1:-1] for _, style in row}
-        assert "stale 4s" in topology.text_shown
+        assert "stale 4s" in read_board(topology)
         assert "stale 4s" in driver.read_text("#diagnosis")
         assert re.search("UNKNOWN +host overloaded", driver.read_text(Header))
         assert "stale" not in driver.read_text("#faults")

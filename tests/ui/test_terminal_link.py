@@ -7,18 +7,16 @@ import time
 
 import pytest
 
-from console.ui.terminal.app import MAX_WAITING_FRAMES, SLOW_LINK_S, TerminalLink
+from console.ui.terminal.app import MAX_WAITING_FRAMES, TerminalLink
 
 from .terminal import Terminal
 
 
-def test_backlog_defers_frames_and_marks_the_link_slow() -> None:
+def test_backlog_defers_frames() -> None:
     keeps_up, link = TerminalLink(), TerminalLink()
-    assert keeps_up.is_free(MAX_WAITING_FRAMES - 1, 1.0)
-    assert not link.is_free(MAX_WAITING_FRAMES, 1.0)
+    assert keeps_up.is_free(MAX_WAITING_FRAMES - 1)
+    assert not link.is_free(MAX_WAITING_FRAMES)
     assert [keeps_up.redraw_due, link.redraw_due] == [False, True]
-    assert link.is_slow(1.0 + SLOW_LINK_S / 2)
-    assert not link.is_slow(1.0 + SLOW_LINK_S)
 
 
 @pytest.mark.thorough

@@ -225,7 +225,7 @@ def _start_load(lab: WorldLab, db: Database, config: LoadConfig) -> RunningClien
 
 def get_world_lab(session: Session) -> WorldLab:
     """Return the lab of a session that `open_virtual_session` has opened."""
-    return cast("WorldLab", cast("Actor", session.resources.actor).lab)
+    return cast("WorldLab", cast("Actor", session.actor).lab)
 
 
 async def _play_demo(

@@ -6,22 +6,18 @@ import math
 
 from console.detect.ledger import Detector, Ledger, Samples
 from console.model.cluster import Cluster, StoreMetrics
-from console.model.vocabulary import FaultWord, Symptom
+from console.model.vocabulary import FaultWord, Symptom, Trait, list_symptoms
 
 from .metrics import FRESH_SCRAPE_S, find_middle
 
 RETURN_S = 30.0  # after its return; later snapshots are those of PD's balancing
-_ABSENCE_SYMPTOMS = (
-    *(Symptom.EXITED, Symptom.PAUSED, Symptom.NO_NETWORK),
-    *(Symptom.PEERS_LOST, Symptom.DISK_HANGS, Symptom.REFUSED),
-)
 
 
 class SnapshotDetector(Detector):
     """Detector over the snapshots that a store applies soon after an absence."""
 
     raises = (Symptom.SNAPSHOTS_NEEDED,)
-    reads = _ABSENCE_SYMPTOMS
+    reads = list_symptoms(Trait.MISSES_RAFT_LOG)
 
     def __init__(self) -> None:
         self._samples = Samples()
@@ -32,7 +28,7 @@ class SnapshotDetector(Detector):
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
         """Evaluate every store with a new scrape."""
         self._unreachable_at.update(
-            (name, cluster.t) for _, symptom, name in ledger.active if symptom in _ABSENCE_SYMPTOMS
+            (name, cluster.t) for _, symptom, name in ledger.active if symptom.has(Trait.MISSES_RAFT_LOG)
         )
         for name, metrics in self._samples.take_scrapes(cluster):
             gain = _count_gain(self._last_metrics.get(name), metrics)

@@ -7,16 +7,13 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from console.diagnose.pipeline import DiagnosisPipeline
 from console.faults.scratch.record import ScratchRecord
 from console.model.experiment import Experiment
 from console.model.fault import Injection, InjectionRequest, Refusal, Revert
 from console.model.platform import PlatformError
 from console.model.refusal_code import RefusalCode
 from console.model.session_api import RefusedError
-from console.model.view import Mode
 from console.session.live import Session
-from console.settings import Settings
 from console.storage import runs
 
 POLL_S = 1.0  # a condition may scan every read round and probe, so it is not evaluated on each change
@@ -41,45 +38,23 @@ class RunHarness:
     """
 
     def __init__(self, session: Session, home: Path) -> None:
-        resources = session.resources
-        if resources.actor is None:
-            raise RefusedError(resources.no_actor_reason)
+        if session.actor is None:
+            raise RefusedError(session.read_only_reason)
         self.session = session
         self.home = home
-        self.actor = resources.actor
-        self.db = resources.actor.db
-        self.clock = resources.clock
-        self._resources = resources
-
-    @property
-    def project(self) -> str:
-        """The cluster name."""
-        return self._resources.project
-
-    @property
-    def mode(self) -> Mode:
-        """Whether the cluster is live or simulated."""
-        return self._resources.mode
-
-    @property
-    def is_embedded(self) -> bool:
-        """Whether the cluster is simulated inside this process."""
-        return self._resources.embedded
-
-    @property
-    def settings(self) -> Settings:
-        """The settings in effect."""
-        return self._resources.settings
-
-    @property
-    def pipeline(self) -> DiagnosisPipeline:
-        """The source of incidents and their diagnoses."""
-        return self._resources.pipeline
+        self.actor = session.actor
+        self.db = session.actor.db
+        self.clock = session.clock
+        self.project = session.project
+        self.mode = session.mode
+        self.is_embedded = session.is_embedded
+        self.settings = session.settings
+        self.pipeline = session.pipeline
 
     @property
     def record_path(self) -> Path | None:
         """The flight record, or None if the session is not recorded."""
-        return self._resources.recording.path if self._resources.recording else None
+        return self.session.recording.path if self.session.recording else None
 
     async def find_scratch(self) -> ScratchRecord | None:
         """Return the scratch lab record, or None if this is not a scratch lab."""

@@ -33,8 +33,8 @@ def install_experiments(session: Session, home: Path, send_report: ReportSender 
     Args:
         home: The data folder.
     """
-    if session.resources.db is not None:
-        session.resources.experiments = LibraryExperiments(session, home, session.resources.db, send_report)
+    if session.db is not None:
+        session.set_experiments(LibraryExperiments(session, home, session.db, send_report))
 
 
 class LibraryExperiments:

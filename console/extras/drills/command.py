@@ -70,8 +70,8 @@ def run_drill_screen(drill: Drill, seed: int) -> int:
         from console.extras.drills.lesson import Lesson
 
         session = await start_session(options)
-        if session.resources.recording is not None:
-            records.append(str(session.resources.recording.path))
+        if session.recording is not None:
+            records.append(str(session.recording.path))
         for line in address.format_client_lines():
             session.emit(Noted(0.0, "simulated", line))  # for the tools of the learner's second terminal
         if session.live is not None and session.view().disarmed:  # by the kill switch in an earlier drill
@@ -79,7 +79,8 @@ def run_drill_screen(drill: Drill, seed: int) -> int:
 
         def record_result(score: Score, answer: DrillAnswer) -> None:
             results.append(f"{drill.name}, seed {seed}: {score.points} points. {'; '.join(score.lines)}")
-            session.start_task("drill kept", _save_attempt(session.resources.database, drill, seed, score, answer))
+            assert session.db is not None
+            session.start_task("drill kept", _save_attempt(session.db, drill, seed, score, answer))
 
         tools = tuple(address.format_client_lines())
         lesson = Lesson(session, HiddenEvents(drill, seed, server.call), record_result, tools=tools)

@@ -268,7 +268,7 @@ class Lesson:
         return f"{repair} {component} …"
 
     async def _repair(self, repair: str, component: str) -> None:
-        actor = self._session.resources.actor
+        actor = self._session.actor
         if actor is None:
             return
         try:

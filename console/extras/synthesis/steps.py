@@ -204,18 +204,18 @@ def write_summary(
     files: SessionFiles, record: Decision, contradictions: Sequence[Contradiction], sums: Sequence[str]
 ) -> Path:
     """Write the summary for readers. Raises OSError."""
-    open_ones = [f"- [ ] {_escape_text(q)}" for q in record.open_questions]
-    people = _escape_text(", ".join(record.participants)) or "not named"
+    open_ones = [f"- [ ] {escape_markdown_cell(q)}" for q in record.open_questions]
+    people = escape_markdown_cell(", ".join(record.participants)) or "not named"
     lines = [
-        f"# {_escape_text(record.topic)}",
+        f"# {escape_markdown_cell(record.topic)}",
         "",
         f"Session `{record.session}`, {record.written_utc}. Participants: {people}.",
         "",
         f"## Decision ({record.status})",
         "",
-        *(f"- {_escape_text(d)}" for d in record.decision),
+        *(f"- {escape_markdown_cell(d)}" for d in record.decision),
         "",
-        *([f"Rationale: {_escape_text('; '.join(record.grounds))}.", ""] if record.grounds else []),
+        *([f"Rationale: {escape_markdown_cell('; '.join(record.grounds))}.", ""] if record.grounds else []),
         "## Contradictions",
         "",
         *(line for c in contradictions for line in _format_contradiction(c)),
@@ -224,7 +224,7 @@ def write_summary(
         "## Files and their SHA-256",
         "",
         *format_table_head("file", "sum"),
-        *(f"| `{_escape_text(row[66:])}` | `{row[:64]}` |" for row in sums),
+        *(f"| `{escape_markdown_cell(row[66:])}` | `{row[:64]}` |" for row in sums),
         "",
         "Sealed in the originating host's audit log; verify the files with `chaos-console synth verify`.",
     ]
@@ -233,14 +233,18 @@ def write_summary(
 
 def _format_contradiction(c: Contradiction) -> list[str]:
     sides = [
-        f"  - {_escape_text(s.source)}: {_escape_text(s.says)} ({_escape_text(s.evidence)})"
+        f"  - {escape_markdown_cell(s.source)}: {escape_markdown_cell(s.says)} ({escape_markdown_cell(s.evidence)})"
         for s in (c.first, c.second)
     ]
-    lines = [f"- **{_escape_text(c.about)}** ({c.found_by})", *sides, f"  - deciding test: {_escape_text(c.test)}"]
+    lines = [
+        f"- **{escape_markdown_cell(c.about)}** ({c.found_by})",
+        *sides,
+        f"  - deciding test: {escape_markdown_cell(c.test)}",
+    ]
     if c.result:
-        lines.append(f"  - result: {_escape_text(c.result)}")
+        lines.append(f"  - result: {escape_markdown_cell(c.result)}")
     if c.proposal:
-        lines.append(f"  - proposed: {_escape_text(c.proposal)}")
+        lines.append(f"  - proposed: {escape_markdown_cell(c.proposal)}")
     return [*lines, ""]
 
 
@@ -261,7 +265,3 @@ def choose_session_name(topic: str) -> str:
     """Return a name for a session without one: the day and the first words of its topic."""
     words = "".join(c if c.isascii() and c.isalnum() else " " for c in topic.lower()).split()[:5]
     return "-".join([format_utc_date(time.time()), *words])[:80]
-
-
-def _escape_text(text: str) -> str:
-    return escape_markdown_cell(text, 600)

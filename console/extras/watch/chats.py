@@ -102,10 +102,10 @@ def build_chat_context(
         from console.reports.period_figures import load_period_figures
 
         until = time.time()
-        db = session.resources.db
+        db = session.db
         if db is None:
             return "KPIs are unavailable with --pd, which uses no database."
-        rows = (await load_period_figures(db, until - WEEK_S, until, session.resources.mode.value)).kpis
+        rows = (await load_period_figures(db, until - WEEK_S, until, session.mode.value)).kpis
         width = max(len(k.label) for k in rows)
         return "\n".join(f"{k.result.label:<7}  {k.label:<{width}}  {k.value_text or '-'}" for k in rows)
 
@@ -118,10 +118,10 @@ def build_chat_context(
             LOG.error("failed to write the audit log: %s", error)
 
     async def store_answer_time(seconds: float) -> None:
-        if (db := session.resources.db) is not None:
+        if (db := session.db) is not None:
             answer = ResponseTime(time.time(), "", CHAT_SERVICE, seconds * 1000)
             try:
-                await record_answer_time(db, session.resources.mode.value, answer)
+                await record_answer_time(db, session.mode.value, answer)
             except StorageError as error:
                 LOG.warning("failed to save a response time: %s", error)
 

@@ -60,16 +60,16 @@ class Watch:
         self._advisor = advisor or ChatAdvisor(session)
         outbox = Outbox(home)
         tickets = session.lookups.tickets
-        lab = tickets.lab or session.resources.project
+        lab = tickets.lab or session.project
         self._register = AlertRegister(home, lab)
         self._lab = lab
         self._newest_incident = ""
         self._shown_unsent: tuple[UnsentAlert, ...] = ()
         self.router = AlertRouter(settings.alerts, outbox, register=self._register)
-        self._alerts = IncidentAlerts(f"{session.resources.project}/{int(time.time())}", self._register)
-        self._problem_alerts = ProblemAlerts(session.resources.project, self._register)
-        db = session.resources.db
-        self._audit_alerts = None if db is None else AuditAlerts(db, lab, session.resources.project)
+        self._alerts = IncidentAlerts(f"{session.project}/{int(time.time())}", self._register)
+        self._problem_alerts = ProblemAlerts(session.project, self._register)
+        db = session.db
+        self._audit_alerts = None if db is None else AuditAlerts(db, lab, session.project)
 
     async def run(self, host: str, port: int | None) -> None:
         """Run until cancelled. Raises OSError if the port cannot be used, MissingSecretError."""
@@ -146,7 +146,7 @@ class Watch:
         """
         before = self._newest_incident
         self._newest_incident = incident
-        if incident != before and (actor := self._session.resources.actor) is not None:
+        if incident != before and (actor := self._session.actor) is not None:
             with suppress(StorageError, PlatformError, TimeoutError):
                 async with asyncio.timeout(CHECK_PERIOD_S):
                     await actor.refresh()
@@ -169,7 +169,7 @@ class Watch:
     def _start_schedule(self) -> None:
         if self._settings.schedule == ScheduleSettings():
             return
-        if (db := self._session.resources.db) is None:
+        if (db := self._session.db) is None:
             self._print_line(NO_SCHEDULE)
             return
         self._session.start_task("schedule", run_schedule(db, self._settings.schedule, self._print_line))
@@ -177,9 +177,9 @@ class Watch:
     def _start_escalation(self) -> None:
         if not any(r.unacknowledged for r in self._settings.alerts):
             return
-        db = self._session.resources.db
+        db = self._session.db
         tickets = self._session.lookups.tickets
-        clock = self._session.resources.clock
+        clock = self._session.clock
         if db is None:
             self._print_line(NO_ESCALATION)
             return

@@ -10,7 +10,7 @@ from console.model.cluster import Cluster, Store
 from console.model.component import VOTING_ROLES, Role
 from console.model.consistency import CHECKED_COMPONENT
 from console.model.incident import Incident
-from console.model.vocabulary import Symptom
+from console.model.vocabulary import Trait
 
 from .component_health import (
     MAX_EVENT_DELAY_S,
@@ -51,8 +51,6 @@ FRESH_S = 5.0
 # The kinds of reasons.
 UNKNOWN_STATE = "unobservable"
 LOST_MAJORITY = "lost-majority"
-STALL_SYMPTOMS = (Symptom.STALLED, Symptom.UNSERVED)
-CLIENT_SYMPTOMS = (*STALL_SYMPTOMS, Symptom.FALLEN, Symptom.CLIENT_SLOW)
 
 
 def evaluate_level(cluster: Cluster, incidents: Sequence[Incident]) -> Level:
@@ -66,7 +64,7 @@ def evaluate_level(cluster: Cluster, incidents: Sequence[Incident]) -> Level:
         if is_load_stalled(cluster):
             return Level.ORANGE
         return Level.YELLOW if list_failing(cluster) or find_health_problems(cluster) else Level.GREEN
-    is_noticed = any(f.active and f.symptom in CLIENT_SYMPTOMS for i in confirmed_incidents for f in i.findings)
+    is_noticed = any(f.active and f.symptom.has(Trait.CLIENT_IMPACT) for i in confirmed_incidents for f in i.findings)
     return Level.ORANGE if is_noticed or len(confirmed_incidents) > 1 else Level.YELLOW
 
 

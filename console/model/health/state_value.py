@@ -52,6 +52,7 @@ class StateValue(StrEnum):
 
 
 def _format_duration(seconds: float) -> str:
+    """Return a duration with a space before its unit, which is part of the released JSON value."""
     if seconds < 120:
         return f"{max(1, round(seconds))} s"
     return f"{seconds / 60:.0f} min" if seconds < 7200 else f"{seconds / 3600:.0f} h"

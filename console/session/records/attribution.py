@@ -10,14 +10,13 @@ from console.diagnose.rules import SURE_CONFIDENCE
 from console.model.correct_diagnosis import is_correct_diagnosis
 from console.model.fault import Injection
 from console.model.incident import Incident
-from console.model.vocabulary import FaultWord, Symptom
+from console.model.vocabulary import FaultWord, Trait
 
 from .injected_fault import InjectedFault, list_affected_components
 
 CLOCK_TOLERANCE_S = 1.0  # a platform event can be dated slightly before the console's own call
 ONSET_TOLERANCE_S = 3.0  # usage is read every 2s, and a change is dated from the reading before it
 MAX_RESPONSE_DELAY_S = 120.0  # how long after a fault an eviction or a snapshot is still attributed to it
-_RESPONSE_SYMPTOMS = (Symptom.HELD_AS_SLOW, Symptom.SNAPSHOTS_NEEDED)
 
 
 def list_own_incidents(
@@ -83,7 +82,7 @@ def _has_joined(incident: Incident, components: Collection[str], called: float, 
 
 def is_response(incident: Incident) -> bool:
     """Return whether an incident is only the cluster's response to an earlier failure of the same store."""
-    return bool(incident.facts) and all(finding.symptom in _RESPONSE_SYMPTOMS for finding in incident.facts)
+    return bool(incident.facts) and all(finding.symptom.has(Trait.SIDE_EFFECT) for finding in incident.facts)
 
 
 def is_side_effect(diagnosed: DiagnosedIncident, fault: InjectedFault, own: Sequence[DiagnosedIncident]) -> bool:

@@ -78,8 +78,7 @@ def _list_detection_events(record: FaultRecord, platform_events: Sequence[Timeli
         yield TimelineEvent(detected, FINDING_SOURCE, "client impact detected" if is_in_impact else first.text, "bad")
     statements = [f for each in record.incidents for f in each.incident.keep_pd_statements().findings]
     if record.pd_noticed is not None and (statement := _find_nearest(statements, record.pd_noticed)):
-        prefix = "" if statement.text.startswith("PD") else "PD noticed: "
-        yield TimelineEvent(record.pd_noticed, FINDING_SOURCE, prefix + statement.text, "bad")
+        yield TimelineEvent(record.pd_noticed, FINDING_SOURCE, statement.text, "bad")
     for finding in findings:
         if finding.symptom is Symptom.LEADERS_LEFT and finding.seen >= record.began:
             yield TimelineEvent(finding.seen, FINDING_SOURCE, finding.text, "warn")

@@ -169,7 +169,7 @@ def _build_finding(finding: Finding, vantage: str, columns: int) -> list[Line]:
     head = line(
         (f"{format_clock_tenths(finding.seen)} ", "dim"),
         (f"{vantage:<9}", "info"),
-        (f"{finding.symptom.label:<18} ", "strong"),
+        (f"{finding.symptom.value:<18} ", "strong"),
     )
     rows = wrap(f"{finding.text} ({end})", columns - measure_width(head))
     return [line(*(head if n == 0 else pad(EMPTY_LINE, measure_width(head))), (r, "t")) for n, r in enumerate(rows)]

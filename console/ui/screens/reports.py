@@ -103,11 +103,6 @@ def _build_row(row: ComparisonRow, table: Grid) -> list[Line]:
     return [one for one in lines if measure_width(one)]
 
 
-def format_wall_time(wall: float) -> str:
-    """Format a wall time for a list."""
-    return format_utc_minute(wall)
-
-
 def _build_seconds(value: float | None) -> Cell:
     return ("—", "dim") if value is None else (f"{value:.1f}s", "t")
 
@@ -115,7 +110,7 @@ def _build_seconds(value: float | None) -> Cell:
 def _build_cells(entry: ReportEntry, marked: bool) -> dict[str, Cell]:
     return {
         "mark": ("●" if marked else " ", "accent"),
-        "when": (format_wall_time(entry.began_wall), "dim"),
+        "when": (format_utc_minute(entry.began_wall), "dim"),
         "status": (shorten_status(entry.status), STATUS_TONES.get(entry.status, "warn")),
         "rollback": (entry.rollback, _STYLE_BY_ROLLBACK.get(entry.rollback, "dim")),
         "detected": _build_seconds(entry.detection_s),

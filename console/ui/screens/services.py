@@ -9,7 +9,7 @@ from console.ui.keys import Where, build_bindings
 from console.ui.styled_text import EMPTY_LINE, Line, line
 from console.ui.table import Cell, Column, fit_grid
 from console.ui.widgets.listing import Listing, Row, filter_rows
-from console.util.formatting import pluralize
+from console.util.formatting import format_duration, pluralize
 
 from .kinds import LoadedScreen
 
@@ -24,14 +24,6 @@ _STATE_CELLS: dict[ServiceState, Cell] = {
     ServiceState.DOWN: ("✖ down", "bad"),
     ServiceState.ABSENT: ("· not configured", "faint"),
 }
-
-
-def format_duration(seconds: float) -> str:
-    """Format a duration as `12 s`, `5 min`, `3 h` or `9 d`."""
-    for limit, size, unit in ((90, 1, "s"), (5400, 60, "min"), (2 * 86400, 3600, "h")):
-        if seconds < limit:
-            return f"{seconds / size:.0f}{unit}"
-    return f"{seconds / 86400:.0f}d"
 
 
 def _build_cells(service: ServiceStatus) -> dict[str, Cell]:

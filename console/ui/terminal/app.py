@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, cast
 
@@ -29,7 +28,6 @@ if TYPE_CHECKING:
     from .driver import TerminalDriver
 
 MAX_WAITING_FRAMES = 2  # frames in the queue; a longer queue would only show outdated frames
-SLOW_LINK_S = 5.0  # time after the last skipped frame during which the link counts as slow
 RETRY_DELAY_S = 0.1  # time until a skipped frame is tried again
 RESIZE_SETTLE_S = 0.15  # time after the last resize; Textual may still write frames of the old size before
 
@@ -39,24 +37,13 @@ class TerminalLink:
 
     def __init__(self) -> None:
         self.redraw_due = False  # a frame was skipped, so the screen has to be drawn again
-        self._last_skipped_at = float("-inf")
 
-    def is_free(self, waiting: int, now: float) -> bool:
-        """Return whether the terminal takes more.
-
-        Args:
-            waiting: Pending pieces of output.
-            now: Monotonic seconds.
-        """
+    def is_free(self, waiting: int) -> bool:
+        """Return whether the terminal can take another frame, given the number of frames in its queue."""
         if waiting < MAX_WAITING_FRAMES:
             return True
         self.redraw_due = True
-        self._last_skipped_at = now
         return False
-
-    def is_slow(self, now: float) -> bool:
-        """Return whether the terminal could not keep up a moment ago. Animations are then drawn less often."""
-        return now - self._last_skipped_at < SLOW_LINK_S
 
 
 def is_gnu_screen(environ: Mapping[str, str]) -> bool:
@@ -135,7 +122,7 @@ class TerminalApp(App[int], inherit_bindings=False):
     def _is_link_free(self) -> bool:
         """Return whether the terminal takes another frame. A queue of frames would stop the event loop."""
         is_redraw_due = self._link.redraw_due
-        free = self._link.is_free(getattr(self._driver, "waiting", 0), time.monotonic())
+        free = self._link.is_free(getattr(self._driver, "waiting", 0))
         if not free and not is_redraw_due:
             self.set_timer(RETRY_DELAY_S, self._draw_skipped)
         return free
@@ -145,11 +132,6 @@ class TerminalApp(App[int], inherit_bindings=False):
         self._link.redraw_due = False
         if self._is_link_free():
             self.screen.refresh()
-
-    @property
-    def slow_link(self) -> bool:
-        """True if the terminal could not keep up a moment ago."""
-        return self._link.is_slow(time.monotonic())
 
     @property
     def is_exiting(self) -> bool:

@@ -66,11 +66,6 @@ class Board(ErrorBoundary):
         """The lines that are on the widget."""
         return tuple(self._rows)
 
-    @property
-    def text_shown(self) -> str:
-        """The text that is on the widget, without styles."""
-        return "\n".join("".join(text for text, _ in row) for row in self._rows)
-
     def paint(self, rows: Sequence[Line], highlight: int | None = None) -> None:
         """Show these lines, cut and padded to the size; `highlight` is the index of the selected row."""
         columns, height = self.size

@@ -210,9 +210,9 @@ async def test_run_that_cannot_be_saved_has_failed(execution: Execution, error: 
 
 def test_session_without_a_database_has_no_experiments() -> None:
     for db in (None, cast(Database, object())):
-        session = SimpleNamespace(resources=SimpleNamespace(db=db, experiments=None))
-        install_experiments(cast(Session, session), HOME_FOLDER)
-        assert (session.resources.experiments is None) is (db is None)
+        installed = []
+        install_experiments(cast(Session, SimpleNamespace(db=db, set_experiments=installed.append)), HOME_FOLDER)
+        assert len(installed) == (0 if db is None else 1)
 
 
 async def test_the_report_is_sent_and_the_timeline_says_so(execution: Execution) -> None:

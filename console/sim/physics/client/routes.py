@@ -154,9 +154,3 @@ class Routes:
         # sums of differences leave rounding errors behind
         self.unusable_share = blind if blind > 1e-9 else 0.0
         self.shares = {store: share for store, share in sorted(shares.items()) if share > 1e-9}
-
-    def recount_weights(self) -> None:
-        """Count all weights again, after they were changed by hand."""
-        self._store_by_region.clear()
-        self.refresh()
-        self._notify_listeners()
