@@ -1,4 +1,4 @@
-"""The data types that all packages share, and pure functions over them.
+"""Data types shared by all packages, and pure functions that operate on them.
 
-Values are frozen msgspec structs. This package does no I/O, reads no clock and uses no library but msgspec.
+Values are frozen msgspec structs. This package does no I/O, never reads a clock and depends only on msgspec.
 """

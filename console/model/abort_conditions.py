@@ -1,19 +1,21 @@
-"""Abort conditions: limits on the state of the cluster during an injection; exceeding one reverts every injection.
+"""Parses and evaluates abort conditions, the thresholds at which all active faults are reverted.
 
-    errors > 5% [for 3 s]         share of failed operations in the client's last interval
-    throughput < 30% for 10 s     share of the throughput before the injection; `throughput < 100/s`: operations/s
-    latency > 200 ms for 5 s      mean of the client's last interval
-    stores < 2                    stores that answer and that PD calls Up
-    members < 2                   PD members that answer
-    leaderless > 0 for 15 s       regions without a leader, as PD counts them
-    affected > 1 for 5 s          stores and PD members that are not well, including the target of the injection
-    rebalance > 40% for 60 s      spread of the stores' numbers of region peers, as a share of their mean
-    moving > 120 s                for how long PD has been moving replicas or leaders without a break
-    cpu > 80% for 10 s            CPU of the busiest store, as a share of what it may use
-    stale > 15 s                  age of the latest answer of the engine and the probes
+The supported metrics, by example::
 
-The module is pure: it reads the folded cluster, whose times are the only clock. A condition that cannot be measured
-does not trip; use `stale` for the case that nothing can be measured.
+    errors > 5% [for 3s]         percentage of failed operations in the latest workload interval
+    throughput < 30% for 10s     percentage of the baseline; use `throughput < 100/s` for an absolute rate
+    latency > 200ms for 5s       mean latency in the latest workload interval
+    stores < 2                   stores that respond and that PD reports as Up
+    members < 2                  PD members that respond
+    leaderless > 0 for 15s       regions without a leader, according to PD
+    affected > 1 for 5s          unhealthy stores and PD members, including the fault's target
+    rebalance > 40% for 60s      spread of the stores' peer counts, as a percentage of the mean
+    moving > 120s                how long PD has been continuously moving replicas or leaders
+    cpu > 80% for 10s            CPU usage of the busiest store, as a percentage of its limit
+    stale > 15s                  age of the latest response from the platform and the probes
+
+All times come from the `Cluster` snapshot. A condition that cannot be measured never trips. Use `stale` to abort when
+monitoring data stops arriving.
 """
 
 from __future__ import annotations
@@ -40,11 +42,11 @@ _CONDITION_PATTERN = re.compile(
 
 
 class AbortError(ValueError):
-    """A condition that cannot be read, or cannot be measured on this cluster; the message is one line."""
+    """An abort condition is invalid or cannot be measured on this cluster."""
 
 
 class AbortCondition(Struct, frozen=True):
-    """`metric` `op` `value` (unit), true for `hold_s` seconds in a row."""
+    """A threshold on a metric that trips after it has been crossed for `hold_s` consecutive seconds."""
 
     metric: str
     below: bool
@@ -58,7 +60,7 @@ class AbortCondition(Struct, frozen=True):
 
 
 def parse_condition(text: str) -> AbortCondition:
-    """Return the condition that a text describes. Raises AbortError with the reason where it is not one."""
+    """Parse a condition such as `errors > 5% for 3s`. Raises AbortError if it is invalid."""
     match = _CONDITION_PATTERN.fullmatch(" ".join(text.lower().split()))
     if match is None:
         raise AbortError(
@@ -78,7 +80,7 @@ def parse_condition(text: str) -> AbortCondition:
 
 
 class TrippedCondition(Struct, frozen=True):
-    """The condition that became true, what was measured, and since when (session time, seconds)."""
+    """A condition that tripped, with the measured value and the session time at which the threshold was crossed."""
 
     condition: AbortCondition
     measured: float
@@ -89,15 +91,15 @@ class TrippedCondition(Struct, frozen=True):
 
 
 class AbortWatch(Struct, frozen=True):
-    """Conditions that are checked during one injection."""
+    """Tracks the abort conditions of one injection."""
 
     conditions: tuple[AbortCondition, ...]
-    ops: float | None = None  # throughput before it, per second; None if unmeasured
+    ops: float | None = None  # baseline ops/s; None if not measured
     since: Mapping[AbortCondition, float] = field(default_factory=dict)
     moves: MoveSeries = field(default_factory=MoveSeries)
 
     def check_cluster(self, cluster: Cluster) -> tuple[AbortWatch, TrippedCondition | None]:
-        """Return the watch updated with this cluster, and the first condition that has been true for long enough."""
+        """Evaluate the conditions. Return the updated watch and the first condition that tripped, if any."""
         since: dict[AbortCondition, float] = {}
         tripped_condition: TrippedCondition | None = None
         moves = self.moves
@@ -117,9 +119,10 @@ class AbortWatch(Struct, frozen=True):
 
 
 def start_watch(conditions: Iterable[str], cluster: Cluster, default_conditions: Iterable[str] = ()) -> AbortWatch:
-    """Return a watch that begins now, on the requested conditions and on those that hold for every injection.
+    """Create a watch for the requested conditions plus the defaults.
 
-    Raises AbortError for a text that is no condition, and for a share of the throughput where there was none before.
+    Raises:
+        AbortError: A condition is invalid, or is a throughput percentage and there is no baseline.
     """
     requested_conditions = [parse_condition(t) for t in conditions]
     ops = measure_baseline_ops(cluster)

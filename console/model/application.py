@@ -1,4 +1,4 @@
-"""The user's application as data: what its probes measure each second, and all that is known of it."""
+"""Data types for the user's app: probe results, verify command results and accumulated state."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from msgspec import Struct
 
 from .labeled_enum import LabeledEnum
 
-APPLICATION = "application probes"  # the source of its observations; no component has a blank in its name
+APPLICATION = "application probes"  # source name; the space keeps it distinct from component names
 REPORT_KIND = "report"
 VERIFY_KIND = "verify"
 SQL_ROUND_KIND = "sql"
@@ -17,23 +17,23 @@ DEFAULT_WITHIN_S = 10.0
 DEFAULT_STARTUP_TIMEOUT_S = 60.0
 DEFAULT_VERIFY_TIMEOUT_S = 60.0
 MAX_QUOTED_ERROR_LENGTH = 700  # client libraries dump whole structs, with the cause in the middle; logs have the rest
-PROBES_PER_S = 4  # while none is open
-SIMULATED_SCHEME = "sim:"  # of a URL that stands for an application of the simulator
+PROBES_PER_S = 4  # probe rate when no probe is in flight
+SIMULATED_SCHEME = "sim:"  # URL scheme of simulated apps
 
 
 class SimulatedKind(StrEnum):
-    """The applications of the simulator."""
+    """The available simulated apps."""
 
-    HEALTHY = "healthy"  # it gives each call a timeout, and then asks another server
-    STUCK = "stuck"  # it waits for PD's leader without a timeout
+    HEALTHY = "healthy"  # times out each call and retries on another server
+    STUCK = "stuck"  # waits for the PD leader without a timeout
 
 
 class ApplicationPhase(StrEnum):
-    """The phases of one process of an application."""
+    """The lifecycle phase of an app process."""
 
     STARTING = "starting"  # no probe has passed yet
     RUNNING = "running"
-    ENDED = "ended"  # its process has ended, and the console did not ask for that
+    ENDED = "ended"  # the process exited unexpectedly
 
 
 class ProbeOutcome(StrEnum):
@@ -45,7 +45,7 @@ class ProbeOutcome(StrEnum):
 
 
 class ProbeErrorKind(StrEnum):
-    """How a probe failed, as far as verdicts and advice depend on it."""
+    """The probe failure categories that affect verdicts and advice."""
 
     OTHER = "other"
     TIMEOUT = "timeout"
@@ -81,11 +81,11 @@ class Verification(Struct, frozen=True):
     attempts: int = 0
     was_app_down: bool = False  # a command that calls the app may have failed for that reason alone
     has_timed_out: bool = False
-    t: float = 0.0  # when it finished; the fold takes it from the observation
+    t: float = 0.0  # finish time, taken from the observation
 
     @property
     def shows_damage(self) -> bool:
-        """Whether it newly failed, and neither an unavailable app nor its time limit can explain that."""
+        """Whether this is a new failure that app downtime or a timeout cannot explain."""
         return self.status is DataStatus.FAILED and not (self.was_app_down or self.has_timed_out)
 
     def summarize(self) -> str:
@@ -104,69 +104,68 @@ NOT_VERIFIED = Verification(DataStatus.NOT_CHECKED)
 
 
 class Period(NamedTuple):
-    """A stretch of time on the session's clock."""
+    """A time range on the session clock."""
 
     began: float
     ended: float
 
     @property
     def seconds(self) -> float:
-        """Its length."""
         return self.ended - self.began
 
 
 class ApplicationReport(Struct, frozen=True, omit_defaults=True):
-    """About one second of probes. A moment is given as its age: the seconds from it until the report."""
+    """The probe results of about one second. Times are ages: seconds before the report."""
 
     phase: ApplicationPhase
     seconds: float
-    within_s: float  # how long after the cluster the application may serve again
-    passed: tuple[float, ...] = ()  # when each probe that has passed was answered
-    failed: tuple[float, ...] = ()  # when each probe that has failed was sent
-    waited_s: float = 0.0  # the age of the oldest probe that is still open
-    spent_us: int = 0  # the sum of the latencies of those that have passed
-    error: str = ""  # why the last of them has failed
-    panics: tuple[str, ...] = ()  # the new lines of its output that tell of a panic
-    end: str = ""  # how its process has ended, as in `exit code 1`
+    within_s: float  # the app must recover within this time after the cluster does
+    passed: tuple[float, ...] = ()  # response times of successful probes
+    failed: tuple[float, ...] = ()  # send times of failed probes
+    waited_s: float = 0.0  # age of the oldest probe in flight
+    spent_us: int = 0  # total latency of successful probes
+    error: str = ""  # error of the last failed probe
+    panics: tuple[str, ...] = ()  # new panic lines in the app's output
+    end: str = ""  # how the process exited, such as `exit code 1`
     error_kind: ProbeErrorKind = ProbeErrorKind.OTHER
     paused: bool = False  # no probe was sent, because the verify command needs an idle app
-    hung_s: float = 0.0  # the age of the oldest request that timed out and is still unanswered, if those are watched
+    hung_s: float = 0.0  # age of the oldest timed-out request that is still pending, if tracked
 
 
 class SqlRound(Struct, frozen=True, omit_defaults=True):
-    """One round of the console's SQL probe (`application/sql_probe.py`). The fold adds the last two fields."""
+    """One round of the SQL probe (`application/sql_probe.py`). The fold sets `t` and `has_lock_waits`."""
 
     seconds: float = 0.0  # how long it took
     error: str = ""  # why SQL was unavailable; empty if it was available
-    failed_servers: tuple[str, ...] = ()  # they accepted no login, which alone is no outage
+    failed_servers: tuple[str, ...] = ()  # servers that rejected logins; not an outage in itself
     t: float = 0.0  # when it finished
     has_lock_waits: bool = False  # a TiDB server was waiting for another transaction's lock
 
 
 class Panic(Struct, frozen=True):
-    """A line of the application's output that tells of a panic."""
+    """A panic message from the app's output."""
 
     t: float
     text: str
 
 
 class ApplicationState(Struct, frozen=True):
-    """All that is known of the application, across its processes."""
+    """The accumulated state of the app, preserved across restarts."""
 
     phase: ApplicationPhase
     within_s: float
-    t: float  # of the latest report
+    t: float  # time of the latest report
     decided_until: float  # every probe that was sent before this time has passed or failed
-    last_pass: float | None = None  # None until it was ready for the first time
-    stalls: tuple[Period, ...] = ()  # those that have ended, each from one probe that passed to the next
-    failures: tuple[float, ...] = ()  # when the latest probes that failed were sent, in order
-    error: str = ""  # of the latest probe that has failed
+    last_pass: float | None = None  # None until the app first becomes ready
+    stalls: tuple[Period, ...] = ()  # completed stalls, each between two successful probes
+    failures: tuple[float, ...] = ()  # send times of recent failed probes, in order
+    error: str = ""  # error of the latest failed probe
     panics: tuple[Panic, ...] = ()
-    end: str = ""  # as in the latest report
+    end: str = ""  # copied from the latest report
     error_kind: ProbeErrorKind = ProbeErrorKind.OTHER
-    passes: tuple[float, ...] = ()  # when the latest successful probes were answered, in order
-    verifications: tuple[Verification, ...] = ()  # the latest ones
+    passes: tuple[float, ...] = ()  # response times of recent successful probes, in order
+    verifications: tuple[Verification, ...] = ()  # recent verifications
     has_verified: bool = False  # the verify command has passed at least once
-    is_paused: bool = False  # as in the latest report
-    hangs: tuple[Period, ...] = ()  # the latest requests that outlived their probe, each until it was last unanswered
-    sql_rounds: tuple[SqlRound, ...] = ()  # the latest ones; none unless it is a SQL app
+    is_paused: bool = False  # copied from the latest report
+    hangs: tuple[Period, ...] = ()  # recent requests still pending after their probe timed out
+    sql_rounds: tuple[SqlRound, ...] = ()  # recent rounds; empty unless the app uses SQL

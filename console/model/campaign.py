@@ -1,4 +1,4 @@
-"""Campaigns as data: a list of experiments, their common budget, and how far they got."""
+"""Data types for campaigns: the experiment list, the shared budget and progress."""
 
 from __future__ import annotations
 
@@ -10,31 +10,31 @@ from msgspec import Struct
 from .experiment import Experiment, SteadyStateLimits
 from .labeled_enum import LabeledEnum
 
-STOP_ON = ("rejected", "failed")  # results that may stop a campaign; a rollback that is not COMPLETE always does
+STOP_ON = ("rejected", "failed")  # results that can stop a campaign; an incomplete rollback always stops it
 Axes = Mapping[str, Any]
 
 
 class ItemState(LabeledEnum):
-    """How far one experiment of a campaign got."""
+    """The progress of one experiment in a campaign."""
 
     PLANNED = "planned"
     RUNNING = "running"
-    DONE = "done"  # the experiment has a result, whichever it is
-    STOPPED = "stopped"  # the experiment began and has no result; a resumed campaign runs it again
+    DONE = "done"  # finished with any result
+    STOPPED = "stopped"  # started but has no result; runs again on resume
     SKIPPED = "skipped"  # the campaign ended before this experiment
 
 
 class CampaignState(LabeledEnum):
-    """How far a campaign got."""
+    """The progress of a campaign."""
 
     RUNNING = "running"
     INTERRUPTED = "interrupted"  # can be resumed
-    STOPPED = "stopped"  # by its budget or by `stop_on`; final
+    STOPPED = "stopped"  # stopped by the budget or `stop_on`; cannot be resumed
     DONE = "done"
 
     @property
     def resumable(self) -> bool:
-        """Whether a resumed campaign may find experiments left to run."""
+        """Whether the campaign can be resumed."""
         return self in (CampaignState.RUNNING, CampaignState.INTERRUPTED)
 
 
@@ -44,22 +44,25 @@ class Slo(Struct, frozen=True):
     availability_percent: float
     window_s: float
     limits: SteadyStateLimits
-    throughput_percent: float  # the lowest allowed throughput, as a share of the run's own baseline
+    throughput_percent: float  # minimum throughput, as a percentage of the run's baseline
 
     @property
     def allowed_s(self) -> float:
-        """The whole error budget: seconds of the window in which the service may be outside its limits."""
+        """The total error budget: the seconds per window that the service may be outside its limits."""
         return self.window_s * (100 - self.availability_percent) / 100
 
 
 class Budget(Struct, frozen=True):
-    """Limits on the cost of a campaign; None: no limit. Seconds are the cluster's; a simulation runs them faster."""
+    """Limits on a campaign's cost.
+
+    None means unlimited. Times are cluster seconds, which pass faster in simulations.
+    """
 
     time_s: float | None = None
-    max_targets: int | None = None  # of each experiment
-    target_s: float | None = None  # sum over all targets of the seconds under a fault
+    max_targets: int | None = None  # per experiment
+    target_s: float | None = None  # total fault time, summed over all targets
     slo: Slo | None = None
-    error_budget_percent: float = 100.0  # of what the SLO allows
+    error_budget_percent: float = 100.0  # percentage of the SLO's error budget
 
     @property
     def bad_s(self) -> float | None:
@@ -68,8 +71,11 @@ class Budget(Struct, frozen=True):
 
 
 class CampaignSpending(Struct, frozen=True):
-    """The cost of a campaign so far: `time_s` of the cluster, `target_s` as in `Budget`, `bad_s` outside the SLO, and
-    `blind_s` in which the SLO could not be measured."""
+    """The budget that a campaign has used so far.
+
+    `time_s` is elapsed cluster time, `target_s` is fault time summed over all targets, `bad_s` is time outside the SLO,
+    and `blind_s` is time in which the SLO could not be measured.
+    """
 
     time_s: float = 0.0
     target_s: float = 0.0
@@ -89,12 +95,12 @@ class CampaignItem(Struct, frozen=True):
     """One run of a campaign."""
 
     name: str
-    axes: Axes  # the values that differ from the experiment's own file
+    axes: Axes  # overrides for values in the experiment file
     experiment: Experiment
 
 
 class Campaign(Struct, frozen=True):
-    """A campaign file that can be run; `items` in the order in which they run."""
+    """A validated campaign file. `items` is in execution order."""
 
     title: str
     description: str

@@ -1,6 +1,6 @@
-"""The state of the cluster, folded from observations: each value is the last one that a vantage point saw.
+"""The cluster state built from observations. Each field holds the latest value that a source reported.
 
-Times `t`, `at`, `since` are seconds on the session's clock. Mappings are never mutated after construction.
+Fields named `t`, `at` and `since` are seconds on the session clock. Mappings are never mutated after construction.
 """
 
 from __future__ import annotations
@@ -24,25 +24,25 @@ from .platform import DEFAULT_PLATFORM, Traits, load_traits
 from .reads import OwnReads
 from .vocabulary import ClientErrorKind
 
-REGION_LIST_KIND = "region-list"  # of the observation
+REGION_LIST_KIND = "region-list"  # observation kind
 SQL_SERVERS_KIND = "sql-servers"
 SQL_METRICS_KIND = "sql-metrics"
 
 
 class RegionChange(Struct, frozen=True):
-    """The latest change of a region: the stores that it left and reached, either of which may be missing."""
+    """The latest move of a region's leader or replica. The source and destination store IDs are optional."""
 
     t: float
-    of_leader: bool  # otherwise of a replica
+    of_leader: bool  # False for a replica move
     left: int | None
     reached: int | None
 
 
 class PdRegion(Struct, frozen=True):
-    """One region as PD lists it.
+    """One region, as reported by PD.
 
-    Keys are hexadecimal, and empty at the ends of the key space. `leader` is the last one that PD heard of, even if its
-    store is dead (docs/facts/tikv.md 1.3).
+    Keys are hexadecimal, and empty at the ends of the key space. `leader` is the last leader reported to PD, even if
+    that store is down (docs/facts/tikv.md 1.3).
     """
 
     id: int
@@ -55,17 +55,17 @@ class PdRegion(Struct, frozen=True):
     down: tuple[int, ...] = ()
     size_mb: int = 0
     is_hot: bool = False
-    operator: str = ""  # PD's description of what it does to the region
+    operator: str = ""  # description of the running PD operator
     change: RegionChange | None = None
 
 
 class RegionList(Struct, frozen=True):
-    """The last list."""
+    """The latest region list fetched from PD."""
 
-    at: float | None = None  # its time, None before the first
+    at: float | None = None  # fetch time; None before the first fetch
     total: int = 0
     regions: tuple[PdRegion, ...] = ()
-    is_whole: bool = True  # False where regions are too many: then it has unhealthy ones, and the first by key
+    is_whole: bool = True  # False if truncated to the unhealthy regions plus the first ones by key
     error: str = ""  # why the latest request failed
 
 
@@ -73,30 +73,30 @@ EMPTY_MAPPING: Mapping[Any, Any] = MappingProxyType({})
 
 
 BUSY_PRESSURE = 50.0  # percent of the time
-# The pressure falls while a fault stops the clients, and rises only seconds after they have returned all at once.
+# CPU pressure drops while a fault blocks the clients, and takes several seconds to rise after they resume.
 BUSY_MEMORY_S = 60.0
 MISSES_UNTIL_LOST = 2
 
 
 class Probe(Struct, frozen=True):
-    """The latest answers of one endpoint."""
+    """The latest probe results for one endpoint."""
 
     reach: Reach = Reach.UNKNOWN
-    since: float = 0.0  # when the present `reach` began
+    since: float = 0.0  # when `reach` last changed
     at: float = 0.0
     last_ok: float | None = None
-    rtt_ms: float | None = None  # of the last answer
+    rtt_ms: float | None = None  # round-trip time of the last response
     baseline_rtt_ms: float | None = None  # slow moving average of answered round trips
     detail: str = ""
-    misses: int = 0  # answers in a row that were not OK
-    down_since: float | None = None  # when the present row of misses began
-    missed_at: float | None = None  # time of the latest miss
-    resent: int = 0  # TCP segments sent again since the session began; 0 where the system does not count them
-    path_ms: float | None = None  # shortest TCP round trip of the latest connection: the network path alone
+    misses: int = 0  # consecutive failed probes
+    down_since: float | None = None  # start of the current run of failures
+    missed_at: float | None = None  # time of the latest failure
+    resent: int = 0  # TCP retransmissions in this session; 0 if the OS does not report them
+    path_ms: float | None = None  # minimum TCP round-trip time of the latest connection (network latency only)
 
     @property
     def lost(self) -> bool:
-        """Whether the process is unreachable: one missing answer may only be late, so it takes two in a row."""
+        """Whether the process is unreachable. Requires two consecutive failures, because one may be a slow response."""
         return self.reach.lost and self.misses >= MISSES_UNTIL_LOST
 
 
@@ -104,7 +104,7 @@ NEVER_PROBED = Probe()
 
 
 class InstanceStats(Struct, frozen=True):
-    """Engine statistics of one instance. Counters run since its start; rates cover the last interval."""
+    """Resource usage of one instance. Counters are cumulative since startup, and rates cover the last interval."""
 
     at: float
     cpu_total_ns: int = 0
@@ -119,15 +119,15 @@ class InstanceStats(Struct, frozen=True):
     disk_read: int = 0
     disk_written: int = 0
     pids: int = 0
-    cpu_pct: float | None = None  # of one core
-    throttled_pct: float | None = None  # of wall time, summed over threads; may pass 100
+    cpu_pct: float | None = None  # percentage of one core
+    throttled_pct: float | None = None  # percentage of wall time, summed over threads; can exceed 100
     rx_rate: float | None = None  # bytes/s
     tx_rate: float | None = None
-    written_rate: float | None = None  # to disk, bytes/s
+    written_rate: float | None = None  # disk writes in bytes/s
 
 
 class Instance(Struct, frozen=True):
-    """What runs one component, as its platform describes it: a container, a pod or a bare process."""
+    """The container, pod or bare process that runs a component, as reported by the platform."""
 
     name: str
     service: str
@@ -137,27 +137,27 @@ class Instance(Struct, frozen=True):
     id: str = ""
     exit_code: int | None = None
     oom: bool = False
-    unhealthy: bool = False  # its own health check fails
+    unhealthy: bool = False  # the platform's health check is failing
     networks: tuple[str, ...] | None = None
     started: int = 0  # start events seen
     died: int = 0  # die events seen
-    started_at: float | None = None  # t of the last start event
+    started_at: float | None = None  # time of the last start event
     died_at: float | None = None
-    shut_down_at: float | None = None  # t of the last end before which its log shows a shutdown
-    recreated_at: float | None = None  # t at which another instance replaced it: a sign of a deployment
+    shut_down_at: float | None = None  # time of the last exit that the log shows was graceful
+    recreated_at: float | None = None  # when the instance was last replaced, which suggests a deployment
     stats: InstanceStats | None = None
     limits: Mapping[str, int] = EMPTY_MAPPING
     labels: Mapping[str, str] = EMPTY_MAPPING
     image: str = ""
-    addresses: tuple[str, ...] = ()  # every address it can be reached at: `host` or `host:port`
-    host: str = ""  # the machine it runs on, where the lab has several
-    zone: str = ""  # the zone of that machine
-    namespace: str = ""  # of a pod
-    reason: str = ""  # why it does not run, where no exit code of its program says so: `is Pending: ...`
+    addresses: tuple[str, ...] = ()  # each is `host` or `host:port`
+    host: str = ""  # set in multi-host labs
+    zone: str = ""  # the host's zone
+    namespace: str = ""  # Kubernetes namespace
+    reason: str = ""  # why it is not running when there is no exit code, such as `is Pending: ...`
 
 
 class PdStore(Struct, frozen=True):
-    """A store as PD describes it. Fields PD left out are None."""
+    """A store, as reported by PD. Fields that PD omits are None."""
 
     id: int
     address: str
@@ -167,33 +167,33 @@ class PdStore(Struct, frozen=True):
     regions: int | None
     slow_score: int | None
     at: float = 0.0
-    beat_at: float | None = None  # t of the latest heartbeat: PD's clock converted to the session clock
+    beat_at: float | None = None  # time of the latest heartbeat, converted to the session clock
     state_since: float = 0.0
     capacity: str | None = None
     available: str | None = None
     version: str | None = None
     start_s: int | None = None
-    restarted_at: tuple[float, ...] = ()  # t of the latest changes of `start_s`
+    restarted_at: tuple[float, ...] = ()  # times at which `start_s` recently changed
     node_state: int | None = None
     engine: str = ""  # "tiflash" for a columnar replica
-    network_scores: Mapping[int, int] = EMPTY_MAPPING  # slow scores of its links by the other store's id, above 1
-    status_address: str = ""  # of its status port, as the store told PD; it may not be reachable from here
-    zone: str = ""  # its label of that name
+    network_scores: Mapping[int, int] = EMPTY_MAPPING  # network slow scores above 1, by peer store ID
+    status_address: str = ""  # as advertised to PD; may be unreachable from the console
+    zone: str = ""  # value of the `zone` label
     is_destroyed: bool = False  # declared physically destroyed, or replaced by another store at its address
     started_at: float | None = None  # `start_s` on the session clock; None while PD's clock is unknown
 
 
 class StoreMetrics(Struct, frozen=True):
-    """A store's own metrics: latest values, and their change per second since the scrape before."""
+    """Metrics scraped from a store: the latest values, and per-second rates since the previous scrape."""
 
     at: float
     values: Mapping[str, float]
     rates: Mapping[str, float]
-    seconds: float = 0.0  # between the two scrapes
+    seconds: float = 0.0  # time between the two scrapes
 
 
 class Store(Struct, frozen=True):
-    """One TiKV store, joined from all vantage points by its address."""
+    """One TiKV store. Data from all sources is joined by store address."""
 
     name: str
     pd: PdStore | None = None
@@ -201,15 +201,15 @@ class Store(Struct, frozen=True):
 
 
 class SqlCounts(Struct, frozen=True):
-    """The statements that TiDB servers handled in some time."""
+    """Statement counts of TiDB servers over a time range."""
 
     statements: float = 0.0
-    errors: float = 0.0  # of those statements
+    errors: float = 0.0  # failed statements
     timed: float = 0.0  # the statements in the latency histogram
     spent_s: float = 0.0  # their total latency
 
     def add(self, other: SqlCounts, factor: float = 1.0) -> SqlCounts:
-        """Return these counts plus a multiple of the others. No count falls below zero."""
+        """Return `self + factor * other`, with each count clamped at zero."""
         pairs = zip(astuple(self), astuple(other), strict=True)
         return SqlCounts(*(max(0.0, own + factor * added) for own, added in pairs))
 
@@ -226,8 +226,8 @@ class SqlSpan(Struct, frozen=True):
 class SqlHistory(Struct, frozen=True):
     """The traffic of one TiDB server that has not been added to the workload yet."""
 
-    spans: tuple[SqlSpan, ...]  # consecutive; the last one is always kept, and ends where its traffic is known
-    estimated: SqlCounts = SqlCounts()  # assumed between its last scrape and its failure
+    spans: tuple[SqlSpan, ...]  # consecutive; the last span is always kept and marks the end of known traffic
+    estimated: SqlCounts = SqlCounts()  # estimated traffic between the last scrape and the server's failure
 
 
 class SqlTraffic(Struct, frozen=True):
@@ -238,13 +238,13 @@ class SqlTraffic(Struct, frozen=True):
 
 
 class SqlServer(Struct, frozen=True):
-    """One TiDB. Without a platform, PD's etcd tells its addresses and whether it still renews its lease there."""
+    """One TiDB server. Without a platform, its addresses and lease status come from PD's etcd."""
 
     metrics: StoreMetrics | None = None
     address: str = ""
     status_address: str = ""
     has_lease: bool | None = None
-    is_former: bool = False  # it had ended before the session, and others serve: it was probably taken out
+    is_former: bool = False  # stopped before the session while others still serve, so probably scaled in
 
 
 class Member(Struct, frozen=True):
@@ -254,21 +254,21 @@ class Member(Struct, frozen=True):
     leader: str | None = None  # the PD leader according to this member
     etcd_leader: str | None = None
     term: int | None = None
-    health: Mapping[str, bool] = EMPTY_MAPPING  # its view of every member
+    health: Mapping[str, bool] = EMPTY_MAPPING  # health of each member, according to this member
     health_since: Mapping[str, float] = EMPTY_MAPPING
-    error_code: int | None = None  # HTTP status of the latest leader-served answer when it was an error
-    applied: int | None = None  # the last entry of etcd's log that it has written and applied
-    applied_at: float = 0.0  # when it first told that entry
-    has_etcd_leader: bool = False  # by its own word
+    error_code: int | None = None  # HTTP status of the latest request served by the leader, if it failed
+    applied: int | None = None  # index of the last applied etcd log entry
+    applied_at: float = 0.0  # when that index was first reported
+    has_etcd_leader: bool = False  # self-reported
 
 
 class Regions(Struct, frozen=True):
-    """Numbers of regions by PD's health checks; None: PD has never answered."""
+    """Region counts from PD's health checks. Values are None until PD first responds."""
 
     total: int | None = None
     counts: Mapping[str, int] = EMPTY_MAPPING  # miss-peer, down-peer, pending-peer, ...
     at: float | None = None
-    leaderless: int = 0  # regions of which PD knows no leader
+    leaderless: int = 0  # regions with no leader known to PD
     leaders: Mapping[str, int] = EMPTY_MAPPING  # store name -> number of regions it leads
 
 
@@ -279,20 +279,20 @@ class Interval(Struct, frozen=True):
     seconds: float
     count: int
     ops: float  # count / seconds
-    mean_us: float | None  # from the differences of Count x Avg, over several intervals if one has few operations
+    mean_us: float | None  # derived from Count x Avg deltas; spans several intervals at low throughput
     errors: int
-    p99_us: int | None  # go-ycsb's own 99th percentile, which covers its whole run
+    p99_us: int | None  # as reported by go-ycsb, cumulative over its whole run
     spent_us: int = 0  # sum of this interval's latencies; inexact, because go-ycsb rounds Avg
-    # Of the servers' counters: the mean time of the scrapes, which lies before `t`. None if a store was left out.
+    # For server-side counters, the mean scrape time, which is earlier than `t`. None if a store is missing.
     scraped_at: float | None = None
-    idle_s: float = 0.0  # at its start, in which nothing completed; only go-tpc reports this
-    # A tool prints these apart from its report, so their sum can differ from `errors`.
+    idle_s: float = 0.0  # initial part of the interval with no completions; go-tpc only
+    # Load tools print error codes separately from their reports, so the sum can differ from `errors`.
     error_codes: ErrorCodes = ()
     percentile: tuple[int, float] | None = None  # rank and milliseconds; sysbench reports this in place of a mean
 
 
 class ClientErrorBurst(Struct, frozen=True):
-    """Messages of one class in the workload's log about one address; `at` is the time of the latest."""
+    """Workload log errors of one type for one address. `at` is the time of the latest error."""
 
     at: float
     first: float
@@ -302,7 +302,7 @@ class ClientErrorBurst(Struct, frozen=True):
 
 
 class YcsbRow(Struct, frozen=True):
-    """Cumulative figures of one operation; latencies in microseconds."""
+    """Cumulative go-ycsb statistics for one operation type. Latencies are in microseconds."""
 
     takes_s: float
     count: int
@@ -311,43 +311,43 @@ class YcsbRow(Struct, frozen=True):
 
 
 class SummaryCounters(Struct, frozen=True):
-    """The client's cumulative counters as of its latest summary, and the rows of the summary that is being read."""
+    """The cumulative counters from the latest go-ycsb summary, and the rows of the summary being parsed."""
 
     count: int | None = None  # None before the first summary
     takes_s: float = 0.0
     spent_us: int = 0  # Count x Avg
     errors: int = 0
     error_counts: Mapping[str, int] = EMPTY_MAPPING  # op_ERROR -> cumulative count
-    restarts: int = 0  # seen by the counters going back
+    restarts: int = 0  # detected when the counters decrease
     rows: Mapping[str, YcsbRow] = EMPTY_MAPPING  # by operation, until the summary is complete
-    operations: frozenset[str] = frozenset()  # of the previous summary: the present one ends with the last of them
+    operations: frozenset[str] = frozenset()  # from the previous summary; used to detect the end of this one
     has_total_lines: bool = False
-    is_loading: bool = False  # the latest operation that it has named is INSERT
+    is_loading: bool = False  # the latest operation was INSERT
 
 
-MAX_UNREAD_LINES = 20  # of a client in a row, without a summary between them: its output is not understood
+MAX_UNREAD_LINES = 20  # consecutive lines without a summary before the output counts as unrecognized
 
 
 class Workload(Struct, frozen=True):
-    """The load generator, as its output describes it; where no client is heard, what the servers count themselves."""
+    """Client traffic, parsed from load generator output. Falls back to server-side counters if there is no client."""
 
     intervals: tuple[Interval, ...] = ()
     counters: SummaryCounters = SummaryCounters()
     last_line: float | None = None  # time of the latest line of any kind
     last_summary: float | None = None  # time of the latest complete summary
     complaints: Mapping[tuple[str, ClientErrorKind], ClientErrorBurst] = EMPTY_MAPPING  # (service, kind)
-    pending_errors: ErrorCodes = ()  # printed since the latest interval; the next one takes them
+    pending_errors: ErrorCodes = ()  # printed since the latest interval; added to the next one
     malformed: int = 0
-    not_understood: int = 0  # lines that are neither summary nor log nor property
+    not_understood: int = 0  # lines that are not a summary, log message or property
     suppressed: int = 0
     secret_lines: int = 0  # lines from which a secret was redacted
     properties: Mapping[str, str] = EMPTY_MAPPING
     finished: bool = False
     skips_empty_reports: bool = False  # the tool prints nothing while no operation completes, as go-tpc does
-    by_stores: bool = False  # the intervals are of the servers' counters, and a count is of requests
-    by_sql: bool = False  # those servers are the TiDBs, and a request is a statement
-    by_check: bool = False  # the intervals are of the clients of the consistency check
-    by_application: bool = False  # the intervals are of the probes of the user's application
+    by_stores: bool = False  # intervals come from server-side request counters
+    by_sql: bool = False  # those counters are TiDB statement counts
+    by_check: bool = False  # intervals come from the consistency check's clients
+    by_application: bool = False  # intervals come from app probes
 
     @property
     def counted_by(self) -> str:
@@ -360,7 +360,7 @@ class Workload(Struct, frozen=True):
 
 
 class EngineEvent(Struct, frozen=True):
-    """A Docker event about an instance or its network, reduced to the fields in use."""
+    """The relevant fields of a Docker container or network event."""
 
     t: float
     action: str
@@ -376,7 +376,7 @@ class EngineEvent(Struct, frozen=True):
 
 
 class SourceHealth(Struct, frozen=True):
-    """Whether a source of observations works. If `ok` is False, `error` is the reason and `since` its beginning."""
+    """The health of an observation source. If `ok` is False, `error` is the reason and `since` is when it failed."""
 
     name: str
     ok: bool = True
@@ -388,31 +388,31 @@ class SourceHealth(Struct, frozen=True):
 
 
 def name_vantage(vantage: str, cluster: Cluster) -> str:
-    """Return the name of a vantage point on a screen: that of the platform is stored as `docker` everywhere."""
+    """Return a source's display name. The platform source is stored as `docker` on every platform."""
     return cluster.traits.title if vantage == DOCKER else Vantage.find_label(vantage)
 
 
 def is_instance_source(name: str) -> bool:
-    """Return whether a source lists instances: that of the platform, or `docker@HOST` for each of several hosts."""
+    """Return whether a source lists instances: the platform source, or `docker@HOST` in a multi-host lab."""
     return name.partition("@")[0] in PLATFORM_SOURCES and " " not in name
 
 
 class Observer(Struct, frozen=True):
-    """The console's own health, so that a stall of the console is not reported as a fault of the cluster."""
+    """The console's own health, tracked so that a console stall is not reported as a cluster fault."""
 
     at: float = 0.0
-    lag_ms: float = 0.0  # of the event loop at its last tick
+    lag_ms: float = 0.0  # event loop lag at the last tick
     sick_since: float = 0.0
     sick_until: float = -1.0
-    late_ms: float = 0.0  # the lag by which the console was evaluated starved
-    pressure: float | None = None  # percent of time in which a process waited for a CPU of this machine
+    late_ms: float = 0.0  # the lag that marked the console as CPU-starved
+    pressure: float | None = None  # host CPU pressure: percentage of time that a process waited for a CPU
     load: float | None = None  # running and waiting processes per core
     pressure_at: float = 0.0
     busy_until: float = -1.0
 
     @property
     def is_host_busy(self) -> bool:
-        """Whether processes of this machine wait for a CPU most of the time, or did so within the last minute."""
+        """Whether the host is under high CPU pressure, or was within the last minute."""
         return (self.pressure or 0.0) >= BUSY_PRESSURE or self.pressure_at < self.busy_until
 
 
@@ -431,48 +431,47 @@ class Cluster(Struct, frozen=True):
     members: Mapping[str, Member] = EMPTY_MAPPING
     sql_servers: Mapping[str, SqlServer] = EMPTY_MAPPING
     instances: Mapping[str, Instance] = EMPTY_MAPPING  # by service name
-    # By component and endpoint. Every server has `status` (PD: `ping`) at its published port, `direct` at its
-    # instance's own address if this machine can reach that, and `tcp`, the idle connection: RESET when the process
-    # died. A PD member has stores, members, health, leader and etcd too.
+    # Keyed by component, then endpoint. Every server has `status` (`ping` for PD) on its published port, `direct` on
+    # its instance address if reachable, and `tcp`, an idle connection that is reset when the process dies. PD members
+    # also have `stores`, `members`, `health`, `leader` and `etcd`.
     probes: Mapping[str, Mapping[str, Probe]] = EMPTY_MAPPING
     regions: Regions = Regions()
-    region_list: RegionList = RegionList()  # asked for around incidents, and while somebody looks at it
+    region_list: RegionList = RegionList()  # fetched around incidents and while it is displayed
     workload: Workload = Workload()
     sql_traffic: SqlTraffic = SqlTraffic()
     reads: OwnReads = OwnReads()
     application: ApplicationState | None = None
-    load_tool: LoadToolState | None = None  # it replaces every other load generator as the source of `workload`
+    load_tool: LoadToolState | None = None  # if set, the only source of `workload`
     events: tuple[EngineEvent, ...] = ()
-    crashes: tuple[Crash, ...] = ()  # the latest ends of servers that left a crash log, oldest first
-    departed: frozenset[str] = frozenset()  # the stores that PD has listed, and has taken out since
+    crashes: tuple[Crash, ...] = ()  # recent crashes that left a crash log, oldest first
+    departed: frozenset[str] = frozenset()  # stores that PD has removed
     sources: Mapping[str, SourceHealth] = EMPTY_MAPPING
     observer: Observer = Observer()
     platform: str = DEFAULT_PLATFORM
     platform_notes: tuple[str, ...] = ()  # such as the servers that are not watched
-    consistency: CheckState | None = None  # the check that runs, or the last one
+    consistency: CheckState | None = None  # the running or most recent check
     earlier_checks: tuple[CheckState, ...] = ()  # oldest first
-    leader: str | None = None  # PD leader according to the most recent good answer
-    member_names: Mapping[str, str] = EMPTY_MAPPING  # PD's name of a member -> component
-    member_count: int = 0  # in PD's list
+    leader: str | None = None  # PD leader according to the latest successful response
+    member_names: Mapping[str, str] = EMPTY_MAPPING  # PD member name -> component name
+    member_count: int = 0  # length of PD's member list
     unstarted_members: frozenset[str] = frozenset()  # added to etcd and never started; they count toward quorum
-    learners: frozenset[str] = frozenset()  # the PD members that are etcd learners, and do not vote
+    learners: frozenset[str] = frozenset()  # PD members that are non-voting etcd learners
     previous_leader: str | None = None
     leader_since: float = 0.0
-    leader_changed: float | None = None  # t of the last change; PD's view of stores is ignored for a while after it
-    pd_resumed: float | None = None  # t of the first answer of the PD leader after a time without any
+    leader_changed: float | None = None  # time of the last change; PD's store states are briefly ignored after it
+    pd_resumed: float | None = None  # when the PD leader first responded after an outage
     pd_clock: float | None = None  # PD wall clock minus session clock, seconds
     operators: tuple[str, ...] = ()
-    operators_since: float | None = None  # t from which on PD has had some at each look
+    operators_since: float | None = None  # since when PD has continuously had running operators
     schedulers: tuple[str, ...] = ()
     config: Mapping[str, Any] = EMPTY_MAPPING
-    sparse: bool = False  # a record may omit repeated answers, so that a missing answer is not a stale one
+    sparse: bool = False  # the recording omits repeated responses, so gaps do not mean stale data
 
     def get_probes(self, name: str) -> Mapping[str, Probe]:
         """Return the probes of a component by endpoint."""
         return self.probes.get(name, EMPTY_MAPPING)
 
     def get_probe(self, name: str, endpoint: str) -> Probe:
-        """Return the probe of one endpoint of a component."""
         return self.get_probes(name).get(endpoint, NEVER_PROBED)
 
     def get_port_probe(self, name: str) -> Probe:
@@ -482,10 +481,10 @@ class Cluster(Struct, frozen=True):
 
     @property
     def is_tool_down(self) -> bool:
-        """Whether the workload's figures are missing because the user's load tool has failed."""
+        """Whether workload metrics are missing because the user's load tool failed."""
         return self.load_tool is not None and self.load_tool.is_down and self.workload.counted_by == "client"
 
     @property
     def traits(self) -> Traits:
-        """The traits of its platform."""
+        """The traits of the cluster's platform."""
         return load_traits(self.platform)

@@ -1,4 +1,4 @@
-"""Describes the parts of a cluster, and the faults that work on it."""
+"""Formats a summary of the cluster topology and the available faults."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from .view import View
 
 
 def describe_parts(view: View) -> str:
-    """Return the system's members, stores and regions, and the faults that work here, as a list."""
+    """Return a bulleted list of the PD members, stores, region count and available faults."""
     cluster = view.cluster
     followers = [n for n in sorted(cluster.members, key=natural_sort_key) if n != cluster.leader]
     members = [f"{cluster.leader} (leader)", *followers] if cluster.leader else followers
@@ -22,6 +22,6 @@ def describe_parts(view: View) -> str:
 
 
 def build_faults_title(view: View) -> str:
-    """Return the title of the list of faults. A read-only session does not check which of them work."""
+    """Return the title of the fault list. Read-only sessions do not check fault availability."""
     is_checked = all(e.availability.known for e in view.faults)
     return "Available faults" if is_checked else "Faults (`chaos-console faults` checks availability)"

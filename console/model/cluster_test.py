@@ -27,13 +27,13 @@ class OverallVerdict(LabeledEnum):
     """The verdict on the cluster."""
 
     PASS = "PASS"  # noqa: S105
-    PARTIAL = "PARTIAL", "PASS WITH GAPS"  # all that could be tested passed
+    PARTIAL = "PARTIAL", "PASS WITH GAPS"  # every testable scenario passed
     INCONCLUSIVE = "INCONCLUSIVE"
     FAIL = "FAIL"
 
 
 class DataVerdict(LabeledEnum):
-    """What the consistency check says about acknowledged writes."""
+    """The consistency check's verdict on acknowledged writes."""
 
     INTACT = "intact", "none"
     VIOLATED = "violated", "LOST"
@@ -56,7 +56,7 @@ class ScenarioMeasurement(Struct, frozen=True, kw_only=True):
     is_felt: bool  # the workload showed any impact
     outage_s: float  # the longest stall during the fault
     recovery_s: float | None  # None if service did not return during the fault
-    blocked_s: float  # the longest time in which PD gave no timestamps
+    blocked_s: float  # the longest TSO outage
     reverted_s: float
     baseline_ops: float | None
     lowest_ops: float | None

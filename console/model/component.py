@@ -1,4 +1,4 @@
-"""The table of roles, and the order in which components are listed."""
+"""Defines component roles and the sort order of component names."""
 
 from __future__ import annotations
 
@@ -12,23 +12,23 @@ from console.util.finite_number import parse_int
 
 
 class RoleTraits(NamedTuple):
-    """How the components of a role are recognised and probed (for TiKV and PD: docs/facts/tikv.md 1.1, 3.1)."""
+    """How components of a role are recognized and probed. For TiKV and PD, see docs/facts/tikv.md 1.1 and 3.1."""
 
-    title: str = "component"  # one of them in a message
-    family: str = ""  # `pd` stands for the names pd, pd0 and pd-0, for the image, and for the operator's pod label
+    title: str = "component"  # singular display name
+    family: str = ""  # `pd` matches the names pd, pd0 and pd-0, the image, and the operator's pod label
     programs: tuple[str, ...] = ()
-    port: int = 0  # of HTTP; a role with a port is a server, which is probed there at `path`
+    port: int = 0  # HTTP port, probed at `path`; only servers have one
     path: str = "/"
-    port_flag: str = ""  # the option by which the program binds that port to another number
-    client_port: int = 0  # of a voting role: tells the role of a pod that has no label
-    votes: bool = False  # the cluster needs a majority of them
-    is_port_guessed: bool = False  # a file may name another port, so silence counts only after a first answer
+    port_flag: str = ""  # command-line flag that overrides the port
+    client_port: int = 0  # identifies the role of an unlabeled pod
+    votes: bool = False  # the cluster needs a majority of these servers
+    is_port_guessed: bool = False  # a config file may override the port, so failures count only after a response
 
 
 class Role(StrEnum):
-    """The role of a service in the cluster: its word in records and settings, and its traits.
+    """The role of a service in the cluster. The value is the name used in recordings and settings.
 
-    A new server is one more row (docs/extending.md).
+    To support a new server type, add a member with its `RoleTraits` (see docs/extending.md).
     """
 
     traits: RoleTraits
@@ -92,7 +92,7 @@ class Role(StrEnum):
     OTHER = "other"
 
     def __new__(cls, word: str, traits: RoleTraits | None = None) -> Role:
-        """Make a role of one row."""
+        """Create a member from its value and traits."""
         role = str.__new__(cls, word)
         role._value_ = word
         role.traits = traits or RoleTraits()
@@ -100,21 +100,21 @@ class Role(StrEnum):
 
     @property
     def plural(self) -> str:
-        """The title of several: `PD members`."""
+        """The plural display name, such as `PD members`."""
         title = self.traits.title
-        if title.lower() == self.traits.family and not title.islower():  # the name of a product
+        if title.lower() == self.traits.family and not title.islower():  # a product name
             return f"{title} servers"
         return f"{title[:-1]}ies" if title.endswith("xy") else f"{title}s"
 
     @property
     def health_port(self) -> str:
-        """The probed port in the engine's form, `2379/tcp`; empty if the role is no server."""
+        """The probed port in Docker notation, such as `2379/tcp`. Empty for roles that are not servers."""
         return f"{self.traits.port}/tcp" if self.traits.port else ""
 
 
 SERVER_ROLES = tuple(role for role in Role if role.traits.port)
 VOTING_ROLES = tuple(role for role in Role if role.traits.votes)
-# The servers of which the console knows only their row: their instance and their port tell their health.
+# Servers without role-specific monitoring. Their health comes from instance state and the port probe.
 PLAIN_ROLES = tuple(role for role in SERVER_ROLES if role not in (Role.PD, Role.STORE))
 ROLE_BY_FAMILY = {role.traits.family: role for role in Role if role.traits.family}
 ROLE_BY_CLIENT_PORT = {role.traits.client_port: role for role in Role if role.traits.client_port}

@@ -1,4 +1,4 @@
-"""The consistency check as data: operations of clients, the verdict on them, and the state of a running check."""
+"""Data types for the consistency check: client operations, verdicts and the state of a running check."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ from .oracles import Oracle, OracleResult
 CLIENTS = 9
 MAX_CHECK_RATE = 100.0  # ops/s
 KEY_PREFIX = "chaos-console-check."
-DATABASE_PREFIX = "chaos_console_check_"  # of a check through SQL
-CHECKED_COMPONENT = "data"  # the component of a violation's incident
-MIN_TESTED_OPERATIONS = 20  # that have to meet a fault before the check says anything about it
+DATABASE_PREFIX = "chaos_console_check_"  # database name prefix for SQL checks
+CHECKED_COMPONENT = "data"  # component name used in violation incidents
+MIN_TESTED_OPERATIONS = 20  # minimum that must overlap a fault for a valid verdict
 CELLS_PER_TICK = 4
-# A cell of a lane. Done: read, write, swap, add, transfer. Then not done, unknown, waiting for an answer, and idle.
+# Timeline symbols for successful operations, followed by those for failed, unknown, pending and idle.
 CELL_BY_FUNCTION = {"read": "r", "write": "w", "cas": "c", "add": "a", "transfer": "t"}
 FAILED_CELL = "x"
 UNKNOWN_CELL = "?"
@@ -32,7 +32,7 @@ _RANK_BY_CELL = {IDLE_CELL: -1, WAITING_CELL: 1, FAILED_CELL: 2, UNKNOWN_CELL: 3
 
 
 class OperationOutcome(LabeledEnum):
-    """The three outcomes of an operation, in Jepsen's words."""
+    """The outcome of an operation. The values follow Jepsen."""
 
     DONE = "ok"
     NOT_DONE = "fail"
@@ -48,39 +48,39 @@ class Model(StrEnum):
 
 
 class Operation(Struct, frozen=True, omit_defaults=True):
-    """One request of a client. Times are seconds on one clock: before sending, and after the answer or the deadline."""
+    """One client request. `began` is taken before sending and `ended` after the response or timeout, in seconds."""
 
     client: int | str
     function: str  # read, write, cas, add, transfer
-    # The value of a write or add, `(expected, new)` of a cas, or the answer of a read, which for a set is a list.
-    # A bank has `{from, to, amount}` and `{account: balance}`, as a mapping or as its pairs.
+    # The value written or added, `(expected, new)` for a cas, or the result of a read (a list for a set). The bank
+    # workload uses `{from, to, amount}` and `{account: balance}`, as mappings or as pairs.
     value: Any
     outcome: OperationOutcome = field(name="ending")
     began: float
     ended: float
     key: int | str | None = None
-    node: str = ""  # the store that was asked
-    # The value, as a tuple of one, that a cas which was not done has met instead; else empty.
+    node: str = ""  # the store that received the request
+    # For a failed cas, a 1-tuple with the actual value. Otherwise empty.
     found: tuple[Any, ...] = ()
 
 
 class Verdict(LabeledEnum):
-    """The answers of the checker."""
+    """The result of checking a history."""
 
     VALID = "valid"
     VIOLATED = "violated"
-    UNKNOWN = "unknown", "inconclusive"  # out of budget
+    UNKNOWN = "unknown", "inconclusive"  # the checker ran out of budget
     NOT_TESTED = "not tested"
 
 
 class Analysis(Struct, frozen=True):
-    """A verdict with its reason in a message."""
+    """A verdict with its explanation and evidence."""
 
     verdict: Verdict = Verdict.NOT_TESTED
     reason: str = ""
-    evidence: tuple[Operation, ...] = ()  # the few operations that contradict each other, by their beginning
-    checked: int = 0  # operations that were done
-    unknown: int = 0  # writes whose outcome nobody knows
+    evidence: tuple[Operation, ...] = ()  # the conflicting operations, sorted by start time
+    checked: int = 0  # successful operations
+    unknown: int = 0  # writes with an unknown outcome
 
 
 class CheckPhase(LabeledEnum):
@@ -88,25 +88,28 @@ class CheckPhase(LabeledEnum):
 
     STARTING = "starting"
     RECORDING = "recording"
-    FINISHING = "finishing"  # it reads every key once more, and removes it
+    FINISHING = "finishing"  # doing the final read of each key, then deleting it
     ENDED = "ended"
 
 
 class CheckTick(Struct, frozen=True):
-    """The time from `began` to `ended`."""
+    """The client activity between `began` and `ended`."""
 
     began: float
     ended: float
     lanes: tuple[str, ...] = ()  # `CELLS_PER_TICK` cells for each client
-    sent: dict[str, int] = {}  # the requests that each store was sent
-    tested: int = 0  # the operations that ended in it
-    served: int | None = None  # of those operations, the ones that got a proper answer; None in older records
-    served_s: float = 0.0  # the sum of their durations
-    error_codes: dict[str, int] = {}  # of the failed SQL operations
+    sent: dict[str, int] = {}  # request count per store
+    tested: int = 0  # operations that ended during the tick
+    served: int | None = None  # how many of them got a valid response; None in older recordings
+    served_s: float = 0.0  # total duration of the served operations
+    error_codes: dict[str, int] = {}  # failed SQL operations by error code
 
 
 class CheckState(Struct, frozen=True):
-    """A check that runs or has ended. Times are on the session clock. An observation holds only the newest tick."""
+    """The state of a running or finished check.
+
+    Times are on the session clock. In an observation, `ticks` holds only the newest tick.
+    """
 
     run: str
     phase: CheckPhase = CheckPhase.STARTING
@@ -114,31 +117,31 @@ class CheckState(Struct, frozen=True):
     analysis: Analysis = field(default=Analysis(), name="judgement")
     violated_at: float | None = None
     not_done: int = 0
-    longest_gap_s: float = 0.0  # the longest time in which one of its key ranges took no write
+    longest_gap_s: float = 0.0  # the longest write outage of any checked key range
     stale_reads: bool = False
     ticks: tuple[CheckTick, ...] = ()
-    history: str = ""  # the path of its history
-    error: str = field(default="", name="trouble")  # why it could not go on, or why keys remain
-    unled: tuple[str, ...] = ()  # the stores that lead none of its keys
-    oracles: tuple[OracleResult, ...] = ()  # known at its end
-    is_cluster_gone: bool = False  # another cluster has replaced its own, so it has left no keys
-    # The fold adds these from the states that it has seen.
-    was_stale: bool = False  # stale reads were asked for before any violation was found
-    recorded: tuple[float, float] | None = None  # the first and the last time at which its clients were at work
+    history: str = ""  # path of the recorded history
+    error: str = field(default="", name="trouble")  # why the check stopped, or why cleanup failed
+    unled: tuple[str, ...] = ()  # stores that lead none of the checked keys
+    oracles: tuple[OracleResult, ...] = ()  # set when the check ends
+    is_cluster_gone: bool = False  # the cluster was replaced, so no keys are left to clean up
+    # The fold derives the following fields from earlier states.
+    was_stale: bool = False  # stale reads were enabled before any violation was found
+    recorded: tuple[float, float] | None = None  # start and end of client activity
 
     @property
     def is_running(self) -> bool:
-        """Whether its process is still at work."""
+        """Whether the check process is still running."""
         return self.phase is not CheckPhase.ENDED
 
     def describe_unled(self) -> str:
-        """Return the warning about stores that lead none of its keys; empty if there is none."""
+        """Return a warning about stores that lead none of the checked keys, or an empty string."""
         if not self.unled:
             return ""
         return f"no checked key has its leader on {join_words(self.unled)}, so a fault there would test nothing"
 
     def draw_lanes(self, began: float, cell_s: float, cells: int) -> list[str]:
-        """Return a lane for each client from `began` on. A cell shows the worst that happened in it."""
+        """Return one timeline per client, starting at `began`. Each cell shows the worst outcome in its time range."""
         lanes = [[IDLE_CELL] * cells for _ in range(CLIENTS)]
 
         def mark(client: int | str, start: float, end: float, cell: str) -> None:
@@ -158,7 +161,7 @@ class CheckState(Struct, frozen=True):
         return ["".join(lane) for lane in lanes]
 
     def evaluate_window(self, began: float, ended_at: float) -> Analysis:
-        """Return the verdict on a fault from `began` to `ended_at`: valid only if enough operations met it."""
+        """Return the verdict for a fault's time range. It is valid only if enough operations overlapped the fault."""
         tested_count = sum(tick.tested for tick in self.ticks if tick.ended > began and tick.began < ended_at)
         if self.analysis.verdict is not Verdict.VALID or tested_count >= MIN_TESTED_OPERATIONS:
             return self.analysis
@@ -167,10 +170,10 @@ class CheckState(Struct, frozen=True):
 
 
 class CheckRequest(Struct, frozen=True):
-    """The choices with which a check is started."""
+    """The options for starting a check."""
 
-    is_raw: bool = False  # the operator says that the cluster holds no transactional data
-    # Reads go to followers, which may answer from their own data; a healthy TiKV then fails the check, without harm.
+    is_raw: bool = False  # the user confirmed that the cluster holds no transactional data
+    # Read from followers, which may return stale data. This harmlessly makes a healthy TiKV fail the check.
     stale_reads: bool = False
     oracles: tuple[Oracle, ...] = ()
     settle_s: float = 0.0  # how long the cluster is given to settle at the end
@@ -178,22 +181,22 @@ class CheckRequest(Struct, frozen=True):
 
 
 class CheckPreview(Struct, frozen=True):
-    """The consequences of starting a check, as label and text."""
+    """A description of what a check will do, as (label, text) rows."""
 
     rows: tuple[tuple[str, str], ...] = ()
     refusal: str = ""  # why it cannot start; empty if it can
-    through_sql: bool = False  # its clients talk to TiDB
-    cluster_id: str = ""  # of the cluster in which it may write
-    sql_address: str = ""  # of the endpoint that its clients use; empty if they connect to the servers
+    through_sql: bool = False  # the clients connect to TiDB
+    cluster_id: str = ""  # the cluster that the check is allowed to write to
+    sql_address: str = ""  # SQL endpoint; empty if the clients connect directly to the servers
 
 
 def format_database(run_id: str) -> str:
-    """Return the name of a check's database, which needs no quotes."""
+    """Return the database name for a check. The name is safe to use without quoting."""
     return DATABASE_PREFIX + re.sub(r"[^0-9A-Za-z]", "_", run_id)[:40]
 
 
 def format_counts(analysis: Analysis) -> str:
-    """Return `4,812 operations checked, 7 writes unconfirmed, no violation`."""
+    """Return text such as `4,812 operations checked, 7 writes unconfirmed, no violation`."""
     words = {Verdict.VALID: "no violation", Verdict.VIOLATED: "VIOLATED", Verdict.UNKNOWN: "undecided"}
     return f"{format_operation_counts(analysis)}, {words.get(analysis.verdict, analysis.verdict.label)}"
 

@@ -1,4 +1,4 @@
-"""Which diagnosis is correct for an injected fault."""
+"""Determines whether a diagnosis matches an injected fault."""
 
 from __future__ import annotations
 
@@ -7,25 +7,25 @@ from .vocabulary import FaultWord
 
 
 def find_answer_word(injected_kind: str) -> str:
-    """Return the word of a correct diagnosis for an injected fault; an unknown word is returned as it is."""
+    """Return the expected diagnosis for an injected fault type. Types without an equivalent are returned unchanged."""
     equivalents = SAME_AS.get(injected_kind)
     return equivalents.word.value if equivalents is not None else injected_kind
 
 
 def is_correct_diagnosis(diagnosed_word: str, injected_kind: str) -> bool:
-    """Return whether a diagnosis names the injected fault, by its own word or by an equivalent one."""
+    """Return whether the diagnosis is the injected fault type or an equivalent."""
     if injected_kind in FAULTS and diagnosed_word == FAULTS[injected_kind].also_diagnosed_as:
         return True
     return diagnosed_word in (injected_kind, find_answer_word(injected_kind))
 
 
 def is_usually_invisible(injected_kind: str) -> bool:
-    """Return whether an injected fault usually has no visible effect, so that no diagnosis is correct too."""
+    """Return whether a fault usually has no visible effect, in which case a missing diagnosis is also correct."""
     return injected_kind in SAME_AS and SAME_AS[injected_kind].unseen
 
 
 def list_valid_components(injected_kind: str, component: str) -> set[str]:
-    """Return the components that a diagnosis may name for a fault injected into `component` (joined by commas)."""
+    """Return the components that a correct diagnosis may name. `component` is the comma-separated target list."""
     components = set(component.split(","))
     if injected_kind in (*PD_WIDE_FAULTS, FaultWord.QUORUM_LOSS):
         components.add("pd")
@@ -33,5 +33,5 @@ def list_valid_components(injected_kind: str, component: str) -> set[str]:
 
 
 def format_answer_word(injected_kind: str) -> str:
-    """Return ` (shows as loss)`, a suffix for a kind that no diagnosis uses; empty for other kinds."""
+    """Return a suffix such as ` (shows as loss)` if the fault is diagnosed as another type, or an empty string."""
     return f" (shows as {SAME_AS[injected_kind].word})" if injected_kind in SAME_AS else ""

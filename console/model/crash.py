@@ -1,4 +1,4 @@
-"""The ends of servers: what their output and their exit codes say of a crash."""
+"""Data types for server crashes and shutdowns, derived from logs and exit codes."""
 
 from __future__ import annotations
 
@@ -9,57 +9,57 @@ from msgspec import Struct
 
 from .labeled_enum import LabeledEnum
 
-CRASH_LOG_KIND = "last-words"  # of the observation
-SIGNAL_BASE = 128  # a shell and a container runtime add it to the number of the signal that has ended a process
-# The signals by which Linux ends a faulty program, by their exit codes.
+CRASH_LOG_KIND = "last-words"  # observation kind
+SIGNAL_BASE = 128  # shells and container runtimes report a fatal signal as 128 + its number
+# Signals that indicate a program crash, by exit code.
 CRASH_SIGNALS: Mapping[float | None, str] = MappingProxyType(
     {132: "SIGILL", 133: "SIGTRAP", 134: "SIGABRT", 135: "SIGBUS", 136: "SIGFPE", 139: "SIGSEGV", 159: "SIGSYS"}
 )
 
 
 class EndReason(LabeledEnum):
-    """How a process without an exit code ended, according to its log. Flight records store the value."""
+    """How a process without an exit code ended, according to its log. Recordings store the value."""
 
     SILENT = "ended without a shutdown", "exited abruptly"
     SHUT_DOWN = "shut down"
 
 
 class CrashLog(Struct, frozen=True):
-    """The reason that a server gave for its own end. All of it is outside text."""
+    """The crash message from a server's log. All fields are untrusted text."""
 
     message: str
-    place: str = ""  # in its source code: `raft.rs:701`
-    excerpt: tuple[str, ...] = ()  # the lines of its output that say so, and a few before them
+    place: str = ""  # source location, such as `raft.rs:701`
+    excerpt: tuple[str, ...] = ()  # the crash lines, with a few lines of preceding context
 
     @property
     def summary(self) -> str:
-        """The message with its place."""
+        """The message with its source location."""
         return f"{self.message} ({self.place})" if self.place else self.message
 
 
 class Shutdown(Struct, frozen=True):
-    """The line in which a server says that a signal has asked it to end."""
+    """A log line showing that a server received a shutdown signal."""
 
-    logged_s: float | None = None  # in Unix seconds; None in a log without times
+    logged_s: float | None = None  # Unix time; None if the log has no timestamps
 
 
 LoggedEnd = CrashLog | Shutdown
 
 
 class Crash(Struct, frozen=True):
-    """The end of a server that was not ordered, with what is known of its reason."""
+    """An unexpected server exit, with its crash log."""
 
     component: str
-    t: float  # of the end, on the session's clock
+    t: float  # exit time on the session clock
     log: CrashLog
 
     @property
     def summary(self) -> str:
-        """The crash in one line."""
+        """A one-line description of the crash."""
         return f"{self.component} crashed: {self.log.summary}"
 
     def to_data(self, zero: float = 0.0) -> dict[str, object]:
-        """Return the crash for JSON, with its time counted from `zero`."""
+        """Return a JSON-serializable dict, with the time relative to `zero`."""
         return {
             "component": self.component,
             "t": round(self.t - zero, 1),

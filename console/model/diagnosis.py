@@ -1,4 +1,4 @@
-"""Diagnoses and the advisor's answers as data: hypotheses, text that grows, and its sources."""
+"""Data types for diagnoses, hypotheses and streamed advisor answers."""
 
 from __future__ import annotations
 
@@ -23,40 +23,40 @@ class DiagnosisStatus(StrEnum):
 
 
 class SuggestedAction(Struct, frozen=True):
-    """A command that the advisor proposes: `line` as typed after `:`, and `why` it would help."""
+    """A command proposed by the advisor. `line` is the text to enter at the `:` prompt."""
 
     line: str
     why: str = ""
 
 
 class AttachedFile(Struct, frozen=True):
-    """A file that a question is about."""
+    """A file attached to a question."""
 
     name: str
-    text: str  # the whole file; of a log only the beginning, and `summary` describes all of it
+    text: str  # the file content; logs are truncated, but `summary` covers the whole log
     summary: str = ""
 
 
 class Advice(Struct, frozen=True):
-    """One answer in its present state."""
+    """An advisor answer, which may still be streaming."""
 
     question: str
     mode: str
     author: str = RULES_AUTHOR  # `rules`, a model's name, or the recording's author
     status: DiagnosisStatus = DiagnosisStatus.STREAMING
     text: str = ""  # Markdown
-    sources: tuple[str, ...] = ()  # where its facts come from
+    sources: tuple[str, ...] = ()  # the sources that the answer cites
     proposals: tuple[SuggestedAction, ...] = ()
-    note: str = ""  # what in it is doubtful, or what a model would add
+    note: str = ""  # caveats, or what a model could add
     error: str = ""  # one line, if it failed
     tokens_in: int = 0
     tokens_out: int = 0
     cost_usd: float | None = None
-    conversation: str = ""  # the ticket that keeps it, empty for the lab's own conversation
+    conversation: str = ""  # ticket that stores the answer; empty for the lab-wide conversation
 
     @property
     def done(self) -> bool:
-        """Whether the answer is complete: no more text follows."""
+        """Whether streaming has ended."""
         return self.status is not DiagnosisStatus.STREAMING
 
 
@@ -74,7 +74,7 @@ class Hypothesis(Struct, frozen=True):
     confidence: float
     supporting: tuple[str, ...] = ()
     against: tuple[str, ...] = ()
-    test: str = ""  # the observation that would distinguish it from its rival
+    test: str = ""  # an observation that would distinguish it from the competing hypothesis
 
 
 class Ambiguity(Struct, frozen=True):
@@ -83,8 +83,7 @@ class Ambiguity(Struct, frozen=True):
     between: tuple[str, str]
     component: str
     test: str
-    # The read-only check with which the console can run the test (state, port, metrics, pd, log); empty if only a human
-    # can.
+    # The read-only check that can run the test: state, port, metrics, pd or log. Empty if the test is manual.
     probe: str = ""
 
 
@@ -98,7 +97,7 @@ class DiagnosisSections(Struct, frozen=True):
 
 
 class Diagnosis(Struct, frozen=True):
-    """A finished answer; `hypotheses` ranked, best first."""
+    """A completed diagnosis. `hypotheses` is sorted with the most likely first."""
 
     fault: str
     component: str
@@ -106,26 +105,26 @@ class Diagnosis(Struct, frozen=True):
     narrative: str
     hypotheses: tuple[Hypothesis, ...]
     action: str
-    commands: tuple[str, ...] = ()  # from the console's own table, with quoted names
+    commands: tuple[str, ...] = ()  # built-in commands, with shell-quoted names
     severity: str = "warning"  # one of SEVERITIES
     risks: tuple[str, ...] = ()
     affected: tuple[str, ...] = ()
     onset: float | None = None
     ambiguity: Ambiguity | None = None
-    suggested: tuple[str, ...] = ()  # commands that a model suggests; nothing has checked them
-    is_over: bool = False  # its cause has ended, so its action is not offered any more
-    stalled_s: float | None = None  # the clients' longest stall by the best source; None if that was not measured
-    domain: str = ""  # the zone or host that the components make up, such as `zone:b`
+    suggested: tuple[str, ...] = ()  # unvalidated commands suggested by a model
+    is_over: bool = False  # the cause has cleared, so the action is no longer offered
+    stalled_s: float | None = None  # longest client stall, from the best source; None if not measured
+    domain: str = ""  # the failed zone or host, such as `zone:b`
     sections: DiagnosisSections | None = None  # None for a model's answer
 
     @property
     def place(self) -> str:
-        """What failed, for display: the domain, or else the components."""
+        """The display name of the failed domain, or of the components if there is no domain."""
         return self.domain or self.component
 
     @property
     def headline(self) -> str:
-        """The first sentence of the narrative, without its full stop."""
+        """The first sentence of the narrative, without the period."""
         return self.narrative.partition(". ")[0].removesuffix(".")
 
     @property
@@ -135,33 +134,33 @@ class Diagnosis(Struct, frozen=True):
 
 
 def format_confidence(confidence: float) -> str:
-    """Return a confidence as one reads it aloud."""
+    """Format a probability, such as `98% confidence`."""
     return f"{100 * confidence:.0f}% confidence"
 
 
 def remove_delay(evidence: str) -> str:
-    """Return a line of evidence without its seconds, which count from the estimated beginning of the incident."""
+    """Strip the time offset, which is relative to the incident's estimated onset, from a line of evidence."""
     return _DELAY_PATTERN.sub(":", evidence, count=1)
 
 
 class DiagnosisScore(Struct, frozen=True):
     """How a diagnosis compares with the fault that was injected."""
 
-    kind: str  # of the injected fault
-    component: str  # of the injected fault
+    kind: str  # injected fault type
+    component: str  # injected target
     is_kind_correct: bool
     is_component_correct: bool
     onset_error_s: float | None  # None if the diagnosis gives no onset
 
     def format_marks(self) -> str:
-        """Return the score as reports have it: `kind ✓ component ✓ onset 0.3 s off`."""
+        """Return the score for reports, such as `type ✓ component ✓ onset 0.3s off`."""
         kind = "✓" if self.is_kind_correct else "✗"
         component = "✓" if self.is_component_correct else "✗"
         onset = "" if self.onset_error_s is None else f" onset {self.onset_error_s:.1f}s off"
         return f"type {kind}{format_answer_word(self.kind)} component {component}{onset}"
 
     def describe_outcome(self) -> str:
-        """Return the injected fault, and whether the diagnosis has named it."""
+        """Describe the injected fault and whether it was correctly diagnosed."""
         fault = f"{self.kind}{format_answer_word(self.kind)} on {self.component}"
         if not self.is_kind_correct:
             return f"{fault}; not diagnosed correctly"
@@ -171,7 +170,7 @@ class DiagnosisScore(Struct, frozen=True):
 
 
 class DiagnosisRun(Struct, frozen=True):
-    """One request to one diagnostician, as the pane shows it. Times are seconds on the session clock."""
+    """The state of one diagnosis request, as shown in the diagnosis pane. Times are seconds on the session clock."""
 
     incident: str
     author: str  # "rules" or the model's name
@@ -181,9 +180,9 @@ class DiagnosisRun(Struct, frozen=True):
     first_text: float | None = None
     finished: float | None = None
     diagnosis: Diagnosis | None = None
-    error: str = ""  # one clear line, when FAILED
-    note: str = ""  # for example why the rules answered
+    error: str = ""  # one-line message if the status is FAILED
+    note: str = ""  # such as the reason for falling back to the rules
     tokens_in: int | None = None
     tokens_out: int | None = None
     cost_usd: float | None = None
-    score: DiagnosisScore | None = None  # after the revert
+    score: DiagnosisScore | None = None  # set after the fault is reverted

@@ -31,7 +31,7 @@ class Domain(Struct, frozen=True):
 
     @property
     def title(self) -> str:
-        """Its name in a sentence, such as `zone b`."""
+        """The display name, such as `zone b`."""
         return format_domain(self.selector)
 
 

@@ -1,4 +1,4 @@
-"""Recommends election and lease settings that shorten a failover, and that TiKV and PD accept as they are."""
+"""Recommends valid TiKV and PD election and lease settings that shorten failover."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ PD_TICKS_PER_ELECTION = 10  # etcd requires at least 5
 TICK_KEY = "raftstore.raft-base-tick-interval"
 LEASE_KEY = "raftstore.raft-store-max-leader-lease"
 HEARTBEATS_PER_ELECTION = 2  # during a rollout, an unchanged leader must send this many within a new election timeout
-MAX_STEP_RATIO = 0.9  # between the tick intervals of two steps of a rollout
+MAX_STEP_RATIO = 0.9  # maximum ratio between the tick intervals of consecutive rollout steps
 STALE_READ_WARNING = (
     "No store's lease may outlast another store's election timeout, or it can serve stale reads (`finding-stale-read`)."
 )
@@ -83,13 +83,13 @@ class ElectionSettings(Struct, frozen=True):
 class Recommendation(Struct, frozen=True):
     """A complete set of settings, with its expected effect."""
 
-    settings: tuple[str, ...]  # as `--set` takes them
-    effect: str  # a clause in the imperative
+    settings: tuple[str, ...]  # in `--set` syntax
+    effect: str  # an imperative clause
     trade_off: str
     rollout: str
 
     def describe(self) -> str:
-        """Return it as one paragraph, without the final period."""
+        """Return the recommendation as one paragraph, without the final period."""
         rollout = self.rollout.removesuffix(".")
         return f"{self.effect}: set {join_words(self.settings)}. Trade-off: {self.trade_off}. {rollout}"
 

@@ -9,7 +9,7 @@ from msgspec import Struct
 
 from .cluster import Cluster
 
-# The figures of a store's metrics, named like the labels of `tikv_config_raftstore` (docs/facts/tikv.md 2.2).
+# Store metric names, matching the labels of `tikv_config_raftstore` (docs/facts/tikv.md 2.2).
 RAFT_FIGURES = (
     "raft_base_tick_interval",
     "raft_heartbeat_ticks",
@@ -20,7 +20,7 @@ RAFT_FIGURES = (
 )
 PD_ELECTION_PART = "election"  # the key of `Cluster.config` with `{tick_s, election_s, lease_s}`
 MEASUREMENT_ERROR_S = 2.0  # an outage is sampled once per second, at both ends
-CLIENT_BACKOFF_S = 1.0  # until a client finds the new leader (docs/facts/tikv.md 2.2)
+CLIENT_BACKOFF_S = 1.0  # time for a client to find the new leader (docs/facts/tikv.md 2.2)
 
 
 class RaftSettings(Struct, frozen=True):
@@ -53,7 +53,7 @@ class RaftSettings(Struct, frozen=True):
 
     @property
     def max_election_s(self) -> float:
-        """The longest such time. Each follower draws its own."""
+        """The longest election timeout. Each follower picks a random timeout up to this value."""
         return self.tick_s * self.max_election_ticks
 
     @property
@@ -92,12 +92,12 @@ class PdSettings(Struct, frozen=True):
 
     @property
     def max_failover_s(self) -> float:
-        """The longest such time, unless a vote is split."""
+        """The longest failover time, assuming no split vote."""
         return 3 * self.election_s + self.effective_lease_s
 
     @property
     def min_outage_s(self) -> float:
-        """The shortest measured TSO outage that such a failover accounts for."""
+        """The shortest measured TSO outage that a PD failover can explain."""
         return self.min_failover_s - MEASUREMENT_ERROR_S
 
     @property

@@ -1,4 +1,4 @@
-"""The exit codes of the command line; `--help` lists them, and scripts may rely on them."""
+"""Command-line exit codes. They are listed in `--help`, and scripts may rely on them."""
 
 from __future__ import annotations
 
@@ -6,13 +6,13 @@ from enum import IntEnum
 
 
 class ExitCode(IntEnum):
-    """One exit code for each kind of ending."""
+    """The exit status of a command."""
 
     OK = 0  # success, or a confirmed hypothesis
-    CHECK_FAILED = 1  # a check failed, a hypothesis was rejected, the cluster is degraded
-    USAGE = 2  # a bad argument, file or setting
-    REFUSED = 3  # by a safety rule
+    CHECK_FAILED = 1  # a check failed, a hypothesis was rejected, or the cluster is degraded
+    USAGE = 2  # invalid argument, file or setting
+    REFUSED = 3  # refused by a safety rule
     ROLLBACK = 4  # a revert ended PARTIAL or FAILED
-    UNREACHABLE = 5  # a dependency: engine, PD, the model
-    NOT_RUN = 6  # the experiment could not run to its end; its injections are reverted
+    UNREACHABLE = 5  # a dependency is unreachable: the engine, PD or the model
+    NOT_RUN = 6  # the experiment did not complete; its faults were reverted
     INTERRUPTED = 130

@@ -1,4 +1,4 @@
-"""Experiments as data: the file, the measurements and the result."""
+"""Data types for experiment definitions, measurements and results."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from .vocabulary import ClientErrorKind
 FAILED_AT_ONCE = "failed at once"
 TIMED_OUT = "timed out"
 OTHER_ERROR = "other"
-# A client can try another store after an error that comes at once; a time-out first costs it its whole deadline.
+# After an immediate error, a client can retry on another store. A timeout first uses up its whole deadline.
 ERROR_CLASSES = {
     ClientErrorKind.REFUSED: FAILED_AT_ONCE,
     ClientErrorKind.RESET: FAILED_AT_ONCE,
@@ -38,7 +38,7 @@ ERROR_CLASSES = {
 
 
 class ConnectionErrors(NamedTuple):
-    """The lines of one kind about one component in the client's log. Times are seconds since the first injection."""
+    """Client log errors of one type for one component. Times are seconds since the first injection."""
 
     component: str
     error: ClientErrorKind
@@ -48,7 +48,7 @@ class ConnectionErrors(NamedTuple):
 
 
 class StoreUse(NamedTuple):
-    """The utilisation of a store at one moment. None: not measured."""
+    """A store's resource usage at one point in time. None means not measured."""
 
     leaders: int | None = None
     cpu_percent: float | None = None
@@ -56,23 +56,23 @@ class StoreUse(NamedTuple):
 
 
 class StoreEffect(NamedTuple):
-    """A store right before the fault and at its end."""
+    """A store's resource usage just before the fault and at the end of it."""
 
     store: str
     before: StoreUse
     under_fault: StoreUse
     condition: str
-    spare: bool  # it could take replicas that another store has lost
+    spare: bool  # can take over replicas from a lost store
 
 
 class RunEffects(NamedTuple):
-    """What a run has left in the client's log and in the cluster's replicas."""
+    """The effects of a run on the stores, the replicas and the client log."""
 
     stores: tuple[StoreEffect, ...] = ()
     connections: tuple[ConnectionErrors, ...] = ()
-    secret_lines: int | None = None  # lines of the client's log that held a secret, None if no such log was read
-    short_regions: int | None = None  # regions that lack a replica at the end of the run, None if PD did not say
-    # Those on the stores that are lost at the end of the fault, right before it and at its end.
+    secret_lines: int | None = None  # client log lines containing a secret; None if no log was read
+    short_regions: int | None = None  # regions missing a replica at the end of the run; None if unknown
+    # Replica count of the stores that are down at the end of the fault, as (before the fault, at its end).
     lost_replicas: tuple[int, int] | None = None
 
 
@@ -80,7 +80,7 @@ EXPERIMENT_TYPES = ("Infrastructure", "Schedule", "Data")
 ENVIRONMENTS = ("test", "staging", "production")
 EXPERIMENT_SCOPES = ("db-failure", "service-degradation", "load", "dependency", "recovery-time", "blast-radius")
 MAX_DURATION_S = 600.0
-# Lists in a file that only inform the reader of its brief and its report.
+# Informational lists in an experiment file. They appear only in the brief and the report.
 CONTEXT_LABELS = {
     "known_issues": "Known issues",
     "recent_changes": "Recent changes",
@@ -90,7 +90,7 @@ CONTEXT_LABELS = {
 
 
 class Status(StrEnum):
-    """The result of an experiment for its hypothesis."""
+    """The verdict on an experiment's hypothesis."""
 
     CONFIRMED = "HYPOTHESIS_CONFIRMED"
     REJECTED = "HYPOTHESIS_REJECTED"
@@ -98,12 +98,12 @@ class Status(StrEnum):
 
 
 def shorten_status(status: str) -> str:
-    """Return a status as lists show it: CONFIRMED, REJECTED, FAILED."""
+    """Return the short form of a status: CONFIRMED, REJECTED or FAILED."""
     return status.removeprefix("HYPOTHESIS_").removeprefix("EXPERIMENT_")
 
 
 class SteadyStateLimits(Struct, frozen=True):
-    """The limits of the steady state, for the baseline and for the recovered system."""
+    """The steady-state limits, checked during the baseline and after recovery."""
 
     latency_ms: float = 200.0
     errors_percent: float = 0.1
@@ -118,13 +118,13 @@ DRY_RUNS = ("actions", "probes", "activities", "pause")
 
 
 class Runtime(Struct, frozen=True):
-    """How to run a file, in Chaos Toolkit's words."""
+    """Runtime options for an experiment, using Chaos Toolkit's terms."""
 
     hypothesis: str = "default"
-    frequency_s: float = 1.0  # seconds between two checks of the hypothesis while the method runs
+    frequency_s: float = 1.0  # interval between hypothesis checks while the method runs
     fail_fast: bool = False  # the first failed check ends the method
     rollbacks: str = "default"
-    dry: str = ""  # the activities to leave out, empty for none
+    dry: str = ""  # which activities a dry run skips; empty for a normal run
     # Values of `configuration` and `secrets` given on the command line.
     variables: Mapping[str, Any] = field(default_factory=lambda: EMPTY_MAPPING)
 
@@ -145,7 +145,7 @@ class Runtime(Struct, frozen=True):
 
 
 class Step(Struct, frozen=True):
-    """One activity of the method or the rollbacks. `kind` empty: another provider's activity, run as the file says."""
+    """One activity in the method or the rollbacks. `kind` is empty for third-party activities, which run as written."""
 
     name: str
     raw: Mapping[str, Any]
@@ -155,20 +155,20 @@ class Step(Struct, frozen=True):
     duration_s: float | None = None
     before_s: float = 0.0
     after_s: float = 0.0
-    percent: float | None = None  # target load of all clients together, as a share of the peak
-    peak: bool = False  # an unthrottled load; later load steps are shares of its throughput
-    reverts: bool = False  # the console's own activity that reverts the injections of this run so far
-    reverted_kind: str = ""  # it reverts only those of this kind
-    path: str = ""  # its place in the file, as in `method/0`
+    percent: float | None = None  # target total load, as a percentage of the peak
+    peak: bool = False  # unthrottled load; later load steps are percentages of its throughput
+    reverts: bool = False  # built-in activity that reverts this run's injections
+    reverted_kind: str = ""  # if set, revert only this fault type
+    path: str = ""  # location in the file, such as `method/0`
 
     @property
     def injects(self) -> bool:
-        """Whether it is an injection by this console."""
+        """Whether the step injects a built-in fault."""
         return bool(self.kind)
 
     @property
     def acts(self) -> bool:
-        """Whether it may change the cluster: an injection, or another provider's action."""
+        """Whether the step can change the cluster, as an injection or a third-party action."""
         return self.injects or self.raw.get("type") == "action"
 
     @property
@@ -188,23 +188,23 @@ class Step(Struct, frozen=True):
 
 
 class ProbeResult(Struct, frozen=True):
-    """One probe of a file's own hypothesis."""
+    """The result of one probe in an experiment's steady-state hypothesis."""
 
     name: str
     met: bool | None  # None if it was not run
     message: str
-    failed: bool = False  # it ended without a result
+    failed: bool = False  # the probe raised an error or returned no result
 
 
 class HypothesisState(Struct, frozen=True):
-    """A file's own steady-state hypothesis at one moment: each probe compared with its own tolerance."""
+    """The result of one steady-state hypothesis check, which compares each probe with its tolerance."""
 
     met: bool
     probes: tuple[ProbeResult, ...]
 
     @property
     def why(self) -> str:
-        """The first probe that is out of tolerance; empty if there is none."""
+        """A description of the first probe that is out of tolerance, or an empty string."""
         return next((f"probe {p.name}: {p.message or 'out of tolerance'}" for p in self.probes if p.met is False), "")
 
     @property
@@ -214,7 +214,7 @@ class HypothesisState(Struct, frozen=True):
 
 
 class Experiment(Struct, frozen=True):
-    """An experiment file that can be run. `raw` is the whole file in Chaos Toolkit's format."""
+    """A validated experiment file. `raw` is the complete file in Chaos Toolkit format."""
 
     title: str
     description: str
@@ -227,7 +227,7 @@ class Experiment(Struct, frozen=True):
     rollback_plan: tuple[str, ...]
     method: tuple[Step, ...]
     raw: Mapping[str, Any]
-    rollbacks: tuple[Step, ...] = ()  # other providers' activities; the console reverts its own injections itself
+    rollbacks: tuple[Step, ...] = ()  # third-party activities; built-in faults are reverted automatically
     source: str = ""
     scope: str = ""
     failure_type: str = ""
@@ -243,23 +243,23 @@ class Experiment(Struct, frozen=True):
     approved_by: str = ""
     files: tuple[str, ...] = ()
     canary: bool = True
-    needs_canary: bool = False  # whether the file asks for the records, so that nothing breaks without them
-    consistency: bool = False  # whether the consistency check runs from the baseline to the recovery
-    stale_reads: bool = False  # whether that check reads from followers during the fault, so that it has to fail
+    needs_canary: bool = False  # inject only if the canary records were written
+    consistency: bool = False  # run the consistency check from baseline through recovery
+    stale_reads: bool = False  # read from followers during the fault, which should fail the check
     widens: str = ""  # title of the smaller experiment that must be confirmed first
-    lab: ScratchSpec | None = None  # the scratch lab that it needs; None if it runs on any cluster
-    online_settings: tuple[ServerSetting, ...] = ()  # applied to the running stores of that lab before the method
+    lab: ScratchSpec | None = None  # the required scratch lab; None if any cluster works
+    online_settings: tuple[ServerSetting, ...] = ()  # applied to the lab's running stores before the method
     runtime: Runtime = Runtime()
     context: Mapping[str, tuple[str, ...]] = field(default_factory=lambda: EMPTY_MAPPING)  # by `CONTEXT_LABELS`
 
     def add_approver(self, approver: str) -> Experiment:
-        """Return the experiment with the person who approves this run, if it needs one. Empty: nobody was asked."""
+        """Record the approver of this run, if approval is required. An empty name means that no one was prompted."""
         addition = f"; {approver}" if approver else ", in the file; not confirmed interactively"
         return replace(self, approved_by=self.approved_by + addition) if self.approved_by else self
 
     @property
     def breaks(self) -> bool:
-        """Whether the method may change the cluster; a dry run that leaves out the actions changes nothing."""
+        """Whether the method can change the cluster. False for a dry run that skips actions."""
         return self.runtime.dry not in ("actions", "activities") and any(s.acts for s in self.method)
 
     @property
@@ -269,7 +269,7 @@ class Experiment(Struct, frozen=True):
 
 
 class Sample(Struct, frozen=True):
-    """Measurements of one poll. None: not measured."""
+    """The measurements from one poll. None means not measured."""
 
     t: float  # session seconds
     phase: str  # baseline, fault, recovery
@@ -284,18 +284,18 @@ class Sample(Struct, frozen=True):
     rebalance_percent: float | None = None
     moving_s: float | None = None
     cpu_percent: float | None = None
-    placement: int | None = None  # a checksum of the numbers of leaders and replicas of each store
-    outdated_percent: float = 0.0  # the part of `coverage_percent` whose leaders PD counts on lost stores
-    bad_sight: str = ""  # why the console could not see the cluster well
+    placement: int | None = None  # checksum of the per-store leader and replica counts
+    outdated_percent: float = 0.0  # the part of `coverage_percent` whose reported leaders are on lost stores
+    bad_sight: str = ""  # why monitoring data was unreliable
     counted_by: str = "client"  # the source of `ops`, `latency_ms` and `errors_percent`, as `Workload.counted_by`
-    is_tool_down: bool = False  # those three are missing because the user's load tool has failed
+    is_tool_down: bool = False  # the load tool failed, so the client metrics are missing
 
 
 class MeasuredLoad(Struct, frozen=True):
-    """One load step as measured.
+    """The measurements of one load step.
 
-    Rates are operations/s of all clients together; `percent` of the peak and `offered` are None for the peak itself,
-    which is unthrottled. Latency and errors are those of the watched client.
+    Rates are total ops/s across all clients. `percent` and `offered` are None for the peak step, which is unthrottled.
+    Latency and errors come from the monitored client.
     """
 
     step: str
@@ -316,11 +316,11 @@ class CriterionVerdict(Struct, frozen=True):
 
 
 class GateResult(Struct, frozen=True):
-    """The result of one gate of the protocol."""
+    """The result of one gate, a condition required for a valid run."""
 
     name: str
     mandatory: bool
-    passed: bool | None  # None if it cannot be evaluated here, so a mandatory gate fails
+    passed: bool | None  # None if it cannot be evaluated, which fails a mandatory gate
     message: str
 
 
@@ -338,7 +338,7 @@ class RunMark(Struct, frozen=True):
 
 
 class PlayedActivity(Struct, frozen=True):
-    """One activity as it was run."""
+    """The record of one executed activity."""
 
     part: str  # method or rollbacks
     activity: Mapping[str, Any]
@@ -349,7 +349,7 @@ class PlayedActivity(Struct, frozen=True):
 
 
 class Run(Struct, frozen=True):
-    """One complete execution. Times are session seconds, except the two wall times."""
+    """The record of one experiment run. Times are session seconds, except `began_wall` and `ended_wall`."""
 
     id: str
     experiment: Experiment
@@ -368,8 +368,8 @@ class Run(Struct, frozen=True):
     intended: tuple[str, ...] = ()
     deviated: tuple[str, ...] = ()
     detection_s: float | None = None
-    seen: tuple[tuple[str, float], ...] = ()  # vantage point, seconds from the first injection to its detection
-    explained: str = ""  # the console's own diagnosis, and whether it was correct
+    seen: tuple[tuple[str, float], ...] = ()  # (source, time to detect after the first injection)
+    explained: str = ""  # the console's diagnosis, and whether it was correct
     recovery_s: float | None = None
     unexpected: tuple[str, ...] = ()
     advice: tuple[str, ...] = ()
@@ -379,27 +379,27 @@ class Run(Struct, frozen=True):
     hypothesis: tuple[HypothesisState | None, HypothesisState | None] = (None, None)  # before and after
     played: tuple[PlayedActivity, ...] = ()
     during: tuple[HypothesisState, ...] = ()  # the checks made while the method ran
-    toolkit_status: str = "completed"  # Chaos Toolkit's word for the end: completed, failed, aborted, interrupted
+    toolkit_status: str = "completed"  # Chaos Toolkit status: completed, failed, aborted or interrupted
     failed_fast: bool = False  # a failed check of the hypothesis ended the method early
     limit: bool = False  # an abort condition ended the run
-    refused: str = ""  # the guard's code, if it refused
+    refused: str = ""  # refusal code, if the guard refused the fault
     record: str = ""
     rerun_command: str = ""  # the command that repeats the run
     how: str = ""  # seed, speed, version
     effects: RunEffects = field(default_factory=RunEffects)
-    manual_steps: tuple[str, ...] = ()  # of the rollback plan, which a person still has to do
-    outage_s: float | None = None  # the longest time without any operation; None: not measured
-    outage: str = ""  # the sentence that stands beside the verdict, such as "Nothing was served for 10 s"
-    periods: tuple[ImpactPeriod, ...] = ()  # of client impact
-    tso_stall_s: float | None = None  # the longest time in which transactions were blocked; None: not measured
-    check: CheckState | None = None  # the consistency check, with its verdict on the time of the fault
-    crashes: tuple[Crash, ...] = ()  # of servers; any of them rejects the run
-    versions: Mapping[str, str] = field(default_factory=lambda: EMPTY_MAPPING)  # of the servers, by component
-    repeats: str = ""  # the first run of its series, if `--repeat` has made this one after it
+    manual_steps: tuple[str, ...] = ()  # rollback plan steps that must still be done manually
+    outage_s: float | None = None  # longest time with no successful operation; None if not measured
+    outage: str = ""  # outage summary shown next to the verdict
+    periods: tuple[ImpactPeriod, ...] = ()  # periods of client impact
+    tso_stall_s: float | None = None  # longest time that transactions were blocked; None if not measured
+    check: CheckState | None = None  # the consistency check, with its verdict for the fault period
+    crashes: tuple[Crash, ...] = ()  # any server crash rejects the hypothesis
+    versions: Mapping[str, str] = field(default_factory=lambda: EMPTY_MAPPING)  # server version by component
+    repeats: str = ""  # for later runs of a `--repeat` series, the first run
 
     @property
     def start(self) -> float:
-        """The time from which timeline and chart count."""
+        """The origin of the timeline and the chart."""
         return min([m.t for m in self.marks[:1]] + [s.t for s in self.samples[:1]], default=0.0)
 
     @property

@@ -1,11 +1,11 @@
-"""Plain words for the failure of a source, whose record keeps the names of Python's errors and of PD's."""
+"""Converts raw Python and PD errors from observation sources into short, readable messages."""
 
 from __future__ import annotations
 
 import re
 
-# A failure reads `member: NAME message` or `member: STATUS text`; the first pattern that fits replaces all but
-# `member`.
+# Failures have the form `member: NAME message` or `member: STATUS text`. The first matching pattern replaces everything
+# after the `member:` prefix.
 _WORDS_BY_PATTERN = tuple(
     (re.compile(rf"(?:^|(?<=: ))(?:{pattern}).*"), words)
     for pattern, words in (
@@ -19,7 +19,7 @@ _WORDS_BY_PATTERN = tuple(
 
 
 def describe_failure(failure: str) -> str:
-    """Return a failure in plain words; one that has none stays as it is."""
+    """Return a readable form of a failure. Unrecognized failures are returned unchanged."""
     for pattern, words in _WORDS_BY_PATTERN:
         if pattern.search(failure):
             return pattern.sub(words, failure)

@@ -1,4 +1,4 @@
-"""Faults as data: kinds with their parameters and targets, injections, and the results of reverts."""
+"""Data types for fault definitions, injection requests, injections and revert results."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ ANY_SERVER = (*STORE_OR_PD, *PLAIN_ROLES)
 
 
 class Param(Struct, frozen=True):
-    """One parameter of a fault kind with its unit and limits."""
+    """A fault parameter, with its unit and allowed range."""
 
     name: str
     default: float
@@ -40,7 +40,7 @@ class Param(Struct, frozen=True):
     help: str
 
     def check(self, value: float) -> str | None:
-        """Return None if the value is allowed, else one sentence that says why not."""
+        """Return an error message if the value is out of range, otherwise None."""
         if self.low <= value <= self.high:
             return None
         given, high = (format_quantity(number, self.unit, ".10g").rstrip() for number in (value, self.high))
@@ -48,16 +48,16 @@ class Param(Struct, frozen=True):
 
 
 class SameAs(Struct, frozen=True):
-    """A fault that looks like another one to every vantage point."""
+    """Marks a fault whose symptoms are indistinguishable from those of another fault."""
 
     word: FaultWord  # the correct diagnosis
-    because: str  # the reason
-    distinction: str  # how a human can distinguish them
-    unseen: bool = False  # usually nothing is visible at all, and no diagnosis is correct too
+    because: str  # why the symptoms are the same
+    distinction: str  # how to distinguish them manually
+    unseen: bool = False  # usually has no symptoms, so a missing diagnosis is also correct
 
 
 class Fault(Struct, frozen=True):
-    """One fault of the catalogue, and its signature for an observer."""
+    """A fault catalog entry. It defines a fault type's targets, parameters and expected symptoms."""
 
     kind: str
     family: str
@@ -66,27 +66,27 @@ class Fault(Struct, frozen=True):
     help: str
     targets: tuple[Role, ...]
     params: tuple[Param, ...] = ()
-    removes_target: bool = True  # during the fault its target counts as lost for the quorum
+    removes_target: bool = True  # the target counts as down in quorum checks
     failure_type: str = "crash"  # latency, error, crash, resource
     default_duration_s: float = 300.0
-    majority: bool = False  # the fault has an effect only on a majority of its targets' group
-    one_by_one: bool = False  # the targets are taken in turn, so the quorum has to survive the loss of one at a time
-    momentary: bool = False  # the fault ends with the call, so there is nothing to revert
-    # It keeps PD's scheduling busy and harms no server, so it runs beneath other faults and counts as no target.
+    majority: bool = False  # effective only when it targets a majority of the role
+    one_by_one: bool = False  # targets are affected one at a time, so quorum must survive only one loss
+    momentary: bool = False  # one-shot fault with nothing to revert
+    # Background faults only exercise PD scheduling. They can run alongside other faults and do not count as targets.
     is_background: bool = False
-    is_pd_wide: bool = False  # it is injected through one member, and affects PD as a whole
-    needs_scratch: bool = False  # it is offered in a scratch lab alone
-    destroys_data: bool = False  # its revert is a fresh lab
-    ends_process: bool = False  # so an end of its target without a crash log is no crash
-    expected_crashes: tuple[str, ...] = ()  # parts of the messages with which a sound target ends itself under it
-    status: ComponentStatus = IMPAIRED  # that the map shows of a component with this diagnosis
-    same_as: SameAs | None = None  # if it has none, the fault has a signature in `diagnose/signatures`
-    also_diagnosed_as: FaultWord | None = None  # a word that is correct beside its own
-    mechanism: str = ""  # how a platform causes it
+    is_pd_wide: bool = False  # injected through one member, but affects all of PD
+    needs_scratch: bool = False  # available only in a scratch lab
+    destroys_data: bool = False  # reverting recreates the lab
+    ends_process: bool = False  # a target exit without a crash log is expected, not a crash
+    expected_crashes: tuple[str, ...] = ()  # substrings of crash messages that are expected under this fault
+    status: ComponentStatus = IMPAIRED  # shown on the map for a component with this diagnosis
+    same_as: SameAs | None = None  # if None, the fault has a signature in `diagnose/signatures`
+    also_diagnosed_as: FaultWord | None = None  # another diagnosis that also counts as correct
+    mechanism: str = ""  # how the platform implements the fault
 
     @property
     def target_words(self) -> list[str]:
-        """The roles of its targets; the servers that most clusters lack are one word."""
+        """The target role names, with the less common server roles grouped as `other server`."""
         return list(dict.fromkeys("other server" if role in PLAIN_ROLES else role.value for role in self.targets))
 
     @property
@@ -95,21 +95,24 @@ class Fault(Struct, frozen=True):
         return self.help.partition(". ")[0].partition("; ")[0].removesuffix(".")
 
     def with_mechanism(self, mechanism: str, *, signs: str = "", about: str = "") -> Fault:
-        """Return the fault as a platform causes it, with its own signs and help where the catalogue's do not hold."""
+        """Return a platform-specific copy. `signs` and `about` override the catalog's signature and help text."""
         return replace(self, mechanism=mechanism, signature=signs or self.signature, help=about or self.help)
 
 
 class Availability(Struct, frozen=True):
-    """Whether a kind can be injected here, else the reason and a remedy."""
+    """Whether a fault type can be injected, with the reason and a remedy if it cannot."""
 
     ok: bool
     reason: str = ""
     remedy: str = ""
-    known: bool = True  # False until it was checked
+    known: bool = True  # False until availability has been checked
 
 
 class Target(Struct, frozen=True):
-    """A frozen target: the instance as it was when it was chosen, since another one may reuse its name."""
+    """The identity of a target instance at selection time.
+
+    A name is not enough, because a new instance can reuse it.
+    """
 
     service: str
     container_id: str
@@ -122,43 +125,43 @@ class Target(Struct, frozen=True):
 
 
 class InjectionRequest(Struct, frozen=True):
-    """A request to inject a fault, as a dialog, a command or an experiment makes it. The guard evaluates it."""
+    """A fault injection request from a dialog, command or experiment. The guard evaluates it before injection."""
 
     kind: str
     selector: str  # a service, a role or a selector (see `faults/target_selection.py`)
-    # The kind's own parameters by name, in the units of its catalogue entry.
+    # Parameter values by name, in the units of the catalog entry.
     params: Mapping[str, float] = field(default_factory=lambda: EMPTY_MAPPING)
-    duration_s: float | None = None  # None for the kind's own duration
+    duration_s: float | None = None  # None uses the fault's default duration
     allow_quorum_loss: bool = False
-    abort_if: tuple[str, ...] = ()  # see abort_conditions.py; the session watches them
-    limit: int | None = None  # a blast radius narrower than the console's own; never wider
-    whole_cluster: bool = False  # asks to lift the blast radius, which only a scratch lab grants
+    abort_if: tuple[str, ...] = ()  # see abort_conditions.py; evaluated by the session
+    limit: int | None = None  # can lower the configured blast radius limit, but never raise it
+    whole_cluster: bool = False  # lifts the blast radius limit; scratch labs only
     exceed_limit: bool = False  # the user confirmed that this one host or zone may have more targets than the limit
 
 
-HIDDEN_NAME = "hidden"  # stands for the kind and the targets of a fault that the audience has to guess
+HIDDEN_NAME = "hidden"  # replaces the type and targets of a fault that participants must guess
 HIDDEN_TITLE = "a hidden fault"
-SAME_REQUEST_S = 1.0  # between the plans for the targets of one request
+SAME_REQUEST_S = 1.0  # injections planned within this time belong to the same request
 DETACHED_OWNER = "detached"
-ASKED_FOR = "requested"  # the reason of a revert that the operator asked for
-DURATION_OVER = "duration expired"  # the reason of a revert that nobody asked for
-ENDED_EARLY = "ended early"  # begins the reason of a revert that only clears up
+ASKED_FOR = "requested"  # revert reason: the user requested it
+DURATION_OVER = "duration expired"  # revert reason: automatic expiry
+ENDED_EARLY = "ended early"  # prefix of the revert reason when only cleanup remains
 
 
 class InjectionState(LabeledEnum):
-    """The states of an injection, as the journal stores them. `InjectionEvent` is the table of how it reaches them.
+    """The state of an injection, as stored in the journal. `InjectionEvent` defines the transitions.
 
-    An injecting call that the engine never answered may still *land*: it may take effect late, until `lands_boot` of
-    the injection. A revert that succeeds before then leads to WATCHED: the fault is checked until no call can land any
-    more. PARTIAL and FAILED are *stuck*: only a human can resolve them, and they block new injections.
+    A platform call that never returned can still take effect until the injection's `lands_boot`. A revert that succeeds
+    before then moves to WATCHED, where the fault is rechecked until that deadline passes. PARTIAL and FAILED are
+    *stuck* states, which require manual intervention and block new injections.
     """
 
     INTENT = "intent"  # planned; the engine has not been called
     APPLYING = "applying"  # the engine may have been called
-    APPLIED = "applied"  # the engine has answered
-    VERIFIED = "verified"  # the effect was read back
-    REVERTING = "reverting"  # a revert has begun, or has to be repeated
-    WATCHED = "watched"  # reverted, but the injecting call may still land
+    APPLIED = "applied"  # the engine call returned
+    VERIFIED = "verified"  # the effect was verified
+    REVERTING = "reverting"  # a revert is in progress or must be retried
+    WATCHED = "watched"  # reverted, but the injecting call may still take effect
     REVERTED = "reverted"
     GONE = "gone-with-target", "target removed"  # the instance was removed, and the fault with it
     PARTIAL = "partial"  # reverted, but something did not recover
@@ -166,7 +169,7 @@ class InjectionState(LabeledEnum):
 
     @property
     def live(self) -> bool:
-        """Whether some of its effect may still be in the system."""
+        """Whether the fault may still be affecting the system."""
         return self not in (InjectionState.REVERTED, InjectionState.GONE)
 
     @property
@@ -176,7 +179,7 @@ class InjectionState(LabeledEnum):
 
     @property
     def stuck(self) -> bool:
-        """Whether only a human can resolve it."""
+        """Whether manual intervention is required."""
         return self in (InjectionState.PARTIAL, InjectionState.FAILED)
 
 
@@ -185,11 +188,11 @@ _ANYONE = "any process"
 
 
 class InjectionEvent(Enum):
-    """The table of the events that move an injection: who causes each, the state before, the state after, and its
-    meaning. The journal allows no other change of state.
+    """The state transitions of an injection. The journal allows no others.
 
-    An event with a state `before` is refused in any other state, because another process may have begun to revert. A
-    revert may begin in every state (`before` is None) and its result is always stored, since reverting is idempotent.
+    Each member lists the actor, the required state, the resulting state and a description. An event with a `before`
+    state is rejected in any other state, because another process may have started a revert. Reverts are idempotent, so
+    they can start in any state (`before` is None) and their results are always stored.
     """
 
     CALL_BEGAN = _OWNER, InjectionState.INTENT, InjectionState.APPLYING, "the platform call is about to start"
@@ -247,15 +250,15 @@ class Injection(Struct, frozen=True):
     state: InjectionState = InjectionState.INTENT
     began_wall: float = 0.0  # Unix seconds
     expires_wall: float = 0.0  # Unix seconds
-    owner: str = ""  # the fault lasts only while this console lives; DETACHED_OWNER: it lasts its full duration
-    boot: str = ""  # id of the machine's boot; `expires_boot` is on the clock of that boot, which nobody can set
+    owner: str = ""  # the fault ends if this console exits; with DETACHED_OWNER it runs its full duration
+    boot: str = ""  # host boot ID; `expires_boot` uses this boot's monotonic clock
     expires_boot: float = 0.0
-    lands_boot: float = 0.0  # on the same clock: until when an unanswered engine call may take effect; 0: there is none
+    lands_boot: float = 0.0  # boot-clock deadline for a pending engine call to take effect; 0 if none
     undo: Mapping[str, Any] = field(default_factory=lambda: EMPTY_MAPPING)
     note: str = ""
-    verified: tuple[str, ...] = ()  # the state read back after the revert, one sentence each
-    called: float | None = None  # t just before the engine call
-    returned: float | None = None  # t when it returned
+    verified: tuple[str, ...] = ()  # the checks that passed after the revert, one sentence each
+    called: float | None = None  # session time just before the engine call
+    returned: float | None = None  # session time when the call returned
 
     @property
     def component(self) -> str:
@@ -264,12 +267,12 @@ class Injection(Struct, frozen=True):
 
     @property
     def is_hidden(self) -> bool:
-        """Whether its kind and its targets are kept from the audience."""
+        """Whether the fault type and targets are hidden from participants."""
         return self.kind == HIDDEN_NAME
 
     @property
     def far_side(self) -> tuple[str, ...]:
-        """The components at the other end of a cut between two."""
+        """The components on the other side of a partial partition."""
         return tuple(self.undo.get(FAR_SIDE, ()))
 
     @property
@@ -286,12 +289,12 @@ class Injection(Struct, frozen=True):
 
     @property
     def host(self) -> str:
-        """The host on which it acts, where the lab has several."""
+        """The target's host, in a multi-host lab."""
         return str(self.undo.get("host", ""))
 
 
 def group_by_request(injections: Iterable[Injection]) -> list[list[Injection]]:
-    """Return the injections of each request, oldest first: the targets of one request are planned together."""
+    """Group injections by request, oldest first. Injections of one type that were planned together form a request."""
     requests = list[list[Injection]]()
     for injection in sorted(injections, key=lambda each: each.began_wall):
         first = requests[-1][0] if requests and injection.began_wall else None
@@ -303,7 +306,7 @@ def group_by_request(injections: Iterable[Injection]) -> list[list[Injection]]:
 
 
 def select_fault(injections: Iterable[Injection], name: str) -> list[Injection]:
-    """Return the injections that an ID or a domain such as `zone:b` names. One ID selects its whole host or zone."""
+    """Return the injections matching an ID or a domain such as `zone:b`. An ID also selects the rest of its domain."""
     selected = []
     for request in group_by_request(injections):
         domains = {normalize_selector(name), *(each.domain for each in request if each.id == name)} - {""}
@@ -321,7 +324,7 @@ class Revert(Struct, frozen=True):
     detail: str
     verified: tuple[str, ...] = ()
     seconds: float = 0.0
-    remains: str = ""  # a consequence that outlasts the fault and is not the console's to end; `detail` has it too
+    remains: str = ""  # a lasting side effect that the console cannot undo; also included in `detail`
     reason: str = ""  # what ended the fault; empty if that is not known
 
 
@@ -333,15 +336,15 @@ class Refusal(Struct, frozen=True):
 
 
 class Effect(Struct, frozen=True):
-    """Whether a fault will be felt, with the reason; no text where that cannot be told."""
+    """The predicted impact of a fault, with an explanation. `text` is empty if it cannot be predicted."""
 
     text: str = ""
     is_felt: bool = True
-    offer: Mapping[str, float] = field(default_factory=lambda: EMPTY_MAPPING)  # parameters with which it would
+    offer: Mapping[str, float] = field(default_factory=lambda: EMPTY_MAPPING)  # parameters that would have an impact
 
     @property
     def offer_text(self) -> str:
-        """The offered parameters as `--param` takes them."""
+        """The suggested parameters in `--param` syntax."""
         return " ".join(f"{name}={value:.0f}" for name, value in self.offer.items())
 
 

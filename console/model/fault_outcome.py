@@ -1,4 +1,4 @@
-"""What came of each fault of a session, for the list of earlier faults and for the closing card."""
+"""Summarizes the outcome of each fault for the fault history and the session summary."""
 
 from __future__ import annotations
 
@@ -11,16 +11,16 @@ from .vocabulary import FaultWord, Trait
 
 NOT_INJECTED = "not injected here"
 REVERTED_FIRST = "reverted before PD noticed"
-OVER_FIRST = "ended before PD noticed"  # of a fault that ends by itself
+OVER_FIRST = "ended before PD noticed"  # for one-shot faults
 
 
 class FaultOutcome(Struct, frozen=True):
-    """One fault, or one incident without a fault, and what was measured of it."""
+    """The measured outcome of a fault, or of an incident that was not injected."""
 
     title: str
-    detected_s: float | None  # None if it was not detected, or nobody knows when it began
+    detected_s: float | None  # None if not detected, or if the start time is unknown
     pd_noticed_s: float | None
-    clients: str  # what they felt, in a few words
+    clients: str  # short description of the client impact
     is_injected: bool
     is_in_force: bool
     began_before_session: bool
@@ -30,7 +30,7 @@ class FaultOutcome(Struct, frozen=True):
 
     @property
     def detection(self) -> str:
-        """How soon it was seen, in a few words."""
+        """A short description of the time to detect."""
         if self.began_before_session:
             return "predates the session"
         if not self.is_injected:
@@ -42,7 +42,7 @@ class FaultOutcome(Struct, frozen=True):
 
 
 def build_outcome(record: FaultRecord) -> FaultOutcome:
-    """Return the outcome of a fault, as far as it is known."""
+    """Build an outcome from the data recorded so far."""
     is_timed = bool(record.injections) and not record.before
     return FaultOutcome(
         title=record.title,

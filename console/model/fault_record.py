@@ -28,9 +28,9 @@ class RecordedIncident(Struct, frozen=True):
 
 
 class FaultRecord(Struct, frozen=True):
-    """One fault, injected or not. Times are on the session clock, and say when something happened.
+    """The timeline of one fault, whether injected or not. Times are points on the session clock.
 
-    A milestone is None until it is reached. Those that are reached keep this order::
+    A milestone is None until it is reached. Milestones always occur in this order::
 
         began <= detected <= diagnosed, pd_noticed
         began <= reverted <= verified, healthy
@@ -40,12 +40,12 @@ class FaultRecord(Struct, frozen=True):
     title: str
     began: float  # just before the platform call; the estimated onset if the fault was not injected
     injections: tuple[Injection, ...] = ()  # one for each target of the request, in the order of their calls
-    incidents: tuple[RecordedIncident, ...] = ()  # the one with the best diagnosis first
+    incidents: tuple[RecordedIncident, ...] = ()  # the incident with the best diagnosis comes first
     side_effects: tuple[RecordedIncident, ...] = ()  # such as a slow-store eviction
     lanes: tuple[tuple[str, float | None], ...] = ()  # the time of detection by each source
     pd_noticed: float | None = None  # when PD itself reported a problem; its metrics may show one earlier
-    first_token: float | None = None  # of a model's answer
-    diagnosed: float | None = None  # when the diagnosis named the cause; of an injected fault, the correct one
+    first_token: float | None = None  # when a model's answer started streaming
+    diagnosed: float | None = None  # when the cause was diagnosed (correctly, if the fault was injected)
     model_diagnosis: Diagnosis | None = None  # the first answer of a model that named the cause
     cluster_recovered: float | None = None  # set only if the app stayed down after it
     reverted: float | None = None  # when the revert took effect
@@ -54,7 +54,7 @@ class FaultRecord(Struct, frozen=True):
     healthy: float | None = None  # when the fault had ended, and its targets and the clients had recovered
     impact: ImpactSummary = ImpactSummary()
     running: bool = True  # the fault is active, or one of its incidents is open
-    before: bool = False  # it began before the session, so no source was first
+    before: bool = False  # began before the session, so detection times are meaningless
     pd_sees: bool = True  # False for a fault type that PD cannot notice
     is_unnamed: bool = False  # the diagnosis is unknown, or is not the injected fault
     is_external: bool = False  # another process injected it
@@ -105,11 +105,11 @@ class FaultRecord(Struct, frozen=True):
         return self.impact.recovered
 
     def has_incident(self, incident: str) -> bool:
-        """Return whether an incident is one of its own, which excludes side effects."""
+        """Return whether an incident belongs to this fault. Side effects do not count."""
         return any(each.incident.id == incident for each in self.incidents)
 
 
 def list_injected_spans(records: Iterable[FaultRecord]) -> list[Period]:
-    """Return when each injected fault was active. One that still is lasts until infinity."""
+    """Return the active period of each injected fault. A fault that is still active ends at infinity."""
     injected = (record for record in records if record.injections)
     return [Period(record.began, math.inf if record.ended is None else record.ended) for record in injected]

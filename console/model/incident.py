@@ -1,4 +1,4 @@
-"""Results of detection: findings of single vantage points, and incidents, one per cause."""
+"""Detection results: findings from individual sources, and the incidents that group them by cause."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from .vocabulary import FaultWord, Symptom, Trait
 
 
 class Vantage(LabeledEnum):
-    """The four vantage points, each a lane of the timer."""
+    """The four observation sources. Each has a lane in the detection timer."""
 
     DOCKER = "docker"
     PROBE = "probe"
@@ -22,15 +22,15 @@ class Vantage(LabeledEnum):
     WORKLOAD = "workload"
 
 
-PRESENT_AT_START_S = 3.0  # session clock; an incident that began before this time was there before the session
+PRESENT_AT_START_S = 3.0  # an incident that began before this session time predates the session
 
 
 class Finding(Struct, frozen=True):
-    """One symptom as seen by one vantage point, from its beginning to its end.
+    """One symptom, as observed by one source.
 
-    `onset` is the best estimate of when the symptom began, `seen` when it was certain enough to report (both seconds on
-    the session clock); `cleared` is None while it lasts. `component` is a service name, or None for a symptom that
-    belongs to no component (throughput). `alone` is True if this finding by itself justifies an incident.
+    `onset` is the estimated start and `seen` is the detection time, both on the session clock. `cleared` is None while
+    the symptom is active. `component` is a service name, or None for a cluster-wide symptom such as low throughput.
+    `alone` is True if this finding is enough to open an incident.
     """
 
     vantage: Vantage
@@ -41,14 +41,14 @@ class Finding(Struct, frozen=True):
     text: str
     alone: bool = True
     cleared: float | None = None
-    value: float | None = None  # the latest figure, or an exit code
-    baseline: float | None = None  # the same figure before the symptom
-    other: str = ""  # further components that the text names
-    fault: FaultWord | None = None  # the name that a fact gives its incident
+    value: float | None = None  # the latest metric value, or an exit code
+    baseline: float | None = None  # the metric's value before the symptom
+    other: str = ""  # other components mentioned in the text
+    fault: FaultWord | None = None  # for a fact, the diagnosis that it establishes
     times: int = 1  # number of occurrences within its incident
     again: float | None = None  # when the latest occurrence was seen, if there was more than one
-    is_aftermath: bool = False  # it began after its cause had ended
-    is_left_over: bool = False  # it was there before its cause, from the one before
+    is_aftermath: bool = False  # began after its cause had ended
+    is_left_over: bool = False  # left over from a previous incident
 
     @property
     def key(self) -> tuple[Vantage, Symptom, str | None]:
@@ -57,7 +57,7 @@ class Finding(Struct, frozen=True):
 
     @property
     def active(self) -> bool:
-        """Whether the symptom lasts."""
+        """Whether the symptom is still present."""
         return self.cleared is None
 
 
@@ -75,31 +75,33 @@ class Incident(Struct, frozen=True):
     findings: tuple[Finding, ...]
     components: tuple[str, ...] = ()
     ended: float | None = None  # None if the incident is open
-    # It is a fact, several vantage points saw it, or it lasted for more than a moment; an incident that ended without
-    # being sure is a flicker.
+    # True if the incident is a fact, was seen by several sources, or persisted. An incident that ends unconfirmed is a
+    # flicker.
     sure: bool = True
     cause_ended: float | None = None
-    restarted_before: tuple[str, ...] = ()  # the components of the earlier incidents of its rolling restart, in order
-    domain: Domain | None = None  # the zone or host that the components make up, or are the majority of
+    restarted_before: tuple[str, ...] = ()  # earlier components in the same rolling restart, in order
+    domain: Domain | None = None  # the zone or host in which most or all servers are affected
 
     @property
     def facts(self) -> list[Finding]:
-        """The findings that a platform or PD stated, oldest first; empty if the cause is inferred."""
+        """The findings reported directly by the platform or PD, oldest first. Empty if the cause is inferred."""
         return [f for f in self.findings if f.fault is not None]
 
     @property
     def flicker(self) -> bool:
-        """Whether it ended without ever being sure."""
+        """Whether the incident ended without being confirmed."""
         return self.ended is not None and not self.sure
 
     @property
     def began_before_session(self) -> bool:
-        """Whether it began before the session, so that its true beginning is unknown."""
+        """Whether the incident predates the session, so its real start time is unknown."""
         return self.began < PRESENT_AT_START_S
 
     def find_detection_times(self, since: float = -math.inf, until: float = math.inf) -> dict[str, float]:
-        """Return the time of the first detection for each vantage point that saw the incident, in session seconds;
-        with `since` and `until` the first one between them. To see only the aftermath is no detection."""
+        """Return each source's first detection time between `since` and `until`, in session seconds.
+
+        Aftermath and leftover findings do not count as detections.
+        """
         first: dict[str, float] = {}
         for f in self.findings:
             seen_times = [t for t in (f.seen, f.again) if t is not None and since <= t <= until]
@@ -108,11 +110,11 @@ class Incident(Struct, frozen=True):
         return first
 
     def find_pd_notice(self, since: float = -math.inf, until: float = math.inf) -> float | None:
-        """Return when PD noticed: when it first said itself that something is wrong. None if it has not."""
+        """Return when PD first reported a problem, or None if it has not."""
         return self.keep_pd_statements().find_detection_times(since, until).get(Vantage.PD)
 
     def keep_pd_statements(self) -> Incident:
-        """Return the incident with only those findings that PD itself has stated."""
+        """Return a copy with only the findings that PD reported directly."""
         pd_statements = (
             f for f in self.findings if f.vantage is Vantage.PD and not f.symptom.has(Trait.INFERRED_FROM_PD)
         )

@@ -65,7 +65,7 @@ def _find_client_wait(cluster: Cluster) -> LabWait | None:
 
 
 def _find_replica_wait(cluster: Cluster) -> LabWait | None:
-    """Count replicas directly: PD notices a missing replica only with the region's next heartbeat."""
+    """Count replicas directly, because PD notices a missing replica only at the region's next heartbeat."""
     regions = cluster.regions
     stores = [s.pd for s in cluster.stores.values() if s.pd is not None and not s.pd.engine]
     if not regions.total:

@@ -100,7 +100,7 @@ def build_member_defaults(chosen: Settings, replicas: int) -> dict[str, object]:
 
 
 def build_tidb_defaults() -> dict[str, object]:
-    """Return the lab's TiDB defaults. TiDB's own would leave a socket and a directory in /tmp."""
+    """Return the lab's TiDB defaults. The stock defaults would leave a socket and a directory in /tmp."""
     return {
         "enable-telemetry": False,
         "socket": "",

@@ -1,4 +1,4 @@
-"""Rows that the screens list: search results, audit log, key figures, services, trials of failure modes."""
+"""Row types for the list screens: runs, search results, audit log, KPIs, services and failure mode trials."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ DEMO_TITLE_PREFIX = "Demo: "
 
 
 class ReportEntry(Struct, frozen=True):
-    """One run on disk."""
+    """A summary of one stored run."""
 
     id: str
     experiment: str
@@ -27,19 +27,19 @@ class ReportEntry(Struct, frozen=True):
 
     @property
     def is_demo(self) -> bool:
-        """Whether the run is a demo, which tests nothing."""
+        """Whether the run is a demo rather than a test."""
         return self.experiment.startswith(DEMO_TITLE_PREFIX)
 
 
 class ComparisonRow(Struct, frozen=True):
-    """One row of a comparison."""
+    """One metric in a comparison of two runs."""
 
     name: str
     first: str
     second: str
     difference: str = ""
-    better: bool | None = None  # whether the second run is the better one; None if that cannot be said
-    is_detail: bool = False  # it is shown only on request, because it tells no real difference
+    better: bool | None = None  # whether the second run is better; None if inconclusive
+    is_detail: bool = False  # hidden by default, because the difference is insignificant
 
 
 class Comparison(Struct, frozen=True):
@@ -48,38 +48,38 @@ class Comparison(Struct, frozen=True):
     first: ReportEntry
     second: ReportEntry
     rows: tuple[ComparisonRow, ...]
-    # Throughput of each in operations/s, a value per sample (None: unmeasured).
+    # Throughput samples of each series in ops/s. None means not measured.
     series: tuple[tuple[float | None, ...], tuple[float | None, ...]] = ((), ())
     verdict: str = ""
-    is_worse: bool | None = None  # whether the second is worse in anything; None if that cannot be evaluated
+    is_worse: bool | None = None  # whether the second is worse in any metric; None if inconclusive
 
 
 class FoundIn(LabeledEnum):
-    """The kind of text in which a result was found."""
+    """The type of document that contains a search result."""
 
     TICKET = "ticket"
-    HISTORY = "history"  # of a ticket: its notes, diagnoses and acts
+    HISTORY = "history"  # a ticket's notes, diagnoses and actions
     REPORT = "report"
     AUDIT = "audit"
     REPOSITORY = "repository"  # an event in a code repository
-    QUESTION = "question"  # to the advisor, with its answer
-    LOG = "log"  # a line of a component's own log
+    QUESTION = "question"  # an advisor question and its answer
+    LOG = "log"  # a server log line
     FAULT = "fault"
     SCENARIO = "scenario"
 
 
 class SearchResult(Struct, frozen=True):
-    """One text that a search has found."""
+    """One full-text search match."""
 
     where: FoundIn
-    name: str  # identifies it for opening: a ticket, a run, a row of the audit log, a kind or a scenario
+    name: str  # identifies the ticket, run, audit log row, fault type or scenario to open
     title: str
-    snippet: str  # the words with their context
-    at_wall: float | None = None  # Unix seconds, None for texts without a time
+    snippet: str  # the match with surrounding text
+    at_wall: float | None = None  # Unix seconds; None if the document has no timestamp
 
 
 class AuditEntry(Struct, frozen=True):
-    """One row of the audit log, as it is listed."""
+    """One audit log row, formatted for the list."""
 
     seq: int  # row number
     at_wall: float  # Unix seconds
@@ -89,12 +89,12 @@ class AuditEntry(Struct, frozen=True):
 
 
 class KpiResult(LabeledEnum):
-    """Whether the target was met."""
+    """Whether a KPI met its target."""
 
-    PASS = "PASS"  # noqa: S105 - no password
+    PASS = "PASS"  # noqa: S105 - not a password
     FAIL = "FAIL"
     NO_DATA = "NO DATA"
-    COUNT = "COUNT"  # of what has no target
+    COUNT = "COUNT"  # the KPI has no target
 
 
 # A KPI name is a JSON value, so the names that were reworded are mapped to labels.
@@ -118,7 +118,7 @@ class Kpi(Struct, frozen=True):
     target: str
     result: KpiResult
     n: str  # the number of cases, or of hours
-    course: tuple[float | None, ...] = ()  # the figure for equal parts of the period, oldest first, if requested
+    course: tuple[float | None, ...] = ()  # values for equal slices of the period, oldest first, if requested
 
     @property
     def label(self) -> str:
@@ -148,32 +148,32 @@ class ServiceStatus(Struct, frozen=True):
 
     name: str
     standing: ServiceState
-    since_wall: float | None = None  # when the present state began (Unix seconds)
-    # Its duration at the time of the check, as far as it was observed; None if the service is not configured.
+    since_wall: float | None = None  # when the current state began (Unix seconds)
+    # The observed time in this state. None if the service is not configured.
     for_s: float | None = None
     detail: str = ""  # its address, or the error
 
 
 class TrialOutcome(LabeledEnum):
-    """The result for one failure mode."""
+    """The result of a failure mode trial."""
 
-    DEFENDED = "defended"  # detected, correctly named, and without a false alarm
+    DEFENDED = "defended"  # detected and correctly diagnosed, with no false alarm
     FAILED = "failed"
     NOT_CHECKABLE = "not checkable"
     UNTESTED = "untested"
 
 
 class TrialEntry(Struct, frozen=True):
-    """One failure mode."""
+    """A failure mode with its trial results."""
 
     number: int
     id: str
     name: str
     critical: bool
     result: TrialOutcome = TrialOutcome.UNTESTED
-    evidence: str = ""  # of the newest trial
-    at_wall: float | None = None  # its time in Unix seconds, None without a trial
+    evidence: str = ""  # from the latest trial
+    at_wall: float | None = None  # Unix time of the latest trial; None if untested
     history: tuple[TrialOutcome, ...] = ()  # earlier results, oldest first
     signature: tuple[str, ...] = ()
-    action: str = ""  # the response to a real case
+    action: str = ""  # recommended response to a real occurrence
     running: bool = False  # a trial is running

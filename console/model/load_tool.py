@@ -8,7 +8,7 @@ from msgspec import Struct
 
 from .error_codes import ErrorCodes
 
-STATE_KIND = "state"  # of the observation
+STATE_KIND = "state"  # observation kind
 
 
 class ToolPhase(StrEnum):
@@ -23,11 +23,11 @@ class ToolPhase(StrEnum):
 
 
 class ToolFailure(Struct, frozen=True):
-    """Why a process of the tool ended."""
+    """Why the load tool exited."""
 
     summary: str  # such as `sysbench exited with signal SIGSEGV`
     output: tuple[str, ...] = ()  # its last lines, without secrets
-    cause: str = ""  # the one of them that best explains the failure
+    cause: str = ""  # the output line that best explains the failure
 
     def describe(self) -> str:
         """Return the summary and the cause in one line."""
@@ -35,16 +35,16 @@ class ToolFailure(Struct, frozen=True):
 
 
 class ToolDowntime(Struct, frozen=True):
-    """A time without load, because the tool had failed. It includes all unsuccessful restarts."""
+    """A period without load because the tool failed, including any failed restarts."""
 
     began: float
-    failure: ToolFailure  # the first one
+    failure: ToolFailure  # the first failure
     ended: float | None = None  # when the tool reported again, or was stopped
     error_codes: ErrorCodes = ()  # printed since its last report
 
 
 class ToolReport(Struct, frozen=True):
-    """The observation that the supervisor emits at each change."""
+    """The observation that the supervisor emits on each state change."""
 
     name: str
     phase: ToolPhase
@@ -52,16 +52,16 @@ class ToolReport(Struct, frozen=True):
 
 
 class LoadToolState(ToolReport, frozen=True):
-    """The latest report, with the history that the fold keeps."""
+    """The latest report, plus the downtime history."""
 
     downtimes: tuple[ToolDowntime, ...] = ()  # oldest first
 
     @property
     def is_on(self) -> bool:
-        """Whether it is running, or about to."""
+        """Whether the tool is running or starting."""
         return self.phase in (ToolPhase.STARTING, ToolPhase.RUNNING, ToolPhase.RESTARTING)
 
     @property
     def is_down(self) -> bool:
-        """Whether it has failed and not reported since."""
+        """Whether the tool has failed and has not reported since."""
         return self.phase is ToolPhase.RESTARTING

@@ -1,6 +1,6 @@
-"""The table of measures of a cluster: each one with its unit, its field in a sample and its steady-state limit.
+"""Defines the cluster metrics, each with its unit, `Sample` field and steady-state limit.
 
-Abort conditions, steady state, gauges, reports and `status --json` read this table.
+Abort conditions, steady-state checks, gauges, reports and `status --json` all use these definitions.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 
 def describe_load(cluster: Cluster, names: Iterable[str]) -> str:
-    """Return a clause for each component with known load: the regions it leads and its CPU; empty if there is none."""
+    """Describe each component's leader count and CPU usage. Components with no load data are omitted."""
     return "; ".join(text for name in names if (text := _describe_component(cluster, name)))
 
 
@@ -56,8 +56,10 @@ _BUCKET_PREFIX = "grpc_le/"
 
 
 def measure_stores_p99_ms(cluster: Cluster) -> float | None:
-    """Return the 99th percentile of the stores' latencies between their last two scrapes, in milliseconds; None if no
-    store serves such a histogram or got no requests. Latencies are assumed to be evenly spread within a bucket."""
+    """Estimate the stores' p99 latency in milliseconds between the last two scrapes.
+
+    Interpolates linearly within a bucket. Returns None if no store exports the histogram or there were no requests.
+    """
     rates: dict[float, float] = {}
     for store in cluster.stores.values():
         metrics = store.metrics
@@ -77,7 +79,7 @@ def _parse_bucket_bound(name: str) -> float | None:
 
 
 def _estimate_quantile_ms(buckets: Sequence[tuple[float, float]], share: float) -> float | None:
-    """Return a quantile in milliseconds from cumulative buckets (upper bound in seconds, answers/s up to it)."""
+    """Estimate a quantile in milliseconds from cumulative (upper bound in seconds, requests/s) buckets."""
     total = buckets[-1][1] if buckets else 0.0
     if total <= 0:
         return None
@@ -94,12 +96,12 @@ def _estimate_quantile_ms(buckets: Sequence[tuple[float, float]], share: float) 
     return low * 1000
 
 
-BASELINE_S = 60.0  # how far back the throughput before an injection is looked for
+BASELINE_S = 60.0  # lookback window for the baseline throughput
 ClusterReader = Callable[[Cluster], float | None]
 
 
 class Bound(Struct, frozen=True):
-    """The highest or the lowest value that steady state allows, in the measure's unit."""
+    """An upper or lower steady-state limit, in the metric's unit."""
 
     at_most: bool
     value: float
@@ -113,13 +115,13 @@ class Bound(Struct, frozen=True):
 
 
 class Measure(Struct, frozen=True):
-    """A figure of the cluster that conditions and criteria can name."""
+    """A cluster metric that abort conditions and success criteria can refer to."""
 
     name: str
     unit: str
-    read_cluster: ClusterReader  # reads it from the folded cluster, None if unknown
-    key: str = ""  # its `MeasureKey`, empty if reports do not hold it
-    field: str = ""  # its field of a `Sample`, empty if samples do not hold it
+    read_cluster: ClusterReader  # returns the current value, or None if unknown
+    key: str = ""  # `MeasureKey` in reports; empty if not reported
+    field: str = ""  # `Sample` field name; empty if not sampled
     bound: Callable[[SteadyStateLimits], Bound] | None = None  # the steady-state limit
     # Reduces the values of several samples to the one that is compared with the limit.
     pick: Callable[[Sequence[float]], float] = statistics.median
@@ -135,7 +137,7 @@ class Measure(Struct, frozen=True):
         return value
 
     def describe_deviation(self, samples: Sequence[Sample], limits: SteadyStateLimits) -> str:
-        """Return why these samples are not in steady state by this measure; empty if they are."""
+        """Describe how the samples violate this metric's steady-state limit, or return an empty string."""
         if self.bound is None:
             return ""
         values = [v for s in samples if (v := self.read_sample(s)) is not None]
@@ -151,7 +153,7 @@ class Measure(Struct, frozen=True):
 
 
 def find_last_interval(cluster: Cluster) -> Interval | None:
-    """Return the client's newest interval; None if the client has been silent since."""
+    """Return the latest workload interval, or None if it is stale."""
     if find_traffic_source(cluster) is None or cluster.is_tool_down:
         return None
     last = cluster.workload.intervals[-1]
@@ -165,7 +167,7 @@ def measure_baseline_ops(cluster: Cluster) -> float | None:
 
 
 def measure_cluster(name: str, cluster: Cluster) -> float | None:
-    """Return the present value of one measure in its unit. Raises KeyError for a name that is not in the table."""
+    """Return a metric's current value. Raises KeyError for an unknown metric."""
     return MEASURES_BY_NAME[name].read_cluster(cluster)
 
 
@@ -173,7 +175,7 @@ def _measure_throughput(cluster: Cluster) -> float | None:
     work = cluster.workload
     if find_traffic_source(cluster) is None or work.finished or cluster.is_tool_down:
         return None
-    # A client whose calls all hang prints no interval: its silence then means no throughput.
+    # A client whose requests all hang prints nothing, so missing intervals mean zero throughput.
     last = find_last_interval(cluster)
     return 0.0 if last is None else last.ops
 
@@ -207,16 +209,16 @@ def _measure_coverage(cluster: Cluster) -> float | None:
 
 
 def measure_outdated_coverage(cluster: Cluster) -> float:
-    """Return the percentage of regions whose leader PD still counts on a store that cannot lead.
+    """Return the percentage of regions whose leader, according to PD, is on a store that cannot lead.
 
-    PD corrects the count only when a new leader reports, which never happens without a majority.
+    PD updates the count only when a new leader reports, which never happens without quorum.
     """
     counts = [s.pd.leaders or 0 for name, s in cluster.stores.items() if s.pd and is_unable_to_lead(cluster, name)]
     return 100 * sum(counts) / cluster.regions.total if cluster.regions.total else 0.0
 
 
 def _measure_imbalance(cluster: Cluster) -> float | None:
-    """Return the spread of the stores' numbers of region peers, as a share of their mean; near 0 all are balanced."""
+    """Return the spread of the stores' peer counts as a percentage of the mean. 0 means balanced."""
     peer_counts = [s.pd.regions for s in cluster.stores.values() if s.pd is not None and has_votes(s.pd)]
     known_counts = [n for n in peer_counts if n is not None]
     return (
@@ -227,19 +229,19 @@ def _measure_imbalance(cluster: Cluster) -> float | None:
 
 
 def _measure_moving_time(cluster: Cluster) -> float | None:
-    """Return for how long PD has been moving replicas or leaders without a break."""
+    """Return how long PD has been continuously moving replicas or leaders."""
     if cluster.regions.total is None:
         return None
     return 0.0 if cluster.operators_since is None else cluster.t - cluster.operators_since
 
 
 def _measure_cpu(cluster: Cluster) -> float | None:
-    """Return the CPU time of the busiest store, as a share of what it may use."""
+    """Return the CPU usage of the busiest store, as a percentage of its limit."""
     return max((share for s in cluster.stores.values() if (share := measure_store_cpu(s)) is not None), default=None)
 
 
 def measure_store_cpu(store: Store) -> float | None:
-    """Return the CPU time of a store, in percent of what it may use."""
+    """Return a store's CPU usage as a percentage of its limit."""
     metrics = store.metrics
     if metrics is None or not metrics.values.get("cores") or "cpu_s" not in metrics.rates:
         return None
@@ -292,4 +294,4 @@ ALL_MEASURES = (
     Measure("stale", "s", _measure_staleness),
 )
 MEASURES_BY_NAME: Mapping[str, Measure] = {m.name: m for m in ALL_MEASURES}
-SAMPLED_MEASURES = tuple(m for m in ALL_MEASURES if m.field)  # the measures that samples hold, in the order of a report
+SAMPLED_MEASURES = tuple(m for m in ALL_MEASURES if m.field)  # in report order

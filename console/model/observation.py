@@ -1,4 +1,4 @@
-"""Observations: facts with a time, the only source of knowledge about the cluster (docs/flight-record.md)."""
+"""Defines observations, the timestamped facts from which all cluster state is derived (docs/flight-record.md)."""
 
 from __future__ import annotations
 
@@ -18,39 +18,39 @@ from .reads import READER
 class Observation(Struct, frozen=True):
     """One timestamped fact from one source, such as a PD response or a refused connection.
 
-    A source in `observe` creates it. The session writes it to the flight record and folds it into the `Cluster`. All
+    A source in `observe` creates it. The session writes it to the recording and folds it into the `Cluster`. All
     cluster state and every incident derive from this stream. `src` and `kind` determine the shape of `data`, and all
-    three are a stored format.
+    three are part of the recording format.
     """
 
     t: float  # seconds since the session began (monotonic)
-    src: str  # the source
-    kind: str  # the kind of fact
-    data: Any  # the fact itself
+    src: str  # source name
+    kind: str  # observation type
+    data: Any  # payload
 
 
-# Sources that are neither a PD member nor a store. LAB holds the acts of the injector: they are written to the record,
-# and dropped before fold, detection and diagnosis.
+# Sources other than PD members and stores. LAB observations log the injector's actions. They are recorded, but are
+# filtered out before the fold, detection and diagnosis.
 DOCKER = "docker"
 KUBE = "kube"
 PLATFORM = "platform"  # every other platform
-FORGOTTEN_KIND = "forgotten"  # of a platform: nothing that was known of a server holds any more
-NOTES_KIND = "notes"  # of a platform: what the operator should know of its list of servers
+FORGOTTEN_KIND = "forgotten"  # platform observation: discard all state about a server
+NOTES_KIND = "notes"  # platform observation: caveats about its server list
 PLATFORM_SOURCES = (DOCKER, KUBE, PLATFORM)
-# HTTP statuses of a request that never left for its component: a proxy on the way forbade it, or was busy or away.
+# HTTP statuses for requests that never reached the component, because a proxy denied them or was unavailable.
 PROXY_FORBIDS = 407
 PROXY_UNREACHABLE = 599
 NOT_ASKED = (PROXY_FORBIDS, PROXY_UNREACHABLE)
 YCSB = "ycsb"
 LAB = "lab"
-CHECK = "consistency check"  # no component has a blank in its name
+CHECK = "consistency check"  # the space keeps it distinct from component names
 OWN_LOAD = "own load"
 LOAD_TOOL = "load tool"
 CONSOLE = "console"
 
 
 def is_urgent(obs: Observation) -> bool:
-    """Return whether it needs a look at once: a client summary or complaint, an engine event, or a failed request."""
+    """Return whether to run detection immediately, as for a client report, platform event or failed request."""
     if obs.src == CHECK:
         return False
     if obs.src == READER:
@@ -65,18 +65,18 @@ def is_urgent(obs: Observation) -> bool:
     return is_response and obs.data.get("status") != 200
 
 
-URGENT_FAILURES = 8  # of one request in a row; the detectors have drawn their conclusions by then
+URGENT_FAILURES = 8  # consecutive failures of one request; detection has concluded by then
 
 
 class UrgencyFilter:
-    """Tells the urgent observations of one stream. Neither a lasting failure nor an unchanged list is one."""
+    """Identifies urgent observations in a stream, ignoring repeated failures and unchanged instance lists."""
 
     def __init__(self) -> None:
-        self._failures: dict[tuple[str, str], tuple[object, int]] = {}  # by source and kind: the failure, and how often
-        self._instances: object = None  # the last list
+        self._failures: dict[tuple[str, str], tuple[object, int]] = {}  # (source, kind) -> (failure, count)
+        self._instances: object = None  # the previous instance list
 
     def is_urgent(self, obs: Observation) -> bool:
-        """Take the next observation, and return whether it needs a look at once."""
+        """Record the next observation and return whether it is urgent."""
         if not is_urgent(obs):
             self._failures.pop((obs.src, obs.kind), None)
             return False
@@ -90,7 +90,7 @@ class UrgencyFilter:
         return is_new
 
     def _count_failures(self, obs: Observation) -> int:
-        """Return how often in a row a request has failed in this way; 0 for an observation that is no failure."""
+        """Return the number of consecutive identical failures of this request, or 0 if it did not fail."""
         last_failure, count = self._failures.pop((obs.src, obs.kind), (None, 0))
         failure = (obs.data.get("error") or obs.data.get("status")) if isinstance(obs.data, dict) else None
         if failure is None:
@@ -101,7 +101,7 @@ class UrgencyFilter:
 
 
 class Reach(LabeledEnum):
-    """The result of a request to a process; detection treats each of them differently."""
+    """The network-level outcome of a request. Detection treats each outcome differently."""
 
     UNKNOWN = "unknown"
     OK = "ok"
@@ -118,7 +118,7 @@ class Reach(LabeledEnum):
 
     @property
     def lost(self) -> bool:
-        """Whether a request was made and not answered."""
+        """Whether a request was sent but got no response."""
         return not self.answered and self is not Reach.UNKNOWN
 
 
@@ -133,25 +133,25 @@ _REACH_BY_ERROR = {
     "ConnectionResetError": Reach.RESET,
     "ConnectError": Reach.REFUSED,
     "ConnectionRefusedError": Reach.REFUSED,
-    "SpeaksTls": Reach.ERROR,  # a process answers, but wants another protocol or other certificates
+    "SpeaksTls": Reach.ERROR,  # the process responds, but requires another protocol or certificate
     "BadTls": Reach.ERROR,
 }
 
 
 class HttpResponse(Struct, frozen=True):
-    """An HTTP response or the failure to get one, as in a flight record: `{status, body}` or `{error, msg}`."""
+    """An HTTP response or request failure. Recordings store it as `{status, body}` or `{error, msg}`."""
 
     reach: Reach
     status: int | None = None
     body: Any = None
     detail: str = ""
     rtt_ms: float | None = None
-    resent: int = 0  # TCP segments that had to be sent again for this request
-    path_ms: float | None = None  # shortest TCP round trip of its connection
+    resent: int = 0  # TCP retransmissions during this request
+    path_ms: float | None = None  # minimum TCP round-trip time of the connection
 
     @staticmethod
     def parse(data: Any) -> HttpResponse:
-        """Return the response in recorded data; data that holds none becomes `Reach.UNKNOWN`, never a healthy one."""
+        """Parse recorded data. Invalid data yields `Reach.UNKNOWN`, so it is never mistaken for a healthy response."""
         if not isinstance(data, Mapping):
             return HttpResponse(Reach.UNKNOWN, detail="invalid response")
         rtt_ms = read_finite(data.get("rtt_ms"))
@@ -178,18 +178,18 @@ class HttpResponse(Struct, frozen=True):
 
 
 def name_engine_source(host: str) -> str:
-    """Return the name under which the engine of a host reports its health; the only host of a lab has no name."""
+    """Return the source name for a host's container engine. `host` is empty in a single-host lab."""
     return f"{DOCKER}@{host}" if host else DOCKER
 
 
 def build_instance_event(action: str, container_id: str, name: str, exit_code: int | None = None) -> dict[str, Any]:
-    """Build the data of an `event` (`start`, `shutdown`, `die`, `pause`, `unpause`) in Docker's form."""
+    """Build a Docker-style `event` payload for `start`, `shutdown`, `die`, `pause` or `unpause`."""
     attributes = {"name": name} | ({} if exit_code is None else {"exitCode": str(exit_code)})
     return {"Type": "container", "Action": action, "Actor": {"ID": container_id, "Attributes": attributes}}
 
 
 def read_network_event(event: Mapping[str, Any]) -> tuple[str, str]:
-    """Return the container's id and the network's name. To Docker the actor is the network, to Podman the container."""
+    """Return the container ID and network name. The event's actor is the network in Docker, the container in Podman."""
     actor = event.get("Actor")
     attributes = actor.get("Attributes") if isinstance(actor, Mapping) else None
     if not isinstance(actor, Mapping) or not isinstance(attributes, Mapping):

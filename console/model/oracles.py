@@ -1,4 +1,4 @@
-"""The oracles as data: promises of a cluster, beyond the history of its clients, that a consistency check can test."""
+"""Data types for oracles, the cluster invariants that a consistency check can test in addition to client history."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from msgspec import Struct, field
 
 
 class Oracle(StrEnum):
-    """A promise that is tested, by the name of the criterion that counts its violations."""
+    """A cluster invariant. The value is the name of the criterion that counts its violations."""
 
     REPLICAS = "unequal_replicas"
     SETTLED = "unsettled"
@@ -17,13 +17,13 @@ class Oracle(StrEnum):
 
     @property
     def needs_raw_keys(self) -> bool:
-        """Whether it writes by the raw API, which a cluster with a TiDB does not allow."""
+        """Whether the oracle writes through RawKV, which is not allowed on a cluster with TiDB."""
         return self in (Oracle.REPLICAS, Oracle.FOLLOWER_READS)
 
 
 class OracleResult(Struct, frozen=True):
-    """What one oracle has found."""
+    """The result of one oracle."""
 
     oracle: Oracle
-    violations: int | None = field(name="breaches")  # None if it could test nothing
-    message: str  # the first violation, or what was tested, or why nothing was
+    violations: int | None = field(name="breaches")  # None if nothing could be tested
+    message: str  # the first violation, what was tested, or why it was skipped

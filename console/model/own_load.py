@@ -1,4 +1,4 @@
-"""The console's own load as data: what is asked of it, and what it measures each second."""
+"""Data types for the built-in workload: its options and its per-second measurements."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from enum import StrEnum
 from msgspec import Struct, field
 
 LOAD_COMPONENT = "load"
-LOAD_RUN_SUFFIX = "-load"  # of its run, by which its keys are told from those of a check
+LOAD_RUN_SUFFIX = "-load"  # run ID suffix that distinguishes workload keys from check keys
 READ_SHARE_BY_WORKLOAD = {"a": 0.5, "b": 0.95, "c": 1.0}  # YCSB's core workloads; the other requests are updates
 MIN_RATE = 1
 MAX_RATE = 10_000
@@ -16,62 +16,62 @@ RECORD_BYTES = 1000  # as in YCSB
 
 
 class LoadRequest(Struct, frozen=True):
-    """The operator's wish for a load. What is None comes from the settings."""
+    """Options for the built-in workload. Fields that are None default to the settings."""
 
     workload: str | None = None
-    rate: int | None = None  # operations a second
-    is_raw: bool = False  # the operator says that the cluster holds no transactional data
+    rate: int | None = None  # ops/s
+    is_raw: bool = False  # the user confirmed that the cluster holds no transactional data
 
 
 class LoadPhase(StrEnum):
-    """The phases of a load."""
+    """The lifecycle phase of the built-in workload."""
 
-    STARTING = "starting"  # it writes its records
+    STARTING = "starting"  # writing the initial records
     RUNNING = "running"
-    FINISHING = "finishing"  # it removes them
+    FINISHING = "finishing"  # deleting the records
     ENDED = "ended"
 
 
 class LoadTick(Struct, frozen=True):
-    """The requests that ended in about one second."""
+    """The requests that completed in about one second."""
 
     seconds: float
-    count: int = 0  # that were served
-    errors: int = 0  # that a real client would have reported
-    spent_us: int = 0  # the sum of the latencies of those that were served, with all their tries
-    error_codes: dict[str, int] = {}  # the errors of SQL requests
+    count: int = 0  # successful requests
+    errors: int = 0  # errors that a real client would have reported
+    spent_us: int = 0  # total latency of successful requests, including retries
+    error_codes: dict[str, int] = {}  # SQL errors by code
 
 
 class OwnLoadState(Struct, frozen=True):
-    """One report of the load's process."""
+    """One status report from the workload process."""
 
     run: str
     phase: LoadPhase = LoadPhase.STARTING
     workload: str = ""
     rate: int = 0
     through_sql: bool = False
-    number: int = 0  # of this report
-    tick: LoadTick | None = None  # since the report before
-    error: str = field(default="", name="trouble")  # why it could not go on, or why keys remain
+    number: int = 0  # report sequence number
+    tick: LoadTick | None = None  # requests since the previous report
+    error: str = field(default="", name="trouble")  # why the workload stopped, or why cleanup failed
 
     @property
     def is_running(self) -> bool:
-        """Whether its process is still at work."""
+        """Whether the workload process is still running."""
         return self.phase is not LoadPhase.ENDED
 
 
 def describe_workload(workload: str, rate: int) -> str:
-    """Return `YCSB B (95 % reads) at 200 ops/s`."""
+    """Return text such as `YCSB B (95% reads) at 200 ops/s`."""
     return f"YCSB {workload.upper()} ({100 * READ_SHARE_BY_WORKLOAD[workload]:.0f}% reads) at {rate:,} ops/s"
 
 
 def is_load_run(name: str) -> bool:
-    """Return whether a run, or the id of a target, is that of the console's own load."""
+    """Return whether a run ID or target ID belongs to the built-in workload."""
     return name.endswith(LOAD_RUN_SUFFIX)
 
 
 def parse_load_request(text: str) -> LoadRequest:
-    """Return the request in words such as `b 500 raw`, in any order. Raises ValueError."""
+    """Parse options such as `b 500 raw`, in any order. Raises ValueError if they are invalid."""
     workload = None
     rate = None
     words = text.lower().split()

@@ -16,12 +16,12 @@ DEFAULT_REPLICAS = 3
 
 
 class PlacedStore(Struct, frozen=True):
-    """A store that can hold voters, so neither TiFlash nor a tombstone."""
+    """A store that can hold voters. Excludes TiFlash and tombstones."""
 
     labels: Mapping[str, str] = EMPTY_MAPPING
     is_up: bool = True  # PD's state; false for Disconnected, Down and Offline
     is_leaving: bool = False
-    is_empty: bool = False  # PD counts no region on it
+    is_empty: bool = False  # PD reports no regions on it
 
 
 class VoterRule(Struct, frozen=True):
@@ -38,7 +38,7 @@ VoterLayout = tuple[VoterRule, ...]  # the rules that apply to one key range
 
 
 class RegionVoters(Struct, frozen=True):
-    """The stores with the voters of one region. A region in joint consensus has two, and needs a quorum of each."""
+    """The stores that hold a region's voters. A region in joint consensus has two entries, and needs quorum in both."""
 
     id: int
     voters: frozenset[str]

@@ -1,6 +1,7 @@
-"""Platforms, which run a cluster, as every package may know them: their names, traits and errors.
+"""The names, traits and errors of the platforms that can run a cluster.
 
-Each is a module or folder in `console/platforms`, found by its name, so that no other package imports one.
+Each platform is a module or package in `console/platforms`. Platforms are loaded by name, so that other packages never
+import one directly.
 """
 
 from __future__ import annotations
@@ -24,13 +25,13 @@ DEFAULT_PLATFORM = "docker"
 KUBE_SCHEME = "kube://"
 LOCAL_SCHEME = "local://"
 TIUP_SCHEME = "tiup://"
-MEMBERS_MARK = ":"  # no name of a project has it
-# Records of version 0.2.0 do not name their platform; the name of its source tells it.
+MEMBERS_MARK = ":"  # cannot occur in a project name
+# Recordings from version 0.2.0 do not store the platform, so it is inferred from the source name.
 PLATFORM_BY_SOURCE = {DOCKER: DEFAULT_PLATFORM, KUBE: "kubernetes"}
 
 
 class Action(StrEnum):
-    """An action that advice names. Each platform has a command for it, or none."""
+    """A recommended action. Each platform can provide a command for it."""
 
     START = "start"
     UNPAUSE = "unpause"
@@ -43,17 +44,17 @@ class Action(StrEnum):
 
 
 class ClusterOption(Struct, frozen=True):
-    """An option of the command line by which a user names a cluster of one platform."""
+    """A platform-specific command-line option that selects a cluster."""
 
     flag: str
-    name: str  # of its value in `GivenOptions`
+    name: str  # key in `GivenOptions`
     metavar: str
     help: str
-    is_value_optional: bool = False  # without a value it is the empty text
+    is_value_optional: bool = False  # an omitted value becomes an empty string
     is_repeatable: bool = False
 
 
-GivenOptions = Mapping[str, Any]  # the values of the options that name a cluster; only those that the user gave
+GivenOptions = Mapping[str, Any]  # the cluster selection options that the user specified
 
 
 def _build_no_address(_options: GivenOptions) -> str:
@@ -61,27 +62,27 @@ def _build_no_address(_options: GivenOptions) -> str:
 
 
 class Traits(Struct, frozen=True):
-    """The facts about a platform that detection, diagnosis and screens need.
+    """The platform properties that detection, diagnosis and the UI depend on.
 
-    Commands may have the blanks `{c}`, `{container}`, `{network}` and `{place}`. `place` fills the last one; it has
-    the blank `{host}` or `{namespace}`, and is left out where that is not known.
+    Command templates can use the placeholders `{c}`, `{container}`, `{network}` and `{place}`. `{place}` is filled from
+    the `place` template, which uses `{host}` or `{namespace}` and is omitted if that value is unknown.
     """
 
-    title: str  # of its vantage point on a screen
-    noun: str = "container"  # that which runs a component
-    controller: str = "the platform"  # what carries out faults and reverts, as error messages name it
-    source: str = PLATFORM  # the name of its source in a flight record
-    is_proxied: bool = False  # every request to a component passes one server
-    shows_networks: bool = False  # a component that is cut off loses its network there
-    shows_usage: bool = False  # it reports the CPU, memory and traffic of each component
+    title: str  # display name of the platform source
+    noun: str = "container"  # what the platform calls an instance
+    controller: str = "the platform"  # what executes faults and reverts, for error messages
+    source: str = PLATFORM  # source name in recordings
+    is_proxied: bool = False  # all requests to components go through one proxy
+    shows_networks: bool = False  # a partition is visible as a detached network
+    shows_usage: bool = False  # reports CPU, memory and network usage per component
     commands: Mapping[Action, str] = field(default_factory=dict)
     place: str = ""
-    unlisted_reason: str = ""  # why PD may list a server that the platform does not; empty if that is no limit of its
+    unlisted_reason: str = ""  # why PD may list a server that the platform cannot see, if applicable
     wording: Mapping[str, Mapping[str, str]] = field(default_factory=dict)  # `action`, `confirm` by a signature's topic
-    describe_nearby: Callable[[], str] = str  # says how to open a cluster of its own that runs here; it may block
+    describe_nearby: Callable[[], str] = str  # explains how to open a locally running cluster; may block
     options: tuple[ClusterOption, ...] = ()
-    # It returns the address that the options stand for, or an empty text if they name no cluster of this platform.
-    # It raises OpenError if they contradict each other.
+    # Returns the cluster address for the options, or an empty string if they do not apply to this platform. Raises
+    # OpenError if they conflict.
     build_address: Callable[[GivenOptions], str] = _build_no_address
 
 
@@ -92,18 +93,18 @@ def list_platform_names() -> list[str]:
 
 
 def import_platform(name: str) -> ModuleType:
-    """Return the module of a platform. It has `TRAITS` and `build_platform()`, and imports little before that call."""
+    """Import a platform module. It defines `TRAITS` and `build_platform()`, and defers heavy imports to that call."""
     return importlib.import_module(f"{PLATFORM_PACKAGE}.{name}")
 
 
 @cache
 def load_traits(name: str = DEFAULT_PLATFORM) -> Traits:
-    """Return the traits of a platform. One that is not installed has no commands: a record never supplies any."""
+    """Return a platform's traits. An unknown platform gets no commands, because recordings must never supply them."""
     return import_platform(name).TRAITS if name in list_platform_names() else Traits(PLATFORM)
 
 
 def format_kube_address(context: str, namespace: str, cluster: str) -> str:
-    """Return the address that `--kube`, `--namespace` and `--cluster` stand for. A context may hold slashes."""
+    """Build the address for `--kube`, `--namespace` and `--cluster`. The context may contain slashes."""
     return f"{KUBE_SCHEME}{quote(context, safe='')}/{namespace}/{cluster}"
 
 
@@ -116,15 +117,15 @@ class OpenError(Exception):
 
 
 class NoClusterError(OpenError):
-    """No cluster was named, and none runs here."""
+    """No cluster was specified, and none is running locally."""
 
 
 class PlatformError(Exception):
-    """The platform refused, failed or did not answer.
+    """A platform call was rejected, failed or timed out.
 
     Args:
-        status: The HTTP code of its answer, or None if the error is not from the platform.
-        retryable: There was no answer at all, and a later call may succeed.
+        status: The HTTP status of the response, or None if the error did not come from the platform.
+        retryable: Whether there was no response, so that a retry may succeed.
     """
 
     def __init__(self, message: str, status: int | None = None, *, retryable: bool = False) -> None:
@@ -134,5 +135,5 @@ class PlatformError(Exception):
 
     @property
     def missing(self) -> bool:
-        """Return whether the platform reports that the object does not exist."""
+        """Whether the platform reported that the object does not exist."""
         return self.status == 404

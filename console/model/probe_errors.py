@@ -11,7 +11,7 @@ from console.util.structs import replace
 
 from .application import ApplicationState, Period
 
-SIGNIFICANCE = 0.05  # of Fisher's one-sided exact test
+SIGNIFICANCE = 0.05  # significance level for Fisher's one-sided exact test
 MIN_RATE_RATIO = 3.0  # for a rate to be clearly above the baseline
 SUSPICIOUS_RATE_RATIO = 2.0
 SUSTAINED_PARTS = 3
@@ -35,7 +35,7 @@ class ProbeCounts(Struct, frozen=True):
         return self.failed / self.total if self.total else 0.0
 
     def count_excess(self, baseline: ProbeCounts) -> float:
-        """Return how many failures exceed twice the baseline rate. A positive result calls for a longer look."""
+        """Return the number of failures above twice the baseline rate. A positive result warrants more sampling."""
         return self.failed - SUSPICIOUS_RATE_RATIO * baseline.error_rate * self.total
 
     def is_clearly_above(self, baseline: ProbeCounts) -> bool:

@@ -1,63 +1,63 @@
-"""The console's own reads as data: which regions served them in each round, and how long they waited."""
+"""Data types for read probes, which measure region availability and read latency."""
 
 from __future__ import annotations
 
 from msgspec import Struct
 
-READER = "reading client"  # the source of its observations; no component has a blank in its name
+READER = "reading client"  # source name; the space keeps it distinct from component names
 ROUND_KIND = "round"
 PAUSE_KIND = "pause"
 MAX_SAMPLED_REGIONS = 32
 
 
 class ServedRead(Struct, frozen=True, array_like=True):
-    """A read that a leader has answered."""
+    """A successful read from a region leader."""
 
-    store: int  # the id of the region's leader
-    ms: float  # until the leader answered
+    store: int  # store ID of the leader
+    ms: float  # response time
 
 
 class ReadRound(Struct, frozen=True, omit_defaults=True):
     """The state of the sampled regions at the end of one round, which lasts a second."""
 
     seconds: float
-    regions: int  # in the sample
+    regions: int  # number of sampled regions
     served: tuple[ServedRead, ...] = ()
-    stalled: tuple[int, ...] = ()  # for each region that no leader serves, the store that led it last
-    waited_s: float = 0.0  # for how long the oldest of those reads has been open; see `cluster/reads.py`
-    t: float = 0.0  # the end of the round; the fold takes it from the observation
-    # For how long PD has given no timestamp, in whole rounds; 0 if it gave one in this round, None if not measured.
+    stalled: tuple[int, ...] = ()  # last known leader store of each unavailable region
+    waited_s: float = 0.0  # age of the oldest pending read; see `cluster/reads.py`
+    t: float = 0.0  # end of the round, taken from the observation
+    # TSO outage duration, in whole rounds. 0 if this round got a timestamp, and None if not measured.
     timestamp_waited_s: float | None = None
 
     @property
     def is_stall(self) -> bool:
-        """Whether a read has outlasted a whole round after it was repeated. One that is only slow does not."""
+        """Whether a retried read has been pending for more than a full round. A slow read alone is not a stall."""
         return self.waited_s > self.seconds
 
     @property
     def is_timestamp_stall(self) -> bool:
-        """Whether the request for a timestamp has outlasted a whole round after it was repeated."""
+        """Whether a retried TSO request has been pending for more than a full round."""
         return self.timestamp_waited_s is not None and self.timestamp_waited_s > self.seconds
 
     @property
     def serving_percent(self) -> float:
-        """The share of the sampled regions that serve."""
+        """The percentage of sampled regions that are available."""
         return 100 * (self.regions - len(self.stalled)) / self.regions
 
     @property
     def slowest_ms(self) -> float | None:
-        """The longest wait of a read that was served; None if none was."""
+        """The highest latency of a successful read, or None if no read succeeded."""
         return max((read.ms for read in self.served), default=None)
 
 
 class OwnReads(Struct, frozen=True):
-    """All that is known from the console's own reads."""
+    """The recent results of the read probes."""
 
-    rounds: tuple[ReadRound, ...] = ()  # the latest ones, oldest first
-    pause_reason: str = ""  # why the console does not read now; empty while it does, and in older records
+    rounds: tuple[ReadRound, ...] = ()  # recent rounds, oldest first
+    pause_reason: str = ""  # why the probes are paused; empty if running, and in older recordings
 
     def find_present_round(self, now: float) -> ReadRound | None:
-        """Return the latest round, unless the console has stopped reading or has missed rounds since."""
+        """Return the latest round, or None if the probes are paused or the round is stale."""
         if not self.rounds or self.pause_reason:
             return None
         latest = self.rounds[-1]

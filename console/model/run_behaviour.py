@@ -1,4 +1,4 @@
-"""The behaviour of the cluster during a run: each measure before, during and after the fault, and its change."""
+"""Summarizes each metric of a run before, during and after the fault."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from .measures import SAMPLED_MEASURES, Measure
 
 
 class MeasureBehaviour(Struct, frozen=True):
-    """The medians of one measure in each phase; None if it was not measured."""
+    """The median of one metric in each phase. None means not measured."""
 
     measure: Measure
     baseline: float | None
@@ -41,7 +41,7 @@ def find_phase_median(samples: Sequence[Sample], phase: str, measure: Measure) -
 
 
 def format_number(value: float | None, signed: bool = False) -> str:
-    """Return a number for a reader: with thousands separators, and with two decimals below 1000 unless they are 0."""
+    """Format a number with thousands separators. Values below 1000 get two decimals, unless both are zero."""
     if value is None:
         return "not measured"
     text = f"{value:+,.2f}" if signed else f"{value:,.2f}"

@@ -1,4 +1,4 @@
-"""The console's own block in the journal of a run. It is a stored format, and users read it in `report.json`."""
+"""The schema of the console's section in a run journal. It is a stored format that users read in `report.json`."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ PHASES: tuple[Literal["baseline", "fault", "after"], ...] = ("baseline", "fault"
 
 
 class CriterionFacts(TypedDict):
-    """One success criterion of the experiment, as it was evaluated."""
+    """The result of one success criterion."""
 
     criterion: str
     actual: str  # what was measured
@@ -17,12 +17,12 @@ class CriterionFacts(TypedDict):
 
 
 class GateFacts(TypedDict):
-    """One condition under which a run counts."""
+    """The result of one gate, a condition required for a valid run."""
 
     gate: str
     mandatory: bool
     passed: bool | None
-    said: str  # what was found
+    said: str  # result message
 
 
 class BehaviourFacts(TypedDict):
@@ -53,17 +53,17 @@ class MarkFacts(TypedDict):
 
 
 class RunFacts(TypedDict, total=False):
-    """What reports know of a stored run. Any key may be missing, because older versions wrote fewer."""
+    """The stored data of a run. Any key may be missing in runs written by older versions."""
 
     id: str
     status: str
     rollback: str
     dry: str
     why: str
-    outage: str  # the sentence about the longest one
+    outage: str  # description of the longest outage
     outage_s: float | None
     tso_stall_s: float | None  # the longest time in which transactions were blocked
-    periods: list[dict[str, object]]  # of client impact (docs/clients.md); missing before version 0.7.0
+    periods: list[dict[str, object]]  # client impact periods (docs/clients.md); added in version 0.7.0
     criteria: list[CriterionFacts]
     gates: list[GateFacts]
     behaviour: list[BehaviourFacts]
@@ -71,18 +71,18 @@ class RunFacts(TypedDict, total=False):
     timeline: list[MarkFacts]
     hypothesis: str
     unexpected: list[str]
-    how: str  # the version and the seed of the console that ran it
-    versions: dict[str, str]  # of the servers, by component
-    repeats: str  # the id of the first run of its series; empty in that run itself
+    how: str  # console version and seed
+    versions: dict[str, str]  # server version by component
+    repeats: str  # ID of the first run in the series; empty for the first run
     loads: list[Mapping[str, Any]]  # the steps of a ramp
     stores: list[Mapping[str, Any]]  # each store before and under the fault
-    connections: list[Mapping[str, Any]]  # the errors of connections
+    connections: list[Mapping[str, Any]]  # client connection errors
     consistency: Mapping[str, Any] | None
     crashes: list[Mapping[str, Any]]
-    manual_steps: list[str]  # what a person has to revert
-    intended: list[str]  # the components that the fault was meant for
+    manual_steps: list[str]  # rollback steps that must be done manually
+    intended: list[str]  # the targeted components
     deviated: list[str]  # the components that left their steady state
-    seen_s: dict[str, float]  # when each vantage point detected the fault
+    seen_s: dict[str, float]  # time to detect, by source
     explained: str
     advice: list[str]
     detection_s: float | None

@@ -1,4 +1,4 @@
-"""The description of a scratch lab: a cluster that the console makes for itself, and that may be destroyed."""
+"""Specifies and validates scratch labs, the disposable clusters that the console creates."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from .lab_sizing import DEFAULT_BUDGET, MemoryBudget, build_member_defaults, bui
 DEFAULT_STORES = 3
 MAX_STORES = 9
 MAX_TIDB_SERVERS = 9
-MAX_SETTINGS = 2000  # a file with every key of TiKV has about 700
+MAX_SETTINGS = 2000  # a complete TiKV config has about 700 keys
 MAX_SETTING_LENGTH = 500
 MEMBER_NAMES = ("pd0", "pd1", "pd2")
 PROXY_NAME = "haproxy"
@@ -29,13 +29,13 @@ NIGHTLY = "nightly"
 SETTING_FORM = "[SERVER:]KEY=VALUE"
 VERSION_PATTERN = re.compile(r"v?\d{1,3}\.\d{1,3}\.\d{1,3}(?:-[\w.-]{1,40})?|nightly", re.ASCII)
 _SETTING_PATTERN = re.compile(r"(?:(\w+):)?([\w-]+(?:\.[\w-]+)*)=(.+)", re.ASCII)
-# Such a key could lead a server to files or servers that are not the lab's, and an experiment file may be a stranger's.
+# These keys could point a server at files or hosts outside the lab, and experiment files may be untrusted.
 _OUTWARD_KEY_PATTERN = re.compile(
     r"(?:^|[.-])(?:dir|dirname|directory|folder|home|path|file|filename|addr|address|host|urls?|endpoints?|join)$"
     r"|^(?:security|backup\.hadoop)\.|^initial-cluster|^(?:name|force-new-cluster|pd-server\.metric-storage)$"
     r"|^(?:socket|store|port|status\.(?:status-port|report-status))$|plugin[.-]load$"
 )
-# A later version may have further such keys, so a value counts too if it looks like a path, a URL or `host:port`.
+# Later versions may add such keys, so values that look like a path, URL or `host:port` are also rejected.
 _PLACE_PATTERN = re.compile(r"[/\\]|^(?:~|\.\.?$)|^(?:[\w.-]*[A-Za-z.][\w.-]*|\[.*\])?:\d+$")
 _LABEL_KEY_PATTERN = re.compile(r"(?:server\.)?labels\.[^.]+|replication\.(?:location-labels|isolation-level)")
 _ZONE_KEY_BY_KIND = {"pd": "labels.zone", "tikv": "server.labels.zone", "tidb": "labels.zone"}
@@ -48,19 +48,19 @@ _OWN_TOP_KEYS = {
 
 
 class ScratchSpecError(ValueError):
-    """The description of a scratch lab has a mistake; the message is one line."""
+    """A scratch lab specification is invalid."""
 
 
 class ServerSetting(NamedTuple):
-    """One value of the configuration of some servers."""
+    """One config value for a server or a group of servers."""
 
-    servers: str  # the name of one server, or `pd`, `tikv` or `tidb` for all of that kind
-    key: str  # with dots between its tables
+    servers: str  # a server name, or `pd`, `tikv` or `tidb` for all servers of that type
+    key: str  # dotted TOML key
     value: object
 
     @property
     def leads_outside(self) -> bool:
-        """Whether it could lead a server to files or servers that are not the lab's."""
+        """Whether the setting could point a server at files or hosts outside the lab."""
         key = self.key.lower().replace("_", "-")
         if _LABEL_KEY_PATTERN.fullmatch(key):
             return False
@@ -70,64 +70,62 @@ class ServerSetting(NamedTuple):
 
 
 class ConvertedConfig(NamedTuple):
-    """A configuration file as settings, with the keys that are left out."""
+    """The settings converted from a config file, and the keys that were dropped."""
 
-    settings: list[str]  # each in the form of `SETTING_FORM`
-    outward_keys: list[str]  # they name files or addresses, or belong to `security`
-    unsupported_keys: list[str]  # no setting can express them, such as a list of tables
+    settings: list[str]  # in `SETTING_FORM` syntax
+    outward_keys: list[str]  # paths, addresses and `security` keys
+    unsupported_keys: list[str]  # not expressible as a setting, such as an array of tables
 
 
 class ScratchSpec(Struct, frozen=True):
-    """What a scratch lab consists of, on whatever platform."""
+    """The platform-independent topology, version and settings of a scratch lab."""
 
     stores: int = DEFAULT_STORES
-    version: str = ""  # empty for whichever the platform has
-    settings: tuple[str, ...] = ()  # each in the form of `SETTING_FORM`
+    version: str = ""  # empty for the platform's default
+    settings: tuple[str, ...] = ()  # in `SETTING_FORM` syntax
     tidb: int = 0  # the number of TiDB servers
     zones: int = 0  # 0 leaves the servers unlabeled
 
     @property
     def store_names(self) -> tuple[str, ...]:
-        """The names of its stores."""
         return tuple(f"tikv{number}" for number in range(self.stores))
 
     @property
     def tidb_names(self) -> tuple[str, ...]:
-        """The names of its TiDB servers."""
         return tuple(f"tidb{number}" for number in range(self.tidb))
 
     @property
     def server_names(self) -> tuple[str, ...]:
-        """The names of its PD members, stores and TiDB servers. The proxy is not a cluster member."""
+        """The names of the PD members, stores and TiDB servers. Excludes the proxy."""
         return (*MEMBER_NAMES, *self.store_names, *self.tidb_names)
 
     @property
     def proxy_names(self) -> tuple[str, ...]:
-        """The name of its SQL proxy, which it has only with several TiDB servers."""
+        """The SQL proxy's name. A lab has a proxy only if it has several TiDB servers."""
         return (PROXY_NAME,) if self.tidb > 1 else ()
 
     @property
     def process_names(self) -> tuple[str, ...]:
-        """The names of its servers and its proxy."""
+        """The names of all servers and the proxy."""
         return (*self.server_names, *self.proxy_names)
 
     @property
     def kinds(self) -> tuple[str, ...]:
-        """The kinds of its servers: `pd`, `tikv`, and possibly `tidb`."""
+        """The server types in the lab: `pd`, `tikv`, and possibly `tidb`."""
         return tuple(dict.fromkeys(map(get_kind, self.server_names)))
 
     @property
     def replicas(self) -> int:
-        """The number of replicas of a region, unless a setting says otherwise."""
+        """The default number of replicas per region."""
         return min(self.stores, MAX_REPLICAS)
 
     @property
     def tag(self) -> str:
-        """The version as images and TiUP spell it; empty without one."""
+        """The version as an image or TiUP tag. Empty if no version is set."""
         return self.version if self.version in ("", NIGHTLY) else "v" + self.version.removeprefix("v")
 
     def check(self) -> None:
-        """Raise ScratchSpecError unless a lab can be made of this."""
+        """Validate the specification. Raises ScratchSpecError if it is invalid."""
         if not 1 <= self.stores <= MAX_STORES:
             raise ScratchSpecError(f"a scratch lab must have 1 to {MAX_STORES} stores, got {self.stores}")
         if not 0 <= self.tidb <= MAX_TIDB_SERVERS:
@@ -154,9 +152,9 @@ class ScratchSpec(Struct, frozen=True):
                 raise ScratchSpecError(f"a config key for {name} is set both as a value and as a table") from error
 
     def list_chosen(self, server: str) -> dict[str, object]:
-        """Return the values that the settings give to one server. Its own settings win over those of its kind.
+        """Return the user's settings for one server. Per-server settings override those for its type.
 
-        The stored lab of an earlier version may have a setting that `check` refuses. No server gets that.
+        Unsafe settings are dropped, because a lab stored by an earlier version may contain ones that `check` rejects.
         """
         parsed_settings = [setting for setting in map(parse_setting, self.settings) if not setting.leads_outside]
         kind = get_kind(server)
@@ -176,7 +174,7 @@ class ScratchSpec(Struct, frozen=True):
         return {key: value for key, value in defaults.items() if key not in chosen}
 
     def _list_zone_defaults(self, server: str) -> dict[str, object]:
-        """Assign the servers of each kind to the zones `a`, `b`, ... in turn."""
+        """Assign the servers of each type to the zones `a`, `b`, ... in round-robin order."""
         if not self.zones:
             return {}
         kind = get_kind(server)
@@ -196,7 +194,7 @@ class ScratchSpec(Struct, frozen=True):
     def format_config(self, server: str, budget: MemoryBudget = DEFAULT_BUDGET) -> str:
         """Return the config file of one server."""
         defaults = self.list_defaults(server, budget)
-        # PD reads no dotted keys, so each table gets a heading.
+        # PD does not support dotted keys, so each table gets a header.
         lines_by_table: dict[str, list[str]] = {"": []}
         for dotted_key, value in {**defaults, **self.list_chosen(server)}.items():
             table, _, key = dotted_key.rpartition(".")
@@ -210,7 +208,7 @@ def get_kind(name: str) -> str:
 
 
 def parse_lab_block(block: object) -> ScratchSpec:
-    """Read the field `lab` of an experiment. Raises ScratchSpecError."""
+    """Parse the `lab` field of an experiment. Raises ScratchSpecError if it is invalid."""
     if not isinstance(block, Mapping) or not set(block) <= {"stores", "tidb", "zones", "version", "set"}:
         raise ScratchSpecError("expected a mapping with stores, tidb, zones, version or set, such as {stores: 3}")
     zones = _read_count(block, "zones", 0)
@@ -231,7 +229,7 @@ def _read_count(block: Mapping[str, object], key: str, default: int) -> int:
 
 
 def parse_online_settings(texts: Sequence[str], lab: ScratchSpec | None) -> tuple[ServerSetting, ...]:
-    """Read the field `set_online` of an experiment. Raises ScratchSpecError."""
+    """Parse the `set_online` field of an experiment. Raises ScratchSpecError if it is invalid."""
     if lab is None:
         raise ScratchSpecError("online changes are not reverted, so they require a `lab` section")
     replace(lab, settings=tuple(texts)).check()
@@ -243,7 +241,7 @@ def parse_online_settings(texts: Sequence[str], lab: ScratchSpec | None) -> tupl
 
 
 def convert_config(tables: Mapping[str, object], kind: str) -> ConvertedConfig:
-    """Return the values of a configuration file of `tikv` or `pd` as settings. Raises ScratchSpecError."""
+    """Convert a parsed `tikv` or `pd` config file to settings. Raises ScratchSpecError if it is for the other type."""
     other_kind = "pd" if kind == "tikv" else "tikv"
     if foreign := sorted(tables.keys() & _OWN_TOP_KEYS[other_kind]):
         raise ScratchSpecError(
@@ -280,7 +278,7 @@ def _is_read_back(text: str, value: object) -> bool:
 
 
 def parse_setting(text: str) -> ServerSetting:
-    """Read `tikv0:raftstore.KEY=VALUE`. Without a server it is for all stores. Raises ScratchSpecError."""
+    """Parse `[SERVER:]KEY=VALUE`. The default server is all stores. Raises ScratchSpecError if it is invalid."""
     match = _SETTING_PATTERN.fullmatch(text)
     if match is None or len(text) > MAX_SETTING_LENGTH or not (text.isascii() and text.isprintable()):
         example = "tikv0:raftstore.raft-log-gc-count-limit=100"
@@ -293,7 +291,7 @@ def parse_setting(text: str) -> ServerSetting:
 
 
 def _parse_value(key: str, text: str) -> object:
-    """Return a number, a truth value or a list as TOML reads it. Anything else, such as `50s`, is a text."""
+    """Parse a TOML number, boolean or list. Text that is not valid TOML, such as `50s`, is returned as a string."""
     try:
         value = tomllib.loads(f"value = {text}")["value"]
     except (tomllib.TOMLDecodeError, RecursionError):

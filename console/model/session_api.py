@@ -1,7 +1,7 @@
-"""The interface of a session: the only one between the screens and the rest of the console.
+"""The session interface, which is the only way that the UI accesses the rest of the console.
 
-Every session can be looked at. Acting on the cluster, moving in time and presenting a demo are capabilities that a
-session may lack; a caller that needs one asks for it, and tells the operator if it is missing.
+Every session provides views. Fault injection, replay control and demos are optional capabilities. Callers check for a
+capability and tell the user if it is missing.
 """
 
 from __future__ import annotations
@@ -19,18 +19,18 @@ from .view import ComponentDetails, ExperimentEntry, View
 
 
 class RefusedError(Exception):
-    """A check, a load or an experiment was not started, or a rollback not confirmed. The message is one line."""
+    """A request to start a check, workload or experiment, or to confirm a rollback, was refused."""
 
 
 class UnavailableError(Exception):
-    """Stored data cannot be shown: it cannot be read, the session has none, or it is a secret for now.
+    """Stored data is unreadable, does not exist for this session, or is currently hidden.
 
-    The message is one line for the operator.
+    The message is one line and is shown to the user.
     """
 
 
 class ReportsApi(Protocol):
-    """Past runs on disk."""
+    """Access to stored experiment runs."""
 
     async def list_runs(self) -> tuple[ReportEntry, ...]:
         """Return the runs, newest first. Raises UnavailableError."""
@@ -43,10 +43,10 @@ class ReportsApi(Protocol):
 
 
 class TicketsApi(Protocol):
-    """Tickets of incidents, from this session and all earlier ones on the same lab."""
+    """Access to the lab's incident tickets, including those from earlier sessions."""
 
     async def list_tickets(self) -> tuple[Ticket, ...]:
-        """Return the tickets, unresolved ones first, then the newest. Raises UnavailableError."""
+        """Return the tickets, unresolved first, then newest first. Raises UnavailableError."""
 
     async def read_history(self, ticket: str) -> tuple[TicketEntry, ...]:
         """Return the history of a ticket, oldest entry first."""
@@ -56,78 +56,78 @@ class TicketsApi(Protocol):
 
 
 class SearchApi(Protocol):
-    """Full-text search in stored data, in the components' logs and in the console's own texts."""
+    """Full-text search over stored data, server logs and built-in documentation."""
 
     async def find(self, question: str, *, logs: bool = False) -> tuple[SearchResult, ...]:
-        """Return the places that hold all words, stored data first, newest first. Raises UnavailableError.
+        """Return the results that match all words, stored data first, then newest first. Raises UnavailableError.
 
         Args:
-            logs: Search them too. They are for the operator's eyes, not for chats.
+            logs: Also search server logs. Log results must not be sent to chats.
         """
 
     async def read_result(self, found: SearchResult) -> tuple[str, ...]:
-        """Return the whole text of a result."""
+        """Return the full text of a result."""
 
 
 class AuditApi(Protocol):
-    """The log of all requests, refusals and acts."""
+    """Access to the audit log of requests, refusals and actions."""
 
     async def list_rows(self) -> tuple[AuditEntry, ...]:
         """Return the rows, newest first. Raises UnavailableError."""
 
     async def read_row(self, seq: int) -> tuple[str, ...]:
-        """Return one row whole, with the rows of the same intent."""
+        """Return the full text of a row and of the other rows for the same request."""
 
     async def verify_chain(self) -> tuple[str, bool]:
-        """Check the chain of the log; return one line with the result, and whether the log is intact."""
+        """Verify the log's hash chain. Return a one-line result and whether the log is intact."""
         ...
 
 
 class KpiApi(Protocol):
-    """Key figures of the lab, each beside its target."""
+    """Access to the lab's KPIs and their targets."""
 
     async def list_kpis(self, days: int) -> tuple[Kpi, ...]:
-        """Return the figures of the last `days` days. Raises UnavailableError."""
+        """Return the KPIs for the last `days` days. Raises UnavailableError."""
 
 
 class AdvisorApi(Protocol):
-    """Questions in plain words about the cluster, runs, code and documents. The advisor reads and never acts."""
+    """Answers natural-language questions about the cluster, runs, code and documentation. The advisor is read-only."""
 
     def ask(
         self, question: str, mode: str = "", ticket: str = "", material: AttachedFile | None = None
     ) -> AsyncGenerator[Advice, None]:
-        """Yield the answer as it grows, the last one complete; closing the generator cancels it.
+        """Stream the answer as successive snapshots, ending with the complete one. Close the generator to cancel.
 
         Args:
-            mode: The name of a mode.
-            ticket: The ticket whose conversation it belongs to.
-            material: The file in question.
+            mode: The name of an advisor mode.
+            ticket: The ticket whose conversation the question belongs to.
+            material: A file that the question is about.
         """
         ...
 
 
 class TrialsApi(Protocol):
-    """The failure modes, with the results of staging each on a simulated cluster."""
+    """Runs failure mode trials on a simulated cluster and reports their results."""
 
     async def list_trials(self) -> tuple[TrialEntry, ...]:
-        """Return all of them in the order of their numbers. Raises UnavailableError."""
+        """Return all failure modes, ordered by number. Raises UnavailableError."""
 
     def run_trial(self, name: str) -> str:
-        """Begin the trial of one failure mode by its id, or of `all`; return one line of reply."""
+        """Start the trial for a failure mode ID, or for `all`. Return a one-line reply."""
         ...
 
 
 class LookupsApi(Protocol):
-    """The stored data and the services that an operator can look at beside the cluster."""
+    """Access to stored data and the status of external services."""
 
     @property
     def reports(self) -> ReportsApi:
-        """The past runs."""
+        """The stored experiment runs."""
         ...
 
     @property
     def tickets(self) -> TicketsApi:
-        """The tickets of incidents."""
+        """The incident tickets."""
         ...
 
     @property
@@ -137,7 +137,7 @@ class LookupsApi(Protocol):
 
     @property
     def figures(self) -> KpiApi:
-        """The key figures."""
+        """The lab's KPIs."""
         ...
 
     @property
@@ -147,35 +147,35 @@ class LookupsApi(Protocol):
 
     @property
     def trials(self) -> TrialsApi:
-        """The trials of the failure modes."""
+        """The failure mode trials."""
         ...
 
     async def check_services(self) -> tuple[ServiceStatus, ...]:
-        """Ask the services around the console for their present state; this may take some seconds."""
+        """Check the status of the external services. This can take several seconds."""
         ...
 
 
 class ConsistencyApi(Protocol):
-    """The consistency check; `Cluster.consistency` holds its state."""
+    """Controls the consistency check. Its state is in `Cluster.consistency`."""
 
     async def preview(self, request: CheckRequest) -> CheckPreview:
-        """Return what a check would do, and why it cannot start; the cluster is not touched."""
+        """Describe what a check would do and whether it can start, without changing the cluster."""
 
     async def start(self, request: CheckRequest) -> CheckState:
-        """Start a check, and wait until it records. Raises RefusedError."""
+        """Start a check and wait until it is recording. Raises RefusedError."""
 
     def set_stale_reads(self, on: bool) -> bool:
-        """Let reads go to followers, or to leaders again. Returns False if no check runs."""
+        """Direct reads to followers or back to leaders. Returns False if no check is running."""
 
     async def stop(self) -> CheckState | None:
-        """End the check, wait until it has read and removed its keys, and return its last state."""
+        """Stop the check, wait for its final reads and cleanup, and return its final state."""
 
 
 class Live(Protocol):
-    """Acting on a live cluster. The guard evaluates every injection anew."""
+    """Operations that change a live cluster. The guard evaluates every injection."""
 
     async def preview(self, request: InjectionRequest) -> Preview:
-        """Return the expected consequences of an injection and the guard's answer; the cluster is not touched."""
+        """Return an injection's expected effects and the guard's decision, without changing the cluster."""
 
     async def inject(self, request: InjectionRequest) -> tuple[Injection, ...] | Refusal:
         """Check, journal, inject and verify a fault. Returns an injection per target, or a refusal."""
@@ -184,19 +184,19 @@ class Live(Protocol):
         """Revert one injection and verify the result.
 
         Args:
-            injection: The id of one in `View.injections`.
+            injection: The ID of an entry in `View.injections`.
         """
 
     async def revert_all(self, reason: str) -> tuple[Revert, ...]:
-        """Revert all live injections in parallel, then disarm the console: the kill switch. Idempotent."""
+        """Trigger the kill switch: revert all active injections in parallel, then disarm the console. Idempotent."""
 
     async def arm(self, reason: str) -> Refusal | None:
         """Allow injections again after a kill switch; the reason goes to the audit log."""
 
     async def detach(self) -> tuple[bool, str]:
-        """Let the injected faults outlive this session: the watchdog reverts each at the end of its duration.
+        """Let active faults outlive this session. The watchdog reverts each one when its duration expires.
 
-        Returns whether that is so, and one line for the operator.
+        Returns whether detaching succeeded, and a one-line message.
         """
 
     @property
@@ -205,10 +205,10 @@ class Live(Protocol):
         ...
 
     async def toggle_load(self) -> str:
-        """Start or stop the workload; return one line for the operator."""
+        """Start or stop the workload, and return a one-line message."""
 
     async def set_load(self, on: bool, request: LoadRequest | None = None) -> str:
-        """Start or stop the workload, or start the console's own anew as requested; return one line."""
+        """Start or stop the workload, or restart the built-in one with `request`. Return a one-line message."""
 
     def list_experiments(self) -> tuple[ExperimentEntry, ...]:
         """Return the experiments that can be run here."""
@@ -221,50 +221,50 @@ class Live(Protocol):
 
 
 class Transport(Protocol):
-    """Moving in a record; `View.playback` holds the position."""
+    """Playback controls for a recording. The current position is in `View.playback`."""
 
     def play_pause(self) -> None:
-        """Play or pause; at the end, play from the beginning."""
+        """Toggle playback. At the end of the recording, restart from the beginning."""
 
     def step(self, seconds: float) -> None:
-        """Move by this many seconds of the record, backwards if negative, and pause."""
+        """Move forward by `seconds`, or backward if negative, and pause."""
 
     def seek(self, t: float) -> None:
-        """Move to a time in seconds of the record's clock, limited to the record's beginning and end."""
+        """Jump to time `t`, clamped to the bounds of the recording."""
 
     def set_speed(self, factor: float) -> None:
-        """Set the speed of playing, relative to the original speed and limited to the offered range."""
+        """Set the playback speed multiplier, clamped to the supported range."""
 
 
 class Demo(Protocol):
-    """Presenting a guided demo; `View.chapter` holds its caption."""
+    """Controls a guided demo. The current caption is in `View.chapter`."""
 
     def next_chapter(self) -> None:
-        """Continue, if the demo waits for the presenter."""
+        """Continue if the demo is waiting for the presenter."""
 
     def previous_chapter(self) -> None:
-        """Play the previous chapter again; injections made since are reverted first."""
+        """Revert any faults injected since the previous chapter, then replay that chapter."""
 
     def answer(self, text: str) -> str:
-        """Take the diagnosis of the audience or learner, as `KIND COMPONENT`; return one line of reply."""
+        """Submit a participant's diagnosis as `KIND COMPONENT`, and return a one-line reply."""
 
     async def abort(self) -> None:
         """End the demo and revert its injections."""
 
 
 class Capabilities(Protocol):
-    """The acts that a session may offer besides being looked at.
+    """The optional capabilities of a session.
 
-    The app has the same properties, all None before it has a session.
+    The app exposes the same properties, which are None until it has a session.
     """
 
     @property
     def live(self) -> Live | None:
-        """The capability to act on the cluster; None in a record, or if the cluster cannot be changed."""
+        """Fault injection and other cluster operations. None in a replay, or if the cluster cannot be changed."""
 
     @property
     def transport(self) -> Transport | None:
-        """The capability to move in time; None except in a record."""
+        """Playback controls. None except in a replay."""
 
     @property
     def demo(self) -> Demo | None:
@@ -272,59 +272,66 @@ class Capabilities(Protocol):
 
 
 class SessionApi(Capabilities, Protocol):
-    """A running session: live, simulated or replayed. No call blocks the event loop; none raises for bad input."""
+    """A live, simulated or replayed session.
+
+    The UI polls `version` and calls `view()` when it changes. No method blocks the event loop or raises on invalid
+    input.
+    """
 
     @property
     def version(self) -> int:
-        """A number that rises whenever `view()` would differ; compare it before drawing."""
+        """A counter that increases whenever `view()` would change. Check it before redrawing."""
 
     @property
     def news(self) -> int:
-        """A number that rises with every event, but not with every measurement; a change is to be drawn at once."""
+        """A counter that increases on events but not on routine measurements. Redraw immediately when it changes."""
 
     def view(self) -> View:
-        """Return the present state, built on demand and cached by version."""
+        """Return the current state, built on demand and cached by version."""
 
     def now(self) -> float:
-        """Return the session clock in seconds, for the digits of the timer between two views."""
+        """Return the session time in seconds, so that the timer can update between views."""
 
     def relax_polling(self, relaxed: bool) -> None:
-        """Poll the cluster less often while the operator is idle and the cluster calm."""
+        """Poll less often while the user is idle and the cluster is healthy."""
 
     def defer_for_key(self) -> None:
-        """Let a key that the operator has pressed go before the observations."""
+        """Briefly defer observation processing so that a key press is handled first."""
 
     async def wait_for_news(self, timeout_s: float) -> None:
-        """Wait for the next event, at most so many real seconds."""
+        """Wait for the next event, or for `timeout_s` wall-clock seconds."""
 
     def watch_regions(self, is_watching: bool) -> None:
-        """Begin or end to watch the regions, in pairs of calls; PD is asked for them while anybody does."""
+        """Start or stop watching regions. Calls must be paired. PD is polled while there is at least one watcher."""
 
     def set_own_reads(self, is_wanted: bool) -> str:
-        """Start or stop the console's own reads, and return one line of reply."""
+        """Start or stop the read probes, and return a one-line reply."""
 
     @property
     def lookups(self) -> LookupsApi:
-        """The stored data and the services beside the cluster."""
+        """Access to stored data and external services."""
         ...
 
     def advisor(self) -> AdvisorApi:
         """Return the advisor, which answers questions."""
 
     def diagnose(self, incident: str = "") -> str:
-        """Request a diagnosis of the incident with this id, else of the newest open one; return one line of reply."""
+        """Request a diagnosis of an incident, by default the newest open one. Return a one-line reply."""
 
     def cancel_diagnosis(self) -> bool:
         """Cancel the streaming diagnosis; return False if there is none."""
 
     async def run_deciding_test(self) -> str:
-        """Run the read-only test that decides between two contradictory explanations; return one line of result."""
+        """Run the read-only test that decides between two competing hypotheses. Return a one-line result."""
 
     async def inspect_component(self, component: str) -> ComponentDetails:
-        """Return the engine's description and the end of the log of one component, read-only."""
+        """Return a component's platform details and log tail."""
 
     def note(self, text: str) -> None:
         """Add an operator's note to the timeline."""
 
     async def close(self, reason: str) -> tuple[Revert, ...]:
-        """Revert live injections, stop the sources and finish the record. Idempotent, also for simultaneous calls."""
+        """Revert active injections, stop the sources and finish the recording.
+
+        Safe to call repeatedly or concurrently.
+        """

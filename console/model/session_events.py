@@ -1,6 +1,6 @@
-"""The events that a session reports to its sinks: typed, frozen, in the order in which they happen.
+"""The immutable events that a session delivers to its sinks, in order of occurrence.
 
-The timeline, the flight record and the tickets are made by sinks. `t`: session clock, seconds.
+Sinks build the timeline, the recording and the tickets. `t` is seconds on the session clock.
 """
 
 from __future__ import annotations
@@ -16,11 +16,11 @@ from .experiment import Run
 from .fault import Injection, Refusal, Revert
 from .incident import Incident
 
-REPOSITORY_SOURCE = "github"  # the source of these events on the timeline and in alert routes
+REPOSITORY_SOURCE = "github"  # source name in the timeline and in alert routes
 
 
 class RepositoryEvent(Struct, frozen=True):
-    """An event of the watched repository."""
+    """An event in the watched code repository."""
 
     at_wall: float  # Unix seconds
     repository: str
@@ -41,7 +41,7 @@ class RepositoryEvent(Struct, frozen=True):
 
 
 class IncidentChange(StrEnum):
-    """The kind of change of an incident."""
+    """The ways in which an incident can change."""
 
     OPENED = "opened"
     UPDATED = "updated"
@@ -50,7 +50,7 @@ class IncidentChange(StrEnum):
 
 
 class IncidentChanged(Struct, frozen=True):
-    """An incident was opened, was seen by another vantage point, ended, or was reopened."""
+    """An incident was opened, was detected by another source, ended, or was reopened."""
 
     t: float
     change: IncidentChange
@@ -58,7 +58,7 @@ class IncidentChanged(Struct, frozen=True):
 
 
 class DiagnosisDone(Struct, frozen=True):
-    """A diagnosis ended: it is complete, failed or cancelled."""
+    """A diagnosis completed, failed or was canceled."""
 
     t: float
     run: DiagnosisRun
@@ -70,7 +70,7 @@ class Injected(Struct, frozen=True):
     t: float
     began: float  # just before the engine call
     injection: Injection
-    shown: Injection  # the injection as an operator may see it (the kind of a hidden fault is secret)
+    shown: Injection  # as displayed, with the type of a hidden fault masked
     elsewhere: bool = False  # by another console, a command or Chaos Toolkit
 
 
@@ -81,8 +81,8 @@ class Refused(Struct, frozen=True):
     kind: str
     selector: str
     refusal: Refusal
-    tried: float | None = None  # when its fault was tried, if it was, and was then taken back as failed
-    attempts: Sequence[Injection] = ()  # those of its injections that had begun by then
+    tried: float | None = None  # when injection was attempted, if it failed and was rolled back
+    attempts: Sequence[Injection] = ()  # the injections that had started by then
 
 
 class RevertBegun(Struct, frozen=True):
@@ -90,12 +90,12 @@ class RevertBegun(Struct, frozen=True):
 
     t: float
     injections: Sequence[Injection]
-    reason: str  # what ends them
-    source: str = ""  # the author of its line in the timeline, empty if the timeline says it already
+    reason: str  # why they are being reverted
+    source: str = ""  # timeline source; empty if the timeline already shows the revert
 
 
 class FaultRemoved(Struct, frozen=True):
-    """A fault was removed from the system; whether the system has recovered is not verified yet."""
+    """A fault was removed, but recovery has not been verified yet."""
 
     t: float
     injection: Injection
@@ -111,7 +111,7 @@ class Reverted(Struct, frozen=True):
 
 
 class RunEnded(Struct, frozen=True):
-    """An experiment ended and its report is written."""
+    """An experiment ended and its report was written."""
 
     t: float
     run: Run
@@ -121,7 +121,7 @@ class Noted(Struct, frozen=True):
     """A line for the timeline."""
 
     t: float
-    source: str  # its author
+    source: str  # who or what wrote the line
     text: str
     tone: str = "info"  # as in `TimelineEvent` of view.py
 
@@ -132,7 +132,7 @@ SessionEvent = (
 
 
 class Sink(Protocol):
-    """A receiver of a session's events. It never blocks or waits; a slow one has a bounded queue of its own."""
+    """Receives session events. A sink must never block, so slow sinks use a bounded queue."""
 
     def take(self, event: SessionEvent) -> None:
         """Handle one event. An exception is logged and affects no other sink."""

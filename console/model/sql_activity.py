@@ -1,4 +1,4 @@
-"""The statements that TiDB counted, and which of them the app's probe causes."""
+"""Identifies which statements in TiDB's statement summary come from the app probe."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ from typing import NamedTuple
 
 from msgspec import Struct
 
-MIN_PER_PROBE = 0.2  # executions; a periodic job that happens to miss the pause runs less often
-MAX_PAUSED_SHARE = 0.5  # of a statement's rate, that may remain while the probes are paused
+MIN_PER_PROBE = 0.2  # minimum executions per probe; excludes periodic jobs that missed the pause
+MAX_PAUSED_SHARE = 0.5  # maximum fraction of a statement's rate that may remain during the pause
 
 
 class SqlDriver(StrEnum):
@@ -36,7 +36,7 @@ class StatementGroup(NamedTuple):
     server: str  # its status address
     window: str  # the summary period
     digest: str
-    tables: tuple[str, ...]  # those that are stored in TiKV
+    tables: tuple[str, ...]  # only tables stored in TiKV
 
 
 class SqlActivity(Struct, frozen=True):

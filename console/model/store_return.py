@@ -1,26 +1,26 @@
-"""The one answer to whether a store is back after its start, and what that rests on.
+"""Decides whether a store has rejoined the cluster after starting.
 
-PD calls a store Up for 20 s after its last heartbeat, so its word counts only if it has heard from the store since the
-start. Verification after a revert, rolling restarts, `up`, the recovery of experiments and the guard all ask this.
+PD reports a store as Up for 20s after its last heartbeat, so that state counts only if a heartbeat arrived after the
+start. Revert verification, rolling restarts, `up`, experiment recovery and the guard all use this check.
 """
 
 from __future__ import annotations
 
 from msgspec import Struct
 
-SERVING_STATES = ("Up", "Serving")  # state_name; PD also has node_state words for the same
+SERVING_STATES = ("Up", "Serving")  # `state_name` values, including the equivalent `node_state` name
 
 
 class StoreSigns(Struct, frozen=True):
-    """The evidence about a store whose port answers. Both times are of one clock, in seconds; None: unknown."""
+    """The status of a store whose port responds. Both times are seconds on the same clock, or None if unknown."""
 
     pd_state: str
-    running_since: float | None  # the start of its instance
-    heard_at: float | None  # its latest heartbeat at PD
+    running_since: float | None  # when its instance started
+    heard_at: float | None  # when PD last received a heartbeat
 
 
 def find_missing_sign(signs: StoreSigns) -> str:
-    """Return the reason why a store is not back yet, or an empty string if it is."""
+    """Return why a store has not rejoined yet, or an empty string if it has."""
     if signs.pd_state not in SERVING_STATES:
         return f"PD reports it as {signs.pd_state}"
     if signs.running_since is not None and signs.heard_at is not None and signs.heard_at < signs.running_since:

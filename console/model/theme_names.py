@@ -1,4 +1,4 @@
-"""The names of the colour themes, for callers that do not load the screen."""
+"""Color theme names, for code that must not import the UI."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Tickets: the record of an incident that a team keeps after the console is closed."""
+"""Data types for tickets, the persistent records of incidents."""
 
 from __future__ import annotations
 
@@ -18,24 +18,24 @@ from .vocabulary import Symptom
 WHOLE_CLUSTER = "cluster"
 # Stored format: KPIs read the count back from history entries, including those of earlier releases.
 _MISSED_PATTERN = re.compile(r", (\d{1,15}) operations (?:lost|missed)\b")
-# Facts from the engine first, clients' symptoms last.
+# Platform facts come first, and client symptoms last.
 _SYMPTOM_ORDER = {symptom: n for n, symptom in enumerate(Symptom)}
-# One cause shows as either symptom of a pair, and has one ticket: a console that opens later sees no lowered limit.
+# Map equivalent symptoms to one ticket. For example, a console started later sees throttling but not the limit change.
 _TICKET_SYMPTOMS = {Symptom.CPU_LIMITED: Symptom.THROTTLED, Symptom.DELAYED: Symptom.SLOW}
 
 
 class TicketState(LabeledEnum):
     """The state of a ticket."""
 
-    OPEN = "open"  # nobody has looked at it
-    DIAGNOSED = "diagnosed"  # a human or the model has diagnosed it
-    ACKNOWLEDGED = "acknowledged"  # somebody works on it
-    HELD = "held"  # stays until a human resolves it, even after the incident has ended
+    OPEN = "open"  # not yet reviewed
+    DIAGNOSED = "diagnosed"  # diagnosed by a person or a model
+    ACKNOWLEDGED = "acknowledged"  # someone is working on it
+    HELD = "held"  # stays open until resolved manually, even after the incident ends
     RESOLVED = "resolved"
 
 
 class TicketEvent(LabeledEnum):
-    """A history entry that the console adds by itself. Operator entries hold a `TicketState` or a `TicketAct`."""
+    """An automatic history entry. Manual entries use a `TicketState` or `TicketAct` instead."""
 
     OPENED = "opened"
     REOPENED = "reopened"
@@ -45,7 +45,7 @@ class TicketEvent(LabeledEnum):
 
 
 class TicketAct(StrEnum):
-    """An act of a human on a ticket."""
+    """A user action on a ticket."""
 
     ACK = "ack"
     HOLD = "hold"
@@ -59,7 +59,7 @@ class TicketEntry(Struct, frozen=True):
 
     at_wall: float  # Unix seconds
     who: str
-    what: str  # opened, back, over, reopened, or an act
+    what: str  # a `TicketEvent`, `TicketState` or `TicketAct` value
     text: str
 
     @property
@@ -69,10 +69,10 @@ class TicketEntry(Struct, frozen=True):
 
 
 class Ticket(Struct, frozen=True):
-    """One cause (`component`, `symptom`) on one lab.
+    """The record of one cause, identified by `component` and `symptom`, in one lab.
 
-    Times are Unix seconds; `began_wall` and `over_wall` belong to the newest of its `count` occurrences, `over_wall`
-    None while that is open.
+    Times are Unix seconds. `began_wall` and `over_wall` refer to the latest of `count` occurrences, and `over_wall` is
+    None while it is open.
     """
 
     id: str
@@ -89,10 +89,10 @@ class Ticket(Struct, frozen=True):
     began_wall: float
     over_wall: float | None
     evidence: tuple[str, ...] = ()
-    # Author, fault, component, domain, confidence, narrative, action, cause_over.
+    # Keys: author, fault, component, domain, confidence, narrative, action, cause_over.
     diagnosis: Mapping[str, object] = field(default_factory=lambda: MappingProxyType({}))
-    record: str = ""  # path of the flight record
-    injection: str = ""  # after the reveal: the injected fault, with its id
+    record: str = ""  # path of the recording
+    injection: str = ""  # the injected fault and its ID, once revealed
     run: str = ""
     incidents: tuple[str, ...] = ()  # IDs of its occurrences in the current session, oldest first
 
@@ -103,12 +103,12 @@ class Ticket(Struct, frozen=True):
 
     @property
     def place(self) -> str:
-        """What failed, for display: a domain such as `zone:b`, or else the components."""
+        """The display name of the failed domain, such as `zone:b`, or of the components if there is no domain."""
         return str(self.diagnosis.get("domain") or self.component)
 
     @property
     def narrative(self) -> str:
-        """The text of the diagnosis; while the cause lasts, with the time at which its figures were true."""
+        """The diagnosis text. While the cause is active, it includes the time of the last update."""
         text = str(self.diagnosis.get("narrative") or "")
         is_dated = text and self.is_open and self.diagnosis.get("cause_over") is False
         return f"{text} (As of {format_utc_clock(self.last_wall)} UTC.)" if is_dated else text
@@ -132,8 +132,8 @@ def format_end(lasted_s: float, missed_operations: float | None, impact: str = "
     """Return the history entry for the end of an incident.
 
     Args:
-        missed_operations: The operations that clients did not get to run. These are not lost writes.
-        impact: The client impact in a few words.
+        missed_operations: Operations that clients could not run. These are not lost writes.
+        impact: A short description of the client impact.
     """
     parts = [f"recovered after {lasted_s:.1f}s", impact]
     if missed_operations:
@@ -142,14 +142,17 @@ def format_end(lasted_s: float, missed_operations: float | None, impact: str = "
 
 
 def parse_lost_operations(entry: str) -> float | None:
-    """Return the operations that an entry of `format_end` counts as lost; None if it counts none."""
+    """Return the missed operation count from a `format_end` entry, or None if it has none."""
     match = _MISSED_PATTERN.search(entry)
     return float(match[1]) if match else None
 
 
 def identify_cause(incident: Incident) -> tuple[str, str]:
-    """Return component and symptom, which identify the ticket of an incident: its fact, else the most reliable
-    symptom seen there. A store's failed requests to PD open no incident, but name one better than a late heartbeat."""
+    """Return the (component, symptom) key of an incident's ticket.
+
+    Facts take precedence, followed by the most reliable symptom. `PD_LOST` cannot open an incident alone, but is
+    preferred here because it is more specific than a late heartbeat.
+    """
     own_findings = incident.facts or [f for f in incident.findings if not (f.is_left_over or f.is_aftermath)]
     located_findings = [f for f in own_findings if f.component in incident.components] or own_findings
     strong = [finding for finding in located_findings if finding.alone or finding.symptom is Symptom.PD_LOST]

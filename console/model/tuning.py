@@ -1,4 +1,4 @@
-"""The measurements of `experiment tune`: what a set of settings costs while nothing has failed."""
+"""Results of `experiment tune`, which measures the overhead of election settings on a healthy cluster."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from .election_advice import ElectionSettings
 
 
 class PauseResult(Struct, frozen=True):
-    """The leaders that one server lost to a short pause, which it would have kept without an election."""
+    """The leaders that a server lost to unnecessary elections during a short pause."""
 
     role: Role
     seconds: float
@@ -20,7 +20,7 @@ class PauseResult(Struct, frozen=True):
 class TuningCost(Struct, frozen=True):
     """The cost that was measured in one scratch lab."""
 
-    settings: ElectionSettings  # as its servers reported them
-    idle_cpu_percent: float | None  # of one core, for all servers together
+    settings: ElectionSettings  # as reported by the servers
+    idle_cpu_percent: float | None  # percentage of one core, summed over all servers
     pauses: tuple[PauseResult, ...]
-    crashes: tuple[str, ...] = ()  # of servers at any time in this lab, one line each
+    crashes: tuple[str, ...] = ()  # server crashes in this lab, one line each

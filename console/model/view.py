@@ -1,4 +1,4 @@
-"""The frozen state of a session for all that display it: the screen, `status --json`, a screenshot."""
+"""Immutable session snapshots, which the UI, `status --json` and screenshots render."""
 
 from __future__ import annotations
 
@@ -15,42 +15,42 @@ from .health.cluster_level import Level
 from .incident import Incident
 from .labeled_enum import LabeledEnum
 
-SIMULATED_SOURCE = "simulated"  # of the timeline's events about a simulated cluster
-ANSWER_FIELDS = ("kind", "component", "since", "evidence", "action")  # of an answer; the first two earn the most points
+SIMULATED_SOURCE = "simulated"  # timeline source for simulator events
+ANSWER_FIELDS = ("kind", "component", "since", "evidence", "action")  # the first two are worth the most points
 
 
 class DrillEntry(Struct, frozen=True):
-    """A drill in the list of those that can be started."""
+    """One entry in the list of available drills."""
 
     name: str
     title: str
     level: str
-    best: int | None = None  # the points of the best attempt, None without one
+    best: int | None = None  # best score; None if never attempted
 
 
 class DrillSheet(Struct, frozen=True):
-    """The state of a drill, as the learner may see it."""
+    """The drill state that is visible to the learner."""
 
     name: str
     title: str
     level: str
     goal: str
-    ends: float | None = None  # when time is up, in seconds of the session clock, None before anything has happened
-    hints: tuple[str, ...] = ()  # those bought so far
-    left: int = 0  # how many remain
-    price: int = 0  # points each
-    asks: tuple[str, ...] = ANSWER_FIELDS  # fields of the answer, empty if the learner has to act instead
-    reading: str = ""  # a text that belongs to the question
-    said: str = ""  # the reply to the last answer
+    ends: float | None = None  # deadline on the session clock; None until the drill starts
+    hints: tuple[str, ...] = ()  # hints revealed so far
+    left: int = 0  # hints remaining
+    price: int = 0  # points per hint
+    asks: tuple[str, ...] = ANSWER_FIELDS  # answer fields; empty if the drill requires an action
+    reading: str = ""  # supporting text for the question
+    said: str = ""  # feedback on the last answer
     points: int | None = None  # None until the drill has ended
     parts: tuple[str, ...] = ()
     learned: str = ""
-    mode: str = ""  # the failure mode that it taught
-    tools: tuple[str, ...] = ()  # the addresses of the cluster, for another terminal
+    mode: str = ""  # the failure mode that the drill teaches
+    tools: tuple[str, ...] = ()  # cluster addresses, for use in another terminal
 
 
 class Mode(StrEnum):
-    """The origin of the observations; always on screen."""
+    """Where the observations come from. The UI always displays it."""
 
     LIVE = "LIVE"
     SIMULATED = "SIMULATED"
@@ -73,14 +73,14 @@ class TimelineEvent(Struct, frozen=True):
     t: float
     source: str
     text: str
-    tone: str = "info"  # info, good, warn, bad, act (an act of the operator)
+    tone: str = "info"  # info, good, warn, bad, or act (a user action)
     action: str = ""  # the platform event behind the line, such as `pause`
     refusal: str = ""  # the request and the reason, if the line reports a refusal
     source_name: str = ""  # the data source, if the line reports that it became unavailable or was restored
 
 
 class FaultEntry(Struct, frozen=True):
-    """A fault kind, and whether it can be injected here."""
+    """A fault type and its availability."""
 
     fault: Fault
     availability: Availability
@@ -97,18 +97,18 @@ class RevertProgress(Struct, frozen=True):
 
 
 class Playback(Struct, frozen=True):
-    """The position of a replay."""
+    """The playback state of a replay."""
 
     position: float
     duration: float
     speed: float
     playing: bool
     marks: tuple[tuple[float, str], ...] = ()
-    evaluated: float | None = None  # seconds that can be shown so far; None: all
+    evaluated: float | None = None  # seconds processed so far; None when processing is complete
 
 
 class ChapterFocus(StrEnum):
-    """The pane or screen that a chapter talks about; a pane's value is its id."""
+    """The pane or screen that a chapter refers to. For panes, the value is the widget ID."""
 
     TOPOLOGY = "topology"
     THROUGHPUT = "throughput"
@@ -119,10 +119,10 @@ class ChapterFocus(StrEnum):
 
 
 class Chapter(Struct, frozen=True):
-    """The caption of a guided demo: `number` of `total`.
+    """The current chapter of a guided demo.
 
-    `notes` are for the presenter, `following` is the title of the next chapter, `passes`: `space` skips the present
-    task, `until`: when the demo stops waiting for the cluster (session time).
+    `notes` are presenter notes, and `following` is the next chapter's title. If `passes` is true, `space` skips the
+    current task. `until` is the session time at which the demo stops waiting for the cluster.
     """
 
     number: int
@@ -134,12 +134,12 @@ class Chapter(Struct, frozen=True):
     following: str = ""
     passes: bool = False
     until: float | None = None
-    focus: ChapterFocus | None = None  # the screen highlights or opens it
+    focus: ChapterFocus | None = None  # the UI highlights or opens it
     fault_labels: tuple[tuple[str, str], ...] = ()  # (injection ID, label) for the result, such as "before tuning"
 
 
 class ExperimentEntry(Struct, frozen=True):
-    """One experiment that can be run, with the fields of a list and its preview."""
+    """An available experiment, with the fields shown in the list and preview."""
 
     name: str
     title: str
@@ -155,13 +155,13 @@ class ExperimentEntry(Struct, frozen=True):
 
 
 class Gauge(Struct, frozen=True):
-    """One measure of a run, live."""
+    """The live value of one metric during a run."""
 
     name: str
     unit: str
     baseline: float | None
     live: float | None
-    limit: str = ""  # the steady-state limit as text; `kept` None: there is no limit
+    limit: str = ""  # steady-state limit as text; `kept` is None if there is no limit
     kept: bool | None = None
 
     @property
@@ -171,9 +171,9 @@ class Gauge(Struct, frozen=True):
 
 
 class ExperimentRun(Struct, frozen=True):
-    """The experiment that is running or ran last.
+    """The running or most recent experiment.
 
-    During the run both are as they would be evaluated at present.
+    During a run, `verdicts` and `gates` hold provisional results.
     """
 
     name: str
@@ -187,9 +187,9 @@ class ExperimentRun(Struct, frozen=True):
     report: str = ""
     phase: str = ""  # baseline, fault or recovery
     gauges: tuple[Gauge, ...] = ()
-    outage: str = ""  # shown beside the status, such as "Nothing was served for 10 s"
-    phase_ends: float | None = None  # as planned, on the session clock; a recovery may end earlier
-    awaits_confirmation: bool = False  # it has reverted faults, and no person has confirmed that yet
+    outage: str = ""  # outage summary shown next to the status
+    phase_ends: float | None = None  # planned end on the session clock; recovery may end earlier
+    awaits_confirmation: bool = False  # faults were reverted, but the user has not confirmed the rollback
 
     @property
     def running(self) -> bool:
@@ -218,16 +218,16 @@ class View(Struct, frozen=True):
     blind: bool = False
     read_only: bool = False
     read_only_reason: str = ""
-    disarmed: str = ""  # why injections are disabled; empty: armed
-    journal: str = ""  # why the journal cannot be written, which prevents injections; empty: it can
-    unsent_alert: str = ""  # a critical alert that reached nobody, with the reason; empty: there is none
+    disarmed: str = ""  # why injections are disabled; empty if armed
+    journal: str = ""  # journal write error, which blocks injections; empty if writable
+    unsent_alert: str = ""  # an undelivered critical alert and the reason, if any
     injections: tuple[Injection, ...] = ()
     limit: int = 1
     faults: tuple[FaultEntry, ...] = ()
     incidents: tuple[Incident, ...] = ()
-    # The rules' present diagnosis by incident.
+    # The current rule-based diagnosis, by incident ID.
     verdicts: Mapping[str, Diagnosis] = field(default_factory=lambda: EMPTY_MAPPING)
-    looks: Mapping[str, str] = field(default_factory=lambda: EMPTY_MAPPING)  # the result of a deciding test by incident
+    looks: Mapping[str, str] = field(default_factory=lambda: EMPTY_MAPPING)  # deciding test results, by incident ID
     fault_records: tuple[FaultRecord, ...] = ()  # one for each fault of this session, injected or not, oldest first
     diagnosis: DiagnosisRun | None = None
     earlier: tuple[DiagnosisRun, ...] = ()
@@ -236,15 +236,15 @@ class View(Struct, frozen=True):
     playback: Playback | None = None
     chapter: Chapter | None = None
     marks: tuple[tuple[float, str], ...] = ()  # the milestones of the fault records, each with its `ChartMark`
-    load_on: bool | None = None  # None: unknown
-    starting: str = ""  # the task that delays the first observation
+    load_on: bool | None = None  # None if unknown
+    starting: str = ""  # the startup task in progress before the first observation
     record_path: str = ""
     experiment: ExperimentRun | None = None
     drill: DrillSheet | None = None
-    why_simulated: str = ""  # why a simulated cluster replaces a real one; empty if it was requested
-    is_opinion_hidden: bool = False  # incidents and diagnoses are left out, because somebody is to find the fault
-    is_presented: bool = False  # an audience watches, so no user, host, process or path is shown
-    was_simulated: bool = False  # it is the replay of a simulated cluster
+    why_simulated: str = ""  # why the simulator replaced a real cluster; empty if it was requested
+    is_opinion_hidden: bool = False  # incidents and diagnoses are hidden so that participants can find the fault
+    is_presented: bool = False  # presentation mode, which hides users, hosts, processes and paths
+    was_simulated: bool = False  # replay of a simulated cluster
 
     @property
     def latest_record(self) -> FaultRecord | None:
@@ -252,7 +252,7 @@ class View(Struct, frozen=True):
         return self.fault_records[-1] if self.fault_records else None
 
     def find_record(self, incident: str) -> FaultRecord | None:
-        """Return the record of the latest fault that an incident shows."""
+        """Return the latest fault record that contains an incident."""
         return next((record for record in reversed(self.fault_records) if record.has_incident(incident)), None)
 
     def find_cause(self, incident: str) -> Injection | None:
@@ -265,22 +265,22 @@ class View(Struct, frozen=True):
 
     @property
     def focus(self) -> ChapterFocus | None:
-        """The pane or screen that the present chapter talks about."""
+        """The pane or screen that the current chapter refers to."""
         return None if self.chapter is None else self.chapter.focus
 
     @property
     def active(self) -> tuple[Injection, ...]:
-        """Injections with an effect that may still be in the system."""
+        """The injections that may still be affecting the system."""
         return tuple(i for i in self.injections if i.state.live)
 
     @property
     def begun(self) -> tuple[Injection, ...]:
-        """The active injections without those that still wait for their turn."""
+        """The active injections, excluding those that are planned but not started."""
         return tuple(i for i in self.active if i.state is not InjectionState.INTENT)
 
 
 class UsageSeries(Struct, frozen=True):
-    """One measure of an instance over the last minutes, oldest value first."""
+    """The recent history of one resource metric of an instance, oldest value first."""
 
     name: str
     unit: str  # %, bytes or bytes/s
@@ -288,7 +288,7 @@ class UsageSeries(Struct, frozen=True):
 
 
 class ComponentDetails(Struct, frozen=True):
-    """The data of the details screen of one component, fetched on demand. Its texts are cleaned."""
+    """The data for a component's details screen, fetched on demand. All text is sanitized."""
 
     component: str
     inspect: str

@@ -1,6 +1,6 @@
-"""The vocabulary of detection and diagnosis: symptoms, and the faults that explain them.
+"""The symptoms that detection reports, and the fault names that diagnoses use.
 
-Records, reports and stored rows hold the values of these enums. To add one, see docs/extending.md.
+The enum values are stored in recordings, reports and the database. To add one, see docs/extending.md.
 """
 
 from __future__ import annotations
@@ -15,16 +15,16 @@ from .labeled_enum import LabeledEnum
 
 
 class ClientErrorKind(LabeledEnum):
-    """The kinds of error messages in the clients' log."""
+    """The types of errors in client logs."""
 
     REFUSED = "refused"
     RESET = "reset"
     NO_SUCH_HOST = "no-such-host"
-    TIMED_OUT = "timed-out"  # the connection, not a request
+    TIMED_OUT = "timed-out"  # connection timeout, not request timeout
     KEEPALIVE = "keepalive"  # an open connection did not answer a keepalive ping
     NO_CONNECTION = "no-connection"  # no usable connection is left
-    DEADLINE = "deadline"  # a request got no answer in time
-    BUSY = "busy"  # the server answers that it is overloaded
+    DEADLINE = "deadline"  # request timeout
+    BUSY = "busy"  # the server reports that it is overloaded
     PD_ERROR = "pd-error"
 
 
@@ -43,9 +43,9 @@ class Trait(Flag):
 
 
 class Symptom(StrEnum):
-    """One deviation from the normal state, as seen from one vantage point.
+    """A deviation from normal behavior, as observed by one source.
 
-    A member is its stored value, its traits, and for a side effect the name under which it is reported.
+    Each member defines its stored value, its traits and, for a side effect, its display name.
     """
 
     traits: Trait
@@ -63,47 +63,47 @@ class Symptom(StrEnum):
         """Return whether the symptom has a trait."""
         return trait in self.traits
 
-    # the engine
-    CRASHED = "crashed", Trait.DOWNTIME | Trait.PROCESS_END  # the process gave a reason for its own end
+    # Platform
+    CRASHED = "crashed", Trait.DOWNTIME | Trait.PROCESS_END  # the process logged a fatal error
     EXITED = "exited", Trait.DOWNTIME | Trait.PROCESS_END | Trait.MISSES_RAFT_LOG
     PAUSED = "paused", Trait.DOWNTIME | Trait.MISSES_RAFT_LOG
     RESTARTING = "restarting", Trait.DOWNTIME | Trait.PROCESS_END
     NO_NETWORK = "no-network", Trait.DOWNTIME | Trait.MISSES_RAFT_LOG
     OOM = "oom", Trait.DOWNTIME | Trait.PROCESS_END
-    STOPPING = "stopping"  # the process was asked to end
+    STOPPING = "stopping"  # the process received a shutdown signal
     CPU_LIMITED = "cpu-limited"  # the limit was lowered
     MEMORY_LIMITED = "memory-limited"
     THROTTLED = "throttled"
-    CAPPED = "capped"  # the instance sends the same number of bytes every second
-    FOREIGN_LOAD = "foreign-load"  # the stores receive more than the watched client sends
-    # the console's own requests, to status ports and to PD members
+    CAPPED = "capped"  # outbound traffic is constant
+    FOREIGN_LOAD = "foreign-load"  # the stores receive more requests than the monitored client sends
+    # Probes of status ports and PD members
     REFUSED = "refused", Trait.DOWNTIME | Trait.MISSES_RAFT_LOG
-    SILENT = "silent", Trait.DOWNTIME  # accepts the connection and sends nothing
+    SILENT = "silent", Trait.DOWNTIME  # accepts connections but does not respond
     UNREACHABLE = "unreachable", Trait.DOWNTIME  # no connection can be made
-    CLOSED = "closed"  # the open connection was closed
-    HANGS = "hangs", Trait.DOWNTIME  # at its own address too it accepts the connection and sends nothing
-    OUT_OF_REACH = "out-of-reach", Trait.DOWNTIME  # at its own address no connection can be made
-    DELAYED = "delayed", Trait.DELAY  # every answer is late by the same time
-    SLOW = "slow", Trait.DELAY  # many answers are late, each by another time
-    LONG_TAIL = "long-tail"  # some of the late answers are far later than the others
-    ALL_LATE = "all-late"  # all components at the same moments, so the cause is their common host
-    PATCHY = "patchy", Trait.DELAY  # some requests fail, others are answered at once
-    RESENDS = "resends"  # this machine's kernel had to send packets again
-    FAR = "far"  # the round trip of the network path alone takes longer
-    QUEUED = "queued"  # and each time by another amount
-    # a store's own metrics
+    CLOSED = "closed"  # the idle connection was closed
+    HANGS = "hangs", Trait.DOWNTIME  # also unresponsive at its instance address
+    OUT_OF_REACH = "out-of-reach", Trait.DOWNTIME  # also unreachable at its instance address
+    DELAYED = "delayed", Trait.DELAY  # all responses are delayed by a constant amount
+    SLOW = "slow", Trait.DELAY  # many responses are delayed by varying amounts
+    LONG_TAIL = "long-tail"  # some responses are much slower than the rest
+    ALL_LATE = "all-late"  # all components are slow at the same time, which points to their host
+    PATCHY = "patchy", Trait.DELAY  # some requests fail, while others succeed without delay
+    RESENDS = "resends"  # the console's host retransmitted packets
+    FAR = "far"  # the network round-trip time has increased
+    QUEUED = "queued"  # the network round-trip time is high and varies
+    # Store metrics
     DISK_WAITS = "disk-waits", Trait.DELAY
     COMMIT_WAITS = "commit-waits", Trait.DELAY
     CPU_WAITS = "cpu-waits", Trait.DELAY
-    HOST_WAITS = "host-waits"  # all stores together, so the cause is their common host
+    HOST_WAITS = "host-waits"  # affects all stores, which points to their host
     FEWER_CORES = "fewer-cores"
     DISK_FULL = "disk-full"
-    DISK_HANGS = "disk-hangs", Trait.MISSES_RAFT_LOG  # also of a PD member, by its progress in etcd's log
-    SNAPSHOTS_NEEDED = "snapshots-needed", Trait.SIDE_EFFECT, "snapshot catch-up"  # after an absence
+    DISK_HANGS = "disk-hangs", Trait.MISSES_RAFT_LOG  # for PD members, based on etcd log progress
+    SNAPSHOTS_NEEDED = "snapshots-needed", Trait.SIDE_EFFECT, "snapshot catch-up"  # after downtime
     PEERS_LOST = "peers-lost", Trait.MISSES_RAFT_LOG
     PEERS_SLOW = "peers-slow", Trait.DELAY
     PD_LOST = "pd-lost"
-    # load of the components, by metrics or by the engine
+    # Component load, from metrics or the platform
     ALL_BUSY = "all-busy"
     ONE_BUSY = "one-busy"
     CARRIES_ALL = "carries-all"
@@ -114,32 +114,32 @@ class Symptom(StrEnum):
     NETWORK_SCORE = (
         "network-score",
         Trait.INFERRED_FROM_PD | Trait.DELAY,
-    )  # the stores' scores of their links to one of them
+    )  # network slow scores that other stores report for it
     NO_SPACE = "no-space"
     LEADERS_LEFT = "leaders-left", Trait.INFERRED_FROM_PD
     EVICTED = "evicted"
     HELD_AS_SLOW = "held-as-slow", Trait.SIDE_EFFECT, "slow-store eviction"
     PEERS_PENDING = "peers-pending", Trait.INFERRED_FROM_PD
-    UNHEALTHY = "unhealthy"  # one PD member, according to another
-    LEADER_LOST = "leader-lost"  # PD's own leader
-    LEADER_GONE = "leader-gone"  # the other members say so at once, so its port is closed
-    CLOSING = "closing"  # a member says that it shuts down
+    UNHEALTHY = "unhealthy"  # a PD member, as reported by another member
+    LEADER_LOST = "leader-lost"  # no PD leader
+    LEADER_GONE = "leader-gone"  # other members report it immediately, so its port is closed
+    CLOSING = "closing"  # a member reports that it is shutting down
     LEADER_MOVED = "leader-moved"
-    LEADER_UNSTABLE = "leader-unstable"  # it keeps changing although the members answer
+    LEADER_UNSTABLE = "leader-unstable"  # the PD leader keeps changing although all members respond
     SCHEDULING_STOPPED = "scheduling-stopped"
-    STORE_LIMITED = "store-limited"  # a limit lets PD move almost no regions to or from the store
-    LEADERS_SHUFFLED = "leaders-shuffled"  # by a scheduler that is meant for tests, as are the next two
+    STORE_LIMITED = "store-limited"  # a store limit blocks almost all region movement
+    LEADERS_SHUFFLED = "leaders-shuffled"  # this and the next two are caused by PD's test schedulers
     REGIONS_SHUFFLED = "regions-shuffled"
     REGIONS_MERGED = "regions-merged"
-    UNPLACED = "unplaced"  # regions lack a replica that no store may take, although all stores are up
-    # the workload
+    UNPLACED = "unplaced"  # all stores are up, but none satisfies a placement rule
+    # Workload
     STALLED = "stalled", Trait.CLIENT_IMPACT | Trait.STALL
     FALLEN = "fallen", Trait.CLIENT_IMPACT
     CLIENT_SLOW = "client-slow", Trait.CLIENT_IMPACT
-    UNSERVED = "unserved", Trait.CLIENT_IMPACT | Trait.STALL  # regions do not serve the console's own reads
+    UNSERVED = "unserved", Trait.CLIENT_IMPACT | Trait.STALL  # read probes are failing
     READS_SLOW = "reads-slow", Trait.DELAY
-    NO_LINES = "no-lines"  # the client prints nothing: missing data, not a throughput of zero
-    VIOLATION = "violation"  # the consistency check has found operations that contradict each other
+    NO_LINES = "no-lines"  # no client output, which means missing data rather than zero throughput
+    VIOLATION = "violation"  # the consistency check found conflicting operations
     CLIENT_REFUSED = "client-refused"
     CLIENT_RESET = "client-reset"
     CLIENT_NO_SUCH_HOST = "client-no-such-host"
@@ -157,14 +157,14 @@ def list_symptoms(trait: Trait) -> tuple[Symptom, ...]:
     return tuple(symptom for symptom in Symptom if symptom.has(trait))
 
 
-# Built at import, so that a complaint without a symptom fails there.
+# Built at import time, so that an error type without a symptom fails early.
 SYMPTOM_BY_COMPLAINT: Mapping[ClientErrorKind, Symptom] = MappingProxyType(
     {c: Symptom(f"client-{c}") for c in ClientErrorKind}
 )
 
 
 class FaultWord(StrEnum):
-    """All words for faults: those that can be injected, and those of diagnoses. The JSON schema has the same order."""
+    """The names of all injectable and diagnosable faults, in the same order as the JSON schema."""
 
     KILL = "kill"
     STOP = "stop"
@@ -192,20 +192,20 @@ class FaultWord(StrEnum):
     OVERLOAD = "overload"
     HOT_KEYS = "hot-keys"
     CLIENT_PAUSED = "client-paused"
-    PLANNED = "planned"  # new instances replaced the old ones: no fault
+    PLANNED = "planned"  # not a fault: new instances replaced the old ones
     UNKNOWN = "unknown"
     STORE_LIMIT = "store-limit"
     PLACEMENT_CONFLICT = "placement-conflict"
-    BUSY_HOST = "busy-host"  # the machine that all components share is short of CPU or disk time: no fault of theirs
-    UNSTABLE_LEADER = "unstable-leader"  # PD's leader keeps changing
+    BUSY_HOST = "busy-host"  # the shared host is short of CPU or disk I/O
+    UNSTABLE_LEADER = "unstable-leader"  # the PD leader keeps changing
     INCONSISTENCY = "inconsistency"  # a write was lost, or a read was stale
-    CRASH = "crash"  # the process has ended itself: with a crash log, or with an exit code of its own
+    CRASH = "crash"  # the process exited by itself, with a crash log or an error code
     SHUFFLE_LEADER = "shuffle-leader"
     SHUFFLE_REGION = "shuffle-region"
     RANDOM_MERGE = "random-merge"
     DISK_HANG = "disk-hang"
     LONG_ABSENCE = "long-absence"
-    # These can be injected, but no diagnosis uses them: `same_as` in their row names the word that it uses instead.
+    # These can be injected but are never diagnosed. Their catalog entries give the expected diagnosis in `same_as`.
     CORRUPT = "corrupt"
     DUPLICATE = "duplicate"
     REORDER = "reorder"
@@ -223,7 +223,7 @@ class FaultWord(StrEnum):
     DISK_ERROR = "disk-error"
 
 
-# PD's schedulers for tests, by the fault that adds each: its name, and the symptom that it is.
+# PD's test schedulers, as (scheduler name, symptom), by the fault that adds each one.
 SHUFFLE_SCHEDULERS: Mapping[FaultWord, tuple[str, Symptom]] = MappingProxyType(
     {
         FaultWord.SHUFFLE_LEADER: ("shuffle-leader-scheduler", Symptom.LEADERS_SHUFFLED),

@@ -1,4 +1,4 @@
-"""The keys that go-ycsb writes, and the split keys that divide them evenly."""
+"""Reproduces go-ycsb's keys, and computes split keys that divide them evenly."""
 
 from __future__ import annotations
 
@@ -6,12 +6,14 @@ _FNV_OFFSET = 0xCBF29CE484222325
 _FNV_PRIME = 0x100000001B3
 _UINT64_MASK = (1 << 64) - 1
 MAX_SAMPLED_KEYS = 2_000
-DEFAULT_PREFIX = "usertable:user"  # the properties `table` and `keyprefix`
+DEFAULT_PREFIX = "usertable:user"  # from the `table` and `keyprefix` properties
 
 
 def hash_number(number: int) -> int:
-    """Return FNV-1a of the number's eight big-endian bytes, as a positive signed 64-bit number (docs/facts/tikv.md
-    4.5)."""
+    """Return the FNV-1a hash of a number's eight big-endian bytes, as go-ycsb does (docs/facts/tikv.md 4.5).
+
+    The result is the absolute value of the hash as a signed 64-bit integer.
+    """
     value = _FNV_OFFSET
     for byte in number.to_bytes(8, "big"):
         value = ((value ^ byte) * _FNV_PRIME) & _UINT64_MASK
@@ -24,7 +26,7 @@ def build_key(number: int, prefix: str = DEFAULT_PREFIX) -> str:
 
 
 def find_split_keys(records: int, regions: int, prefix: str = DEFAULT_PREFIX) -> list[bytes]:
-    """Return `regions` - 1 split keys at the quantiles of the records' keys, each as short as it can be."""
+    """Return `regions - 1` split keys at the quantiles of the record keys, each shortened as much as possible."""
     if regions <= 1:
         return []
     count = max(1, min(records, MAX_SAMPLED_KEYS))

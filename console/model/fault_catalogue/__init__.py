@@ -1,6 +1,6 @@
-"""Fault catalog: one platform-independent entry per fault type.
+"""The fault catalog, with one platform-independent entry per fault type.
 
-A platform adds how the fault is done there.
+Each platform provides the implementation.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ _FAMILIES = (
 FAULTS: dict[str, Fault] = {fault.kind: fault for family in _FAMILIES for fault in family}
 BACKGROUND_KINDS = frozenset(kind for kind, fault in FAULTS.items() if fault.is_background)
 PD_WIDE_FAULTS = frozenset(kind for kind, fault in FAULTS.items() if fault.is_pd_wide)
-LOAD_FAULTS = (FaultWord.OVERLOAD, FaultWord.HOT_KEYS)  # their target is the client, and any store may show them
+LOAD_FAULTS = (FaultWord.OVERLOAD, FaultWord.HOT_KEYS)  # these target the client, but symptoms can appear on any store
 SAME_AS = {kind: fault.same_as for kind, fault in FAULTS.items() if fault.same_as is not None}
-# Every word that a diagnosis may use for a fault (docs/flight-record.md).
+# All fault names that a diagnosis can use (docs/flight-record.md).
 DIAGNOSIS_WORDS = tuple(word for word in FaultWord if word not in SAME_AS)

@@ -1,4 +1,4 @@
-"""The faults that change PD's leader, its scheduling or its list of stores."""
+"""Control plane faults, which change the PD leader, scheduling or store membership."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The faults that damage what a store holds, or its identity."""
+"""Data faults, which corrupt a store's data or duplicate its identity."""
 
 from __future__ import annotations
 

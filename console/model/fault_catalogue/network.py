@@ -1,4 +1,4 @@
-"""The faults that cut, delay or damage the traffic of a server."""
+"""Network faults, which drop, delay or corrupt a server's traffic."""
 
 from __future__ import annotations
 

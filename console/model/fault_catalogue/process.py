@@ -1,4 +1,4 @@
-"""The faults that end or freeze processes, one at a time or several together."""
+"""Process faults, which kill, stop or pause servers, and the composite faults built on them."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from console.model.fault import ANY_SERVER, STORE_OR_PD, Fault, Param, SameAs
 from console.model.health.component_status import DEAD, FROZEN, ComponentStatus, build_down_status
 from console.model.vocabulary import FaultWord
 
-STOP_GRACE_S = 30.0  # a real TiKV needs up to 25 s to stop in order
+STOP_GRACE_S = 30.0  # TiKV takes up to 25s to shut down gracefully
 
 PROCESS_FAULTS = (
     Fault(
@@ -97,7 +97,7 @@ PROCESS_FAULTS = (
         default_duration_s=60,
         ends_process=True,
         status=ComponentStatus("far behind"),
-        also_diagnosed_as=FaultWord.KILL,  # until its store returns
+        also_diagnosed_as=FaultWord.KILL,  # indistinguishable until the store restarts
     ),
 )
 

@@ -1,4 +1,4 @@
-"""The faults of a server's CPU, memory, disk and clock."""
+"""Resource faults, which affect a server's CPU, memory, disk or clock."""
 
 from __future__ import annotations
 
@@ -7,8 +7,8 @@ from console.model.fault import ANY_SERVER, STORE_OR_PD, Fault, Param, SameAs
 from console.model.health.component_status import ComponentStatus
 from console.model.vocabulary import FaultWord
 
-MIN_FREE_MB = 2048  # space on a disk that a disk fill must leave free
-# kB/s x ms: the write rate of `disk-slow` and the delay of each call that stand for each other.
+MIN_FREE_MB = 2048  # a disk fill must leave at least this much free
+# Converts between the `disk-slow` write rate (kB/s) and an equivalent per-call delay (ms). Their product is constant.
 DISK_RATE_TIMES_DELAY = 40960.0
 
 RESOURCE_FAULTS = (
@@ -109,10 +109,10 @@ RESOURCE_FAULTS = (
         help="Blocks all disk writes while the process keeps running. If the store exits, revert restarts it.",
         targets=STORE_OR_PD,
         failure_type="resource",
-        # TiKV logs the first, and then panics with the second (docs/facts/tikv.md 3.5).
+        # TiKV logs the first message, then panics with the second (docs/facts/tikv.md 3.5).
         expected_crashes=("fail-fast: disk probe timed out", "fail-fast: TiKV self-killed due to disk unavailability"),
         status=ComponentStatus("hung disk"),
-        also_diagnosed_as=FaultWord.CRASH,  # the store ends itself
+        also_diagnosed_as=FaultWord.CRASH,  # the store exits
     ),
     Fault(
         kind=FaultWord.DISK_ERROR,
@@ -123,7 +123,7 @@ RESOURCE_FAULTS = (
         targets=(Role.STORE,),
         failure_type="error",
         needs_scratch=True,
-        expected_crashes=("fdatasync", "fsync", "Input/output error"),  # Raft Engine names only the call
+        expected_crashes=("fdatasync", "fsync", "Input/output error"),  # Raft Engine logs only the syscall name
         same_as=SameAs(
             FaultWord.CRASH,
             "a store exits when a sync fails, because its on-disk state is unknown",

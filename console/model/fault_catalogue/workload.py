@@ -1,4 +1,4 @@
-"""The faults of the clients."""
+"""Workload faults, which add client load or pause the client."""
 
 from __future__ import annotations
 

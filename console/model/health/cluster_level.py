@@ -1,4 +1,4 @@
-"""The cluster as a whole: its level, whether the console can tell, and its readiness."""
+"""Computes the cluster's overall health level, and whether the console can observe the cluster at all."""
 
 from __future__ import annotations
 
@@ -26,12 +26,12 @@ from .quorum import keeps_pd_quorum
 
 
 class Level(StrEnum):
-    """The state of the cluster as one word."""
+    """The overall health level of the cluster."""
 
-    GREEN = "GREEN"  # no problem is seen
-    YELLOW = "YELLOW"  # one incident; every majority holds and clients are served
-    ORANGE = "ORANGE"  # clients are served worse than usual, or there are several incidents
-    RED = "RED"  # a majority is lost, or the consistency check has found a violation
+    GREEN = "GREEN"  # no known problems
+    YELLOW = "YELLOW"  # degraded, but quorum holds and clients are served
+    ORANGE = "ORANGE"  # client impact, or multiple incidents
+    RED = "RED"  # quorum loss or a consistency violation
     BLIND = "BLIND"  # the console cannot observe the cluster
 
 
@@ -42,19 +42,19 @@ class UnknownReason(NamedTuple):
     brief: str  # for the header and pane frames
 
 
-STALLED_INTERVALS = 3  # intervals in a row without an operation
+STALLED_INTERVALS = 3  # consecutive intervals with no successful operation
 MAX_INTERVAL_DELAY_S = 4.0  # how late the next interval may be
-MIN_HEARD_S = 5.0  # before that, a session may not have heard of every component
-STARVED_DELAY_MS = 1000.0  # after one such delay the console sees too little
-STARVED_S = 5.0  # it also does after a row of delays that lasts so long
+MIN_HEARD_S = 5.0  # grace period at session start for components to report
+STARVED_DELAY_MS = 1000.0  # a single console lag this large counts as CPU starvation
+STARVED_S = 5.0  # so does continuous lag for this long
 FRESH_S = 5.0
-# The kinds of reasons.
+# Values of `HealthProblem.kind`.
 UNKNOWN_STATE = "unobservable"
 LOST_MAJORITY = "lost-majority"
 
 
 def evaluate_level(cluster: Cluster, incidents: Sequence[Incident]) -> Level:
-    """Return the level of the cluster while these incidents are known."""
+    """Return the health level for a cluster snapshot and its incidents."""
     if is_unobservable(cluster):
         return Level.BLIND
     confirmed_incidents = list_open(incidents)
@@ -69,12 +69,12 @@ def evaluate_level(cluster: Cluster, incidents: Sequence[Incident]) -> Level:
 
 
 def list_open(incidents: Sequence[Incident]) -> list[Incident]:
-    """Return the incidents that last and are certain: those that the level counts."""
+    """Return the open, confirmed incidents. Only these affect the health level."""
     return [i for i in incidents if i.ended is None and i.sure]
 
 
 def find_reasons(cluster: Cluster, incidents: Sequence[Incident]) -> list[HealthProblem]:
-    """Return the reasons why the level is not green, beside the open incidents themselves."""
+    """Return the reasons, other than open incidents, why the level is not GREEN."""
     if is_unobservable(cluster):
         return [HealthProblem(UNKNOWN_STATE, "", f"cluster state unknown: {explain_unknown_state(cluster).text}")]
     named_components = {component for i in list_open(incidents) for component in i.components}
@@ -104,7 +104,7 @@ def explain_unknown_state(cluster: Cluster) -> UnknownReason:
 
 
 def list_reasons(cluster: Cluster, incidents: Sequence[Incident]) -> list[str]:
-    """Return one line for each reason that keeps the level from green, beside the open incidents themselves."""
+    """Return the text of each reason from `find_reasons`."""
     return [reason.text for reason in find_reasons(cluster, incidents)]
 
 
@@ -116,7 +116,7 @@ def find_lost_majority(cluster: Cluster, ignored: Set[str] = frozenset()) -> Rol
     Args:
         ignored: Components that count as available even if they are lost.
     """
-    for role in reversed(VOTING_ROLES):  # the stores are named before PD
+    for role in reversed(VOTING_ROLES):  # report stores before PD
         components = evaluate_components(cluster, role)
         lost = {h.name for h in components if h.condition is Condition.LOST} - ignored
         if role is Role.STORE and _is_every_store_gone(cluster, [h.name for h in components]):
@@ -129,7 +129,7 @@ def find_lost_majority(cluster: Cluster, ignored: Set[str] = frozenset()) -> Rol
 
 
 def _is_every_store_gone(cluster: Cluster, names: Sequence[str]) -> bool:
-    """Return whether PD reports every store as Down or Offline, and none answers the console."""
+    """Return whether PD reports every store as Down or Offline, and none responds to probes."""
     if not names or not has_no_store_up(cluster):
         return False
     for name in names:
@@ -156,7 +156,7 @@ def is_load_stalled(cluster: Cluster) -> bool:
 
 
 def count_well(cluster: Cluster, role: Role) -> int | None:
-    """Return how many components are well; None where none is known, or while the console is delayed."""
+    """Return the number of healthy components of a role, or None if none are known or the console is lagging."""
     if is_console_delayed(cluster):
         return None
     components = evaluate_components(cluster, role)
@@ -164,10 +164,11 @@ def count_well(cluster: Cluster, role: Role) -> int | None:
 
 
 def is_unobservable(cluster: Cluster) -> bool:
-    """Return whether the console cannot tell how the cluster is.
+    """Return whether the console cannot determine the cluster's state.
 
-    That is so while the console itself is starved and gets no answers in time, none of its sources works, a majority is
-    silent to the console alone, no component was heard of, or no store is known: PD members alone serve no client.
+    This is the case if the console is CPU-starved and has no recent responses, all sources are failing, or a majority
+    is unreachable only from the console. It also applies if no component has reported, or if no store is known, because
+    PD alone cannot serve clients.
     """
     sources = [s for s in cluster.sources.values() if s.name != "ycsb"]
     if (is_console_starved(cluster) and not has_fresh_answers(cluster)) or (
@@ -176,7 +177,7 @@ def is_unobservable(cluster: Cluster) -> bool:
         return True
     traits = cluster.traits
     if traits.is_proxied and not any(s.ok for s in sources if s.name == traits.source or s.name in cluster.members):
-        return True  # every answer comes through one server
+        return True  # all requests go through one proxy, which is failing
     if _is_majority_only_unheard(cluster):
         return True
     stores = evaluate_components(cluster, Role.STORE)
@@ -187,7 +188,7 @@ def is_unobservable(cluster: Cluster) -> bool:
 
 
 def _is_majority_only_unheard(cluster: Cluster) -> bool:
-    """Return whether a majority counts as lost only for want of answers, and the console may be to blame for that."""
+    """Return whether an apparent quorum loss is based only on timeouts that may be on the console's side."""
     if find_lost_majority(cluster) is None:
         return False
     is_delayed = is_console_delayed(cluster)
@@ -196,7 +197,7 @@ def _is_majority_only_unheard(cluster: Cluster) -> bool:
 
 
 def _has_heartbeat_since_silence(cluster: Cluster, name: str) -> bool:
-    """Return whether a store that PD calls Up has sent a heartbeat after its port fell silent."""
+    """Return whether an Up store has sent PD a heartbeat since its port stopped responding."""
     pd = cluster.stores[name].pd if name in cluster.stores else None
     silent_since = cluster.get_port_probe(name).down_since
     if pd is None or pd.state != "Up" or pd.beat_at is None or silent_since is None:
@@ -205,8 +206,10 @@ def _has_heartbeat_since_silence(cluster: Cluster, name: str) -> bool:
 
 
 def has_fresh_answers(cluster: Cluster) -> bool:
-    """Return whether every store, and more than half of PD's members, answered a moment ago: then the state of the
-    cluster is known, however late a busy machine lets the console look. A store that is down owes no answer."""
+    """Return whether all running stores and a majority of PD members responded recently.
+
+    If so, the cluster's state is known even when the host is overloaded.
+    """
     stores = [_find_last_response(cluster, s) for s in cluster.stores.values() if not is_down(cluster, s.name)]
     members = [max((p.last_ok or 0.0 for p in cluster.get_probes(n).values()), default=0.0) for n in cluster.members]
     oldest = cluster.t - FRESH_S
@@ -215,7 +218,7 @@ def has_fresh_answers(cluster: Cluster) -> bool:
 
 
 def _find_last_response(cluster: Cluster, store: Store) -> float:
-    """Return when a store answered last; for one that cannot be asked itself, when PD last described it."""
+    """Return the time of a store's last response, or of PD's last report if the store is not probed."""
     status = cluster.get_port_probe(store.name)
     if not status.at and store.pd is not None:
         return store.pd.at
@@ -223,22 +226,22 @@ def _find_last_response(cluster: Cluster, store: Store) -> float:
 
 
 def is_console_delayed(cluster: Cluster) -> bool:
-    """Return whether the console itself is short of CPU time, so that missing answers say nothing of the cluster."""
+    """Return whether the console is short of CPU time, in which case timeouts do not indicate a cluster problem."""
     return cluster.t < cluster.observer.sick_until
 
 
 def is_host_busy(cluster: Cluster) -> bool:
-    """Return whether processes of this machine wait for a CPU most of the time.
+    """Return whether the host is under high CPU pressure.
 
-    A cluster beside the console is then slow too, and late by seconds, without a fault.
+    A cluster on the same host can then respond several seconds late without any fault.
     """
     return cluster.observer.is_host_busy
 
 
 def is_console_starved(cluster: Cluster) -> bool:
-    """Return whether the console is delayed so much, or for so long, that the state of the cluster is unknown.
+    """Return whether console lag is large or long enough to make the cluster state unknown.
 
-    Drawing a large screen takes a moment too, which is no starvation.
+    Brief lag, such as from rendering a large screen, does not count.
     """
     observer = cluster.observer
     is_long = cluster.t - observer.sick_since >= STARVED_S
@@ -246,7 +249,7 @@ def is_console_starved(cluster: Cluster) -> bool:
 
 
 def describe_console_delay(cluster: Cluster) -> str:
-    """Return in one sentence why this machine delays the console; empty while it does not."""
+    """Describe the host overload that delays the console. Returns an empty string if there is no delay."""
     if not is_console_delayed(cluster):
         return ""
     observer = cluster.observer

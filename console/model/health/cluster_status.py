@@ -1,6 +1,6 @@
-"""The status of the cluster in a view: its open causes, unhealthy components and throughput, and its one state.
+"""Derives the displayed cluster status from a view: open causes, unhealthy components and client impact.
 
-The header, every pane and the regions all draw from it, so that none of them contradicts another.
+The header and all panes render from this status, so they never contradict each other.
 """
 
 from __future__ import annotations
@@ -53,14 +53,14 @@ _STATUS_BY_DIAGNOSIS = {
 
 
 class Impact(IntEnum):
-    """What clients and data suffer, the least first."""
+    """The severity of the impact on clients and data, in ascending order."""
 
     NONE = auto()
     RECOVERING = auto()
     UNKNOWN = auto()  # the console cannot observe the cluster
-    DEGRADED = auto()  # something is wrong, and no measured client suffers from it
+    DEGRADED = auto()  # there is a problem, but no measured client impact
     SLOWED = auto()
-    STALLED = auto()  # or a majority is lost, which stalls every client that comes, or no transaction can begin
+    STALLED = auto()  # also used for quorum loss and blocked transactions
     VIOLATED = auto()
 
 
@@ -75,43 +75,43 @@ _STATE_BY_IMPACT_TYPE = {
 
 
 class State(Struct, frozen=True):
-    """The one state of the cluster."""
+    """The overall cluster state, with its display text."""
 
     impact: Impact
     value: str  # for `status --json`, built from `StateValue`; the other fields are display text
-    summary: str  # such as `a store lost` or `clients stalled for 9 s`
-    brief: str = ""  # in place of a summary that is a whole sentence, where that has no room
-    effect: str = ""  # without the subject, for a place that already names the clients or the application
+    summary: str  # such as `1 store down` or `clients stalled for 9s`
+    brief: str = ""  # shorter alternative to `summary` for narrow layouts
+    effect: str = ""  # the summary without its subject, such as `stalled for 9s`
     details: tuple[str, ...] = ()  # alternative wordings of a reason or qualification, longest first
 
 
 class OpenCause(Struct, frozen=True):
-    """An incident that has not ended, with the rules' diagnosis."""
+    """An open incident with its rule-based diagnosis."""
 
     incident: Incident
     diagnosis: Diagnosis
-    is_in_force: bool = False  # the injected fault that caused it is not reverted, even if its signs have ended
+    is_in_force: bool = False  # the injected fault is still active, even if its symptoms have cleared
 
     @property
     def is_over(self) -> bool:
-        """Whether only the recovery is left."""
+        """Whether the cause has cleared and only recovery remains."""
         return self.diagnosis.is_over
 
 
 class ClusterStatus(Struct, frozen=True):
-    """All that the panes say about a view."""
+    """The cluster status that the header and panes display for one view."""
 
     causes: tuple[OpenCause, ...]
-    unhealthy_components: Mapping[str, ComponentStatus]  # by component; one that is well has none
+    unhealthy_components: Mapping[str, ComponentStatus]  # by name; healthy components are omitted
     client_impact: ClientImpact
-    client_state: State | None  # None while no measured client suffers
+    client_state: State | None  # None if there is no measured client impact
     state: State
-    lost: frozenset[str]  # the servers that take no part in their Raft groups
-    is_unknown: bool  # the console cannot observe the cluster, so it names no cause and no unhealthy component
-    transaction_state: State | None = None  # None unless PD's timestamps are stalled, which no raw client feels
+    lost: frozenset[str]  # servers that are not participating in their Raft groups
+    is_unknown: bool  # the cluster is unobservable, so causes and unhealthy components are empty
+    transaction_state: State | None = None  # set while TSO is stalled, which does not affect RawKV clients
 
     def raise_severity(self, severity: str) -> str:
-        """Return the severity of the gravest open cause, which is never below the state."""
+        """Raise a diagnosis severity to the minimum that the cluster state implies."""
         if self.state.impact >= Impact.STALLED:
             return "critical"
         if self.state.impact is Impact.SLOWED or self.lost:
@@ -120,7 +120,7 @@ class ClusterStatus(Struct, frozen=True):
 
 
 class _LastStatus:
-    """The status that was built last: every pane asks for that of the same view."""
+    """Caches the most recent status, because every pane requests it for the same view."""
 
     built: tuple[View, ClusterStatus] | None = None
 
@@ -156,7 +156,7 @@ def build_cluster_status(view: View) -> ClusterStatus:
 
 
 def evaluate_shown_regions(view: View) -> list[RegionHealth]:
-    """Evaluate the regions of a view: a store that counts as lost leads none, whatever PD still lists."""
+    """Evaluate the regions in a view. Lost stores never count as leaders, even if PD still lists them."""
     return evaluate_regions(view.cluster, build_cluster_status(view).lost)
 
 
@@ -166,13 +166,13 @@ def _list_open_causes(view: View) -> tuple[OpenCause, ...]:
 
 
 def _is_in_force(incident: Incident, view: View) -> bool:
-    # A restart ends with its call, and the console then only waits for the server to return.
+    # A restart is complete when its call returns. After that, the console only waits for the server to come up.
     active = (record for record in view.fault_records if record.is_active and record.kind in FAULTS)
     return any(record.has_incident(incident.id) and not record.is_momentary for record in active)
 
 
 def _find_unhealthy_components(cluster: Cluster, causes: Sequence[OpenCause]) -> dict[str, ComponentStatus]:
-    """Return the status of each unhealthy component: a diagnosis that names it, else what it shows itself."""
+    """Return the status of each unhealthy component, from its diagnosis if there is one, or else from its health."""
     healths = (health for role in SERVER_ROLES for health in evaluate_components(cluster, role, voters=False))
     statuses = {
         health.name: component_status
@@ -180,12 +180,12 @@ def _find_unhealthy_components(cluster: Cluster, causes: Sequence[OpenCause]) ->
         if (component_status := read_component_status(cluster, health)) is not None
     }
     unhealthy_components = dict(statuses)
-    # Later entries win: a cause that lasts over one that has ended, and a sure one over a suspicion.
+    # Later entries take precedence: ongoing causes over cleared ones, and confirmed causes over suspected ones.
     for cause in sorted(causes, key=lambda each: (not each.is_over, each.incident.sure)):
         diagnosis = cause.diagnosis
         for name in cause.incident.components or diagnosis.component.split(","):
             if name not in cluster.probes and name not in cluster.stores and name not in cluster.instances:
-                continue  # it is the data, the host, or PD as a whole
+                continue  # not a server: the data, the host, or PD as a whole
             component_status = _choose_status(cause, name, statuses.get(name))
             if diagnosis.fault in _ORDERLY_ENDS and component_status.is_lost and _is_running(cluster, name):
                 component_status = STOPPING
@@ -203,7 +203,7 @@ def _choose_status(cause: OpenCause, name: str, shown_status: ComponentStatus | 
     if cause.is_over:
         return UNSEEN if cause.is_in_force else RECOVERING
     fault = cause.diagnosis.fault
-    if fault == FaultWord.QUORUM_LOSS:  # the further hypotheses name the fault of each component
+    if fault == FaultWord.QUORUM_LOSS:  # the other hypotheses give each component's fault
         fault = next(
             (hypothesis.fault for hypothesis in cause.diagnosis.hypotheses if hypothesis.component == name), fault
         )
@@ -270,7 +270,7 @@ def _evaluate_state(
     client_state: State | None,
     transaction_state: State | None,
 ) -> State:
-    """Return the worst that holds."""
+    """Return the most severe state that applies."""
     check = view.cluster.consistency
     if check is not None and check.analysis.verdict is Verdict.VIOLATED:
         return State(Impact.VIOLATED, StateValue.VIOLATED, "consistency violated")
@@ -305,7 +305,7 @@ def _name_domain(state: State, causes: Sequence[OpenCause], unhealthy: Mapping[s
 
 
 def _evaluate_servers(cluster: Cluster, unhealthy_components: Mapping[str, ComponentStatus]) -> State | None:
-    """Return the state for the worst server status, such as `2 stores lost`, or None if no server is unhealthy."""
+    """Return the state for the worst server status, such as `2 stores down`, or None if all servers are healthy."""
     present = {
         name: component_status
         for name, component_status in unhealthy_components.items()

@@ -1,7 +1,7 @@
-"""Health of each component: the one answer to whether a server is well, and why.
+"""Evaluates whether each server is healthy, and why.
 
-Header, guard, abort conditions, verification, load ramp, gauges and `status` all read it. Pure over the folded cluster.
-A component that nobody has heard of is UNKNOWN, and never counts as well.
+The header, guard, abort conditions, revert verification, load ramp, gauges and `status` all use these pure functions. A
+component with no data is UNKNOWN and never counts as healthy.
 """
 
 from __future__ import annotations
@@ -21,31 +21,31 @@ from console.model.store_return import SERVING_STATES, StoreSigns, find_missing_
 from .health_problems import is_joining, is_leaving, is_tombstone
 
 _DOWN_STATES = ("exited", "dead", "removed", "paused")
-MAX_HEARTBEAT_AGE_S = 90.0  # one is due every 10 s; some clusters are set to one a minute
+MAX_HEARTBEAT_AGE_S = 90.0  # the heartbeat interval is 10s by default, and 60s on some clusters
 MAX_EVENT_DELAY_S = 1.0  # the engine may report a start this late
-MAX_ANSWER_TRAVEL_S = 0.3  # an answer that arrives so soon after a death was on its way before it
-MAX_SCRAPE_SILENCE_S = 9.0  # measured at a load of 15 to 20 for each core: mostly 1 to 4 s, once 8 s
-MAX_WORKING_SILENCE_S = 60.0  # of a store that is seen to work meanwhile; measured at a load of 25 for each core: 29 s
-MAX_BUSY_HEARTBEAT_AGE_S = 18.0  # stores that shared a busy host sent a heartbeat up to 4.5 s late
-MIN_WORKING_CPU_PCT = 1.0  # a frozen process uses none
-FIRST_SCRAPE_S = 15.0  # until then in a session, a store without metrics may still be writing its first page
-FIRST_PROBE_S = 3.0  # by then in a session, a port with a known address has been asked
-_TLS_ERRORS = ("SpeaksTls", "BadTls")  # the process is there, and does not talk to the console
+MAX_ANSWER_TRAVEL_S = 0.3  # a response this soon after an exit was already in flight
+MAX_SCRAPE_SILENCE_S = 9.0  # measured at a load of 15-20 per core: usually 1-4s, at most 8s
+MAX_WORKING_SILENCE_S = 60.0  # for a store that shows other activity; measured 29s at a load of 25 per core
+MAX_BUSY_HEARTBEAT_AGE_S = 18.0  # heartbeats were up to 4.5s late on a busy host
+MIN_WORKING_CPU_PCT = 1.0  # a paused process uses no CPU
+FIRST_SCRAPE_S = 15.0  # at session start, a store may need this long to serve its first scrape
+FIRST_PROBE_S = 3.0  # every known port has been probed by this session time
+_TLS_ERRORS = ("SpeaksTls", "BadTls")  # the process is running, but the TLS settings do not match
 
 
 class Condition(LabeledEnum):
-    """The condition of one component."""
+    """The health condition of a component."""
 
     WELL = "well", "healthy"
-    ILL = "ill", "unhealthy"  # it answers, and another component that depends on it reports a problem
-    LOST = "lost", "down"  # its process is gone or frozen, or its port refuses or stays silent
-    UNKNOWN = "unknown"  # nothing was heard of it
-    LEAVING = "leaving"  # it serves, and is being taken out of the cluster on purpose
-    REMOVED = "removed"  # PD lists it as a tombstone: it holds no replica and never will
+    ILL = "ill", "unhealthy"  # responds, but another component reports a problem with it
+    LOST = "lost", "down"  # exited or paused, or its port refuses connections or times out
+    UNKNOWN = "unknown"  # no data received
+    LEAVING = "leaving"  # still serving, but being deliberately removed from the cluster
+    REMOVED = "removed"  # a tombstone in PD; will never hold replicas again
 
 
 class ComponentHealth(Struct, frozen=True):
-    """One component's condition, and the evidence for it in a few words."""
+    """A component's condition, with a short reason."""
 
     name: str
     role: Role
@@ -54,12 +54,12 @@ class ComponentHealth(Struct, frozen=True):
 
     @property
     def well(self) -> bool:
-        """Whether some evidence says that it is well, and none says otherwise."""
+        """Whether there is evidence that the component is healthy, and none to the contrary."""
         return self.condition is Condition.WELL
 
     @property
     def failing(self) -> bool:
-        """Whether it must not be relied on."""
+        """Whether the component is down or unhealthy."""
         return self.condition in (Condition.LOST, Condition.ILL)
 
 
@@ -67,11 +67,11 @@ _NEVER_HEARD = (Condition.UNKNOWN, "no data received")
 
 
 def evaluate_store(cluster: Cluster, name: str) -> ComponentHealth:
-    """Evaluate one store by its instance, its own port and PD."""
+    """Evaluate a store from its instance state, port probe and PD status."""
     store = cluster.stores.get(name) or Store(name)
     if is_tombstone(store.pd):
         return ComponentHealth(name, Role.STORE, Condition.REMOVED, "removed from the cluster")
-    if store.pd is not None and store.pd.is_destroyed:  # whatever answers at its address is another store
+    if store.pd is not None and store.pd.is_destroyed:  # any response at its address comes from another store
         return ComponentHealth(name, Role.STORE, Condition.LOST, "it was destroyed or replaced")
     if is_joining(store.pd) and _evaluate_instance(cluster, name) is None:
         return ComponentHealth(name, Role.STORE, Condition.UNKNOWN, "new store, no heartbeat yet")
@@ -84,7 +84,7 @@ def evaluate_store(cluster: Cluster, name: str) -> ComponentHealth:
     )
     if condition is Condition.LOST:
         return ComponentHealth(name, Role.STORE, condition, why)
-    if state is None:  # a port that answers does not make a store that serves
+    if state is None:  # a responsive port does not prove that the store is serving
         return ComponentHealth(name, Role.STORE, Condition.UNKNOWN, f"{why}, no status from PD")
     if store.pd is not None and is_leaving(store.pd):
         return ComponentHealth(name, Role.STORE, Condition.LEAVING, f"{store.pd.regions or 0} regions to move")
@@ -96,8 +96,11 @@ def evaluate_store(cluster: Cluster, name: str) -> ComponentHealth:
 
 
 def is_unable_to_lead(cluster: Cluster, name: str) -> bool:
-    """Return whether a store leads no region, whatever PD still counts for it: its instance is down, or it answers
-    neither the console nor PD. A silent port alone also occurs on a store that is only slow."""
+    """Return whether a store cannot be leading any region, regardless of PD's leader count.
+
+    This is true if its instance is down, or if it responds to neither the console nor PD. A port timeout alone is not
+    enough, because slow stores also time out.
+    """
     store = cluster.stores.get(name)
     is_missed_by_pd = store is not None and store.pd is not None and store.pd.state in ("Disconnected", "Down")
     is_lost = is_missed_by_pd and evaluate_store(cluster, name).condition is Condition.LOST
@@ -105,12 +108,12 @@ def is_unable_to_lead(cluster: Cluster, name: str) -> bool:
 
 
 def is_down(cluster: Cluster, name: str) -> bool:
-    """Return whether the platform states that the instance of a component does not run."""
+    """Return whether the platform reports that a component's instance is not running."""
     return _evaluate_instance(cluster, name) is not None
 
 
 def evaluate_member(cluster: Cluster, name: str) -> ComponentHealth:
-    """Evaluate one PD member by its instance, its own port and the other members' views of it."""
+    """Evaluate a PD member from its instance state, port probe and the other members' health reports."""
     if name in cluster.unstarted_members:
         return ComponentHealth(name, Role.PD, Condition.LOST, "it was added to PD but never started")
     port = _evaluate_port(_choose_probe(cluster, name))
@@ -124,21 +127,21 @@ def evaluate_member(cluster: Cluster, name: str) -> ComponentHealth:
 
 
 def evaluate_component(cluster: Cluster, name: str, role: Role) -> ComponentHealth:
-    """Evaluate one server of any role. A plain one is evaluated by its instance and its port, else by what PD knows."""
+    """Evaluate a server of any role. Plain roles use the instance state and port probe, then fall back to PD."""
     if role is Role.STORE:
         return evaluate_store(cluster, name)
     if role is Role.PD:
         return evaluate_member(cluster, name)
     port = _evaluate_port(_choose_probe(cluster, name))
     health = _evaluate_instance(cluster, name) or _evaluate_unobservable(cluster, name, port) or port
-    pd = cluster.stores[name].pd if name in cluster.stores else None  # of a TiFlash
+    pd = cluster.stores[name].pd if name in cluster.stores else None  # set for TiFlash
     if (health is None or health[0] is Condition.WELL) and pd is not None and pd.state in ("Disconnected", "Down"):
         health = Condition.ILL, f"PD reports it as {pd.state}"
     return ComponentHealth(name, role, *(health or _evaluate_unprobed(cluster, name, role)))
 
 
 def _evaluate_unprobed(cluster: Cluster, name: str, role: Role) -> tuple[Condition, str]:
-    """Evaluate a plain server whose port cannot be reached from here."""
+    """Evaluate a plain-role server whose port is not reachable from the console."""
     instance = cluster.instances.get(name)
     server = cluster.sql_servers.get(name)
     if server is not None and server.has_lease is not None:
@@ -163,7 +166,7 @@ def _evaluate_instance(cluster: Cluster, name: str) -> tuple[Condition, str] | N
 
 
 def _evaluate_by_heartbeats(store: PdStore | None) -> tuple[Condition, str] | None:
-    """Evaluate a store that only PD can see: it is lost once PD has waited long for a heartbeat."""
+    """Evaluate a store that only PD can observe. It is down if its last heartbeat is too old."""
     if store is None or store.state in SERVING_STATES:
         return None
     if store.state == "Down":
@@ -177,7 +180,7 @@ def _evaluate_by_heartbeats(store: PdStore | None) -> tuple[Condition, str] | No
 def _evaluate_unobservable(
     cluster: Cluster, name: str, port: tuple[Condition, str] | None
 ) -> tuple[Condition, str] | None:
-    """Evaluate a component that cannot be reached, on a host that cannot be observed: it may well run, unseen."""
+    """Return UNKNOWN for an unreachable component on an unobservable host, because it may still be running."""
     instance = cluster.instances.get(name)
     if instance is None or instance.state != "unobservable" or port is None or port[0] is not Condition.LOST:
         return None
@@ -189,7 +192,7 @@ def _describe_port(reach: Reach) -> str:
 
 
 def _evaluate_port(probe: Probe) -> tuple[Condition, str] | None:
-    """Evaluate a component by its own port. A refusal is conclusive at once; silence needs a second missing answer."""
+    """Evaluate a port probe. One refused connection is conclusive, but a timeout must occur twice in a row."""
     if probe.reach is Reach.UNKNOWN:
         return None
     if probe.lost or probe.reach is Reach.REFUSED:
@@ -200,10 +203,10 @@ def _evaluate_port(probe: Probe) -> tuple[Condition, str] | None:
 
 
 def may_wait_for_scrape(name: str, cluster: Cluster) -> bool:
-    """Return whether a late answer of a store may only have waited for its page of metrics.
+    """Return whether a store's slow response may be caused by a metrics scrape.
 
-    TiKV's status port has one thread, which needs seconds for that page on a busy host. The kernel accepts connections
-    meanwhile, so a connection attempt that is lost has another cause.
+    TiKV's status port is single-threaded, and a scrape takes seconds on a busy host. The kernel still accepts
+    connections during a scrape, so it does not explain a failed connection attempt.
     """
     store = cluster.stores.get(name)
     if store is None or not cluster.observer.is_host_busy:
@@ -211,13 +214,13 @@ def may_wait_for_scrape(name: str, cluster: Cluster) -> bool:
     status = cluster.get_port_probe(name)
     if Reach.UNREACHABLE in (cluster.get_probe(name, "direct").reach, status.reach):
         return False
-    if store.metrics is None:  # a store that has never answered may have been frozen before the session
+    if store.metrics is None:  # a store that never responded may have been paused before the session
         return cluster.t < FIRST_SCRAPE_S and status.last_ok is not None
     return "append_n" in store.metrics.values
 
 
 def is_waiting_for_scrape(name: str, probe: Probe, cluster: Cluster) -> bool:
-    """Return whether the page of metrics explains a store's silence of this length."""
+    """Return whether a metrics scrape can explain how long a store has been unresponsive."""
     if probe.down_since is None or not may_wait_for_scrape(name, cluster):
         return False
     is_working = _has_worked_since(name, probe.down_since, cluster)
@@ -225,7 +228,7 @@ def is_waiting_for_scrape(name: str, probe: Probe, cluster: Cluster) -> bool:
 
 
 def _has_worked_since(name: str, t: float, cluster: Cluster) -> bool:
-    """Return whether PD still hears a store, or the engine still sees it use CPU time, well after `t`."""
+    """Return whether a store has used CPU or sent a heartbeat well after `t`."""
     pd = cluster.stores[name].pd
     instance = cluster.instances.get(name)
     stats = instance.stats if instance is not None else None
@@ -243,16 +246,16 @@ def _evaluate_store_port(cluster: Cluster, store: Store) -> tuple[Condition, str
 
 
 def list_silent(cluster: Cluster) -> list[str]:
-    """List the components that are lost only for want of an answer in time, as a console without CPU time finds too."""
+    """List components that count as down only because of timeouts, which a CPU-starved console can also cause."""
     components = (h for role in SERVER_ROLES for h in evaluate_components(cluster, role))
     reasons = {_describe_port(reach) for reach in (Reach.SILENT, Reach.UNREACHABLE)}
     return [h.name for h in components if h.condition is Condition.LOST and h.why in reasons]
 
 
 def answers_directly(published_probe: Probe, direct: Probe) -> bool:
-    """Return whether a process still answers at its own address although its published port is lost.
+    """Return whether a process responds at its instance address although its published port is down.
 
-    The published port belongs to the engine and closes with it.
+    The container engine owns the published port, so the port closes when the engine stops.
     """
     if published_probe.down_since is None or direct.last_ok is None or not direct.reach.answered:
         return False
@@ -266,14 +269,16 @@ def _choose_probe(cluster: Cluster, name: str) -> Probe:
 
 
 def _never_answered_as_pd(probes: Mapping[str, Probe]) -> bool:
-    """Return whether a port never gave the answers that every PD member gives: another program listens there, or it
-    refuses the console."""
+    """Return whether PD API requests to a port have always failed.
+
+    Either another program is listening on the port, or PD is rejecting the console's requests.
+    """
     member_probes = [p for k in ("stores", "members") if (p := probes.get(k)) is not None]
     return bool(member_probes) and all(p.last_ok is None and p.misses >= MISSES_UNTIL_LOST for p in member_probes)
 
 
 def _evaluate_by_others(cluster: Cluster, name: str) -> tuple[Condition, str] | None:
-    """Evaluate a member that cannot be reached from here by the views of the others."""
+    """Evaluate an unreachable PD member from the other members' health reports."""
     trusting_members = sorted(o.name for o in cluster.members.values() if o.name != name and o.health.get(name))
     return (Condition.WELL, _format_views(trusting_members, "healthy")) if trusting_members else None
 
@@ -283,9 +288,9 @@ def _format_views(members: list[str], view: str) -> str:
 
 
 def _list_members_reporting_unhealthy(cluster: Cluster, name: str) -> list[str]:
-    """List the members that call another one unhealthy, where they are the majority of those with a view that answer.
+    """List the members that report `name` as unhealthy, if they are a majority of the reachable reporters.
 
-    A member that is cut off itself calls all others unhealthy.
+    A majority is required because a partitioned member reports all others as unhealthy.
     """
     views = {
         other_member.name: other_member.health[name]
@@ -299,14 +304,14 @@ def _list_members_reporting_unhealthy(cluster: Cluster, name: str) -> list[str]:
 
 
 def has_votes(store: PdStore | None) -> bool:
-    """Return whether the replicas of a store count for a majority. Those of TiFlash are learners, which do not vote."""
+    """Return whether a store's replicas count toward quorum. TiFlash replicas are learners and do not vote."""
     return store is None or not (is_tombstone(store) or store.engine == "tiflash")
 
 
 def is_stranger(cluster: Cluster, name: str) -> bool:
-    """Return whether an instance looks like a store or a PD member, and PD does not list it.
+    """Return whether an instance looks like a store or PD member but is not registered with PD.
 
-    That is known only where all on PD's list are known instances; otherwise it may be one of them.
+    This can be determined only if every server that PD lists matches a known instance.
     """
     instance = cluster.instances.get(name)
     if instance is None or instance.role not in (Role.STORE, Role.PD):
@@ -326,15 +331,15 @@ def is_stranger(cluster: Cluster, name: str) -> bool:
 
 
 def is_leftover(cluster: Cluster, name: str) -> bool:
-    """Return whether an instance is a stranger that does not run, as after `docker run ... --version`."""
+    """Return whether an instance is unregistered and stopped, such as one left by `docker run ... --version`."""
     instance = cluster.instances.get(name)
     return instance is not None and instance.state in ("created", "exited", "dead") and is_stranger(cluster, name)
 
 
 def list_components(cluster: Cluster, role: Role, *, voters: bool = True) -> list[str]:
-    """List the names of a role's components in natural order, from instances, PD's own list and answers.
+    """List a role's component names in natural order, combining platform, PD and probe data.
 
-    Tombstones are left out, and with `voters` also the stores whose replicas do not vote.
+    Tombstones are excluded. If `voters` is true, non-voting stores are also excluded.
     """
     names = {s for s, c in cluster.instances.items() if c.role is role}
     if role is Role.STORE:
@@ -359,13 +364,13 @@ def _sort_names(names: frozenset[str]) -> tuple[str, ...]:
 
 
 class _HealthCache:
-    """The evaluations on the cluster that was asked about last.
+    """Caches the evaluations of the most recent cluster snapshot.
 
-    A cluster never changes, and level, guard and panes ask about the same one many times.
+    Snapshots are immutable, and the health level, guard and panes evaluate the same one many times.
     """
 
     last: tuple[Cluster | None, dict[tuple[Role, bool], list[ComponentHealth]]] = (None, {})
-    by_store: Mapping[str, tuple[object, object, object, ComponentHealth]] = {}  # after its store, instance and probes
+    by_store: Mapping[str, tuple[object, object, object, ComponentHealth]] = {}  # store, instance, probes, result
 
 
 def evaluate_components(cluster: Cluster, role: Role, *, voters: bool = True) -> list[ComponentHealth]:
@@ -384,9 +389,9 @@ def evaluate_components(cluster: Cluster, role: Role, *, voters: bool = True) ->
 
 
 def _evaluate_stores(cluster: Cluster, names: list[str]) -> list[ComponentHealth]:
-    """Evaluate anew only the stores that have changed, or whose instance or probes have.
+    """Evaluate stores, reusing cached results where the store, instance and probes are unchanged.
 
-    `evaluate_store` looks at nothing else, except at the load of the host for a silent one.
+    Unresponsive stores are always reevaluated, because their health also depends on host load.
     """
     before = _HealthCache.by_store
     healths = {}
@@ -410,17 +415,17 @@ def _evaluate_stores(cluster: Cluster, names: list[str]) -> list[ComponentHealth
 
 
 def list_serving_stores(cluster: Cluster) -> list[str]:
-    """List the stores that take requests as far as is known: neither lost nor tombstones."""
+    """List the stores that are neither down nor tombstones."""
     return [h.name for h in evaluate_components(cluster, Role.STORE) if h.condition is not Condition.LOST]
 
 
 def list_failing(cluster: Cluster) -> list[ComponentHealth]:
-    """List the servers that must not be relied on, whether they are part of an incident or not."""
+    """List the servers that are down or unhealthy, whether or not they are part of an incident."""
     return [h for role in SERVER_ROLES for h in evaluate_components(cluster, role, voters=False) if h.failing]
 
 
 def is_load_running(cluster: Cluster) -> bool | None:
-    """Return whether the instance of the load generator runs; None where there is none, or it is unobservable."""
+    """Return whether the load generator is running, or None if there is none or it cannot be observed."""
     if cluster.load_tool is not None:
         return cluster.load_tool.is_on
     instance = next((c for c in cluster.instances.values() if c.role is Role.LOAD), None)

@@ -1,4 +1,4 @@
-"""What is wrong with a component, in the few words that fit into its box on the map, and which of its links suffer."""
+"""Short status labels for unhealthy components on the map, and the links that each status affects."""
 
 from __future__ import annotations
 
@@ -13,20 +13,20 @@ from .health_problems import is_joining
 
 
 class Links(Flag):
-    """The links of a component, by what is at their other end."""
+    """A component's network links, identified by the remote end."""
 
     NONE = 0
     PD = auto()
-    PEERS = auto()  # the others of its role
+    PEERS = auto()  # other servers of the same role
     CLIENTS = auto()
     ALL = PD | PEERS | CLIENTS
 
 
 class LinkState(Enum):
-    """The state of a link, the worst first."""
+    """The state of a link, worst first."""
 
     CUT = auto()
-    UNUSED = auto()  # the process at one end does not run
+    UNUSED = auto()  # the process at one end is not running
     LOSSY = auto()
     SLOW = auto()
     WELL = auto()
@@ -37,14 +37,14 @@ class ComponentStatus(Struct, frozen=True):
 
     word: str
     detail: str = ""
-    links: Links = Links.NONE  # those that are in `link_state`
+    links: Links = Links.NONE  # the links that `link_state` applies to
     link_state: LinkState = LinkState.WELL
     is_sure: bool = True
-    is_over: bool = False  # its cause has ended, and the component has not recovered yet
+    is_over: bool = False  # the cause has cleared, but the component is still recovering
 
     @property
     def is_lost(self) -> bool:
-        """Whether the component takes no part in its Raft groups."""
+        """Whether the component is not participating in its Raft groups."""
         return self.get_link_state(Links.PEERS) in (LinkState.CUT, LinkState.UNUSED)
 
     def get_link_state(self, link: Links) -> LinkState:
@@ -53,26 +53,26 @@ class ComponentStatus(Struct, frozen=True):
 
 
 def build_down_status(word: str) -> ComponentStatus:
-    """Return the status of a component whose process does not answer on any link."""
+    """Return a status for a component that is unresponsive on all links."""
     return ComponentStatus(word, links=Links.ALL, link_state=LinkState.UNUSED)
 
 
 DEAD = build_down_status("down")
 FROZEN = build_down_status("paused")
 SILENT = build_down_status("silent")
-STOPPING = ComponentStatus("stopping")  # it was asked to end, and may still serve
+STOPPING = ComponentStatus("stopping")  # shutting down, but may still be serving
 CUT_OFF = ComponentStatus("isolated", "from all", Links.ALL, LinkState.CUT)
 IMPAIRED = ComponentStatus("impaired")
-UNSEEN = ComponentStatus("no symptom", "now", is_sure=False)  # its signs have ended, and its fault has not
+UNSEEN = ComponentStatus("no symptom", "now", is_sure=False)  # the fault is active, but its symptoms have cleared
 RECOVERING = ComponentStatus("recovering", is_over=True)
-# These two are no problem, so they count like a cause that is over.
+# Joining and leaving are not problems, so they are treated like a cleared cause.
 JOINING = ComponentStatus("joining", is_over=True)
 LEAVING = ComponentStatus("leaving", is_over=True)
 _STATUS_BY_STATE = {"exited": DEAD, "dead": DEAD, "removed": DEAD, "restarting": DEAD, "paused": FROZEN}
 
 
 def read_component_status(cluster: Cluster, health: ComponentHealth) -> ComponentStatus | None:
-    """Return the status that a component shows without any diagnosis; None if it is well."""
+    """Return a component's status from its health alone, without a diagnosis. Returns None if it is healthy."""
     if health.condition is Condition.LEAVING:
         return LEAVING
     if not health.failing:

@@ -1,7 +1,7 @@
-"""Problems that last until somebody acts: full disks, lost replicas or leaders, dead servers.
+"""Finds problems that persist until an operator acts: full disks, missing replicas or leaders, and dead servers.
 
-A store that is taken out on purpose is none, and neither is a failing health check of an instance that serves; both are
-notes. Header, `status`, `incidents`, chats and the advisor name the same ones (`cluster_level.py`).
+A store that is being removed on purpose, or a failing health check on a serving instance, is a note rather than a
+problem. The header, `status`, `incidents`, chats and the advisor all get the same list through `cluster_level.py`.
 """
 
 from __future__ import annotations
@@ -15,18 +15,18 @@ from console.model.component import PLAIN_ROLES, VOTING_ROLES, Role, natural_sor
 from console.model.store_return import SERVING_STATES
 from console.util.quantity import format_size, parse_size
 
-# TiKV keeps 5 % of a disk or 5 GiB in reserve, whichever is more, and refuses writes below (docs/facts/tikv.md 3.4).
-# A small volume works only with a reserve of its own, which PD does not tell.
+# TiKV reserves 5% of the disk or 5 GiB, whichever is larger, and rejects writes below that (docs/facts/tikv.md 3.4). A
+# small volume requires a custom reserve, which PD does not report.
 RESERVED_SHARE = 0.05
 RESERVED_BYTES = 5 << 30
 SMALL_VOLUME_BYTES = 10 << 30
-SLOW_SCORE = 100  # the worst; it falls from there as soon as the cause is gone
-FIRST_HEARTBEAT_S = 30.0  # three periods; a new store that takes longer is missed like any other
-MAX_NEW_STORE_AGE_S = 300.0  # since its start; generous, because the store's clock is compared with PD's
-RESTARTS_WINDOW_S = 600.0  # a kubelet waits for up to five minutes between two starts
+SLOW_SCORE = 100  # the maximum; the score drops as soon as the cause clears
+FIRST_HEARTBEAT_S = 30.0  # three heartbeat intervals; after that, a new store counts as down
+MAX_NEW_STORE_AGE_S = 300.0  # since startup; generous to allow for clock skew between the store and PD
+RESTARTS_WINDOW_S = 600.0  # the kubelet's restart backoff is up to five minutes
 LEAVING_STATES = ("Offline", "Removing")
 TOMBSTONE_STATE = "Tombstone"
-# PD's checks of regions that name a lost replica. The others find replicas that are on their way.
+# The PD region checks that indicate a lost replica. The other checks report replicas that are being moved.
 _REPLICA_CHECKS = (
     ("miss-peer", "is missing a replica", "are missing a replica"),
     ("down-peer", "has a down peer", "have down peers"),
@@ -34,7 +34,7 @@ _REPLICA_CHECKS = (
 
 
 class HealthProblem(NamedTuple):
-    """One reason why the level of the cluster is not green. While it lasts, only `text` may change."""
+    """One reason why the health level is not GREEN. `kind` and `component` are stable, but `text` can change."""
 
     kind: str
     component: str
@@ -42,7 +42,7 @@ class HealthProblem(NamedTuple):
 
 
 def find_health_problems(cluster: Cluster) -> list[HealthProblem]:
-    """Return the health problems."""
+    """Return the current problems with stores, regions and instances."""
     stores = {name: s.pd for name, s in cluster.stores.items() if s.pd and not s.pd.engine and not is_tombstone(s.pd)}
     found = {name: _find_store_problems(name, pd.available, pd.capacity, pd.slow_score) for name, pd in stores.items()}
     problems = [t for name in sorted(filter(found.get, found), key=natural_sort_key) for t in found[name]]
@@ -66,7 +66,7 @@ def has_no_store_up(cluster: Cluster) -> bool:
 
 
 def _find_restarting(cluster: Cluster, stores: Mapping[str, PdStore]) -> list[HealthProblem]:
-    """Return the stores that keep restarting, of those that only PD shows: the deaths of an instance are incidents."""
+    """Find crash-looping stores that only PD can observe. Exits of known instances are reported as incidents."""
     problems = []
     for name, pd in stores.items():
         if pd.restarted_at and name not in cluster.instances:
@@ -78,7 +78,7 @@ def _find_restarting(cluster: Cluster, stores: Mapping[str, PdStore]) -> list[He
 
 
 def _find_instance_problems(cluster: Cluster) -> list[HealthProblem]:
-    """Return the components that have never started, and the cluster's other servers that have died."""
+    """Find components that never started, and auxiliary servers that died."""
     problems = []
     for name, c in cluster.instances.items():
         if c.role is Role.OTHER and _has_died(c) and (server := _name_server(c)):
@@ -94,7 +94,7 @@ def _has_died(instance: Instance) -> bool:
 
 
 def _name_server(instance: Instance) -> str:
-    """Return the title of a server that an old flight record lists without its role; empty for anything else."""
+    """Return the role title of a server that an old recording lists without a role, or an empty string."""
     program = instance.image.rpartition("/")[2].partition("@")[0].partition(":")[0]
     names = (program, instance.service.rstrip("-_0123456789"))
     return next((role.traits.title for name in names for role in PLAIN_ROLES if role.traits.family == name), "")
@@ -123,23 +123,23 @@ def _find_store_problems(
 
 
 def find_reserve(capacity: float) -> float:
-    """Return the free space below which a store refuses writes by default, in bytes."""
+    """Return the default disk reserve in bytes. A store rejects writes when it has less free space."""
     share = RESERVED_SHARE * capacity
     return max(share, RESERVED_BYTES) if capacity > SMALL_VOLUME_BYTES else share
 
 
 def may_be_held(slow_score: int | None, leaders: int | None) -> bool:
-    """Return whether PD probably keeps leaders away from a store as slow. Before 8.5.5 it does not say so."""
+    """Return whether PD is probably evicting leaders from a slow store. PD before 8.5.5 does not report this."""
     return (slow_score or 0) >= SLOW_SCORE or ((slow_score or 0) > 1 and leaders == 0)
 
 
 def is_leaving(store: PdStore | None) -> bool:
-    """Return whether a store is being taken out of the cluster on purpose."""
+    """Return whether a store is being deliberately removed from the cluster."""
     return store is not None and store.state in LEAVING_STATES
 
 
 def is_joining(store: PdStore | None) -> bool:
-    """Return whether a store has just been added. PD calls it Down until its first heartbeat."""
+    """Return whether a store was just added. PD reports it as Down until its first heartbeat."""
     if store is None or store.state != "Down" or store.last_heartbeat_ns or store.regions != 0:
         return False
     if store.started_at is not None and store.at - store.started_at > MAX_NEW_STORE_AGE_S:
@@ -148,13 +148,16 @@ def is_joining(store: PdStore | None) -> bool:
 
 
 def is_tombstone(store: PdStore | None) -> bool:
-    """Return whether PD lists the store as a tombstone: it holds no replica any more and never will."""
+    """Return whether PD lists the store as a tombstone, meaning that it was permanently removed."""
     return store is not None and store.state == TOMBSTONE_STATE
 
 
 def list_notes(cluster: Cluster) -> list[str]:
-    """Return one line for each state that is worth a look and no problem: a store that is taken out on purpose, a
-    instance whose own health check fails, another one of the project that has died."""
+    """Return informational notes that do not affect the health level.
+
+    Examples are a store that is being removed, a failing container health check, and a dead container in the same
+    project.
+    """
     leaving_stores = [
         f"{name} is leaving: {s.pd.regions or 0} regions to move"
         for name, s in sorted(cluster.stores.items(), key=lambda x: natural_sort_key(x[0]))
@@ -178,14 +181,14 @@ def list_notes(cluster: Cluster) -> list[str]:
 
 
 def list_unlisted(cluster: Cluster, role: Role) -> set[str]:
-    """Return the stores or members that vote according to PD, and that lie beyond the platform's sight."""
+    """Return the voting stores or members that PD lists but the platform cannot see."""
     if not cluster.traits.unlisted_reason or not cluster.instances:
         return set()
     return _list_pd_voters(cluster, role) - cluster.instances.keys()
 
 
 def describe_unlisted(cluster: Cluster, role: Role) -> str:
-    """Return a message on the stores or members that PD lists and the platform does not; empty if there are none."""
+    """Describe the stores or members that PD lists but the platform does not, or return an empty string."""
     if not (unlisted_components := list_unlisted(cluster, role)):
         return ""
     total = len(_list_pd_voters(cluster, role))

@@ -26,7 +26,7 @@ from console.util.structs import replace
 from .component_health import Condition, evaluate_component, has_votes, is_stranger, list_components
 from .worst_placement import AllowedPlacements
 
-# Why a voter cannot be relied on, as a predicate.
+# Reasons why a voter is unavailable, phrased to follow "is" or "are".
 _DOWN = "already down"
 _LEAVING = "leaving the cluster"
 _LAGGING = "not up to date"
@@ -51,19 +51,19 @@ class Server(Protocol):
 
     @property
     def paused(self) -> bool:
-        """Whether its process is frozen."""
+        """Whether its process is paused."""
 
 
 class QuorumLoss(Struct, frozen=True):
-    """One voting group that cannot serve without the servers in question."""
+    """A voting group that loses quorum if the queried servers fail."""
 
     role: Role
     subject: str  # "PD", "region 7", or "a region" if derived from placement rules
     voter_count: int
     tolerance: int  # the number of voters that the group can lose
-    held_count: int  # the votes on the servers in question
-    holders: tuple[str, ...]  # those of the servers in question that vote, or may vote, in the group
-    unavailable: Mapping[str, str]  # the group's other voters that cannot be relied on, with the reason
+    held_count: int  # votes held by the queried servers
+    holders: tuple[str, ...]  # the queried servers that vote, or may vote, in the group
+    unavailable: Mapping[str, str]  # the group's other unavailable voters, with the reason
     is_worst_case: bool = False  # the rules allow this placement; it was not observed
     is_data_only: bool = False  # the counts exclude witnesses, which cannot serve without a full replica
 
@@ -157,7 +157,7 @@ class Quorums:
         return _sort(self._rosters[role].voters)
 
     def list_available(self, role: Role) -> list[str]:
-        """Return the voting servers of a role that can be relied on."""
+        """Return the available voting servers of a role."""
         roster = self._rosters[role]
         return _sort(roster.voters - roster.unavailable.keys())
 

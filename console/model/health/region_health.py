@@ -1,4 +1,4 @@
-"""The health of regions, and the moves of their leaders and replicas."""
+"""Evaluates region health and tracks leader and replica movement."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ from console.model.labeled_enum import LabeledEnum
 from .component_health import is_unable_to_lead
 from .quorum import count_tolerated_losses
 
-FRESH_CHANGE_S = 8.0  # a change of a region counts as new for so long
-STALE_LIST_S = 12.0  # more than two of the longest periods between two lists
-MAX_MOVE_BREAK_S = 10.0  # the period of a store's heartbeat: PD may learn of the next change this much later
+FRESH_CHANGE_S = 8.0  # how long a region change counts as recent
+STALE_LIST_S = 12.0  # more than twice the longest region polling interval
+MAX_MOVE_BREAK_S = 10.0  # the store heartbeat interval; PD may learn of a change this late
 
 
 def hash_placement(cluster: Cluster) -> int | None:
@@ -35,20 +35,19 @@ def have_moved(before: RegionList, after: RegionList) -> bool:
 
 
 class MoveSeries(Struct, frozen=True):
-    """The latest series of changes without a break, as of the look at `t`."""
+    """The latest period of continuous region movement, as of the sample at `t`."""
 
     t: float = 0.0
     placement: int | None = None
     began: float = 0.0
     last_active: float = float("-inf")
-    seconds: float = 0.0  # from its beginning to its latest change, and 0 once it has ended
+    seconds: float = 0.0  # from the start to the latest change; 0 once movement stops
 
     def add_look(self, t: float, placement: int | None, *, has_cause: bool = False) -> MoveSeries:
-        """Return the series after another look.
+        """Return the series updated with a new sample.
 
         Args:
-            has_cause: A fault was just injected or reverted, so changes that follow without a break are counted from
-                here.
+            has_cause: A fault was just injected or reverted, so movement that follows is timed from this sample.
         """
         if placement is None:
             return self
@@ -80,7 +79,7 @@ class PeerState(LabeledEnum):
 
 
 class RegionState(LabeledEnum):
-    """The state of a region, the worst first."""
+    """The state of a region, worst first."""
 
     NO_MAJORITY = "no majority", "no quorum"
     NO_LEADER = "no leader"
@@ -91,7 +90,7 @@ class RegionState(LabeledEnum):
 
 
 class RegionHealth(Struct, frozen=True):
-    """A region with its state, and the states of its peers by the names of their stores."""
+    """A region's state, with its peer states keyed by store name."""
 
     region: PdRegion
     state: RegionState
@@ -104,7 +103,7 @@ class RegionHealth(Struct, frozen=True):
 
 
 def name_store(cluster: Cluster, store_id: int) -> str:
-    """Return the name of the store with this id."""
+    """Return the name of the store with this ID."""
     return _map_store_names(cluster).get(store_id, f"store-{store_id}")
 
 
@@ -113,7 +112,7 @@ def _map_store_names(cluster: Cluster) -> dict[int, str]:
 
 
 def is_list_current(cluster: Cluster) -> bool:
-    """Return whether the list of regions shows the present: it is recent, or PD still counts the same leaders."""
+    """Return whether the region list is up to date: it is recent, or still matches PD's leader counts."""
     region_list = cluster.region_list
     if region_list.at is None or cluster.t - region_list.at <= STALE_LIST_S:
         return region_list.at is not None
@@ -123,7 +122,7 @@ def is_list_current(cluster: Cluster) -> bool:
 
 
 def count_leaders(cluster: Cluster, store: PdStore) -> int | None:
-    """Return how many regions PD names a store as the leader of. Its list of them is newer than its count."""
+    """Return a store's leader count, preferring the region list because it is newer than PD's store status."""
     region_list = cluster.region_list
     if region_list.is_whole and is_list_current(cluster):
         return sum(region.leader == store.id for region in region_list.regions)
@@ -131,12 +130,12 @@ def count_leaders(cluster: Cluster, store: PdStore) -> int | None:
 
 
 def evaluate_regions(cluster: Cluster, lost_stores: Collection[str] | None = None) -> list[RegionHealth]:
-    """Evaluate all regions in the order of their keys.
+    """Evaluate all regions in key order.
 
-    Where they are too many to list, evaluate the unhealthy, hot and moving ones, the worst first.
+    If the list is truncated, return only unhealthy, hot and moving regions, worst first.
 
     Args:
-        lost_stores: The stores that take no part in their Raft groups; by default those that are unable to lead.
+        lost_stores: Stores that are not participating in their Raft groups. Defaults to those unable to lead.
     """
     region_list = cluster.region_list
     names = _map_store_names(cluster)
@@ -165,7 +164,7 @@ def _evaluate_region(region: PdRegion, names: Mapping[int, str], lost_stores: se
         (RegionState.LAGGING, PeerState.LAGGING in states.values()),
     )
     state = next((state for state, holds in problems if holds), RegionState.OK)
-    if state is RegionState.NO_MAJORITY:  # the leader steps down, and nobody tells PD
+    if state is RegionState.NO_MAJORITY:  # the leader steps down without notifying PD
         states = {s: PeerState.FOLLOWER if peer is PeerState.LEADER else peer for s, peer in states.items()}
     peers = {names.get(store, f"store-{store}"): peer for store, peer in states.items()}
     return RegionHealth(region, state, {name: peers[name] for name in sorted(peers, key=natural_sort_key)})
@@ -182,6 +181,6 @@ def _evaluate_peer(region: PdRegion, store: int, lost_stores: set[int]) -> PeerS
 
 
 def describe_other_peers(health: RegionHealth) -> str:
-    """Return the peers beside the leader, as in `tikv0, tikv2 (down)`."""
+    """Return the non-leader peers, such as `tikv0, tikv2 (down)`."""
     followers = ((name, state) for name, state in health.peers.items() if state is not PeerState.LEADER)
     return ", ".join(name if state is PeerState.FOLLOWER else f"{name} ({state.label})" for name, state in followers)
