@@ -1,7 +1,7 @@
 """Folds the observation stream into an immutable `Cluster` snapshot.
 
-`fold(cluster, observation)` returns the next snapshot. It does no I/O and reads no clock, so replaying a flight record
-produces the same snapshots as the live session did.
+`fold(cluster, observation)` returns the next snapshot. It does no I/O and never reads a clock, so replaying a recording
+produces the same snapshots as the live session.
 
 Start with `fold.py`, which routes each observation to the module for its source.
 """

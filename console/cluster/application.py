@@ -1,4 +1,4 @@
-"""The fold of the application's probes. Once one has passed, their seconds are the intervals of the workload."""
+"""Folds app probe results into the cluster. After the first success, the probes become the throughput source."""
 
 from __future__ import annotations
 
@@ -33,12 +33,12 @@ MAX_PANICS = 50
 MAX_HANGS = 50
 MAX_SQL_ROUNDS = 600
 MAX_METRICS_AGE_S = 3.0  # a failed server keeps its last rates
-SAME_REQUEST_S = 0.1  # probes are sent further apart
+SAME_REQUEST_S = 0.1  # distinct probes are sent more than this far apart
 MAX_SPENT_US = 2**63
 
 
 def fold_report(cluster: Cluster, obs: Observation) -> Cluster:
-    """Fold `report`. One with impossible figures is left out, so that its second counts as not measured."""
+    """Apply a `report` observation. An invalid report is dropped, so its second counts as not measured."""
     try:
         report = msgspec.convert(obs.data, ApplicationReport)
     except msgspec.ValidationError:
@@ -52,7 +52,7 @@ def fold_report(cluster: Cluster, obs: Observation) -> Cluster:
 
 
 def fold_verification(cluster: Cluster, obs: Observation) -> Cluster:
-    """Fold `verify`."""
+    """Record a result of the verify command."""
     try:
         verification = replace(msgspec.convert(obs.data, Verification), t=obs.t)
     except msgspec.ValidationError:
@@ -66,7 +66,7 @@ def fold_verification(cluster: Cluster, obs: Observation) -> Cluster:
 
 
 def fold_sql_round(cluster: Cluster, obs: Observation) -> Cluster:
-    """Fold `sql`."""
+    """Record a SQL probe round, noting whether TiDB had lock waits at the time."""
     try:
         sql_round = msgspec.convert(obs.data, SqlRound)
     except msgspec.ValidationError:
@@ -105,9 +105,9 @@ def _add_report(before: ApplicationState | None, report: ApplicationReport, t: f
     new_passes = sorted(t - age for age in report.passed)
     passes = new_passes if before.last_pass is None else [before.last_pass, *new_passes]
     if report.paused and passes and before.t - passes[-1] <= MAX_APP_SILENCE_S:
-        passes = [t]  # A pause starts no stall, and ends none.
+        passes = [t]  # A pause neither starts nor ends a stall.
     gaps = (Period(began, ended) for began, ended in pairwise(passes))
-    # Before it was ready for the first time, a failed probe is no outage.
+    # Failures before the app first became ready are not an outage.
     new_failures = [t - age for age in report.failed if before.last_pass is not None]
     return ApplicationState(
         phase=report.phase,
@@ -140,7 +140,7 @@ def _add_hang(hangs: tuple[Period, ...], hang: Period) -> tuple[Period, ...]:
 
 def _add_interval(load: Workload, report: ApplicationReport, t: float) -> Workload:
     if not load.by_application:
-        # The second in which it became ready tells no rate.
+        # Skip the second in which the app became ready, because its rate is meaningless.
         counters = SummaryCounters(restarts=load.counters.restarts + 1)
         return Workload(counters=counters, last_summary=t, by_application=True)
     count = len(report.passed)

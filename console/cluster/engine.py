@@ -1,4 +1,4 @@
-"""The fold of the Docker engine's observations: instances, events, statistics."""
+"""Folds platform observations into the cluster: instance lists, events, resource usage and crash logs."""
 
 from __future__ import annotations
 
@@ -30,13 +30,15 @@ _STATE_AFTER_ACTION = {
     "destroy": "removed",
 }
 ENDED_STATES = ("exited", "removed", "dead", "created")
-_ACTION_BY_PODMAN_NAME = {"died": "die", "remove": "destroy"}  # Podman's names of the same actions
+_ACTION_BY_PODMAN_NAME = {"died": "die", "remove": "destroy"}  # Podman action -> Docker action
 _KEPT_ACTIONS = {"kill", "shutdown", "stop", "restart", "update", "oom", "rename", *_STATE_AFTER_ACTION}
 
 
 def read_service_name(row: Mapping[str, Any]) -> str:
-    """Return the component of an instance row or of event attributes: the name given by the source, else the Compose
-    service, else the name derived from the instance's."""
+    """Return the component name for an instance row or event.
+
+    Uses the name given by the source, then the Compose service label, then a name derived from the instance name.
+    """
     labels = row.get("labels")
     label = labels.get("com.docker.compose.service") if isinstance(labels, Mapping) else None
     given_name = row.get("service") or label or row.get("com.docker.compose.service")
@@ -44,7 +46,7 @@ def read_service_name(row: Mapping[str, Any]) -> str:
 
 
 def _find_component(cluster: Cluster, attributes: Mapping[str, Any]) -> str:
-    """Return the component of an event. Instances of one scaled service share its label, so their name decides."""
+    """Return an event's component. Match by instance name first, because replicas of a service share a label."""
     name = str(attributes.get("name", ""))
     component = next((s for s, c in cluster.instances.items() if c.name == name), None)
     return component or read_service_name(attributes)
@@ -56,12 +58,15 @@ def _read_role(row: Mapping[str, Any], service: str) -> Role:
 
 
 def _read_limits(limits: Mapping[str, Any]) -> dict[str, int]:
-    """Return the limits that are numbers; any other counts as not set."""
+    """Return the numeric limits. Other values count as unset."""
     return {name: value for name, value in limits.items() if read_finite(value) is not None}
 
 
 def fold_instances(cluster: Cluster, obs: Observation) -> Cluster:
-    """Fold `containers`: a list of `{name, state, networks}` and, if known, id, image, labels, limits, exit code."""
+    """Apply a `containers` observation, a list of `{name, state, networks}` rows.
+
+    Rows can also have an ID, image, labels, limits and exit code. Unlisted instances are marked as removed.
+    """
     if not isinstance(obs.data, list):
         return cluster
     instances = dict(cluster.instances)
@@ -89,7 +94,7 @@ def _update_instance(old_instance: Instance | None, row: Mapping[str, Any], serv
     was_recreated = old_instance is not None and old_instance.id and row.get("id") and str(row["id"]) != old_instance.id
     exit_code = row.get("exit_code")
     if not isinstance(exit_code, int):
-        exit_code = None if reason else base.exit_code  # a reason stands in place of a code
+        exit_code = None if reason else base.exit_code  # a reason replaces the exit code
     return replace(
         base,
         name=str(row["name"]),
@@ -121,7 +126,7 @@ def _read_number(value: Any) -> int | None:
 
 
 def fold_event(cluster: Cluster, obs: Observation) -> Cluster:
-    """Fold `event`: an event as the engine sent it."""
+    """Apply an `event` observation, which is a raw Docker or Podman event."""
     data = obs.data
     actor = data.get("Actor") if isinstance(data, Mapping) else None
     attributes = actor.get("Attributes") if isinstance(actor, Mapping) else None
@@ -149,7 +154,7 @@ def fold_event(cluster: Cluster, obs: Observation) -> Cluster:
     container_id = str(data["Actor"].get("ID", ""))
     if instance.id and container_id and container_id != instance.id:
         if action != "start" or instance.state not in ENDED_STATES:
-            return cluster  # another instance of the service, older or newer than this one
+            return cluster  # the event is for an older or newer instance of this service
         instance = replace(instance, id=container_id, name=event.container, recreated_at=event.t)
     return replace(cluster, instances={**cluster.instances, service: _apply_event(instance, event)})
 
@@ -159,7 +164,6 @@ def _add_event(cluster: Cluster, event: EngineEvent) -> Cluster:
 
 
 def _apply_event(instance: Instance, event: EngineEvent) -> Instance:
-    """Return the instance as one of its own events changes it."""
     state = _STATE_AFTER_ACTION.get(event.action, instance.state)
     instance = replace(instance, state=state, since=instance.since if state == instance.state else event.t)
     if event.action == "die":
@@ -181,7 +185,7 @@ def _fold_network_event(cluster: Cluster, t: float, action: str, container_id: s
     if action == "connect":
         networks = (*networks, network)
     cluster = _add_event(cluster, EngineEvent(t, action, instance.name, instance.service))
-    # An exiting instance leaves its networks too, which is no disconnection.
+    # An exiting instance also leaves its networks, which is not a partition.
     if instance.state in ENDED_STATES:
         return cluster
     instance = replace(instance, networks=networks)
@@ -189,7 +193,7 @@ def _fold_network_event(cluster: Cluster, t: float, action: str, container_id: s
 
 
 def fold_crash_log(cluster: Cluster, obs: Observation) -> Cluster:
-    """Fold `last-words`: a crash or a shutdown. It belongs to the latest end of its server before it was `noticed`."""
+    """Attach a crash log or shutdown message to the server's latest exit before the `noticed` time."""
     data = read_mapping(obs.data)
     instance = cluster.instances.get(str(data.get("service")))
     if instance is None:
@@ -206,17 +210,17 @@ def fold_crash_log(cluster: Cluster, obs: Observation) -> Cluster:
 
 
 def _find_end(cluster: Cluster, instance: Instance, noticed_at: float) -> float:
-    """Return the time of an instance's latest end up to `noticed_at`."""
+    """Return the time of an instance's latest exit at or before `noticed_at`."""
     ends = [e.t for e in cluster.events if e.service == instance.service and e.action == "die" and e.t <= noticed_at]
     if instance.state in (*ENDED_STATES, "restarting") and instance.since <= noticed_at:
         is_reported = bool(ends) and ends[-1] >= (instance.started_at or 0.0)
-        if not is_reported:  # no event tells of an end before the session
+        if not is_reported:  # exits before the session have no event
             ends.append(instance.since)
     return max(ends, default=noticed_at)
 
 
 def fold_stats(cluster: Cluster, obs: Observation) -> Cluster:
-    """Fold `stats/<container>`: counters since the instance's start; rates are differences from the sample before."""
+    """Apply a `stats/<container>` observation of cumulative counters, and compute rates from the previous sample."""
     name = obs.kind.split("/", 1)[1]
     service = next((s for s, c in cluster.instances.items() if c.name == name), extract_service_name(name))
     instance = cluster.instances.get(service)
@@ -258,7 +262,7 @@ def _calculate_rates(old_stats: InstanceStats | None, now: InstanceStats) -> Ins
 
 
 def fold_forgotten(cluster: Cluster, obs: Observation) -> Cluster:
-    """Fold `forgotten`: the name of a server or a source that has left, or of a server that has lost its port."""
+    """Discard all state about a server or source that was removed, or a server that lost its port."""
 
     def drop(known_entries: Mapping[str, T]) -> dict[str, T]:
         return {name: value for name, value in known_entries.items() if name != obs.data}
@@ -279,6 +283,6 @@ def fold_forgotten(cluster: Cluster, obs: Observation) -> Cluster:
 
 
 def fold_notes(cluster: Cluster, obs: Observation) -> Cluster:
-    """Fold `notes`: a list of sentences, which replaces the one before."""
+    """Replace the platform notes with those in a `notes` observation."""
     notes = (clean_line(note, caps.MAX_TEXT_LENGTH) for note in read_list(obs.data)[:MAX_NOTES])
     return replace(cluster, platform_notes=tuple(notes))

@@ -1,4 +1,4 @@
-"""`fold(Cluster, Observation) -> Cluster`: the table of observations and the functions that fold them."""
+"""Defines `fold`, which dispatches each observation to the handler for its source and kind."""
 
 from __future__ import annotations
 
@@ -45,15 +45,15 @@ from console.util.structs import replace
 from . import application, engine, load_tool, own_load, pd, reads, servers, workload
 from .servers import add_answer, add_store
 
-SICK_LAG_MS = 200.0  # docs/facts/diagnosis.md 3.1: a longer lag means that the console itself is stalled
-MAX_CHECK_TICKS = 3600  # one a second
+SICK_LAG_MS = 200.0  # higher lag means that the console is stalled (docs/facts/diagnosis.md 3.1)
+MAX_CHECK_TICKS = 3600  # one tick per second
 MAX_EARLIER_CHECKS = 40
 SICK_FOR_S = 3.0
 _Folder = Callable[[Cluster, Observation], Cluster]
 
 
 def _fold_probe(cluster: Cluster, obs: Observation) -> Cluster:
-    """Fold `status`, `direct` or `tcp`. A component of no known role is taken for a store that PD has not named yet."""
+    """Apply a `status`, `direct` or `tcp` probe result. A component with no known role is assumed to be a store."""
     response = HttpResponse.parse(obs.data)
     instance = cluster.instances.get(obs.src)
     is_guess = instance is not None and instance.role.traits.is_port_guessed and obs.src not in cluster.probes
@@ -136,7 +136,7 @@ def _add_earlier_check(checks: tuple[CheckState, ...], finished: CheckState) -> 
 
 
 def _continue_check(old_state: CheckState, state: CheckState) -> CheckState:
-    """Return the new state of a check together with what its earlier states have told."""
+    """Merge a new check state with the history accumulated from earlier states."""
     recorded = old_state.recorded
     if state.ticks:
         recorded = (state.ticks[0].began if recorded is None else recorded[0], state.ticks[-1].ended)
@@ -201,9 +201,10 @@ _FOLDERS_OF_MEMBERS: dict[str, _Folder] = {**_FOLDERS_BY_KIND, "check/": pd.fold
 
 
 def fold(cluster: Cluster, obs: Observation) -> Cluster:
-    """Return the cluster after one more observation. Unknown kinds change only the time; `lab` changes nothing.
+    """Return the cluster snapshot that results from applying one observation.
 
-    Pure and total: an observation of any shape folds without raising.
+    This function is pure and never raises, whatever the observation contains. Unknown kinds only advance the time, and
+    `lab` observations are ignored.
     """
     if obs.src == LAB:
         return cluster
@@ -219,7 +220,7 @@ def fold(cluster: Cluster, obs: Observation) -> Cluster:
 
 
 def _is_from_non_member(cluster: Cluster, obs: Observation) -> bool:
-    """Return whether the source has PD's port and is no member, as etcd, or a PD of another cluster."""
+    """Return whether the source uses PD's port but is not a member, such as etcd or another cluster's PD."""
     instance = None if obs.src in cluster.members else cluster.instances.get(obs.src)
     return instance is not None and instance.role is Role.PD and is_stranger(cluster, obs.src)
 

@@ -19,14 +19,14 @@ MAX_DOWNTIMES = 200
 
 
 def fold_state(cluster: Cluster, obs: Observation) -> Cluster:
-    """Fold one report of the supervisor."""
+    """Apply a status report from the load tool's supervisor."""
     try:
         report = msgspec.convert(obs.data, ToolReport)
     except msgspec.ValidationError:
         return cluster
     load = cluster.workload
     if cluster.load_tool is None and load.counted_by == "client":
-        load = replace(start_anew(load, by_stores=False), properties={})  # those were another client's
+        load = replace(start_anew(load, by_stores=False), properties={})  # drop the old client's data
     downtimes = () if cluster.load_tool is None else cluster.load_tool.downtimes
     downtimes = _update_downtimes(downtimes, report, load.pending_errors, obs.t)
     tool = LoadToolState(report.name, report.phase, report.failure, downtimes)
@@ -48,7 +48,7 @@ def _update_downtimes(
 def _update_workload(load: Workload, tool: LoadToolState) -> Workload:
     load = replace(load, pending_errors=(), skips_empty_reports=False, not_understood=0)
     if tool.phase is ToolPhase.RUNNING:
-        # The first report of a new process follows, and it counts from zero.
+        # A new process is about to report, and its counters start at zero.
         return replace(load, last_summary=None, counters=SummaryCounters(count=0, restarts=load.counters.restarts))
     if not tool.is_on and load.counted_by == "client":
         return replace(load, finished=True)

@@ -1,5 +1,7 @@
-"""The fold of the console's own load. It stands among the instances as a load client, and its seconds are intervals
-like those that any client prints, so that nothing else has to know of it."""
+"""Folds reports from the built-in workload into the cluster.
+
+The workload appears as an ordinary load client instance with ordinary intervals, so other code needs no special case.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +23,7 @@ MAX_FIGURE = 2**63
 
 
 def fold_state(cluster: Cluster, obs: Observation) -> Cluster:
-    """Fold one report. Beside a load generator of the project's own, it is a foreign load like any other."""
+    """Apply a workload report. If the project has its own load generator, the built-in workload is not tracked."""
     try:
         state = msgspec.convert(obs.data, OwnLoadState)
     except msgspec.ValidationError:
@@ -71,7 +73,7 @@ def is_serving_load(cluster: Cluster) -> bool:
 
 
 def _end_load(load: Workload) -> Workload:
-    """Return the workload without a client, whose silence would otherwise be a finding."""
+    """Mark the workload as finished, so that the missing output is not reported as a symptom."""
     is_ours = bool(load.intervals) and load.counted_by == "client"
     counters = SummaryCounters(restarts=load.counters.restarts)
     return replace(

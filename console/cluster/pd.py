@@ -1,4 +1,4 @@
-"""The fold of PD members' answers: stores, members, health, region checks, and whether they answer."""
+"""Folds PD API responses into the cluster: stores, members, health, regions and configuration."""
 
 from __future__ import annotations
 
@@ -21,11 +21,11 @@ from console.util.structs import replace
 
 from .servers import add_answer
 
-MAX_COMPARED_AGE_S = 12.0  # a difference from an older list has no known time
+MAX_COMPARED_AGE_S = 12.0  # changes relative to an older list cannot be timestamped
 
 
 def fold_region_list(cluster: Cluster, obs: Observation) -> Cluster:
-    """Fold `region-list`: `{count, regions: [{id, start, end, leader, voters, ...}]}`. A failure keeps the old list."""
+    """Apply a `region-list` observation: `{count, regions: [...]}`. On failure, keep the previous list."""
     before = cluster.region_list
     data = read_mapping(obs.data)
     body = read_mapping(data.get("body"))
@@ -62,7 +62,7 @@ def _read_stores(value: Any) -> tuple[int, ...]:
 
 
 def _add_change(old_region: PdRegion | None, region: PdRegion, t: float) -> PdRegion:
-    """Return the region with its latest change. An unchanged one is the old object, which frames of a replay share."""
+    """Attach the latest change to a region. Unchanged regions reuse the old object, so replay frames share it."""
     if old_region is None:
         return region
     had = {*old_region.voters, *old_region.learners}
@@ -79,16 +79,16 @@ def _add_change(old_region: PdRegion | None, region: PdRegion, t: float) -> PdRe
 
 
 _HEARTBEAT_TOLERANCE_NS = 1_000_000_000
-_LEADER_ENDPOINTS = ("stores", "members")  # answered by the leader, even if another member was asked
-# docs/facts/tikv.md 0.8: PD knows stores only by their heartbeats, which arrive every ten seconds, and a new leader
-# begins with data that was stored minutes ago. Two periods, because the first heartbeat may go to the old leader.
+_LEADER_ENDPOINTS = ("stores", "members")  # served by the leader, whichever member gets the request
+# PD learns about stores only from heartbeats, sent every 10s, and a new leader starts with data that is minutes old
+# (docs/facts/tikv.md 0.8). Allow two intervals, because the first heartbeat may go to the old leader.
 OLD_HEARTBEATS_S = 25.0
-STALE_LEADER_S = 2.0  # for so long after a change, a response may still name the old leader (measured: 0.4 s)
-CLOCK_TOLERANCE_S = 2.0  # two clocks cannot be compared more exactly by polling
-CLOCK_JUMP_S = 12.5  # at its start the estimate of PD's clock is wrong by one heartbeat period at most
-REGION_HEARTBEAT_S = 70.0  # and the time for its way
+STALE_LEADER_S = 2.0  # responses may name the old leader this long after a change (measured: 0.4s)
+CLOCK_TOLERANCE_S = 2.0  # the best precision that polling can achieve
+CLOCK_JUMP_S = 12.5  # the initial estimate of PD's clock is off by at most one heartbeat interval
+REGION_HEARTBEAT_S = 70.0  # the region heartbeat interval plus a delivery margin
 KEPT_RESTARTS = 10
-_LEADER_FAILURES = (Reach.SILENT, Reach.UNREACHABLE, Reach.ERROR)  # refused and reset concern the asked member instead
+_LEADER_FAILURES = (Reach.SILENT, Reach.UNREACHABLE, Reach.ERROR)  # refusals and resets come from the member
 
 
 def _read_int(value: Any) -> int | None:
@@ -110,7 +110,7 @@ def _add_member(cluster: Cluster, member: Member) -> Cluster:
 
 
 def fold_response(cluster: Cluster, obs: Observation, endpoint: str) -> tuple[Cluster, HttpResponse]:
-    """Fold one answer of one endpoint into the asked member; return the response too."""
+    """Record a PD member's response on one endpoint. Return the updated cluster and the parsed response."""
     response = HttpResponse.parse(obs.data)
     member = _get_member(cluster, obs.src)
     if endpoint in _LEADER_ENDPOINTS:
@@ -119,10 +119,10 @@ def fold_response(cluster: Cluster, obs: Observation, endpoint: str) -> tuple[Cl
 
 
 def is_pd_leader_known(cluster: Cluster) -> bool:
-    """Return whether the latest answers that need the PD leader can be taken as current.
+    """Return whether the latest responses served by the PD leader are current.
 
-    A record that omits repeated answers also omits that a response is pending. Therefore the last good response of one
-    member is out of date if another member has since got silence or an error instead of the leader's response.
+    Sparse recordings omit repeated responses and pending requests. In those, one member's last good response is stale
+    if another member has since timed out or returned an error.
     """
     probes = [p for n in cluster.members for k in _LEADER_ENDPOINTS if (p := cluster.get_probes(n).get(k))]
     good = [p.at for p in probes if p.reach is Reach.OK]
@@ -133,7 +133,7 @@ def is_pd_leader_known(cluster: Cluster) -> bool:
 
 
 def fold_stores(cluster: Cluster, obs: Observation) -> Cluster:
-    """Fold `stores`: a list of `{id, addr, state, last_heartbeat, leaders, regions, slow_score, ...}`, in any order."""
+    """Apply a `stores` observation, an unordered list of `{id, addr, state, last_heartbeat, ...}` rows."""
     was_leader_unknown = bool(cluster.members) and not is_pd_leader_known(cluster)
     cluster, response = fold_response(cluster, obs, "stores")
     if (
@@ -145,7 +145,7 @@ def fold_stores(cluster: Cluster, obs: Observation) -> Cluster:
     rows = [
         r for r in response.body[: caps.MAX_STORES] if isinstance(r, Mapping) and _read_int(r.get("id")) is not None
     ]
-    # A heartbeat older than the known one comes from another leader with older data.
+    # A heartbeat older than the known one means that a new leader is serving stale data.
     stores_by_id = _map_stores_by_id(cluster)
     ignores_older = cluster.pd_resumed is not None and obs.t - cluster.pd_resumed < OLD_HEARTBEATS_S
     if cluster.stores and (
@@ -162,16 +162,16 @@ def fold_stores(cluster: Cluster, obs: Observation) -> Cluster:
         address = _read_text(row.get("addr")) or name
         store = stores.get(name) or Store(name)
         if ignores_older and store.pd is not None and _is_older_heartbeat(stores_by_id, row):
-            continue  # the whole row is out of date: state, space, leaders and scores come with the heartbeat
+            continue  # the whole row is stale, because all its fields come from the heartbeat
         pd = _build_pd_store(store.pd, row, address, obs.t, cluster.pd_clock)
         stores[name] = replace(store, pd=replace(pd, is_destroyed=True) if pd.id in superseded_ids else pd)
     return _drop_departed(replace(cluster, stores=stores), rows)
 
 
 def _drop_departed(cluster: Cluster, rows: Sequence[Mapping[str, Any]]) -> Cluster:
-    """Take out the stores that have left: PD lists no tombstones.
+    """Remove stores that PD no longer lists, because PD omits tombstones.
 
-    One whose instance runs has to be on its way out. The short list of those that are leaving tells nothing.
+    A store with a running instance is removed only if it was leaving. Partial store lists are ignored.
     """
     is_whole = len(rows) < caps.MAX_STORES and any(row.get("state") not in LEAVING_STATES for row in rows)
     listed_ids = {row["id"] for row in rows}
@@ -188,11 +188,11 @@ def _drop_departed(cluster: Cluster, rows: Sequence[Mapping[str, Any]]) -> Clust
 
 
 def name_stores(cluster: Cluster, rows: Sequence[Mapping[str, Any]]) -> list[str]:
-    """Return the component of each of PD's stores. A store is identified by its id; no two ids share a component.
+    """Return a unique component name for each store row. Stores are identified by ID.
 
-    The name is that of the instance reached at the store's address, else the previous name, else the one derived from
-    the address. Stores with the same name (two on one host, or similar host names) are named by their whole address.
-    One whose address a successor has taken is named by its id.
+    Uses the name of the instance at the store's address, then the previous name, then a name derived from the address.
+    If names collide, as with two stores on one host, the full address is used. A store whose address was taken over by
+    another store is named by its ID.
     """
     if not rows:
         return []
@@ -209,16 +209,15 @@ def name_stores(cluster: Cluster, rows: Sequence[Mapping[str, Any]]) -> list[str
 
 
 def _map_stores_by_id(cluster: Cluster) -> dict[int, Store]:
-    """Return the stores that PD has listed, by their id."""
     return {s.pd.id: s for s in cluster.stores.values() if s.pd is not None}
 
 
 def _rename_store(
     stores: Mapping[str, Store], store_id: int, name: str, probed_names: Collection[str]
 ) -> dict[str, Store]:
-    """Move PD's data of a store id to a new name.
+    """Move a store's PD data to a new component name.
 
-    The name changes when its instance becomes known, or when a second store appears on the same host.
+    The name changes when the store's instance is discovered, or when a second store appears on the same host.
     """
     renamed_stores = dict(stores)
     for other_name, store in stores.items():
@@ -245,11 +244,13 @@ def _is_older_heartbeat(known_stores: Mapping[int, Store], row: Mapping[str, Any
 def _estimate_clock_offset(
     bound_before: float | None, t: float, rows: list[Mapping[str, Any]], known_stores: Mapping[int, Store]
 ) -> float | None:
-    """Return PD's wall clock minus the session clock: the largest difference seen, as no heartbeat is in PD's future.
+    """Estimate PD's wall clock minus the session clock.
 
-    The estimate is exact to one polling period after one heartbeat of every store; before that, ages are too low, never
-    too high. A heartbeat that is new since the last poll was made after it, which gives an upper limit. If the estimate
-    exceeds that limit, PD's clock was set back, and the estimate starts again.
+    No heartbeat is in PD's future, so the largest observed difference is a lower bound. Once every store has sent a
+    heartbeat, it is accurate to one polling interval. Until then, heartbeat ages are underestimated.
+
+    A heartbeat that is new since the last poll gives an upper bound. If the estimate exceeds that bound, PD's clock was
+    set back, and the estimate is reset.
     """
     if bound_before is not None and bound_before > _find_max_clock_offset(rows, known_stores) + CLOCK_TOLERANCE_S:
         bound_before = None
@@ -261,7 +262,7 @@ def _estimate_clock_offset(
 
 
 def _find_max_clock_offset(rows: list[Mapping[str, Any]], known_stores: Mapping[int, Store]) -> float:
-    """Return the upper limit of PD's clock minus the session clock, from the heartbeats that are new."""
+    """Return an upper bound for the PD clock offset, based on heartbeats received since the last poll."""
     max_offset = math.inf
     for row in rows:
         store = known_stores.get(int(row["id"]))
@@ -309,9 +310,9 @@ def _build_pd_store(
 
 
 def _date_heartbeat(old_store: PdStore | None, beat_ns: int | None, clock: float | None) -> float | None:
-    """Return when a heartbeat came, by the session clock.
+    """Convert a heartbeat time to the session clock.
 
-    One from before a jump of PD's clock keeps its time, or has that of the last look, if it came after that.
+    If PD's clock has jumped since, a known heartbeat keeps its time, and a new one gets the time of the previous poll.
     """
     if beat_ns is None or clock is None:
         return None
@@ -329,13 +330,13 @@ def _read_network_scores(value: Any) -> dict[int, int]:
 
 
 def _read_size(row: Mapping[str, Any], name: str) -> str | None:
-    """Return a disk size; None while the capacity is 0, because the store has not reported it to PD yet."""
+    """Return a disk size, or None if the capacity is 0, which means that the store has not reported it yet."""
     unknown = str(row.get("capacity")).lower() in ("0", "0b", "0ib")
     return None if unknown else _read_text(row.get(name))
 
 
 def _set_leader(cluster: Cluster, t: float, name: str | None) -> Cluster:
-    """Set the PD leader named by a good response; None or `{}` during an election changes nothing."""
+    """Update the PD leader from a successful response. An empty name, as during an election, is ignored."""
     if not name or name == cluster.leader:
         return cluster
     if name == cluster.previous_leader and t - cluster.leader_since < STALE_LEADER_S:
@@ -347,7 +348,7 @@ def _set_leader(cluster: Cluster, t: float, name: str | None) -> Cluster:
 
 
 def fold_members(cluster: Cluster, obs: Observation) -> Cluster:
-    """Fold `members`: `{leader, etcd_leader, n, members}`. Every member that PD lists is kept, polled or not."""
+    """Apply a `members` observation: `{leader, etcd_leader, n, members}`. Unpolled members are tracked too."""
     cluster, response = fold_response(cluster, obs, "members")
     if response.reach is not Reach.OK or not isinstance(response.body, Mapping):
         return cluster
@@ -360,12 +361,12 @@ def fold_members(cluster: Cluster, obs: Observation) -> Cluster:
 
 
 def find_member_component(cluster: Cluster, name: str | None) -> str | None:
-    """Return the component that PD calls by this name."""
+    """Return the component name for a PD member name."""
     return None if name is None else cluster.member_names.get(name, name)
 
 
 def _update_members(cluster: Cluster, body: Mapping[str, Any]) -> Cluster:
-    """Join PD's list of members with the polled components and their instances."""
+    """Match PD's member list to the polled components and their instances."""
     client_urls = _read_member_urls(body.get("members"))
     peer_urls = _read_member_urls(body.get("unstarted"))
     names = _name_members(cluster, client_urls, peer_urls)
@@ -380,7 +381,7 @@ def _update_members(cluster: Cluster, body: Mapping[str, Any]) -> Cluster:
         learners=frozenset(names[name] for name in learner_names if name in names),
     )
     added_members = {c: Member(c) for c in names.values() if c not in cluster.members}
-    # A member that is not polled is known only from PD's list, so it goes when PD removes or renames it.
+    # An unpolled member is known only from PD's list, so drop it when PD removes or renames it.
     former_names = {*cluster.member_names.values(), *names} - set(names.values()) - cluster.probes.keys()
     members = {
         n: m
@@ -413,14 +414,14 @@ def _name_members(cluster: Cluster, client_urls: Mapping[str, str], peer_urls: M
 
 
 def fold_leader(cluster: Cluster, obs: Observation) -> Cluster:
-    """Fold `leader`: the leader's name in the member's own memory (asked with follower handling), or null."""
+    """Apply a `leader` observation: the leader's name according to one member's local state, or null."""
     cluster, response = fold_response(cluster, obs, "leader")
     if response.reach is not Reach.OK or not _are_names_known(cluster):
         return cluster
     leader_name = _read_text(response.body.get("name")) if isinstance(response.body, Mapping) else None
     name = find_member_component(cluster, leader_name)
     cluster = _add_member(cluster, replace(_get_member(cluster, obs.src), leader=name))
-    # A member that was just resumed still claims the leadership it lost, so a name counts only if all members agree.
+    # A member that was just resumed still claims to be the leader, so accept a name only if all members agree.
     claims = {
         m.leader for m in cluster.members.values() if m.leader and cluster.get_probe(m.name, "leader").reach is Reach.OK
     }
@@ -428,13 +429,13 @@ def fold_leader(cluster: Cluster, obs: Observation) -> Cluster:
 
 
 def _are_names_known(cluster: Cluster) -> bool:
-    """Return whether PD's names of its members can be told from those of the platform, which takes PD's list."""
+    """Return whether PD member names can be mapped to components, which requires PD's member list."""
     has_listed = (cluster.get_probe(name, "members").last_ok is not None for name in cluster.members)
     return not cluster.instances or any(has_listed)
 
 
 def fold_etcd(cluster: Cluster, obs: Observation) -> Cluster:
-    """Fold `etcd`: `{leader, term, applied}` from the member's own memory. A new term is an election's first sign."""
+    """Apply an `etcd` observation: one member's `{leader, term, applied}`. A new term signals an election."""
     cluster, response = fold_response(cluster, obs, "etcd")
     if response.reach is not Reach.OK or not isinstance(response.body, Mapping):
         return cluster
@@ -450,7 +451,7 @@ def fold_etcd(cluster: Cluster, obs: Observation) -> Cluster:
 
 
 def fold_health(cluster: Cluster, obs: Observation) -> Cluster:
-    """Fold `health`: `{member name: bool}` according to the asked member."""
+    """Apply a `health` observation: `{member name: bool}`, as reported by one member."""
     cluster, response = fold_response(cluster, obs, "health")
     if response.reach is not Reach.OK or not isinstance(response.body, Mapping):
         return cluster
@@ -465,12 +466,12 @@ def fold_health(cluster: Cluster, obs: Observation) -> Cluster:
 
 
 def fold_ping(cluster: Cluster, obs: Observation) -> Cluster:
-    """Fold `ping`: the member's own empty response."""
+    """Record the result of a member's ping."""
     return fold_response(cluster, obs, "ping")[0]
 
 
 def fold_check(cluster: Cluster, obs: Observation) -> Cluster:
-    """Fold `check/<kind>`: the number of regions that PD counts under this check."""
+    """Apply a `check/<kind>` observation: the region count for one PD region check."""
     cluster, response = fold_response(cluster, obs, "check")
     count = _read_int(response.body)
     if response.reach is not Reach.OK or count is None:
@@ -481,7 +482,7 @@ def fold_check(cluster: Cluster, obs: Observation) -> Cluster:
 
 
 def fold_region_stats(cluster: Cluster, obs: Observation) -> Cluster:
-    """Fold `regions`: `{count, leaders: {store id: n}}` of the whole cluster."""
+    """Apply a `regions` observation: the cluster-wide `{count, leaders: {store ID: n}}`."""
     cluster, response = fold_response(cluster, obs, "regions")
     if response.reach is not Reach.OK or not isinstance(response.body, Mapping):
         return cluster
@@ -495,7 +496,7 @@ def fold_region_stats(cluster: Cluster, obs: Observation) -> Cluster:
     }
     total = _read_int(response.body.get("count"))
     counts = [_read_int(count) or 0 for count in count_by_id.values()]
-    # A new PD leader learns who leads a region from its next heartbeat, which an idle region sends once a minute.
+    # A new PD leader learns region leaders from region heartbeats, which idle regions send only once a minute.
     changes = (t for t in (cluster.pd_resumed, cluster.leader_changed) if t is not None)
     is_learning = obs.t - max(changes, default=-math.inf) < REGION_HEARTBEAT_S
     leaderless = max(0, (total or 0) - sum(counts)) if isinstance(leaders, Mapping) and not is_learning else 0
@@ -504,7 +505,7 @@ def fold_region_stats(cluster: Cluster, obs: Observation) -> Cluster:
 
 
 def fold_operators(cluster: Cluster, obs: Observation) -> Cluster:
-    """Fold `operators`: PD's descriptions of its running operations."""
+    """Apply an `operators` observation: the descriptions of PD's running operators."""
     cluster, response = fold_response(cluster, obs, "operators")
     if response.reach is not Reach.OK or not isinstance(response.body, list):
         return cluster
@@ -514,7 +515,7 @@ def fold_operators(cluster: Cluster, obs: Observation) -> Cluster:
 
 
 def fold_schedulers(cluster: Cluster, obs: Observation) -> Cluster:
-    """Fold `schedulers`: `{active: [name], paused: [name]}`."""
+    """Apply a `schedulers` observation: `{active: [name], paused: [name]}`."""
     cluster, response = fold_response(cluster, obs, "schedulers")
     if response.reach is not Reach.OK or not isinstance(response.body, Mapping):
         return cluster
@@ -528,7 +529,7 @@ def fold_schedulers(cluster: Cluster, obs: Observation) -> Cluster:
 
 
 def fold_config(cluster: Cluster, obs: Observation) -> Cluster:
-    """Fold `config/<part>`: one part of PD's configuration."""
+    """Apply a `config/<part>` observation: one section of PD's configuration."""
     cluster, response = fold_response(cluster, obs, "config")
     if response.reach is not Reach.OK or not isinstance(response.body, Mapping):
         return cluster

@@ -1,4 +1,4 @@
-"""The fold of the console's own reads."""
+"""Folds read probe results into the cluster."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ from console.util.structs import replace
 from .workload import MAX_INTERVALS
 
 MAX_ROUND_S = 600.0
-MAX_SHORT_ELECTION_ROUNDS = 5  # whole rounds are too coarse for an election that can end sooner
+MAX_SHORT_ELECTION_ROUNDS = 5  # elections shorter than this many rounds need sub-round timing
 
 
 def fold_round(cluster: Cluster, obs: Observation) -> Cluster:
-    """Fold `round`. One with impossible figures is left out, so that its second counts as not measured."""
+    """Append a read probe round. An invalid round is dropped, so its second counts as not measured."""
     try:
         latest = replace(msgspec.convert(obs.data, ReadRound), t=obs.t)
     except msgspec.ValidationError:
@@ -31,10 +31,10 @@ def fold_round(cluster: Cluster, obs: Observation) -> Cluster:
 
 
 def _date_short_stall(cluster: Cluster, latest: ReadRound) -> ReadRound:
-    """Return the round with its wait counted from the loss of the stalled leader, where elections are short.
+    """If election timeouts are short, measure the wait from when the stalled region's leader went down.
 
-    A read begins up to a round after the loss, and is a stall only in its second round, so whole rounds can miss an
-    outage of 2.5s. An open read whose leader has stopped answering its status probes is not merely slow.
+    A read starts up to one round after the failure and counts as a stall only in its second round, so whole rounds can
+    miss a 2.5s outage. A pending read is known to be stalled if its leader has also stopped responding to probes.
     """
     settings = find_slowest(read_raft_settings(cluster)) if latest.stalled else None
     if settings is None or settings.min_election_s > MAX_SHORT_ELECTION_ROUNDS * latest.seconds:
@@ -42,13 +42,13 @@ def _date_short_stall(cluster: Cluster, latest: ReadRound) -> ReadRound:
     leaders = (name for name, store in cluster.stores.items() if store.pd is not None and store.pd.id in latest.stalled)
     loss_times = (cluster.get_port_probe(name).down_since for name in leaders)
     waits = (latest.t - lost_at for lost_at in loss_times if lost_at is not None)
-    # A store that was lost longer ago has no leaders left, so it does not date this wait.
+    # A store that went down earlier than this has no leaders left, so it cannot be the cause of this wait.
     longest_s = settings.max_election_s + latest.seconds
     return replace(latest, waited_s=max([latest.waited_s, *(wait_s for wait_s in waits if wait_s <= longest_s)]))
 
 
 def fold_pause(cluster: Cluster, obs: Observation) -> Cluster:
-    """Fold `pause`: the reason why the console does not read."""
+    """Record why the read probes are paused."""
     if not isinstance(obs.data, str):
         return cluster
     return replace(cluster, reads=replace(cluster.reads, pause_reason=obs.data))

@@ -1,4 +1,4 @@
-"""The fold of what servers answer themselves: probes, their metrics, and the load by their counters."""
+"""Folds server probes and metrics into the cluster, and derives throughput from server-side counters."""
 
 from __future__ import annotations
 
@@ -32,12 +32,12 @@ from console.util.structs import replace
 from . import sql_traffic
 from .workload import MAX_INTERVALS, start_anew
 
-# TiKV lists these counters only from their first event on, so a missing one is zero.
+# TiKV exports these counters only after their first event, so a missing counter means zero.
 _EVENT_COUNTERS = frozenset(("pd_failures", "errors", "disk_full_errors"))
 
 
 def fold_metrics(cluster: Cluster, obs: Observation) -> Cluster:
-    """Fold `metrics`: `{series: value}` of one store. A failed scrape is a source error and does not arrive here."""
+    """Apply one store's `{series: value}` metrics. Failed scrapes are reported as source errors instead."""
     if not isinstance(obs.data, Mapping):
         return cluster
     store = cluster.stores.get(obs.src) or Store(obs.src)
@@ -45,7 +45,7 @@ def fold_metrics(cluster: Cluster, obs: Observation) -> Cluster:
 
 
 def fold_sql_metrics(cluster: Cluster, obs: Observation) -> Cluster:
-    """Fold `sql-metrics`: `{series: value}` of one TiDB that is known."""
+    """Apply one TiDB server's `{series: value}` metrics. Unknown servers are ignored."""
     if not isinstance(obs.data, Mapping) or (obs.src not in cluster.sql_servers and obs.src not in cluster.instances):
         return cluster
     server = cluster.sql_servers.get(obs.src) or SqlServer()
@@ -59,7 +59,7 @@ def fold_sql_metrics(cluster: Cluster, obs: Observation) -> Cluster:
 
 
 def fold_sql_servers(cluster: Cluster, obs: Observation) -> Cluster:
-    """Fold `sql-servers`: `[{addr, status_addr, alive}]` from PD's etcd, which keeps the entry of a dead TiDB."""
+    """Apply the TiDB server list from PD's etcd, `[{addr, status_addr, alive}]`, which includes dead servers."""
     listed_servers = HttpResponse.parse(obs.data).body
     if not isinstance(listed_servers, list):
         return cluster
@@ -79,7 +79,7 @@ def fold_sql_servers(cluster: Cluster, obs: Observation) -> Cluster:
         servers[name] = SqlServer(
             before.metrics, address, status_address, has_lease, before.is_former and not has_lease
         )
-    # The entry of one that was probed stays for the session, as its probes do.
+    # A server that has been probed stays listed for the rest of the session, like its probes.
     kept_servers = {n: replace(s, has_lease=False) for n, s in cluster.sql_servers.items() if n in cluster.probes}
     return replace(cluster, sql_servers=kept_servers | servers)
 
@@ -104,15 +104,15 @@ def _calculate_rates(old_metrics: StoreMetrics, values: Mapping[str, float], t: 
     }
 
 
-MIN_INTERVAL_S = 4.5  # stores are scraped every five seconds, each at its own moment
-CLIENT_SILENT_S = 30.0  # a client prints every ten seconds at the latest, and two summaries make an interval
-SCRAPED_S = 15.0  # of a session: after it, each store that can be asked has been scraped twice
-MIN_SERVED = 1.0  # requests/s, from which on a load is taken to be there although the known client has ended
-MIN_TICK_S = 0.5  # the first tick of a check may be shorter, and tells no rate
+MIN_INTERVAL_S = 4.5  # stores are scraped every 5s, at staggered times
+CLIENT_SILENT_S = 30.0  # clients report at least every 10s, and an interval needs two reports
+SCRAPED_S = 15.0  # by this session time, every reachable store has been scraped twice
+MIN_SERVED = 1.0  # requests/s that indicate traffic even though the known client has stopped
+MIN_TICK_S = 0.5  # a check's first tick may be too short to give a rate
 
 
 def add_sql_intervals(cluster: Cluster, t: float) -> Cluster:
-    """Add the statements that the TiDB servers have counted by now, unless a client reports its own."""
+    """Add workload intervals from TiDB's statement counters, unless a client is reporting throughput."""
     traffic, totals = sql_traffic.take_totals(cluster, t)
     load = cluster.workload
     for total in totals:
@@ -129,10 +129,10 @@ def add_sql_intervals(cluster: Cluster, t: float) -> Cluster:
 
 
 def add_served_interval(cluster: Cluster, t: float) -> Cluster:
-    """Add an interval with what the stores served, unless a client or TiDB reports traffic.
+    """Add a workload interval from the stores' request counters, unless a client or TiDB is reporting traffic.
 
     Args:
-        t: Time of a scrape.
+        t: The scrape time.
     """
     load = cluster.workload
     if not load.by_stores and _is_client_heard(cluster, t):
@@ -159,11 +159,11 @@ def add_served_interval(cluster: Cluster, t: float) -> Cluster:
 
 
 def add_check_interval(cluster: Cluster, check: CheckState, t: float) -> Cluster:
-    """Add an interval with what the clients of the consistency check got, unless a load generator is heard."""
+    """Add a workload interval from the consistency check's clients, unless a load generator is reporting."""
     load = cluster.workload
     was_recording = cluster.consistency is not None and cluster.consistency.phase is CheckPhase.RECORDING
     if load.by_sql and _has_sql_client(cluster):
-        # The user's traffic comes first. TiDB also counts the check's statements, which changes the baseline.
+        # The user's traffic takes precedence. TiDB also counts the check's statements, so reset the baseline.
         has_changed = was_recording != (check.phase is CheckPhase.RECORDING)
         return replace(cluster, workload=start_anew(load, by_stores=True, by_sql=True)) if has_changed else cluster
     if check.phase is not CheckPhase.RECORDING:
@@ -185,7 +185,7 @@ def add_check_interval(cluster: Cluster, check: CheckState, t: float) -> Cluster
 
 
 def _has_sql_client(cluster: Cluster) -> bool:
-    """Return whether TiDB had steady traffic before the check began. Later, the check's own statements hide that."""
+    """Return whether TiDB had steady traffic before the check began adding its own statements."""
     check = cluster.consistency
     if check is not None and check.phase is CheckPhase.RECORDING:
         return True  # the check would otherwise have replaced TiDB as the source
@@ -193,7 +193,7 @@ def _has_sql_client(cluster: Cluster) -> bool:
 
 
 def _is_client_heard(cluster: Cluster, t: float) -> bool:
-    """Return whether a client has told its figures of late, or may begin to."""
+    """Return whether a client has reported recently, or may be about to start reporting."""
     load = cluster.workload
     source = cluster.sources.get("ycsb")
     if cluster.load_tool is not None and cluster.load_tool.is_on:
@@ -208,7 +208,7 @@ def _is_client_heard(cluster: Cluster, t: float) -> bool:
 
 
 def _list_counted(cluster: Cluster, t: float) -> list[StoreMetrics]:
-    """Return the metrics of the stores that can serve at this moment, each with its rates."""
+    """Return the current metrics of the stores that are not down."""
     lost_stores = {h.name for h in evaluate_components(cluster, Role.STORE) if h.condition is Condition.LOST}
     known_metrics = (s.metrics for s in cluster.stores.values() if s.name not in lost_stores)
     return [metrics for metrics in known_metrics if metrics is not None and _is_current(metrics, t)]
@@ -242,14 +242,14 @@ def _build_interval(
     )
 
 
-# Assumed duration of a request that timed out, if the record does not hold it (flight-record: silence for 2 s).
+# Assumed duration of a timed-out request if the recording has none (docs/flight-record.md).
 SILENCE_S = 2.0
-NEW_RTT_WEIGHT = 0.05  # of one answer in the moving average of the round trips
+NEW_RTT_WEIGHT = 0.05  # weight of a new sample in the round-trip time moving average
 _TIMED_OUT = (Reach.SILENT, Reach.UNREACHABLE)
 
 
 def find_request_start(t: float, response: HttpResponse) -> float:
-    """Return when the request for this answer was made; for a time-out the silence began then."""
+    """Return the time that a response applies to: the start of the request for a timeout, otherwise `t`."""
     if response.reach not in _TIMED_OUT:
         return t
     waited_s = SILENCE_S if response.rtt_ms is None else response.rtt_ms / 1000
@@ -257,7 +257,7 @@ def find_request_start(t: float, response: HttpResponse) -> float:
 
 
 def add_answer(cluster: Cluster, obs: Observation, endpoint: str, response: HttpResponse) -> Cluster:
-    """Return the cluster after one more answer of a component. Only known ones have probes, as a limit."""
+    """Record a probe response. Responses from unknown components are ignored, which bounds the number of probes."""
     if not any(
         obs.src in components
         for components in (cluster.stores, cluster.members, cluster.instances, cluster.sql_servers)
@@ -269,8 +269,8 @@ def add_answer(cluster: Cluster, obs: Observation, endpoint: str, response: Http
 
 
 def update_probe(probe: Probe, t: float, response: HttpResponse) -> Probe:
-    """Return the probe after one more answer."""
-    if response.reach is Reach.UNKNOWN:  # no information: the previous state neither ends nor is confirmed
+    """Return the probe state updated with a new response."""
+    if response.reach is Reach.UNKNOWN:  # no information, so keep the previous state
         return replace(probe, at=t if probe.reach is Reach.UNKNOWN else probe.at, detail=response.detail)
     ok = response.reach is Reach.OK
     start = find_request_start(t, response)
@@ -279,7 +279,7 @@ def update_probe(probe: Probe, t: float, response: HttpResponse) -> Probe:
     elif probe.reach is Reach.UNKNOWN:
         since = start
     else:
-        since = max(start, probe.since)  # a slow request may have begun before the state that it ends
+        since = max(start, probe.since)  # a slow request may have started before the previous state began
     first_miss = start if probe.down_since is None else probe.down_since
     baseline = probe.baseline_rtt_ms
     rtt = response.rtt_ms
@@ -302,7 +302,7 @@ def update_probe(probe: Probe, t: float, response: HttpResponse) -> Probe:
 
 
 def add_store(cluster: Cluster, store: Store) -> Cluster:
-    """Return the cluster with a store added or replaced; a new store beyond the limit is left out."""
+    """Add or replace a store. New stores beyond `caps.MAX_STORES` are ignored."""
     if store.name not in cluster.stores and len(cluster.stores) >= caps.MAX_STORES:
         return cluster
     return replace(cluster, stores={**cluster.stores, store.name: store})

@@ -14,7 +14,7 @@ from console.model.health.component_health import is_down
 from console.util.structs import replace
 
 MIN_INTERVAL_S = 0.75  # servers are scraped once per second, with some jitter
-MAX_SCRAPE_AGE_S = 25.0  # a live server with older metrics is left out, so that it does not hold up the others
+MAX_SCRAPE_AGE_S = 25.0  # servers with older metrics are skipped so that they do not block the others
 _COUNTERS = ("sql_n", "sql_errors", "sql_timed_n", "sql_s")  # in the order of `SqlCounts`
 
 
@@ -28,7 +28,7 @@ def add_scrape(traffic: SqlTraffic, name: str, before: StoreMetrics | None, afte
     else:
         counts = _read_counts(after)
         start_time = "process_start_time_seconds"
-        if after.values.get(start_time) == before.values.get(start_time):  # otherwise it counts from zero again
+        if after.values.get(start_time) == before.values.get(start_time):  # otherwise the counters were reset
             counts = counts.add(_read_counts(before), -1).add(history.estimated, -1)
         spans = (*history.spans, SqlSpan(history.spans[-1].ended, after.at, counts))
     return replace(traffic, servers={**traffic.servers, name: SqlHistory(spans)})
@@ -77,7 +77,7 @@ def _add_downtime(history: SqlHistory, down_since: float, now: float) -> SqlHist
 
 
 def _list_edges(spans: Iterable[SqlSpan], began: float, ended: float) -> list[float]:
-    """Divide a long interval where a server failed or returned."""
+    """Split an interval at the times when a server failed or recovered."""
     edges = [began]
     for t in sorted(t for span in spans if span.is_down for t in (span.began, span.ended)):
         if edges[-1] + MIN_INTERVAL_S <= t <= ended - MIN_INTERVAL_S:

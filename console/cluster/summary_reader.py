@@ -1,4 +1,4 @@
-"""Reader of go-ycsb's summaries: the differences of its cumulative counters, as intervals."""
+"""Converts go-ycsb's cumulative summaries into per-interval statistics."""
 
 from __future__ import annotations
 
@@ -8,17 +8,17 @@ from console.model.cluster import Interval, SummaryCounters, YcsbRow
 from console.tikv.ycsb_output import TOTAL_OPERATION, SummaryRow
 from console.util.structs import replace
 
-MIN_INTERVAL_S = 0.05  # two summaries closer than this are the same one, printed twice
+MIN_INTERVAL_S = 0.05  # summaries closer together than this are duplicates
 MAX_MEAN_INTERVALS = 300
-MAX_MEAN_ERROR_US = 500.0  # a mean may be wrong by this much,
-MAX_MEAN_ERROR = 0.2  # or by this share of itself
+MAX_MEAN_ERROR_US = 500.0  # absolute error allowed in a mean latency
+MAX_MEAN_ERROR = 0.2  # relative error allowed, if that is larger
 
 
 class SummaryReader:
-    """Reads rows and appends an interval to `intervals` for each complete summary.
+    """Consumes summary rows and appends an interval to `intervals` for each complete summary.
 
-    A summary is complete with its TOTAL line. Older clients print none: there it is complete with the last operation of
-    the previous summary, or when the next one begins.
+    A summary ends with its TOTAL line. Older clients print no TOTAL line, so their summary ends once all operations of
+    the previous summary have appeared, or when the next summary begins.
     """
 
     def __init__(self, counters: SummaryCounters, intervals: tuple[Interval, ...]) -> None:
@@ -27,7 +27,7 @@ class SummaryReader:
         self._has_completed = False
 
     def read(self, rows: Sequence[SummaryRow], t: float) -> bool:
-        """Read the rows of one line, printed at `t`. Return whether they completed a summary."""
+        """Process the rows of one line printed at `t`. Return whether they completed a summary."""
         self._has_completed = False
         for row in rows:
             is_loading = row.operation == "INSERT"
@@ -54,7 +54,7 @@ class SummaryReader:
             self._complete_from_rows(t)
 
     def _complete_from_rows(self, t: float) -> None:
-        """Add the operations up to a total. Of the 99th percentiles only the highest is known to hold for all."""
+        """Sum the rows into a total. The highest p99 is used, because it is an upper bound for all operations."""
         rows = self.counters.rows
         if not rows:
             return
@@ -105,10 +105,10 @@ class SummaryReader:
         self.intervals = (*self.intervals, interval)
 
     def _calculate_mean(self, count: int, spent_us: int, total: int) -> float | None:
-        """Return the mean latency of the shortest stretch up to now that can tell it; None where there is none.
+        """Return the mean latency over the shortest recent window that is precise enough, or None.
 
-        Avg is a whole number of microseconds since the client began, so the latest n of `total` operations are known to
-        total / n us.
+        Avg is cumulative and rounded to microseconds, so the mean of the last n of `total` operations has an error of
+        up to total / n microseconds.
         """
         for interval in (None, *self.intervals[: -MAX_MEAN_INTERVALS - 1 : -1]):
             if interval is not None:

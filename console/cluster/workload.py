@@ -1,4 +1,4 @@
-"""Fold of the load generator's output: cumulative summaries between client log lines (docs/facts/tikv.md 0.1)."""
+"""Folds load generator output into the cluster: throughput reports and client logs (docs/facts/tikv.md 0.1)."""
 
 from __future__ import annotations
 
@@ -29,8 +29,8 @@ from console.util.structs import replace
 
 from .summary_reader import SummaryReader
 
-MAX_INTERVALS = 900  # of one second: the longest fault, with its baseline and recovery
-# Windows of the detectors and the diagnosis, in intervals.
+MAX_INTERVALS = 900  # 1s intervals; covers the longest fault plus its baseline and recovery
+# Window sizes for detection and diagnosis, in intervals.
 BASELINE_INTERVALS = 120
 MIN_BASELINE_INTERVALS = 8
 RECENT_INTERVALS = 3
@@ -40,8 +40,8 @@ MAX_COMPLAINTS = 200
 _STORE_ADDRESS = re.compile(r"\[(?:target|store|addr)=([\w.-]+:\d+)\]")
 _PROPERTY_LINE = re.compile(r'^"([\w.-]+)"="(.*)"$')
 _PD_ADDRESS = re.compile(r"(?:address|stream-addr|url)=https?://([\w.-]+)")
-_HEALTHY_ANSWER = "unknown service grpc.health"  # a store without the health service is alive
-# The first match counts: a refused dial also says "connection error".
+_HEALTHY_ANSWER = "unknown service grpc.health"  # the store responded, but has no health service
+# The first match wins, because a refused dial also logs "connection error".
 _COMPLAINT_BY_TEXT: tuple[tuple[str, ClientErrorKind], ...] = (
     ("connection refused", ClientErrorKind.REFUSED),
     ("connection reset by peer", ClientErrorKind.RESET),
@@ -55,19 +55,19 @@ _COMPLAINT_BY_TEXT: tuple[tuple[str, ClientErrorKind], ...] = (
     ("DeadlineExceeded", ClientErrorKind.DEADLINE),
 )
 _STORE_MESSAGES = ("[health check]", "need be refill", "no available connections", "sending batch commands")
-# Lines that go-ycsb and YCSB in Java print at their start and between their summaries.
+# Non-summary lines that go-ycsb and Java YCSB are known to print.
 _KNOWN_PREFIXES = (
     *("***", "Using request distribution", "Run finished", "INSERT", "[", "20"),
     *("YCSB Client", "Command line:", "Loading workload", "Starting test", "DBWrapper:"),
 )
 _OTHER_FIGURES = re.compile(r"Takes\(s\)|\b(?:tps|qps|tpm|ops/sec):?", re.IGNORECASE)  # of another load client
-_SAME_INTERVAL_S = 0.5  # a client prints a line for each operation of an interval, all at once
+_SAME_INTERVAL_S = 0.5  # a client prints one line per operation type, in quick succession
 _MAX_INTERVAL_S = 300.0
-_BURST_S = 5.0  # after so long a silence the same complaint is a new one
+_BURST_S = 5.0  # the same error starts a new burst after a gap this long
 
 
 def fold_line(cluster: Cluster, obs: Observation) -> Cluster:
-    """Fold one raw line of a load client: a summary of any style, a log line, or a property."""
+    """Apply one raw line of load tool output, which can be a throughput report, log message or property."""
     line = strip_line(str(obs.data))
     load = replace(cluster.workload, last_line=obs.t)
     if REDACTED_TEXT in line:
@@ -84,21 +84,21 @@ def fold_line(cluster: Cluster, obs: Observation) -> Cluster:
     elif line.startswith('"'):
         load = _add_property(load, line)
     elif line.startswith("Run finished") or is_last_word(line):
-        load = replace(load, finished=cluster.load_tool is None)  # The supervisor knows whether it has failed.
+        load = replace(load, finished=cluster.load_tool is None)  # The supervisor reports its own tool's exit.
     elif not is_decoration(line):
         load = _add_unknown_line(load, line)
     return replace(cluster, workload=load)
 
 
 def start_anew(load: Workload, *, by_stores: bool, by_sql: bool = False) -> Workload:
-    """Return the workload without its past, because the figures of two sources cannot be compared."""
+    """Reset the workload history when the source changes, because metrics from two sources are not comparable."""
     counters = replace(load.counters, restarts=load.counters.restarts + 1)
     load = replace(load, by_stores=by_stores, by_sql=by_sql, by_check=False, skips_empty_reports=False)
     return replace(load, intervals=(), counters=counters, finished=False, pending_errors=())
 
 
 def _add_unknown_line(load: Workload, line: str) -> Workload:
-    """Count a line that is neither summary nor log: a torn summary, decoration, or output that cannot be read."""
+    """Count an unrecognized line, such as a truncated summary. Known boilerplate is ignored."""
     is_known = (
         load.finished or not line.strip() or (line.startswith(_KNOWN_PREFIXES) and not _OTHER_FIGURES.search(line))
     )
@@ -106,14 +106,14 @@ def _add_unknown_line(load: Workload, line: str) -> Workload:
 
 
 def fold_suppressed(cluster: Cluster, obs: Observation) -> Cluster:
-    """Fold the number of equal client log lines that the source left out."""
+    """Add the number of duplicate log lines that the source suppressed."""
     count = obs.data if isinstance(obs.data, int) else 0
     load = cluster.workload
     return replace(cluster, workload=replace(load, suppressed=load.suppressed + count, last_line=obs.t))
 
 
 def fold_errors(cluster: Cluster, obs: Observation) -> Cluster:
-    """Fold the error codes in the lines that the source left out."""
+    """Add the error codes from lines that the source suppressed."""
     return replace(cluster, workload=_add_errors(cluster.workload, read_error_codes(read_mapping(obs.data))))
 
 
@@ -122,7 +122,7 @@ def _add_errors(load: Workload, codes: ErrorCodes) -> Workload:
 
 
 def _set_intervals(load: Workload, intervals: Sequence[Interval]) -> Workload:
-    """Return the workload with these intervals. The latest one takes the errors that were printed during it."""
+    """Set the workload's intervals, and assign the pending error codes to the latest one."""
     if not intervals:
         return load
     latest = replace(intervals[-1], error_codes=sum_error_codes([intervals[-1].error_codes, load.pending_errors]))
@@ -154,7 +154,7 @@ def _add_summary(load: Workload, t: float, summary: Sequence[SummaryRow]) -> Wor
 
 
 def _add_interval(load: Workload, t: float, row: IntervalRow) -> Workload:
-    """Add an interval that the client has measured itself, or another of its operations to the latest."""
+    """Add an interval reported by the client, or merge another operation type into the latest interval."""
     if load.counted_by != "client":
         load = start_anew(load, by_stores=False)
     intervals = list(load.intervals)
@@ -196,7 +196,7 @@ def _start_interval(load: Workload, previous: Interval | None, t: float, row: In
     if row.elapsed_s is not None:
         seconds = min(seconds, row.elapsed_s)
     elif previous is not None and seconds > own_s + previous.seconds + MAX_REPORT_DELAY_S:
-        seconds = own_s  # it was not running, or empty reports would have been assumed
+        seconds = own_s  # the tool was not running, or empty intervals would have been added
     seconds = min(_MAX_INTERVAL_S, max(seconds, row.active_s or 0.0))
     idle_s = 0.0 if row.active_s is None else seconds
     return Interval(t=t, seconds=seconds, count=0, ops=0.0, mean_us=None, errors=0, p99_us=None, idle_s=idle_s)
@@ -253,7 +253,7 @@ def _can_report(cluster: Cluster) -> bool:
 
 
 def compare_throughput(load: Workload, since: float) -> tuple[float, float] | None:
-    """Return the usual operations a second before a moment, and the latest; None where either was not measured."""
+    """Return the median ops/s before `since` and the latest ops/s, or None if either was not measured."""
     before = [i.ops for i in load.intervals if i.t < since][-BASELINE_INTERVALS:]
     after = [i.ops for i in load.intervals if i.t - i.seconds >= since][-RECENT_INTERVALS:]
     return (median(before), median(after)) if len(before) >= MIN_BASELINE_INTERVALS and after else None
@@ -276,7 +276,7 @@ def _add_log_line(load: Workload, t: float, line: str, instances: Iterable[Insta
 
 
 def _remove_complaints(load: Workload, service: str) -> Workload:
-    """Remove the complaints about a component that has answered."""
+    """Clear the client errors for a component that has responded."""
     kept_complaints = {k: v for k, v in load.complaints.items() if k[0] != service}
     return load if len(kept_complaints) == len(load.complaints) else replace(load, complaints=kept_complaints)
 
