@@ -1,4 +1,4 @@
-"""The actor of a console, through which it injects and reverts every fault."""
+"""The `Actor` class, through which a console injects and reverts every fault."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ class Actor(LabControl):
         super().__init__(lab, db, policy)
         self._before_first = before_first
         self.renew_lease: Callable[[], Awaitable[None]] | None = None  # set by a console that holds the lab's lease
-        self.is_ready = asyncio.Event()  # injections wait while a console that starts has cleared it
+        self.is_ready = asyncio.Event()  # Cleared during console startup to hold back injections.
         self.is_ready.set()
         self._planner = InjectionPlanner(self)
         self._applier = Applier(lab, self.registry, clock)
@@ -77,8 +77,10 @@ class Actor(LabControl):
     # -- injecting --------------------------------------------------------------------------------------------------
 
     def prepare_injection(self, kind: str) -> None:
-        """Start the watchdog and check whether the kind works here, for an injection that is about to be requested: it
-        then waits for neither. The watchdog ends by itself if nothing is injected."""
+        """Start the watchdog and the availability check in the background, so that an upcoming injection is faster.
+
+        The watchdog exits automatically if nothing is injected.
+        """
         if self._preparing is None:
             self._preparing = asyncio.create_task(self._prepare_injection(kind))
 
@@ -99,10 +101,12 @@ class Actor(LabControl):
     async def inject(
         self, request: InjectionRequest, read_cluster: ClusterReader, *, fresh_data_timeout_s: float = 0.0
     ) -> tuple[Injection, ...] | Refusal:
-        """Ask the guard, write to the journal, act, and verify. Each refusal and each injection gets an audit row.
+        """Check the request with the guard, write it to the journal, apply the fault, and verify its effect.
+
+        Every refusal and injection is recorded in the audit log.
 
         Args:
-            fresh_data_timeout_s: How long to wait for fresh data while the guard finds the monitoring stale.
+            fresh_data_timeout_s: How long to wait for fresh data if the guard reports stale monitoring.
         """
         kill_switch_count = self._kill_switch_count
         audit_fields = {"kind": request.kind, "target": request.selector, "params": request.params}
@@ -142,11 +146,12 @@ class Actor(LabControl):
             return tuple(self.registry[i] for i in ids)
 
     async def _write_intents(self, planned: Sequence[Injection]) -> Refusal | None:
-        """Write the injections to the journal and start the watchdog, so that a revert is certain whatever happens."""
+        """Write the injections to the journal and start the watchdog, so that they are reverted even after a crash."""
         try:
-            await remember_lab(self.db, self.lab.id, self.lab.address, self.lab.project)  # `revert` looks there
+            await remember_lab(self.db, self.lab.id, self.lab.address, self.lab.project)  # lets `revert` find the lab
             if self.renew_lease is not None:
-                # A starved console may have missed its renewals, and the watchdog would take the fault for an orphan.
+                # A CPU-starved console may have missed lease renewals, and the watchdog would treat the fault as
+                # orphaned.
                 await self.renew_lease()
             for injection in planned:
                 await self.registry.begin(injection)
@@ -174,24 +179,26 @@ class Actor(LabControl):
         progress: Progress | None = None,
         on_undone: UndoneListener | None = None,
     ) -> tuple[Revert, ...]:
-        """Revert these in parallel. If one is already being reverted, wait for that revert.
+        """Revert the given injections in parallel. If a revert is already in progress, wait for it.
 
         Args:
-            reason: What ends them, for the journal and the audit log.
+            reason: The reason for the revert, recorded in the journal and the audit log.
         """
         return await self._scheduler.revert_injections(ids, reason, progress, on_undone)
 
     def list_due(self) -> list[Injection]:
-        """Return the live injections to revert now: expired ones, those that ended early, and those of which an
-        earlier revert failed."""
+        """Return the live injections that have expired, ended early, or need a failed revert to be retried."""
         return self._scheduler.list_due()
 
     def get_early_end(self, injection_id: str) -> str:
-        """Return why an injection that is due has ended before its time; empty if it has not."""
+        """Return the reason why an injection ended early, or an empty string if it did not."""
         return self._scheduler.early_ends.get(injection_id, "")
 
     def list_to_revert(self, *, disarm: bool) -> list[Injection]:
-        """Return what the kill switch reverts: everything, or without `disarm` only what this console answers for."""
+        """Return the injections that the kill switch reverts.
+
+        This is all live injections, unless `disarm` is false and the policy restricts the console to its own.
+        """
         includes_all = disarm or not self.policy.reverts_only_own
         return [i for i in self.live if includes_all or i.owner == self.policy.owner]
 
@@ -203,7 +210,7 @@ class Actor(LabControl):
         progress: Progress | None = None,
         on_undone: UndoneListener | None = None,
     ) -> tuple[Revert, ...]:
-        """Run the kill switch. It is idempotent, and a failing journal does not stop it."""
+        """Run the kill switch. This is idempotent, and continues even if the journal fails."""
         self._kill_switch_count += 1
         if disarm:
             await self.disarm(reason)
@@ -227,15 +234,15 @@ class Actor(LabControl):
     # -- leaving ----------------------------------------------------------------------------------------------------
 
     async def detach(self) -> None:
-        """Let the injections run until they expire, under the watchdog. Raises StorageError."""
+        """Hand the live injections over to the watchdog, which reverts them when they expire. Raises StorageError."""
         for injection in self.live:
             self.registry.put(await self.journal.hand_over(injection, DETACHED_OWNER, "its console exited"))
         await self.record_action("detach", ids=[i.id for i in self.live])
 
     async def ensure_leftovers_watched(self) -> None:
-        """Start a watchdog if injections of earlier consoles are unfinished: this console may end before they do.
+        """Start a watchdog if earlier consoles left live injections, because those may outlive this console.
 
-        Raises OSError, StorageError.
+        Raises OSError or StorageError.
         """
         if self._before_first is not None and any(not i.state.stuck for i in self.live):
             await self._before_first()

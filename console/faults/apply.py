@@ -1,4 +1,4 @@
-"""Applying injections: check the target once more, call the engine, and read back the effect."""
+"""Applies injections: rechecks the target, calls the platform, and verifies the effect."""
 
 from __future__ import annotations
 
@@ -21,17 +21,17 @@ from .pd.down_time import shorten_down_time
 from .registry import Registry
 
 APPLY_TIMEOUT_S = 80.0  # docker stop may wait for its whole grace period
-MAX_LANDING_S = APPLY_TIMEOUT_S + 40.0  # a call that the engine has not carried out by then never takes effect
+MAX_LANDING_S = APPLY_TIMEOUT_S + 40.0  # a call that has not taken effect by then is assumed lost
 EFFECT_TIMEOUT_S = 5.0
 EFFECT_POLL_S = 0.2
 
 
 class NotAppliedError(Exception):
-    """An injection was not applied, or its effect was not read back; the message is one line."""
+    """An injection could not be applied, or its effect could not be verified."""
 
 
 class Applier:
-    """The part of an actor that applies injections. The journal has each step before it is taken."""
+    """Applies injections for an `Actor`. Each step is written to the journal before it runs."""
 
     def __init__(self, lab: Lab, registry: Registry, clock: Callable[[], float]) -> None:
         self._lab = lab
@@ -41,9 +41,13 @@ class Applier:
     async def apply_all(
         self, kind: FaultKind[Any, Any], injections: Sequence[Injection], is_halted: Callable[[], bool]
     ) -> list[str]:
-        """Apply all injections at once, or one by one until one fails. Returns the errors, a line each.
+        """Apply the injections, and return a one-line message for each error.
 
-        `is_halted` tells whether the kill switch was pressed since the request was made.
+        They are applied concurrently, unless the fault type is sequential. A sequential fault stops at the first
+        failure.
+
+        Args:
+            is_halted: Returns whether the kill switch has been used since the request was made.
         """
         errors = list[str]()
 
@@ -64,7 +68,7 @@ class Applier:
         return []
 
     async def _apply(self, kind: FaultKind[Any, Any], injection: Injection, is_halted: Callable[[], bool]) -> None:
-        """Apply the fault, and read its effect back. Raises NotAppliedError."""
+        """Apply the fault and verify its effect. Raises NotAppliedError."""
         try:
             await self._check_same_instance(injection)
             lands = read_boot_clock() + MAX_LANDING_S
@@ -89,9 +93,9 @@ class Applier:
             self._registry.forget_ended_call(injection.id)
 
     async def _check_same_instance(self, injection: Injection) -> None:
-        """Check that the instance is still the chosen one: its name may have been reused. Raises TargetGoneError."""
+        """Raise TargetGoneError if a target was removed or restarted after it was selected."""
         for target in injection.targets:
-            if is_load_run(target.container_id):  # No platform knows it, and its kind tells one run from another.
+            if is_load_run(target.container_id):  # Not a platform instance. The fault type checks its identity.
                 continue
             facts = await self._lab.at_host(injection.host).inspect_instance(target.container_id)
             if facts is None:
@@ -102,9 +106,9 @@ class Applier:
     async def _call_engine(
         self, kind: FaultKind[Any, Any], injection: Injection
     ) -> tuple[Injection, asyncio.Task[None]]:
-        """Apply the fault. Returns the injection with the times of the call, and the call with its result.
+        """Apply the fault, and return the injection with updated call timestamps and the finished task.
 
-        The call is a task of its own, because a revert that begins meanwhile waits for it or cancels it.
+        The call runs in a separate task so that a concurrent revert can wait for it or cancel it.
         """
         injection = replace(injection, called=self._clock())
         self._registry.put(injection)
@@ -127,16 +131,16 @@ class Applier:
             await asyncio.sleep(EFFECT_POLL_S)
 
     async def _advance_state(self, injection: Injection, event: InjectionEvent, note: str = "") -> Injection:
-        """Write the new state, unless the injection is already being reverted: then the revert sets its state."""
+        """Record the state transition, unless a revert is in progress and has taken over the state."""
         if injection.id in self._registry.reverts:
             return injection
         return await self._registry.move(injection, event, note, lands_boot=injection.lands_boot)
 
 
 def has_answered(call: asyncio.Task[None]) -> bool:
-    """Return whether the engine has answered, even with an error, so that the call cannot take effect later."""
+    """Return whether the engine has responded, even with an error, so that the call cannot take effect later."""
     if not call.done() or call.cancelled():
-        return call.done()  # only a series is cancelled, and only between two of its calls
+        return call.done()  # only multi-step faults are canceled, and only between calls
     error = call.exception()
     return not isinstance(error, TimeoutError) and not (isinstance(error, PlatformError) and error.retryable)
 

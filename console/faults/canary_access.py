@@ -1,4 +1,4 @@
-"""Access to canary records through the load generator's container, by `docker exec`."""
+"""Provides access to canary records by running commands in the load generator's container."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ class LabCanaryAccess:
         self._lab = lab
 
     async def find_load_client(self) -> LoadClient | None:
-        """Return the first load generator that runs, or None. Raises CanaryError."""
+        """Return the first running load generator, or None. Raises CanaryError."""
         try:
             instances = await self._lab.list_reachable()
         except PlatformError as error:
@@ -45,7 +45,7 @@ class LabCanaryAccess:
         return await request_consent(self._lab, await self._lab.list_reachable(), Writer.CANARY, is_raw=is_raw)
 
     async def run_command(self, instance: str, argv: Sequence[str]) -> tuple[int, str]:
-        """Run a command in the container. Returns exit code and output. Raises CanaryError."""
+        """Run a command in the container, and return its exit code and output. Raises CanaryError."""
         try:
             await self._prove_cluster()
             return await self._lab.execute(instance, list(argv))
@@ -53,7 +53,7 @@ class LabCanaryAccess:
             raise CanaryError(str(error)) from error
 
     async def _prove_cluster(self) -> None:
-        """Prove the cluster that `expect_cluster` has named, after an election if need be. Raises PlatformError."""
+        """Verify the cluster ID set by `expect_cluster`, retrying during a PD election. Raises PlatformError."""
         deadline = read_loop_time() + PROOF_TIMEOUT_S
         while True:
             try:
@@ -65,6 +65,6 @@ class LabCanaryAccess:
 
 
 def _list_client_addresses(member: InstanceFacts) -> list[str]:
-    """Return where a PD member is reached inside its network: its advertised address, else its service name."""
+    """Return a PD member's advertised client addresses, falling back to its service name."""
     client_addresses = [a for a in list_advertised_addresses(member.command) if a.endswith(f":{_CLIENT_PORT}")]
     return client_addresses or [join_address(member.service, _CLIENT_PORT)]

@@ -1,4 +1,4 @@
-"""Several clusters in one Compose project or namespace: PD's cluster id tells them apart, and one has to be chosen."""
+"""Selects one cluster when a Compose project or namespace contains several. Clusters are identified by cluster ID."""
 
 from __future__ import annotations
 
@@ -24,18 +24,18 @@ _ADDRESS_PATTERN = re.compile(r"[\w.-]{1,253}:\d{1,5}")
 
 
 class ListedCluster(Struct, frozen=True):
-    """One of several clusters: its PD members, and all its components with those that name one of the members."""
+    """A cluster's PD members, and the names of all its components, including clients."""
 
     members: tuple[InstanceFacts, ...]
     components: frozenset[str]
 
 
 async def list_clusters(lab: Lab, instances: Sequence[InstanceFacts]) -> list[ListedCluster]:
-    """Return the clusters among the instances if PD's members give several ids, else none."""
+    """Group the instances by cluster ID. Returns an empty list unless the PD members report more than one ID."""
     try:
         return await _request_members(lab, instances)
     finally:
-        await lab.pd.close()  # the lab may be dropped for that of one cluster
+        await lab.pd.close()  # this lab may be replaced by a single-cluster lab
 
 
 async def _request_members(lab: Lab, instances: Sequence[InstanceFacts]) -> list[ListedCluster]:
@@ -52,7 +52,7 @@ async def _request_members(lab: Lab, instances: Sequence[InstanceFacts]) -> list
     clusters = []
     for cluster_id, response in answer_by_id.items():
         named_components = {book.find_component(url) for url in _list_client_urls(response.body)}
-        # A member that answers tells its own cluster. One that does not belongs to the cluster that names it.
+        # A responding member reports its cluster ID. An unresponsive one is assigned to the cluster that lists it.
         silent = {name for name in named_components if name and not ids.get(name)}
         answering_members = {name for name, reported_id in ids.items() if reported_id == cluster_id}
         members = tuple(c for c in instances if c.role is Role.PD and c.service in answering_members | silent)
@@ -81,7 +81,7 @@ def _list_addresses(instance: InstanceFacts) -> list[str]:
 
 
 def choose_cluster(clusters: Sequence[ListedCluster], project: str, name: str) -> ListedCluster:
-    """Return the cluster of a Compose project that has the component of this name. Raises OpenError."""
+    """Return the cluster that contains the named component. Raises OpenError."""
     chosen_clusters = [cluster for cluster in clusters if name in cluster.components]
     if len(chosen_clusters) == 1:
         return chosen_clusters[0]
@@ -90,6 +90,6 @@ def choose_cluster(clusters: Sequence[ListedCluster], project: str, name: str) -
 
 
 def build_choice_error(place: str, option: str, names: Sequence[str]) -> OpenError:
-    """Build the error that names the clusters of a place, and the option that chooses one."""
+    """Build an error that lists the available clusters and the option for selecting one."""
     message = f"{place} has {len(names)} clusters, {join_words(names)}; choose one with `{option} {names[0]}`"
     return OpenError(clean_line(message, 600), ExitCode.USAGE)

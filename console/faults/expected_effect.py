@@ -1,4 +1,7 @@
-"""Whether a fault will be felt: its parameter beside what the target uses now, and a value that has an effect."""
+"""Predicts whether a fault will have an effect by comparing its parameters with the target's resource usage.
+
+If no effect is expected, the prediction may suggest a more effective value.
+"""
 
 from __future__ import annotations
 
@@ -16,9 +19,9 @@ from console.util.formatting import format_quantity
 from console.util.quantity import format_size, parse_size
 from console.util.structs import replace
 
-OFFERED_SHARE = 0.25  # of the present use: a process does with less by batching
-MIN_LOOPS_A_CORE = 2  # of the CPU limit: they use it up in half of each period
-# TiKV 8.5.7: with appends of 400 ms on a store that led half of the regions, the clients' latency stayed the same.
+OFFERED_SHARE = 0.25  # fraction of current usage; batching lets a process absorb a milder limit
+MIN_LOOPS_A_CORE = 2  # per core of the CPU limit, which exhausts the quota in half of each period
+# Measured on TiKV 8.5.7: 400ms appends on a store that led half of the regions did not change client latency.
 HIDDEN_DISK = "One slow disk may have no client impact, because the other replicas commit without it"
 BYTES_PER_MIB = 1 << 20
 _SLOWING_FAULTS = (
@@ -33,22 +36,22 @@ _SLOWING_FAULTS = (
 
 
 class TargetUse(Struct, frozen=True):
-    """The present use of a target, with which a limit is compared. A value is None where nobody tells it."""
+    """A target's current resource usage. Unknown values are None."""
 
     name: str
     cpu_percent: float | None = None
     cpu_limit: float | None = None  # cores
-    cores: int | None = None  # of its host
+    cores: int | None = None  # cores on the host
     memory_mb: float | None = None
-    written_kb: float | None = None  # a second
-    sent_kbit: float | None = None  # a second
+    written_kb: float | None = None  # per second
+    sent_kbit: float | None = None  # per second
     free_bytes: float | None = None
     capacity_bytes: float | None = None
     leads_nothing: bool = False
 
 
 def read_use(cluster: Cluster, name: str, cores: int | None) -> TargetUse:
-    """Return what a component uses, by the engine's statistics and PD."""
+    """Return a component's resource usage, based on engine statistics and PD."""
     instance = cluster.instances.get(name)
     store = cluster.stores.get(name)
     stats = instance.stats if instance else None
@@ -70,8 +73,8 @@ def read_use(cluster: Cluster, name: str, cores: int | None) -> TargetUse:
 
 
 def predict_effect(fault: Fault, params: Mapping[str, float], use: TargetUse) -> Effect:
-    """Return whether the fault is expected to be felt. The text is empty where that cannot be told."""
-    fails_every_write = fault.kind == FaultWord.DISK_FULL and fault.removes_target  # It has no size to compare.
+    """Predict whether the fault will have a noticeable effect. The text is empty if no prediction is possible."""
+    fails_every_write = fault.kind == FaultWord.DISK_FULL and fault.removes_target  # No size parameter.
     rule = None if fails_every_write else _RULE_BY_KIND.get(fault.kind)
     effect = rule(fault, params, use) if rule is not None else Effect()
     if fault.kind == FaultWord.DISK_SLOW and effect.text and use.capacity_bytes:
@@ -83,12 +86,12 @@ def predict_effect(fault: Fault, params: Mapping[str, float], use: TargetUse) ->
 
 
 def needs_rates(kind: str) -> bool:
-    """Return whether the prediction for a kind needs two samples of the engine's statistics."""
+    """Return whether the prediction for this fault type needs two samples of engine statistics."""
     return kind in (FaultWord.CPU, FaultWord.MEMORY, FaultWord.DISK_SLOW, FaultWord.BANDWIDTH)
 
 
 def _compare_limit(fault: Fault, params: Mapping[str, float], component: str, usage: float | None) -> Effect:
-    """Compare the fault's only parameter, a limit, with the present use."""
+    """Compare the fault's only parameter, a limit, with the current usage."""
     if usage is None:
         return Effect()
     param = fault.params[0]
@@ -103,7 +106,10 @@ def _compare_limit(fault: Fault, params: Mapping[str, float], component: str, us
 
 
 def _predict_stress(fault: Fault, params: Mapping[str, float], use: TargetUse) -> Effect:
-    """The scheduler prefers threads that sleep much, so loops hurt only by using up the CPU limit."""
+    """Predict the effect of CPU stress.
+
+    The scheduler favors threads that mostly sleep, so busy loops only slow the target by exhausting its CPU quota.
+    """
     if use.cores is None:
         return Effect()
     limit = use.cpu_limit or use.cores
@@ -137,7 +143,7 @@ def _predict_fill(_fault: Fault, params: Mapping[str, float], use: TargetUse) ->
     present = f"this fills {min(1.0, size / free):.0%} of the {format_size(free)} free on {use.name}"
     if free - size < reserve:
         return Effect(f"{present}, so it will reject writes within a minute")
-    # The offer leaves a size halfway between the reserve of the store and what always has to stay free.
+    # Suggest a size that leaves the free space halfway between the store's reserve and `MIN_FREE_MB`.
     left_bytes = (reserve + MIN_FREE_MB * BYTES_PER_MIB) / 2
     offer = {"megabytes": float(math.ceil((free - left_bytes) / BYTES_PER_MIB))}
     return Effect(

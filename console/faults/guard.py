@@ -1,6 +1,7 @@
-"""The guard: the rules that a request must pass before anything is injected. Each rule refuses when in doubt.
+"""The guard: safety rules that a request must pass before anything is injected.
 
-The guard has no I/O: it is given the whole situation and returns the first refusal, or None.
+Every rule fails closed. The guard performs no I/O: `find_refusal` takes a `GuardInput` and returns the first refusal,
+or None.
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ MAX_DURATION_S = 600.0
 MIN_DURATION_S = 1.0
 MAX_MISSED_PERIODS = 3
 DEFAULT_PERIOD_S = 2.0
-LATE_ANSWER_S = 2.0  # how long the response of the last period may still be on its way
+LATE_ANSWER_S = 2.0  # extra time allowed for a response that is still in flight
 
 
 class GuardInput(Struct, frozen=True):
@@ -37,22 +38,22 @@ class GuardInput(Struct, frozen=True):
     fault: Fault
     params: Mapping[str, float]
     duration_s: float
-    targets: Sequence[InstanceFacts]  # as the selector has chosen them
+    targets: Sequence[InstanceFacts]  # the instances that the selector matched
     selector: str
-    instances: Sequence[InstanceFacts]  # the whole project
+    instances: Sequence[InstanceFacts]  # all instances in the project
     cluster: Cluster
     live: Sequence[Injection]
     availability: Availability
-    limit: int = 1  # the blast radius: how many targets may have a fault at once
+    limit: int = 1  # the blast radius: the maximum number of concurrent targets
     read_only: str = ""  # the reason, if this console is read-only
     disarmed: str = ""  # the reason, if injecting is disarmed
     unwritable: str = ""  # the reason, if the journal cannot be written
     allow_quorum_loss: bool = False
     missing_permission: str = MISSING_PERMISSION
     placement: Placement = field(default_factory=Placement)
-    peers: RegionPeers = field(default_factory=RegionPeers)  # read only if the fault takes a store away
+    peers: RegionPeers = field(default_factory=RegionPeers)  # read only if the fault makes a store unavailable
     now: float = 0.0  # on the session's clock
-    far_side: Sequence[InstanceFacts] = ()  # of a cut between two
+    far_side: Sequence[InstanceFacts] = ()  # the other side of a two-sided partition
     domain: str = ""  # the host or zone that the selector resolved to, such as `zone:b`
     exceed_limit: bool = False  # the user confirmed that this domain may exceed the limit
     extra: Mapping[str, str] = field(default_factory=dict)
@@ -74,9 +75,9 @@ def is_refused_only_for_replicas(situation: GuardInput) -> bool:
 
 
 def describe_disarmed(reason: str) -> str:
-    """Return the message for a request to a disarmed console, with the ways to arm it.
+    """Return the refusal message for a disarmed console, including how to arm it.
 
-    The reason comes last, because a screen cuts a long message.
+    The reason comes last because the UI truncates long messages.
     """
     return f"the console is disarmed; press A or run `chaos-console arm REASON` (cause: {reason})"
 
@@ -110,10 +111,10 @@ def _check_any_target(situation: GuardInput) -> str | None:
 
 
 def describe_forbidden(instances: Sequence[InstanceFacts], targets: Sequence[InstanceFacts], missing: str) -> str:
-    """Return why labels forbid to touch these targets; empty if they allow it.
+    """Return the reason why labels forbid faults on these targets, or an empty string if faults are allowed.
 
     Args:
-        missing: Why one has no permission.
+        missing: The message to use for a target that lacks the allow label.
     """
     for instance in instances:
         if instance.labels.get(ENVIRONMENT_LABEL, "").strip().lower() in ("production", "prod"):
@@ -149,7 +150,10 @@ def _check_target_role(situation: GuardInput) -> str | None:
 
 
 def _check_network_owner(situation: GuardInput) -> str | None:
-    """Refuse a network fault on a shared network: on the host's, it would hit the whole machine, SSH included."""
+    """Refuse a network fault in a shared network namespace.
+
+    With host networking, the fault would affect the entire host, including SSH.
+    """
     if situation.fault.family != "network":
         return None
     for target in situation.targets:
@@ -171,7 +175,7 @@ def _check_parameters(situation: GuardInput) -> str | None:
 
 
 def describe_wrong_parameter(fault: Fault, given_values: Mapping[str, float]) -> str | None:
-    """Return a message about the first parameter that the kind does not have or whose value is not allowed, or None."""
+    """Return an error message for the first unknown or invalid parameter, or None."""
     parameters = {p.name: p for p in fault.params}
     for name, value in given_values.items():
         if name not in parameters:
@@ -189,7 +193,7 @@ def _check_duration(situation: GuardInput) -> str | None:
 
 
 def describe_wrong_duration(seconds: float) -> str | None:
-    """Return a message about a duration that no fault may have, or None."""
+    """Return an error message if the duration is out of range, or None."""
     if not math.isfinite(seconds) or not MIN_DURATION_S <= seconds <= MAX_DURATION_S:
         return f"duration must be {MIN_DURATION_S:g}s to {MAX_DURATION_S:g}s, got {seconds:g}s"
     return None
@@ -223,7 +227,10 @@ def _check_conflict(situation: GuardInput) -> str | None:
 
 
 def _is_in_conflict(situation: GuardInput, injection: Injection) -> bool:
-    """A background fault belongs to all of PD, whichever member was named. So only its own kind is in its way."""
+    """Return whether the request conflicts with a live injection.
+
+    A background fault applies to the whole PD cluster, so it conflicts only with a fault of the same type.
+    """
     if situation.fault.is_background or injection.kind in BACKGROUND_KINDS:
         return injection.kind == situation.fault.kind
     target_ids = {t.id for t in situation.targets}
@@ -282,7 +289,7 @@ def _check_quorum(situation: GuardInput) -> str | None:
     if situation.allow_quorum_loss or not situation.fault.removes_target:
         return None
     quorums = _build_quorums(situation)
-    # A fault that goes one by one takes each target away alone, so each is evaluated alone.
+    # A sequential fault takes down one target at a time, so each target is evaluated separately.
     rounds = [[t] for t in situation.targets] if situation.fault.one_by_one else [situation.targets]
     for targets in rounds:
         if losses := quorums.find_losses([t.service for t in targets]):
@@ -356,10 +363,10 @@ REFUSAL_CODES = tuple(code.value for code, _ in GUARD_RULES)
 
 
 def describe_quorum_effect(situation: GuardInput) -> str:
-    """Return one sentence for the preview: whether PD and the regions keep their majority."""
+    """Return a sentence for the preview that says whether PD and the regions keep quorum."""
     if not situation.fault.removes_target or not situation.targets:
         return "quorum is unaffected"
-    # The preview names a lost majority even where the request allows that.
+    # The preview reports quorum loss even if the request allows it.
     if message := _check_quorum(replace(situation, allow_quorum_loss=False)):
         return message
     if situation.fault.one_by_one:

@@ -1,7 +1,7 @@
-"""The owner of a helper container, as written in its labels: whoever finds it may not be able to read its journal.
+"""Records the owner of a helper container in its labels.
 
-Several consoles, each with its own data folder, may work on one engine. A helper that belongs to another console is
-left alone until it expires.
+Several consoles with separate data directories may share one engine, and cannot read each other's journals. A helper
+that belongs to another console is left alone until it expires.
 """
 
 from __future__ import annotations
@@ -15,23 +15,23 @@ from typing import NamedTuple
 from console.storage.folder import is_in_use
 from console.storage.leases import is_process_running, read_boot_id
 
-OWNER_LABEL = "chaos-console.owner"  # its value is an `_Owner`, with spaces between the fields
-EXPIRY_LABEL = "chaos-console.expires"  # Unix seconds after which nobody needs the helper
+OWNER_LABEL = "chaos-console.owner"  # the fields of `_Owner`, separated by spaces
+EXPIRY_LABEL = "chaos-console.expires"  # Unix time in seconds after which the helper may be removed
 
 
 class _Owner(NamedTuple):
-    """The maker of a helper, as its label tells. The label is untrusted, so each field is any text."""
+    """The parsed owner label of a helper. The label is untrusted, so the fields may contain arbitrary text."""
 
     machine: str
     pid: str
-    folder: str  # the data folder with the journal; empty for a helper that runs one command
+    folder: str  # the data directory that holds the journal; empty for a one-shot helper
 
 
 def build_owner_labels(folder: Path | None, seconds: float) -> dict[str, str]:
-    """Return the labels of a helper that is needed for `seconds`.
+    """Return the owner and expiry labels for a helper that is needed for `seconds`.
 
     Args:
-        folder: The data folder with the journal that lists the injection; None for a helper that runs one command.
+        folder: The data directory whose journal lists the injection, or None for a one-shot helper.
     """
     return {
         OWNER_LABEL: f"{_identify_machine()} {os.getpid()} {folder.resolve() if folder else ''}",
@@ -40,13 +40,13 @@ def build_owner_labels(folder: Path | None, seconds: float) -> dict[str, str]:
 
 
 def is_expired(labels: Mapping[str, str]) -> bool:
-    """Return whether the helper has expired; one without an expiry label has."""
+    """Return whether the helper has expired. A helper without an expiry label counts as expired."""
     text = labels.get(EXPIRY_LABEL, "")
     return not text.isdecimal() or time.time() >= int(text[:15])
 
 
 def is_maker_alive(labels: Mapping[str, str]) -> bool:
-    """Return whether the process that made the helper runs. True for another machine: this one cannot tell."""
+    """Return whether the process that created the helper is running. Assumes True if it is on another machine."""
     owner = _parse_owner(labels)
     if owner.machine != _identify_machine():
         return True
@@ -54,8 +54,10 @@ def is_maker_alive(labels: Mapping[str, str]) -> bool:
 
 
 def is_owned_elsewhere(labels: Mapping[str, str], folder: Path | None) -> bool:
-    """Return whether the helper belongs to another data folder: it has not expired, and a living process has that
-    folder open, or this machine cannot tell."""
+    """Return whether the helper is unexpired and belongs to another data directory that is still in use.
+
+    A data directory on another machine is assumed to be in use.
+    """
     owner = _parse_owner(labels)
     if is_expired(labels) or not owner.folder:
         return False
@@ -63,7 +65,7 @@ def is_owned_elsewhere(labels: Mapping[str, str], folder: Path | None) -> bool:
         return True
     if folder is not None and str(folder.resolve()) == owner.folder:
         return False
-    # Each process that has the folder's database open holds a shared lock on the folder.
+    # Every process that has the database open holds a shared lock on its directory.
     return is_in_use(owner.folder, os.O_DIRECTORY)
 
 
@@ -74,7 +76,7 @@ def _parse_owner(labels: Mapping[str, str]) -> _Owner:
 
 
 def _identify_machine() -> str:
-    """Return an id of this boot and this mount namespace: a process in a container sees other folders."""
+    """Return an ID for this boot and mount namespace. Paths are only comparable within one mount namespace."""
     try:
         view = os.stat("/proc/self/ns/mnt").st_ino
     except OSError:

@@ -1,4 +1,4 @@
-"""The first step of an injection: read the situation, ask the guard, and plan how to revert the fault."""
+"""Plans an injection: reads the cluster state, checks the request with the guard, and builds the revert plan."""
 
 from __future__ import annotations
 
@@ -53,10 +53,10 @@ from .pd_queries import SHARED_RESPONSE_S, RegionHolders
 from .platform import get_platform
 from .target_selection import SelectorError, find_selected_domain, parse_region, select_sides, select_targets
 
-CALL_AFTER_GRACE_S = 20.0  # for killing the process, starting it again and seeing that
-REPLICA_WAIT_S = 10.0  # for replicas that lag behind, as they often do while PD moves leaders or regions
+CALL_AFTER_GRACE_S = 20.0  # time to kill the process, restart it and observe the restart
+REPLICA_WAIT_S = 10.0  # how long to wait for lagging replicas, which are common while PD rebalances
 
-ClusterReader = Callable[[], tuple[Cluster, float]]  # returns the cluster as it is observed now, and the time
+ClusterReader = Callable[[], tuple[Cluster, float]]  # returns the latest observed cluster state and the current time
 
 
 class InjectionPlan(Struct, frozen=True):
@@ -67,7 +67,7 @@ class InjectionPlan(Struct, frozen=True):
 
 
 class InjectionPlanner:
-    """The part of an actor that evaluates requests. It changes nothing in the cluster."""
+    """Evaluates injection requests for an `Actor` without changing the cluster."""
 
     def __init__(self, control: LabControl) -> None:
         self._control = control
@@ -129,7 +129,7 @@ class InjectionPlanner:
             signature=kind.predict_signs(cluster, [t.service for t in situation.targets], situation.params),
             quorum=guard.describe_quorum_effect(situation),
             expires_s=_choose_lifetime_s(situation),
-            undo="; ".join(dict.fromkeys(revert_steps)),  # Steps that several targets share are named once.
+            undo="; ".join(dict.fromkeys(revert_steps)),  # Deduplicate steps shared by several targets.
             refusal=refused,
             current_load=describe_load(cluster, (t.service for t in situation.targets)),
             effect=await self._predict_effect(situation) if refused is None else Effect(),
@@ -139,7 +139,7 @@ class InjectionPlanner:
         )
 
     def _choose_kind(self, request: InjectionRequest) -> FaultKind[Any, Any] | None:
-        """Return the platform's kind, or that of the console's own load while one runs."""
+        """Return the fault implementation from the platform, or from the built-in workload if that is the target."""
         is_for_own_load = request.selector.strip() == LOAD_COMPONENT or request.kind not in self._kinds
         if is_for_own_load and request.kind in OWN_LOAD_KINDS and find_own_load(self._lab) is not None:
             return OWN_LOAD_KINDS[request.kind]
@@ -149,7 +149,7 @@ class InjectionPlanner:
         return kind
 
     async def _predict_effect(self, situation: GuardInput) -> Effect:
-        """Return the effect on the target that will feel it least. Raises PlatformError."""
+        """Return the predicted effect on the least affected target. Raises PlatformError."""
         stores = sum(c.role is Role.STORE for c in situation.instances)
         if situation.fault.kind == FaultWord.SHUFFLE_REGION and stores <= situation.placement.fewest_voters:
             return Effect(f"No effect expected: each of the {stores} stores holds every region.", is_felt=False)
@@ -171,7 +171,7 @@ class InjectionPlanner:
         return min(effects, key=lambda effect: effect.is_felt, default=Effect())
 
     async def plan(self, request: InjectionRequest, read_cluster: ClusterReader) -> InjectionPlan | Refusal:
-        """Return the injections to write to the journal, or the reason for refusing."""
+        """Return the injections to write to the journal, or a refusal."""
         try:
             return await self._plan(request, read_cluster)
         finally:
@@ -199,7 +199,7 @@ class InjectionPlanner:
             undos = [await self._plan_undo(kind, situation, target, settings) for target in situation.targets]
         except PlatformError as error:
             return Refusal(RefusalCode.NOT_HERE, str(error))
-        # Planning can take seconds per remote target. The injections are dated afterward, so that they stay one fault.
+        # Planning can take seconds per remote target. Timestamp the injections afterward so they group as one fault.
         injections = [self._build_injection(situation, *each) for each in undos]
         return InjectionPlan(injections, exceeded_limit=situation.limit if guard.is_over_limit(situation) else None)
 
@@ -218,7 +218,7 @@ class InjectionPlanner:
         )
 
     async def _close_removed(self) -> None:
-        """Close stuck injections whose instance was removed: they would block every new one."""
+        """Close stuck injections whose instance was removed. Otherwise, they would block all new injections."""
         stuck = [i for i in self._control.live if i.state.stuck]
         for closed_injection in await revert_procedure.close_removed(self._lab, self._control.journal, stuck):
             self._control.registry.put(closed_injection)
@@ -226,7 +226,7 @@ class InjectionPlanner:
     async def _wait_for_replicas(
         self, kind: FaultKind[Any, Any], request: InjectionRequest, read_cluster: ClusterReader
     ) -> GuardInput:
-        """Return the situation. While only lagging replicas forbid the request, read all of it anew for a while."""
+        """Build the guard input, retrying for up to `REPLICA_WAIT_S` while only lagging replicas block the request."""
         loop = asyncio.get_running_loop()
         deadline = loop.time() + REPLICA_WAIT_S
         situation = await self._read_situation(kind, request, *read_cluster())
@@ -266,7 +266,7 @@ class InjectionPlanner:
         else:
             targets = select(request.selector)
             far_side = []
-        if len(self._lab.hosts) > 1 and targets and not is_own_load:  # what one host can do another may not
+        if len(self._lab.hosts) > 1 and targets and not is_own_load:  # capabilities can differ between hosts
             availability = await control.check_availability(request.kind, {t.host for t in targets})
         if availability.ok and not is_own_load and kind is not self._kinds[request.kind]:
             availability = await _check_variant(kind, self._lab, targets)
@@ -307,7 +307,7 @@ class InjectionPlanner:
         return limit if request.limit is None else min(limit, request.limit)
 
     async def _look_up_selector(self, selector: str) -> RegionHolders | None:
-        """Return the stores of a region or the hottest store, if the selector names one. Raises PlatformError."""
+        """Resolve a region or hottest-store selector through PD. Returns None for others. Raises PlatformError."""
         if selector.strip() == HOTTEST_STORE:
             return RegionHolders([], await self._lab.pd_queries.find_hottest_store())
         region = parse_region(selector)
@@ -316,7 +316,7 @@ class InjectionPlanner:
     async def _plan_undo(
         self, kind: FaultKind[Any, Any], situation: GuardInput, target: InstanceFacts, settings: SettingsUndo
     ) -> tuple[str, InstanceFacts, Mapping[str, Any]]:
-        """Return a new injection ID, its target, and everything that its revert needs."""
+        """Return a new injection ID, the target, and the revert plan."""
         spec = _build_spec(self._lab.create_id(), situation)
         undo = await kind.plan(self._lab.at_host(target.host), target, spec) | settings
         if kind.slows_store and target.role is not Role.PD:
@@ -350,10 +350,10 @@ class InjectionPlanner:
 
 
 def _choose_lifetime_s(situation: GuardInput) -> float:
-    """Return the seconds until an injection expires.
+    """Return the number of seconds until an injection expires.
 
-    A fault that ends with its call gets the time that the call may take: expiring sooner would end nothing, and report
-    a slow stop as a failure.
+    A momentary fault gets at least as long as its call may take. An earlier expiry would not end the fault, and would
+    report a slow stop as a failure.
     """
     if situation.fault.momentary and not situation.fault.one_by_one:
         return max(situation.duration_s, situation.params.get("grace", 0.0) + CALL_AFTER_GRACE_S)

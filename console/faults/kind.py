@@ -1,4 +1,4 @@
-"""The base class of fault kinds: each kind checks what it needs, applies and reverts its fault, and verifies both."""
+"""The `FaultKind` base class, the revert plan types, and helpers shared by fault implementations."""
 
 from __future__ import annotations
 
@@ -40,97 +40,97 @@ _ROLES_BY_CUT: Mapping[str, tuple[Role, ...]] = {
 class DownTimePlan(TypedDict):
     """The settings that `stop` shortens so that PD repairs replicas sooner."""
 
-    seconds: int  # the short down time
-    pd: str  # PD's former value
-    stores: dict[str, dict[str, str]]  # the former values, by store and setting
+    seconds: int  # the shortened down time
+    pd: str  # PD's original value
+    stores: dict[str, dict[str, str]]  # the original values, by store and setting
 
 
 class SnapshotCount(TypedDict):
-    """A store's own count of snapshots."""
+    """A snapshot counter reported by a store."""
 
     count: int
-    started_at: str  # of the process that has counted
+    started_at: str  # start time of the process that reported the count
 
 
 class LogLimitPlan(TypedDict):
-    """The limit that makes the Raft logs short while a store is away."""
+    """The lowered Raft log limit that applies while a store is down, and the values to restore."""
 
-    entries: int  # the low limit
-    stores: dict[str, int]  # the former limits, by store
-    snapshots: dict[str, SnapshotCount]  # before the fault: those applied by an absent store, and sent by another
+    entries: int  # the lowered limit
+    stores: dict[str, int]  # the original limits, by store
+    snapshots: dict[str, SnapshotCount]  # pre-fault counts: applied for a target store, sent for the others
 
 
 class SettingsUndo(TypedDict, total=False):
-    """The cluster's settings that a revert restores, whatever the kind of the fault."""
+    """Cluster settings that a revert restores, independent of the fault type."""
 
     down_time: DownTimePlan
     log_limit: LogLimitPlan
     slow_store_scheduler: dict[str, int]
-    cluster_id: str  # of the only cluster in which the fault and its revert may change anything through an API
+    cluster_id: str  # the fault and its revert may make API changes only in this cluster
 
 
 class Undo(SettingsUndo):
-    """What the journal keeps for the revert of any fault. Each family of faults adds its own keys."""
+    """The revert plan stored in the journal. Each fault family adds its own keys."""
 
-    name: str  # of the target, as its platform calls it
-    service: str  # of the target, as the console calls it
+    name: str  # the target's name on its platform
+    service: str  # the target's name in the console
     role: str
     host: NotRequired[str]
 
 
 class InstanceUndo(Undo):
-    """What a revert needs to find the very process that the fault has met."""
+    """A revert plan that identifies the exact process that the fault was applied to."""
 
-    container: str  # its id
+    container: str  # the container ID
     started_at: str
-    was: str  # its state before the fault
+    was: str  # the instance state before the fault
 
 
 class TargetPlan(InstanceUndo, closed=True):
-    """The part of a plan that names its target. It is closed, so mypy knows all keys that unpacking it gives."""
+    """The keys of a plan that identify its target. The dict is closed so that mypy can check `**` unpacking."""
 
 
 class MarkedUndo(InstanceUndo):
-    """The plan of a fault that marks what it leaves in the system."""
+    """The revert plan of a fault that tags the resources it creates with the injection ID."""
 
-    id: str  # of the injection
+    id: str  # the injection ID
 
 
 UndoT = TypeVar("UndoT", bound=Undo, default=Any)
 
 
 class NotConfirmedError(PlatformError):
-    """The platform has accepted a revert, but does not say that the fault has ended."""
+    """The platform accepted a revert but has not confirmed that the fault has ended."""
 
     def __init__(self, reason: str) -> None:
         super().__init__(f"requested but not confirmed: {reason}")
 
 
 class RevertUnderWayError(PlatformError):
-    """The cluster is carrying out a revert, and needs more time; the message says how far it is."""
+    """A revert is still in progress in the cluster. The message describes its progress."""
 
     def __init__(self, progress: str) -> None:
         super().__init__(progress, retryable=True)
 
 
 class TargetGoneError(Exception):
-    """The target no longer exists, and the fault ended with it; the message says how."""
+    """The target no longer exists, so the fault has ended. The message gives the details."""
 
 
 class NoEffectError(Exception):
-    """The call succeeded, but its effect cannot be read back."""
+    """The call succeeded, but its effect could not be verified."""
 
 
 class InjectionSpec(Struct, frozen=True):
-    """The details of one injection, from which a kind makes its plan."""
+    """The details of one injection, passed to `FaultKind.plan`."""
 
-    id: str  # marks everything that the fault leaves in the system
+    id: str  # used to tag every resource that the fault creates
     params: Mapping[str, float]
     duration_s: float
-    others: Sequence[InstanceFacts] = ()  # the rest of the project
-    far_side: Sequence[InstanceFacts] = ()  # of a cut between two
-    targets: Sequence[InstanceFacts] = ()  # all of the request
-    domain: str = ""  # the host or zone that the targets make up, such as `zone:b`
+    others: Sequence[InstanceFacts] = ()  # the instances in the project
+    far_side: Sequence[InstanceFacts] = ()  # the other side of a two-sided partition
+    targets: Sequence[InstanceFacts] = ()  # all targets of the request
+    domain: str = ""  # the targeted host or zone, such as `zone:b`
 
     def split_by_domain(self) -> tuple[list[InstanceFacts], list[InstanceFacts]]:
         """Return the instances inside and outside the targeted domain. Without a domain, all are outside."""
@@ -141,11 +141,11 @@ class InjectionSpec(Struct, frozen=True):
 
 
 class Check(Struct, frozen=True):
-    """One property that was read back from the system after a revert."""
+    """The result of one verification check after a revert."""
 
     ok: bool
     message: str
-    final: bool = True  # False: it may still become right, so it is read again
+    final: bool = True  # if False, the check may still pass and is retried
 
 
 class FaultKind(ABC, Generic[LabT, UndoT]):
@@ -166,30 +166,30 @@ class FaultKind(ABC, Generic[LabT, UndoT]):
     """
 
     spec: Fault
-    interruptible: ClassVar[bool] = False  # applying takes long and may be cancelled between its steps
-    slows_store: ClassVar[bool] = False  # PD may find a store slow; see `slow_store_eviction.py`
+    interruptible: ClassVar[bool] = False  # applying is slow and may be canceled between steps
+    slows_store: ClassVar[bool] = False  # PD may flag the store as slow; see `slow_store_eviction.py`
     outlives_instance: ClassVar[bool] = False  # the fault outlives its instance, because PD stores it
-    writes_to_cluster: ClassVar[bool] = False  # it changes PD, or records, through their API
-    is_platform_independent: ClassVar[bool] = False  # it asks no more of a lab than `Lab` declares
-    extra_revert_s: ClassVar[float] = 0.0  # that its revert may take beyond the usual deadline
-    ends_by_itself: ClassVar[bool] = False  # soon after its time is up, even if no console can reach the platform
+    writes_to_cluster: ClassVar[bool] = False  # the fault changes PD state or records through an API
+    is_platform_independent: ClassVar[bool] = False  # the fault uses only the `Lab` interface
+    extra_revert_s: ClassVar[float] = 0.0  # time added to the usual revert deadline
+    ends_by_itself: ClassVar[bool] = False  # the fault ends soon after expiry, even without a console
 
     def __init__(self, spec: Fault | None = None) -> None:
-        """Take the fault as `spec`, where one class serves several."""
+        """Initialize the fault type. Pass `spec` if one class implements several fault types."""
         if spec is not None:
             self.spec = spec
 
     def get_domain_variant(self) -> FaultKind[LabT, Any]:
-        """Return the implementation for a whole host or zone, for a platform that needs another mechanism for it."""
+        """Return the implementation to use for a whole host or zone. Override this if that needs another mechanism."""
         return self
 
     async def check_availability(self, lab: LabT) -> Availability:
-        """Return whether this kind can work in this lab."""
+        """Return whether this fault type is available in the lab."""
         return Availability(ok=True)
 
     @abstractmethod
     async def plan(self, lab: LabT, target: InstanceFacts, spec: InjectionSpec) -> UndoT:
-        """Read what the revert will need. Changes nothing."""
+        """Return the revert plan. This must not change anything."""
 
     @abstractmethod
     async def apply(self, lab: LabT, undo: UndoT) -> None:
@@ -197,43 +197,41 @@ class FaultKind(ABC, Generic[LabT, UndoT]):
 
     @abstractmethod
     async def check_effect(self, lab: LabT, undo: UndoT) -> str:
-        """Read the effect back and return one sentence about it. Raises NoEffectError."""
+        """Verify that the fault is active, and return a one-sentence description. Raises NoEffectError."""
 
     @abstractmethod
     async def revert(self, lab: LabT, undo: UndoT) -> None:
-        """Revert the fault; do nothing where it is reverted already. Raises TargetGoneError, PlatformError."""
+        """Revert the fault, or do nothing if it is already reverted. Raises TargetGoneError or PlatformError."""
 
     @abstractmethod
     async def verify(self, lab: LabT, undo: UndoT) -> list[Check]:
-        """Read back whether the fault is really gone. Raises TargetGoneError."""
+        """Verify that the fault is gone. Raises TargetGoneError."""
 
     async def find_end(self, lab: LabT, undo: UndoT) -> str:
-        """Return why a fault that was in force no longer is; empty while it is, or if that cannot be told.
+        """Return the reason why an active fault ended early, or an empty string if it is still active or unknown.
 
-        It is asked every few seconds, so it has to be cheap. Raises PlatformError, TargetGoneError.
+        This is polled every few seconds, so it must be cheap. Raises PlatformError or TargetGoneError.
         """
         return ""
 
     def choose_duration(self, targets: Sequence[InstanceFacts]) -> float:
-        """Return how long the fault lasts if the request names no duration."""
+        """Return the default duration in seconds, used if the request does not specify one."""
         return self.spec.default_duration_s
 
     def predict_signs(self, cluster: Cluster, targets: Sequence[str], params: Mapping[str, float]) -> str:
-        """Return what observers of these targets should see.
-
-        Args:
-            cluster: Its present state.
-        """
+        """Return the symptoms to expect on these targets, given the current cluster state."""
         return self.spec.signature
 
     def describe_revert(self, undo: UndoT) -> str:
-        """Return one line about how the fault will be reverted."""
+        """Return a one-line description of how the fault will be reverted."""
         return f"revert of: {self.spec.mechanism} on {undo.get('name', 'the target')}"
 
 
 def list_cut_off(word: str, target: InstanceFacts, spec: InjectionSpec) -> list[InstanceFacts]:
-    """Return the instances that a partial cut parts its target from: PD, the clients, the far side, or the others
-    of its role."""
+    """Return the instances that a partial partition separates from the target.
+
+    Depending on the fault type, these are PD, the clients, the far side, or the other instances with the target's role.
+    """
     if spec.far_side:
         return list(spec.far_side)
     roles = _ROLES_BY_CUT.get(word, (target.role,))
@@ -241,7 +239,7 @@ def list_cut_off(word: str, target: InstanceFacts, spec: InjectionSpec) -> list[
 
 
 def build_undo(target: InstanceFacts) -> TargetPlan:
-    """Return what every instance fault records about its target."""
+    """Return the target identification keys that every instance fault stores in its revert plan."""
     undo: TargetPlan = {
         "container": target.id,
         "name": target.name,
@@ -256,14 +254,14 @@ def build_undo(target: InstanceFacts) -> TargetPlan:
 
 
 def read_undo(injection: Injection) -> Undo:
-    """Return a copy of what the kind of this injection has planned, as the journal has kept it."""
+    """Return a copy of the injection's revert plan, as stored in the journal."""
     return cast("Undo", dict(injection.undo))
 
 
 async def finish_despite_cancel(work: Coroutine[Any, Any, T] | asyncio.Task[T]) -> T:
-    """Finish the work even if the calling task is cancelled meanwhile, then raise the cancellation.
+    """Run `work` to completion even if the calling task is canceled, then re-raise the cancellation.
 
-    A call that is on its way to the engine is carried out whether anybody waits for it or not.
+    The engine executes an in-flight call whether or not the caller waits for the response.
     """
     task = asyncio.ensure_future(work)
     try:
@@ -271,13 +269,13 @@ async def finish_despite_cancel(work: Coroutine[Any, Any, T] | asyncio.Task[T]) 
     except asyncio.CancelledError:
         await asyncio.wait({task})
         if not task.cancelled() and (error := task.exception()) is not None:
-            raise error from None  # the error says more than the cancellation
+            raise error from None  # the error is more informative than the cancellation
         raise
     return task.result()
 
 
 async def require_instance(lab: Lab, undo: InstanceUndo) -> InstanceFacts:
-    """Return the target's present state. Raises TargetGoneError if the instance was removed."""
+    """Return the target's current state. Raises TargetGoneError if the instance was removed."""
     facts = await lab.inspect_instance(str(undo["container"]))
     if facts is None:
         raise TargetGoneError(f"container {undo['name']} was removed")
@@ -285,7 +283,7 @@ async def require_instance(lab: Lab, undo: InstanceUndo) -> InstanceFacts:
 
 
 async def find_lost_effect(kind: FaultKind[LabT, UndoT], lab: LabT, undo: UndoT) -> str:
-    """Return the end of a fault whose effect can be read back at any time; see `FaultKind.find_end`."""
+    """Implement `FaultKind.find_end` for a fault whose effect can be verified at any time."""
     try:
         await kind.check_effect(lab, undo)
     except NoEffectError as error:
@@ -294,13 +292,13 @@ async def find_lost_effect(kind: FaultKind[LabT, UndoT], lab: LabT, undo: UndoT)
 
 
 async def find_restart(lab: Lab, undo: InstanceUndo) -> str:
-    """Return the end of a fault that a new process of its target does not have; see `FaultKind.find_end`."""
+    """Implement `FaultKind.find_end` for a fault that ends when its target restarts."""
     facts = await require_instance(lab, undo)
     return f"{facts.service} was restarted" if facts.running and facts.started_at != undo["started_at"] else ""
 
 
 async def _read_start_on_pd_clock(lab: Lab, facts: InstanceFacts) -> float | None:
-    """Return when an instance started, by the clock of PD's leader, which may be on another host.
+    """Return an instance's start time on the clock of the PD leader, which may run on another host.
 
     Raises PlatformError.
     """
@@ -326,7 +324,7 @@ async def _check_with_pd(lab: Lab, facts: InstanceFacts) -> Check:
 
 
 async def check_running(lab: Lab, undo: InstanceUndo) -> list[Check]:
-    """Check that an instance has recovered: it runs, answers on its own port, and PD reports its store as Up."""
+    """Check that an instance is running and passes its health check, and that PD reports its store as Up."""
     facts = await require_instance(lab, undo)
     if not facts.running or facts.paused or facts.state == "restarting":
         return [Check(ok=False, message=f"{facts.service} is {facts.state_text}", final=False)]

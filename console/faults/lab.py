@@ -1,4 +1,4 @@
-"""The lab that faults act on, on whatever platform: how its instances are found, reached and controlled."""
+"""The `Lab` base class, a platform-independent interface for finding, reaching and controlling cluster instances."""
 
 from __future__ import annotations
 
@@ -29,58 +29,58 @@ from .pd_queries import MEMBERS_CACHE_S, PdQueries
 from .scratch.record import ScratchRecord
 
 ASK_TIMEOUT_S = 2.0
-GRACE_S = 10  # until an instance that is restarted by hand is killed
-CLEANUP_TIMEOUT_S = 8.0  # time for a cancelled query to remove its helper container
+GRACE_S = 10  # shutdown grace period for a manual restart
+CLEANUP_TIMEOUT_S = 8.0  # time for a canceled query to remove its helper container
 T = TypeVar("T")
 
 
 def read_loop_time() -> float:
-    """Return the monotonic seconds of the running event loop, which a tape replaces by virtual ones."""
+    """Return the event loop's monotonic time in seconds. This is virtual time when recording an asciicast."""
     return asyncio.get_running_loop().time()
 
 
 def build_tls(settings: Settings) -> TlsAccess:
-    """Return the certificates of the settings. Raises TlsError."""
+    """Load the TLS certificates named in the settings. Raises TlsError."""
     return load_tls(settings.tls.ca, settings.tls.cert, settings.tls.key, settings.tls.server_name)
 
 
 class Machine(Struct, frozen=True):
-    """A machine that instances of the lab run on."""
+    """A host that runs lab instances."""
 
     name: str
-    clock: float | None  # its time in Unix seconds when it was asked, if it told
+    clock: float | None  # the host's Unix time when it was queried, or None if unknown
 
 
 class _SharedResponse(NamedTuple):
-    """A question that is open or answered, for every caller who has it too."""
+    """A pending or completed request, shared by all callers that use the same key."""
 
-    asked_at: float  # on the loop's clock
+    asked_at: float  # event loop time
     task: asyncio.Task[Any]
 
 
 class ProcessControl(Protocol):
-    """Signals for the process of an instance: all that kill, stop, restart and pause need of a platform.
+    """The process operations that a platform must provide for the kill, stop, restart and pause faults.
 
-    Each call returns when it has taken effect, or raises PlatformError.
+    Each method returns once the operation has taken effect, or raises PlatformError.
     """
 
     async def kill(self, instance: str) -> None:
-        """End it with SIGKILL."""
+        """Kill the process with SIGKILL."""
 
     async def stop(self, instance: str, grace_s: int) -> None:
-        """Ask it to end, and kill it after `grace_s` seconds."""
+        """Stop the process gracefully, and kill it after `grace_s` seconds."""
 
     async def start(self, instance: str) -> None:
-        """Start it; starting a running one does nothing."""
+        """Start the process. Does nothing if it is already running."""
 
     async def restart(self, instance: str, grace_s: int) -> None:
-        """Stop it, then start it."""
+        """Stop the process, then start it again."""
 
     async def pause(self, instance: str) -> None:
-        """Freeze all its threads."""
+        """Freeze all threads of the process."""
 
     async def unpause(self, instance: str) -> None:
-        """Let it go on."""
+        """Resume a paused process."""
 
 
 class Lab(ABC):
@@ -98,92 +98,92 @@ class Lab(ABC):
             await lab.disconnect()
     """
 
-    platform: str  # the name of its module in `console/platforms`
+    platform: str  # the platform's module name in `console/platforms`
     missing_permission: ClassVar[str] = MISSING_PERMISSION
     can_execute: ClassVar[bool] = False  # whether commands can be run in its instances
     forwards_ports: ClassVar[bool] = False  # whether `open_port` reaches ports that are not published
-    own_platform: Any = None  # the `Platform` of a lab that has no module in `console/platforms`
-    cluster_id = ""  # to which the consent is given; empty where labels give it, or PD has not told it yet
+    own_platform: Any = None  # the `Platform`, for a lab without a module in `console/platforms`
+    cluster_id = ""  # the cluster that consent applies to; empty if labels grant consent or the ID is not yet known
     is_simulated = False
-    simulated_at = ""  # the address at which another process opens a simulation of this one
-    is_embedded = False  # it ends with this process, and needs no watchdog
+    simulated_at = ""  # the address at which other processes can open this lab's simulation
+    is_embedded = False  # an embedded lab ends with this process, so it needs no watchdog
 
     def __init__(self, lab_id: str, address: str, project: str, tls: TlsAccess = NO_TLS) -> None:
         self.id = lab_id
         self.address = address
         self.project = project
-        self.pd = PdClient(self._list_members, ASK_TIMEOUT_S, tls)  # asks the members that run
+        self.pd = PdClient(self._list_members, ASK_TIMEOUT_S, tls)  # queries the running PD members
         self.pd_queries = PdQueries(self)
-        self.folder: Path | None = None  # the data folder with the journal of this lab
+        self.folder: Path | None = None  # the data directory that holds this lab's journal
         self._answers: dict[str, _SharedResponse] = {}
         self._cleanups: set[asyncio.Task[Any]] = set()  # tasks that remove helper containers
 
     @property
     def hosts(self) -> tuple[str, ...]:
-        """The hosts on which faults act differently, by name; one without a name where that makes no difference."""
+        """The lab's host names, or a single empty name if the platform does not distinguish between hosts."""
         return ("",)
 
     @property
     def controller(self) -> str:
-        """What carries out faults and reverts here, as error messages name it."""
+        """The name that error messages use for the system that applies and reverts faults."""
         return load_traits(self.platform).controller
 
     def at_host(self, host: str) -> Lab:
-        """Return the lab as a fault on this host needs it."""
+        """Return a view of the lab for running faults on the given host."""
         return self
 
     def describe_start(self) -> str:
-        """Return what the operator has to be told at the start of a session, if anything."""
+        """Return a notice to show at the start of a session, or an empty string."""
         return ""
 
     def read_wall(self) -> float:
-        """Return the time for the journal, in Unix seconds."""
+        """Return the current Unix time for journal entries."""
         return time.time()
 
     def create_id(self) -> str:
-        """Return the id of a new injection."""
+        """Return a new injection ID."""
         return uuid.uuid4().hex[:8]
 
     async def read_clock_lead(self, host: str) -> float:
-        """Return how many seconds the clock of a host is ahead of this machine's."""
+        """Return how many seconds a host's clock is ahead of the local clock."""
         return 0.0
 
     async def find_added_store(self, address: str) -> InstanceFacts | None:
-        """Return the store that `scale-out` runs at an address, where it is not listed. Raises PlatformError."""
+        """Return the unlisted store that `scale-out` started at this address, or None. Raises PlatformError."""
         return None
 
     async def find_scratch(self) -> ScratchRecord | None:
-        """Return the record of this very cluster if it is a scratch lab, else None. Raises PlatformError."""
+        """Return the cluster's record if it is a scratch lab, or None. Raises PlatformError."""
         return None
 
     async def count_cores(self) -> int | None:
-        """Return the number of cores of this host; None if the platform does not say. Raises PlatformError."""
+        """Return the host's core count, or None if the platform does not report it. Raises PlatformError."""
         return None
 
     async def list_reachable(self) -> list[InstanceFacts]:
-        """Return the instances of all hosts that answer. Raises PlatformError if none does."""
+        """Return the instances on all reachable hosts. Raises PlatformError if no host is reachable."""
         return await self.list_instances()
 
-    # -- what a platform says ---------------------------------------------------------------------------------------
+    # -- platform interface -----------------------------------------------------------------------------------------
 
     @abstractmethod
     async def list_instances(self) -> list[InstanceFacts]:
-        """Return every instance of the lab, sorted by component. Raises PlatformError, as all these calls do."""
+        """Return all instances, sorted by component. Like the methods below, this raises PlatformError."""
 
     async def inspect_instance(self, instance: str) -> InstanceFacts | None:
-        """Return the present state of one instance, or None if it does not exist."""
+        """Return the current state of an instance, or None if it does not exist."""
         return next((c for c in await self.list_instances() if c.id == instance), None)
 
     def find_control(self, instance: str) -> ProcessControl:
-        """Return the control over the process of an instance."""
+        """Return the `ProcessControl` for an instance."""
         raise PlatformError(f"{instance[:12]} cannot be started or stopped from here")
 
     async def observe(self, sink: SourceSink) -> None:
-        """Emit the states and events of the instances and write down their addresses, until cancelled."""
+        """Emit instance states and events, and record instance addresses, until canceled."""
         await poll_instances(self.list_reachable, sink)
 
     async def open_port(self, instance: InstanceFacts, port: int) -> tuple[str, int]:
-        """Return the host and port at which this machine reaches a TCP port of an instance."""
+        """Return the host and port that the console can use to connect to an instance's TCP port."""
         if (published_address := instance.published.get(f"{port}/tcp")) is not None:
             return published_address
         if instance.network_mode == "host" and instance.published:
@@ -194,20 +194,20 @@ class Lab(ABC):
         raise PlatformError(f"{instance.service} does not publish port {port} and has no reachable address")
 
     def load_tls(self, settings: Settings) -> TlsAccess:
-        """Return the certificates for `open_port`, in a context that no other client shares. Raises TlsError."""
+        """Load the certificates for `open_port` connections into a new, unshared TLS context. Raises TlsError."""
         return build_tls(settings)
 
     async def describe_instance(self, instance: str) -> tuple[InstanceFacts, Mapping[str, Any]]:
-        """Return the facts of an instance, and the platform's whole description of it."""
+        """Return an instance's facts and the platform's full description of the instance."""
         facts = await self.inspect_instance(instance)
         if facts is None:
             raise PlatformError(f"container {instance[:12]} not found", 404)
         return facts, to_builtins(facts)
 
     async def repair_instance(self, repair: str, instance: InstanceFacts) -> str:
-        """Unpause, start or restart an instance by hand; return one line of result.
+        """Unpause, start or restart an instance at the user's request, and return a one-line result.
 
-        It belongs to no injection, and nothing reverts it.
+        A repair is not an injection and is never reverted.
         """
         control = self.find_control(instance.id)
         calls: Mapping[str, Callable[[str], Awaitable[None]]] = {
@@ -225,15 +225,15 @@ class Lab(ABC):
         return ""
 
     async def read_crash_log(self, ended: InstanceFacts) -> LoggedEnd | None:
-        """Return the crash or the shutdown that the output of a process shows, if any. Another may run in its place."""
+        """Return the crash or shutdown found in an exited process's log, if any. The process may have been replaced."""
         return None
 
     def follow_log(self, instance: str, tail: int) -> AsyncIterator[str]:
-        """Yield the lines of an instance's output as they are written; only the load generator's are followed."""
+        """Stream the lines of an instance's output. This is used only for the load generator."""
         raise PlatformError("logs cannot be followed on this platform")
 
     async def execute(self, instance: str, command: list[str]) -> tuple[int, str]:
-        """Run a command in a running instance, if `can_execute`. Returns its exit code and output."""
+        """Run a command in a running instance, and return its exit code and output. Requires `can_execute`."""
         raise PlatformError("container exec is not supported on this platform")
 
     async def list_machines(self) -> list[Machine]:
@@ -241,7 +241,7 @@ class Lab(ABC):
         return [Machine(host, time.time()) for host in sorted({c.host for c in await self.list_instances()} - {""})]
 
     async def take_snapshot(self) -> dict[str, Any]:
-        """Return the state of every instance and every helper, reduced to what a revert may change."""
+        """Return the state of all instances and helpers, limited to the fields that a revert may change."""
         instances = await self.list_instances()
         return {c.service: {"container": c.id, "state": (c.state, c.started_at), "image": c.image} for c in instances}
 
@@ -249,14 +249,14 @@ class Lab(ABC):
         """Close the lab and its connections to the platform."""
         await self.close()
 
-    # -- shared questions -------------------------------------------------------------------------------------------
+    # -- shared requests --------------------------------------------------------------------------------------------
 
     async def request_once(
         self, question: str, send_request: Callable[[], Coroutine[Any, Any, T]], keep_s: float = math.inf
     ) -> T:
-        """Return the response to a question; callers within `keep_s` of the first share it.
+        """Send a request, and share its result with callers that use the same `question` key within `keep_s` seconds.
 
-        An error is raised and not kept.
+        Errors are raised but not cached.
         """
         shared_response = self._answers.get(question)
         if (
@@ -267,28 +267,28 @@ class Lab(ABC):
             shared_response = _SharedResponse(read_loop_time(), asyncio.create_task(send_request(), name=question))
             self._answers[question] = shared_response
             shared_response.task.add_done_callback(partial(self._forget_error, question))
-        await asyncio.wait({shared_response.task})  # `shield` would log the error of a task whose caller has gone
+        await asyncio.wait({shared_response.task})  # `shield` would log the error if the caller was canceled
         response: T = shared_response.task.result()
         return response
 
     def _forget_error(self, question: str, task: asyncio.Task[Any]) -> None:
-        """Drop an error at once, also where every caller has gone meanwhile."""
+        """Remove a failed request from the cache, even if no caller is still waiting for it."""
         has_failed = not task.cancelled() and task.exception() is not None
         shared_response = self._answers.get(question)
-        # A newer task may have taken its place.
+        # A newer task may have replaced this one.
         if has_failed and shared_response is not None and shared_response.task is task:
             self.forget(question)
 
     def forget(self, question: str) -> None:
-        """Drop the response to a question, so that the next caller asks again."""
+        """Remove a cached response, so that the next caller sends a new request."""
         self._answers.pop(question, None)
 
     def forget_answers(self) -> None:
-        """Drop all responses, because the cluster has been replaced."""
+        """Remove all cached responses. Call this when the cluster has been replaced."""
         self._answers.clear()
 
     def start_cleanup(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
-        """Start to remove a helper container; `close` waits for it even if the caller was cancelled."""
+        """Start a task that removes a helper container. `close` waits for it even if the caller was canceled."""
         task = asyncio.create_task(work)
         self._cleanups.add(task)
         task.add_done_callback(self._cleanups.discard)
@@ -307,9 +307,10 @@ class Lab(ABC):
         await self.pd.close()
 
     async def check_health(self, instance: InstanceFacts) -> tuple[bool, str]:
-        """Return whether the instance's own health port answers, and a message about it.
+        """Probe the instance's health port, and return whether it is healthy and a message.
 
-        A port that is not published counts as healthy, and the sentence says that it was not checked.
+        If the port is not reachable from the console, the instance counts as healthy and the message says that it was
+        not checked.
         """
         port = instance.role.health_port
         path = instance.role.traits.path
@@ -324,7 +325,7 @@ class Lab(ABC):
         return response.status < 500, f"{instance.service} returned {response.status} for {path}"
 
     async def _list_members(self) -> dict[str, str]:
-        """Return the base addresses of the running PD members."""
+        """Return the base URLs of the running PD members."""
         return await self.request_once("PD members", self._find_running_members, MEMBERS_CACHE_S)
 
     async def _find_running_members(self) -> dict[str, str]:
@@ -332,7 +333,7 @@ class Lab(ABC):
         return {member.service: url for member in members if (url := self.build_url(member, PD_PORT)) is not None}
 
     def build_url(self, instance: InstanceFacts, port: str) -> str | None:
-        """Return the base address of an instance's port; None if it cannot be reached from here."""
+        """Return the base URL of an instance's port, or None if the console cannot reach it."""
         url = instance.build_url(port, self.pd.tls.scheme)
         if url is not None:
             self.pd.tls.add_names(url, instance.addresses)

@@ -1,6 +1,6 @@
-"""A console's view of a lab, and its acts there apart from faults: arming, the load, and rows of the audit log.
+"""Lab operations other than injection: arming, preflight checks, load generator control and audit logging.
 
-`Actor` adds injecting and reverting.
+`Actor` extends `LabControl` with injecting and reverting.
 """
 
 from __future__ import annotations
@@ -33,24 +33,24 @@ PREFLIGHT_TIMEOUT_S = 20.0
 
 
 class _FailedPreflight(Availability, frozen=True):
-    """The result of a preflight that could not run. It is not cached."""
+    """The result of a preflight check that could not run. This result is not cached."""
 
 
 class Preflights:
-    """The availability of each kind. Simultaneous callers share one preflight."""
+    """Checks and caches the availability of each fault type. Concurrent callers share one check."""
 
     def __init__(self, lab: Lab) -> None:
         self._lab = lab
         self._kinds = get_platform(lab).kinds
 
     async def check_all(self) -> dict[str, Availability]:
-        """Return for each kind whether it works here."""
-        async with asyncio.TaskGroup() as group:  # when cancelled, it waits until every check has cleaned up
+        """Return the availability of every fault type."""
+        async with asyncio.TaskGroup() as group:  # on cancellation, waits for every check to clean up
             tasks = {kind: group.create_task(self.check(kind)) for kind in self._kinds}
         return {kind: task.result() for kind, task in tasks.items()}
 
     async def check(self, kind: str, hosts: Collection[str] = ()) -> Availability:
-        """Return whether one kind works on all of these hosts, or without them on any of the lab."""
+        """Return whether a fault type is available on all given hosts, or on any host if none are given."""
         selected_hosts = list(hosts) or list(self._lab.hosts)
         responses = await asyncio.gather(*(self._check_host(kind, host) for host in selected_hosts))
         failed = [a for a in responses if not a.ok]
@@ -58,7 +58,10 @@ class Preflights:
         return failed[0] if failed and not works else Availability(ok=True)
 
     async def _check_host(self, kind: str, host: str) -> Availability:
-        """Return whether one kind works on a host. If the check failed, the next call repeats it."""
+        """Return whether a fault type is available on a host.
+
+        A check that could not run is retried on the next call.
+        """
         question = f"does {kind} work here {host}"
         response = await self._lab.request_once(question, lambda: self._check_kind(self._kinds[kind], host))
         if isinstance(response, _FailedPreflight):
@@ -77,23 +80,23 @@ class Preflights:
 
 
 class Policy(Struct, frozen=True):
-    """The permissions of one console. They are fixed before its session starts."""
+    """The permissions of one console, fixed before its session starts."""
 
     who: str  # the operator, for the audit log
-    owner: str  # the name of its lease; its injections are reverted once that lease is lost
+    owner: str  # the lease name; the console's injections are reverted if the lease is lost
     limit: int = 1  # the blast radius
-    read_only: str = ""  # the reason, if it may inject nothing
-    seed: int | None = None  # of random targets
-    reverts_only_own: bool = False  # at its exit the console leaves the injections of other owners in place
+    read_only: str = ""  # the reason, if the console may not inject faults
+    seed: int | None = None  # the seed for random target selection
+    reverts_only_own: bool = False  # on exit, leave other owners' injections in place
 
     @property
     def detached(self) -> bool:
-        """True where injections stay when this process ends; their duration and the watchdog bound them."""
+        """Whether injections outlive this process. The watchdog then reverts them when they expire."""
         return self.owner == DETACHED_OWNER
 
 
 class LabControl:
-    """One lab with its journal and audit log, under the policy of one console."""
+    """Combines a lab with its journal, its audit log and the console's policy."""
 
     def __init__(self, lab: Lab, db: Database, policy: Policy) -> None:
         self.lab = lab
@@ -114,15 +117,14 @@ class LabControl:
         elsewhere: ElsewhereListener | None = None,
         audit_failed: Callable[[str], None] | None = None,
     ) -> None:
-        """Set the callbacks for every change, for what other processes do to this lab, and for rows that could not be
-        written to the audit log."""
+        """Set the callbacks for any change, for changes made by other processes, and for audit log write failures."""
         self.registry.changed = on_change
         if elsewhere is not None:
             self.registry.elsewhere = elsewhere
         if audit_failed is not None:
             self.audit.failed = audit_failed
 
-    # -- looking ----------------------------------------------------------------------------------------------------
+    # -- queries ----------------------------------------------------------------------------------------------------
 
     @property
     def read_only(self) -> str:
@@ -135,7 +137,7 @@ class LabControl:
         return f"{self._disarm_reason} (by {self._disarmed_by})" if self._disarmed_by else self._disarm_reason
 
     def describe_disarming(self) -> str:
-        """Return `disarmed`, without the name if it is this console's operator."""
+        """Return `disarmed`, omitting the name if this console's operator disarmed the lab."""
         return self._disarm_reason if self._disarmed_by == self.policy.who else self.disarmed
 
     @property
@@ -145,18 +147,18 @@ class LabControl:
 
     @property
     def live(self) -> tuple[Injection, ...]:
-        """The injections of which something may still be in the system."""
+        """The injections that may still affect the system."""
         return self.registry.live
 
     @property
     def faults(self) -> tuple[Fault, ...]:
-        """The faults that this lab's platform can cause, and then those that it says it cannot."""
+        """The faults that the platform supports, followed by the unsupported ones."""
         platform = get_platform(self.lab)
         missing = (OWN_LOAD_KINDS[word].spec if word in OWN_LOAD_KINDS else FAULTS[word] for word in platform.missing)
         return (*(kind.spec for kind in platform.kinds.values()), *missing)
 
     async def list_availability(self) -> dict[str, Availability]:
-        """Return for each kind whether it works in this lab; determined once, then remembered."""
+        """Return the availability of every fault type in this lab. Preflight results are cached."""
         missing = {
             word: Availability(ok=False, reason=reason) for word, reason in get_platform(self.lab).missing.items()
         }
@@ -166,8 +168,10 @@ class LabControl:
         return available
 
     async def check_availability(self, kind: str, hosts: Collection[str] = ()) -> Availability:
-        """Return whether one kind works on all of these hosts, or without them on any; for most kinds, that takes far
-        less than checking all."""
+        """Return whether a fault type is available on all given hosts, or on any host if none are given.
+
+        This is usually much faster than `list_availability`.
+        """
         if kind in OWN_LOAD_KINDS and find_own_load(self.lab) is not None:
             return Availability(ok=True)
         if kind not in get_platform(self.lab).kinds:
@@ -175,26 +179,25 @@ class LabControl:
         return await self._preflights.check(kind, hosts)
 
     async def refresh(self) -> None:
-        """Read the arming state and the journal again: another console, a command or the watchdog may have changed
-        them. Raises StorageError."""
+        """Reload the arming state and the journal, which other processes may have changed. Raises StorageError."""
         if self.journal.behind:
             with contextlib.suppress(StorageError):
                 await self.journal.write_pending()
-        # Both are read first: the guard must not find the console armed between the two answers.
+        # Read both before updating any state, so that the guard cannot see the console as armed in between.
         damages = await list_unacknowledged_damages(self.db)
         arming = await read_arming(self.db, self.lab.id)
         self._disarm_reason = arming.reason if arming.disarmed else ""
         self._disarmed_by = arming.who if arming.disarmed else ""
-        is_new = self.lab.id.startswith(EMBEDDED_PREFIX)  # an embedded cluster is new, so nothing is left in it
+        is_new = self.lab.id.startswith(EMBEDDED_PREFIX)  # an embedded cluster is new and has no leftover faults
         if damages and not is_new:
             self._disarm_reason = f"{damages[-1]}; check the cluster, then arm"
             self._disarmed_by = ""
         await self.registry.read_journal()
 
-    # -- acting -----------------------------------------------------------------------------------------------------
+    # -- actions ----------------------------------------------------------------------------------------------------
 
     async def disarm(self, reason: str) -> None:
-        """Refuse injections until somebody arms the lab again, even if the journal cannot be written."""
+        """Block injections until the lab is armed again. This takes effect even if the journal is not writable."""
         self._disarm_reason = reason
         self._disarmed_by = self.policy.who
         with contextlib.suppress(StorageError):
@@ -203,7 +206,7 @@ class LabControl:
         self.registry.changed()
 
     async def arm(self, reason: str) -> Refusal | None:
-        """Allow injections again. A reason is required; stuck injections stay stuck."""
+        """Allow injections again. A reason is required. Arming does not clear stuck injections."""
         if not reason.strip():
             return Refusal(RefusalCode.NO_REASON, "arming requires a reason for the audit log")
         if self.read_only:
@@ -220,7 +223,7 @@ class LabControl:
         return None
 
     async def set_load(self, on: bool) -> str:
-        """Start or stop the load generator. Returns one line of result. Raises PlatformError."""
+        """Start or stop the load generator, and return a one-line result. Raises PlatformError."""
         if self.read_only:
             return f"this console is read-only: {self.read_only}"
         done, message = await set_load(self.lab, on, self.live)

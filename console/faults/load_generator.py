@@ -1,4 +1,4 @@
-"""The load generator: its progress, read from the end of its log, and switching it on or off, which is no fault."""
+"""Starts and stops the load generator, and reads its throughput from its log."""
 
 from __future__ import annotations
 
@@ -14,23 +14,24 @@ from console.tikv.ycsb_output import TOTAL_OPERATION, parse_rows, strip_line
 from .lab import Lab
 
 LOG_LINES = 200
-MIN_STUCK_S = 30.0  # after a fault: TiKV elects leaders within 20 s
-# Of the throughput before the fault. Requests to the other stores still succeed between two time-outs of a thread.
+MIN_STUCK_S = 30.0  # measured after a fault; TiKV elects new leaders within 20s
+# Fraction of baseline throughput below which a client is stuck. It is not zero, because requests to healthy stores
+# still succeed between a thread's timeouts.
 MAX_STUCK_SHARE = 0.2
 STOP_GRACE_S = 2
 
 
 class Summary(NamedTuple):
-    """The progress of a client, as one line of its log tells it."""
+    """A client's progress, parsed from one log line."""
 
-    seconds: float  # since the run began
-    operations: int  # since then
+    seconds: float  # since the start of the run
+    operations: int  # total since the start of the run
 
 
 async def read_summaries(lab: Lab) -> list[Summary]:
-    """Return the latest summaries of the client that runs, oldest first; empty if there is none. Raises PlatformError.
+    """Return the running client's latest summaries, oldest first, or an empty list. Raises PlatformError.
 
-    Older clients print no total; their most frequent operation then stands for all.
+    Older clients do not print a total, so their most frequent operation is used instead.
     """
     clients = [c for c in await lab.list_reachable() if c.role is Role.LOAD and c.running and not c.paused]
     if not clients:
@@ -42,7 +43,7 @@ async def read_summaries(lab: Lab) -> list[Summary]:
                 continue
             earlier_summary = summaries[row.operation]
             if earlier_summary and row.takes_s < earlier_summary[-1].seconds:
-                summaries.clear()  # The time went back, so the earlier ones are of another run.
+                summaries.clear()  # The elapsed time decreased, so a new run has started.
             summaries[row.operation].append(Summary(row.takes_s, row.count))
     if TOTAL_OPERATION in summaries:
         return summaries[TOTAL_OPERATION]
@@ -50,14 +51,13 @@ async def read_summaries(lab: Lab) -> list[Summary]:
 
 
 def limit_to_average(rate: float, latest_summary: Summary) -> float:
-    """Return a rate, at most the average of the whole run: a client with a target is faster while it catches up."""
+    """Cap a rate at the run's average, because a rate-limited client exceeds its target while catching up."""
     seconds, count = latest_summary
     return min(rate, count / seconds) if seconds > 0 and count else rate
 
 
 def calculate_rate(summaries: list[Summary], since_s: float = 0.0) -> float | None:
-    """Return the operations per second between the first and the last summary that are not older than `since_s`; None
-    if there are not two."""
+    """Return the operations per second from `since_s` onward, or None if there are fewer than two summaries."""
     counted_summaries = [summary for summary in summaries if summary.seconds >= since_s]
     if len(counted_summaries) < 2:
         return None
@@ -67,8 +67,10 @@ def calculate_rate(summaries: list[Summary], since_s: float = 0.0) -> float | No
 
 
 def calculate_baseline_rate(summaries: list[Summary]) -> float:
-    """Return the rate to which the client should return after a fault: its present one, or the average of its run if it
-    is stuck or catching up."""
+    """Return the rate that the client should recover to after a fault.
+
+    This is the current rate, or the run's average if the client is stuck or catching up.
+    """
     if not summaries or summaries[-1].seconds <= 0:
         return 0.0
     rate = calculate_rate(summaries) or 0.0
@@ -79,7 +81,7 @@ def calculate_baseline_rate(summaries: list[Summary]) -> float:
 async def set_load(lab: Lab, on: bool, live_injections: Sequence[Injection]) -> tuple[bool, str]:
     """Start or stop the load generator.
 
-    Returns whether anything was done, and one line about it. Raises PlatformError.
+    Returns whether the request was carried out, and a one-line message. Raises PlatformError.
     """
     generators = [c for c in await lab.list_instances() if c.role is Role.LOAD]
     if not generators:

@@ -1,7 +1,7 @@
-"""A short Raft log while a store is away, so that it has to catch up by snapshots: the parameter `log_limit`.
+"""Implements the `log_limit` parameter, which shortens the Raft log so that a returning store needs snapshots.
 
-A leader drops the older half of its log once that has `raft-log-gc-count-limit` entries, even if a follower lacks them.
-By default that takes 196,608 writes to one region (docs/facts/tikv.md 3.6).
+A leader drops the older half of its log once the log reaches `raft-log-gc-count-limit` entries, even if a follower
+still needs them. By default, that takes 196,608 writes to one region (docs/facts/tikv.md 3.6).
 """
 
 from __future__ import annotations
@@ -27,17 +27,20 @@ from .store_status import (
     write_raft_settings,
 )
 
-LOG_LIMIT: Final = "log_limit"  # the parameter, and the key of the former values in the plan of the revert
+LOG_LIMIT: Final = "log_limit"  # the parameter name, and its key in the revert plan
 STORE_SETTING = "raft-log-gc-count-limit"
-MIN_ENTRIES = 11  # TiKV refuses a limit that is not above its merge-max-log-gap
-SNAPSHOT_WAIT_S = 12.0  # from the verified return of a store; its leaders have noticed it before PD has
-SNAPSHOT_POLL_S = 2.0  # a page of metrics costs its store some time
+MIN_ENTRIES = 11  # TiKV requires a limit above merge-max-log-gap
+SNAPSHOT_WAIT_S = 12.0  # counted from the store's verified recovery; leaders notice it before PD does
+SNAPSHOT_POLL_S = 2.0  # serving a metrics page is expensive for a store
 
 
 async def plan_log_limit(
     lab: Lab, targets: Sequence[InstanceFacts], entries: float, live_injections: Sequence[Injection]
 ) -> SettingsUndo:
-    """Return the present limits and counts for the plan of the revert; nothing for 0 entries. Raises PlatformError."""
+    """Return the current limits and snapshot counts for the revert plan, or nothing if `entries` is 0.
+
+    Raises PlatformError.
+    """
     if not entries:
         return {}
     if entries < MIN_ENTRIES or any(target.role is not Role.STORE for target in targets):
@@ -53,26 +56,26 @@ async def plan_log_limit(
 
 
 def describe_log_limit(undo: SettingsUndo) -> list[str]:
-    """Return what the revert does about the limit, for the preview."""
+    """Return the preview text for restoring the limit."""
     if LOG_LIMIT not in undo:
         return []
     return [f"{STORE_SETTING} is restored on the other stores, and the result shows whether a snapshot was sent"]
 
 
 async def shorten_logs(lab: Lab, undo: SettingsUndo) -> None:
-    """Set the low limit, if the plan has one. Raises PlatformError."""
+    """Apply the lowered limit, if the plan has one. Raises PlatformError."""
     if plan := undo.get(LOG_LIMIT):
         await _write_limits(lab, dict.fromkeys(plan["stores"], plan["entries"]))
 
 
 async def restore_log_limit(lab: Lab, undo: SettingsUndo) -> None:
-    """Set the former limits, if the plan has any. Raises PlatformError."""
+    """Restore the original limits, if the plan has any. Raises PlatformError."""
     if plan := undo.get(LOG_LIMIT):
         await _write_limits(lab, plan["stores"])
 
 
 async def verify_log_limit(lab: Lab, undo: SettingsUndo) -> list[Check]:
-    """Read back that the former limits hold. Raises PlatformError."""
+    """Verify that the original limits are restored. Raises PlatformError."""
     if not (plan := undo.get(LOG_LIMIT)):
         return []
     stores = await list_running(lab, plan["stores"])
@@ -81,7 +84,10 @@ async def verify_log_limit(lab: Lab, undo: SettingsUndo) -> list[Check]:
 
 
 async def describe_snapshots(lab: Lab, undo: SettingsUndo, service: str, wait_s: float) -> str:
-    """Return whether a store that is back has got snapshots, by TiKV's own counters; empty without such a plan."""
+    """Describe the snapshots that a recovered store received, according to TiKV's metrics.
+
+    Returns an empty string if the plan has no log limit.
+    """
     if not (plan := undo.get(LOG_LIMIT)):
         return ""
     deadline = read_loop_time() + wait_s
@@ -110,7 +116,7 @@ async def describe_snapshots(lab: Lab, undo: SettingsUndo, service: str, wait_s:
 
 
 async def _count_new_snapshots(lab: Lab, plan: LogLimitPlan, service: str) -> dict[str, int]:
-    """Return the snapshots since the plan: those that the absent store has applied, and those that each other sent."""
+    """Count snapshots per store since planning: applied ones for `service`, and sent ones for the other stores."""
     gains = {}
     for store in await list_running(lab, (service, *plan["stores"])):
         now = await _read_count(lab, store, store.service == service)

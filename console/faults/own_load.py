@@ -1,4 +1,4 @@
-"""The console's own load as a target, on every platform, and the three faults of clients that it carries out."""
+"""The three client faults that target the built-in workload. They work on every platform."""
 
 from __future__ import annotations
 
@@ -22,17 +22,20 @@ from .lab import Lab, read_loop_time
 from .platform import get_platform
 
 NEEDS_OWN_LOAD = "it requires the built-in workload; press `y` or run `chaos-console load`"
-OBEY_TIMEOUT_S = 30.0  # A second client is a new process, and the machine may be busy.
+OBEY_TIMEOUT_S = 30.0  # A second client needs a new process, which starts slowly on a busy host.
 POLL_S = 0.1
 
 
 def read_own_load(lab: Lab) -> Heartbeat | None:
-    """Return the latest report of the load that any console of this data folder runs in the lab."""
+    """Return the latest heartbeat of the built-in workload, started by any console that shares this data directory."""
     return None if lab.folder is None else LoadFiles(lab.folder, lab.id).read_heartbeat()
 
 
 def find_own_load(lab: Lab) -> InstanceFacts | None:
-    """Return the load as a target, while it sends requests. Whoever started it had the cluster's consent."""
+    """Return the built-in workload as a fault target, or None if it is not running.
+
+    The target carries the allow label because starting the workload already required consent.
+    """
     heartbeat = read_own_load(lab)
     if heartbeat is None or heartbeat.state.phase is not LoadPhase.RUNNING:
         return None
@@ -42,7 +45,7 @@ def find_own_load(lab: Lab) -> InstanceFacts | None:
 
 
 def find_kind(lab: Lab, injection: Injection) -> FaultKind[Any, Any] | None:
-    """Return the kind that applies and reverts an injection; None if this console does not know it."""
+    """Return the implementation that applies and reverts an injection, or None if the fault type is unknown."""
     if any(is_load_run(target.container_id) for target in injection.targets):
         return OWN_LOAD_KINDS.get(injection.kind)
     kind = get_platform(lab).kinds.get(injection.kind)
@@ -52,17 +55,17 @@ def find_kind(lab: Lab, injection: Injection) -> FaultKind[Any, Any] | None:
 
 
 class OwnLoadUndo(Undo):
-    """The plan of a fault of the console's own load."""
+    """The revert plan of a built-in workload fault."""
 
-    id: str  # of the injection
-    run: str  # of the load
-    folder: str  # the data folder with the load's files
-    threads: int  # of the second client; 0 if there is none
+    id: str  # the injection ID
+    run: str  # the workload's run ID
+    folder: str  # the data directory that holds the workload's files
+    threads: int  # the second client's thread count; 0 if there is no second client
     rate: int
 
 
 class OwnLoadKind(FaultKind[Lab, OwnLoadUndo]):
-    """A fault that the load's process carries out while a file says so."""
+    """A fault that the workload process applies for as long as a control file requests it."""
 
     interruptible: ClassVar[bool] = True
 
@@ -122,7 +125,7 @@ class SecondClientKind(OwnLoadKind):
 
 
 def _name_folder(lab: Lab) -> str:
-    """Return the data folder as a process with another working directory finds it."""
+    """Return the data directory as an absolute path, because the reverting process may run elsewhere."""
     assert lab.folder is not None, "a load was found there"
     return str(lab.folder.absolute())
 
@@ -132,7 +135,7 @@ def _open_files(lab: Lab, undo: OwnLoadUndo) -> LoadFiles:
 
 
 def _is_in_force(lab: Lab, undo: OwnLoadUndo) -> bool:
-    """Return whether the load reports that it carries out this fault. Raises TargetGoneError."""
+    """Return whether the workload reports this fault as active. Raises TargetGoneError."""
     heartbeat = _open_files(lab, undo).read_heartbeat()
     if heartbeat is None or heartbeat.state.run != undo["run"]:
         raise TargetGoneError("the workload stopped, which ended the fault")

@@ -1,4 +1,4 @@
-"""The questions that faults ask PD about stores, members, regions and placement. They change nothing."""
+"""Read-only PD queries about stores, members, regions and placement, used by faults."""
 
 from __future__ import annotations
 
@@ -21,45 +21,45 @@ from console.util.structs import replace
 
 from .region_peers import read_region_peers
 
-SHARED_RESPONSE_S = 0.5  # callers within this time share one answer of PD
-VERIFIED_STORES_PER_S = 500  # a long list of stores is shared for longer
+SHARED_RESPONSE_S = 0.5  # callers within this window share one PD response
+VERIFIED_STORES_PER_S = 500  # scales the cache time with the number of stores
 MEMBERS_CACHE_S = 3.0
 T = TypeVar("T")
 
 
 class RegionHolders(NamedTuple):
-    """The stores of a region, by component."""
+    """The component names of the stores that hold a region's peers and its leader."""
 
     peers: list[str]
     leader: str | None
 
 
 class QueriedLab(Protocol):
-    """The part of a lab through which PD is asked."""
+    """The subset of `Lab` that `PdQueries` needs."""
 
     pd: PdClient
 
     async def list_reachable(self) -> list[InstanceFacts]:
-        """Return the instances of all hosts that answer."""
+        """Return the instances on all reachable hosts."""
 
     async def request_once(self, question: str, send_request: Callable[[], Coroutine[Any, Any, T]], keep_s: float) -> T:
-        """Return the response to a question; callers within `keep_s` of the first share it."""
+        """Send a request, and share its result with callers that use the same key within `keep_s` seconds."""
 
 
 class PdQueries:
-    """PD's knowledge of one lab, with each store and member named as its component."""
+    """Queries PD for one lab, and maps stores and members to their component names."""
 
     def __init__(self, lab: QueriedLab) -> None:
         self._lab = lab
-        self._placement = Placement()  # as PD told it last
-        self._store_count = 0  # in PD's last list
+        self._placement = Placement()  # the last successful result
+        self._store_count = 0  # from the last store list
 
     async def find_region_stores(self, region: int) -> RegionHolders:
         """Return the stores that hold a peer of the region, and its leader, by service name. Raises PlatformError."""
         response = await self._request_pd(f"/region/id/{region}")
         if response is None:
             raise PlatformError("failed to locate the region: no PD member is responding")
-        if not isinstance(response, dict) or response.get("id") != region:  # PD answers with id 0 for an unknown region
+        if not isinstance(response, dict) or response.get("id") != region:  # PD returns ID 0 for an unknown region
             raise PlatformError(f"region {region} not found in PD")
         names = {s["id"]: s["component"] for s in await self.list_stores()}
         holders = [names.get(p.get("store_id"), "") for p in response.get("peers") or () if isinstance(p, dict)]
@@ -67,7 +67,7 @@ class PdQueries:
         return RegionHolders(sorted(name for name in holders if name), names.get(leader.get("store_id")))
 
     async def find_hottest_store(self) -> str:
-        """Return the store that gets most requests, by service name. Raises PlatformError."""
+        """Return the service name of the store that receives the most requests. Raises PlatformError."""
         response = await self._request_pd("/hotspot/stores")
         flow = reduce_flow(response)
         if not flow:
@@ -76,9 +76,9 @@ class PdQueries:
         return str(names.get(max(sorted(flow), key=flow.__getitem__), ""))
 
     async def list_stores(self) -> list[dict[str, Any]]:
-        """Return PD's stores, `{id, addr, state, component, ...}`; `component` is the instance reached at the address.
+        """Return PD's stores as `{id, addr, state, component, ...}` rows, or an empty list if PD does not respond.
 
-        Empty where no PD member answers.
+        `component` is the name of the instance at the store's address.
         """
         keep_s = max(SHARED_RESPONSE_S, self._store_count / VERIFIED_STORES_PER_S)
         return await self._lab.request_once("stores", self._read_stores, keep_s)
@@ -103,7 +103,7 @@ class PdQueries:
         ]
 
     async def map_member_names(self) -> dict[str, str]:
-        """Return PD's name of each member, by component. Empty where no PD member answers."""
+        """Map components to their PD member names. The result is empty if PD does not respond."""
         body = await self._request_pd("/members")
         rows = body.get("members") if isinstance(body, dict) else None
         members = [c for c in await self._list_instances() if c.role is Role.PD]
@@ -111,7 +111,7 @@ class PdQueries:
         for row in (r for r in rows or () if isinstance(r, dict) and r.get("name")):
             name = str(row["name"])
             urls = row.get("client_urls") or [""]
-            # The address is the surest sign. Without it, the member may be named as its component or its host.
+            # Prefer matching by address. Otherwise, match the member name against component and host names.
             at_address = find_component_at(str(urls[0]), members)
             same_name = next((c.service for c in members if c.service == name), None)
             component = at_address or same_name or find_component_at(name, members) or name
@@ -119,7 +119,7 @@ class PdQueries:
         return names
 
     async def find_store_id(self, component: str) -> int:
-        """Return PD's id of a store. Raises PlatformError if PD knows no store there."""
+        """Return a component's store ID. Raises PlatformError if PD has no such store."""
         rows = await self.list_stores()
         numbers = [row["id"] for row in rows if row["component"] == component and isinstance(row["id"], int)]
         if len(numbers) == 1:
@@ -128,7 +128,7 @@ class PdQueries:
         raise PlatformError(f"PD has no store at {component} (known: {known_addresses})")
 
     async def read_placement(self) -> Placement:
-        """Return PD's stores and placement rules. While no member answers, return the last result."""
+        """Return PD's stores and placement rules. If PD does not respond, return the last result with `doubt` set."""
         config, stores = await asyncio.gather(self._request_pd("/config/replicate"), self._read_placed_stores())
         if not isinstance(config, dict):
             return replace(self._placement, doubt="failed to read the replication config from PD")
@@ -165,11 +165,11 @@ class PdQueries:
         }
 
     async def read_store_labels(self) -> dict[str, dict[str, str]]:
-        """Return PD's labels of each serving store, by component. Empty where no PD member answers."""
+        """Return the labels of each serving store, by component. The result is empty if PD does not respond."""
         return {s["component"]: s["labels"] for s in await self.list_stores() if s["state"] == "Up" and not s["engine"]}
 
     async def read_location_labels(self) -> tuple[str, ...]:
-        """Return the labels by which PD keeps replicas apart."""
+        """Return the location labels that PD uses to spread replicas."""
         return parse_location_labels(read_mapping(await self._request_pd("/config/replicate")))
 
     async def read_region_peers(self) -> RegionPeers:
@@ -180,13 +180,13 @@ class PdQueries:
         )
 
     async def find_store(self, service: str) -> dict[str, Any] | None:
-        """Return PD's row of the store, as `list_stores` does; None where no PD member answers or knows the store."""
+        """Return the store's row from `list_stores`, or None if PD does not respond or does not list it."""
         return next((row for row in await self.list_stores() if row["component"] == service), None)
 
     async def _request_pd(self, path: str) -> Any:
-        """Return the decoded JSON answer of the first member that has one, or None.
+        """Return the first successful decoded JSON response from a PD member, or None.
 
-        Simultaneous callers share one request.
+        Concurrent callers share one request.
         """
         return await self._lab.request_once(path, lambda: self._read_pd(path), SHARED_RESPONSE_S)
 

@@ -1,6 +1,7 @@
-"""A platform: it runs a cluster, finds it, causes faults there, and knows what a dead console may have left behind.
+"""The `Platform` base class, and functions that look up a platform by name or address.
 
-Everything else asks for a platform by its name or by an address, and imports none.
+A platform finds clusters, provides fault implementations, and cleans up after crashed consoles. Other packages use
+these lookup functions instead of importing a platform directly.
 """
 
 from __future__ import annotations
@@ -27,31 +28,31 @@ NOT_OFFERED = "this platform does not support it"
 
 
 class LabSelector(Struct, frozen=True):
-    """The cluster that an operator asks for; each part may be empty."""
+    """Identifies the cluster that the user wants to open. Any field may be empty."""
 
     address: str = ""
     project: str = ""
-    cluster: str = ""  # one of several in the project
-    must_be_live: bool = False  # no simulation will replace it
+    cluster: str = ""  # selects a cluster if the project has several
+    must_be_live: bool = False  # do not fall back to a simulation
     settings: Settings = field(default_factory=Settings)
 
 
 class DoctorCheck(Struct, frozen=True):
-    """One line of `doctor`: a need of the console, and whether it is met."""
+    """One line of `doctor` output: a requirement and whether it is met."""
 
     name: str
-    ok: bool | None  # None where it is only information
+    ok: bool | None  # None for informational lines
     message: str
-    remedy: str = ""  # what would help
+    remedy: str = ""  # the suggested fix
 
 
 class Orphan(Struct, frozen=True):
-    """A leftover without an owner, or an instance that could not be scanned."""
+    """A leftover resource that belongs to no live injection, or an instance that could not be scanned."""
 
     what: str  # helper, rules, qdisc, file, object, unseen
     container_id: str
-    name: str  # of the instance, in messages
-    injection: str = ""  # the id in its mark, if it has one
+    name: str  # the instance name, for messages
+    injection: str = ""  # the injection ID it is tagged with, if any
     unchecked_reason: str = ""  # why the instance could not be scanned
 
     def __str__(self) -> str:
@@ -66,7 +67,7 @@ class Orphan(Struct, frozen=True):
         return f"{description} (injection {self.injection})" if self.injection else description
 
 
-Sweep = list[tuple[Orphan, str]]  # each leftover with the error if it could not be removed
+Sweep = list[tuple[Orphan, str]]  # pairs each leftover with its removal error, or an empty string
 
 
 def describe_sweep(swept: Iterable[tuple[Orphan, str]]) -> list[tuple[str, bool]]:
@@ -96,28 +97,28 @@ class Platform(ABC, Generic[LabT]):
         lab = await platform.find_lab(selector)
     """
 
-    scratch_host: ScratchHost | None = None  # None where the console cannot make a cluster
+    scratch_host: ScratchHost | None = None  # None if the platform cannot create clusters
 
     def __init__(self, kinds: Iterable[FaultKind[Any, Any]], reasons: Mapping[str, str] | None = None) -> None:
-        """Offer these kinds, in the order of the catalogue. Of two with one word the later counts.
+        """Register the fault types in catalog order. If two have the same name, the later one wins.
 
         Args:
-            reasons: Why others cannot be had.
+            reasons: The reason why each of the remaining fault types is unsupported.
         """
         by_word = {kind.spec.kind: kind for kind in kinds}
         self.kinds: Mapping[str, FaultKind[LabT, Any]] = {word: by_word[word] for word in FAULTS if word in by_word}
-        # For each fault of the catalogue that is not in `kinds`, why it cannot be had.
+        # Maps each unsupported fault type in the catalog to the reason.
         self.missing = {word: (reasons or {}).get(word, NOT_OFFERED) for word in FAULTS if word not in by_word}
 
     @abstractmethod
     def owns(self, address: str) -> bool:
-        """Return whether an address is one of this platform."""
+        """Return whether an address belongs to this platform."""
 
     @abstractmethod
     def open_lab(self, lab_id: str, address: str, project: str, settings: Settings) -> LabT:
-        """Return a lab without asking anything, as a revert in another process needs it.
+        """Open a lab without contacting the platform, for a revert in another process.
 
-        Raises PlatformError, TlsError.
+        Raises PlatformError or TlsError.
         """
 
     async def find_lab(self, selector: LabSelector) -> LabT:
@@ -129,10 +130,10 @@ class Platform(ABC, Generic[LabT]):
         raise OpenError("the simulator does not support this platform", ExitCode.USAGE)
 
     async def log_in(self, address: str) -> None:
-        """Ask the operator for credentials while the terminal is still free. Raises PlatformError."""
+        """Prompt for credentials before the UI takes over the terminal. Raises PlatformError."""
 
     async def check_setup(self, address: str, settings: Settings) -> list[DoctorCheck]:
-        """Check what the console needs here, for `doctor`. Raises OpenError, PlatformError, TlsError."""
+        """Check the platform's prerequisites for `doctor`. Raises OpenError, PlatformError or TlsError."""
         lab = await self.find_lab(LabSelector(address, settings=settings))
         try:
             return [
@@ -142,25 +143,25 @@ class Platform(ABC, Generic[LabT]):
             await lab.disconnect()
 
     async def find_orphans(self, lab: LabT, live_ids: Collection[str], instances: Collection[str]) -> Sweep:
-        """Return everything with this console's mark that belongs to no injection of `live_ids`.
+        """Return all resources tagged by the console that belong to no injection in `live_ids`.
 
         Raises PlatformError.
 
         Args:
-            instances: Ids of the instances that carry live injections.
+            instances: IDs of the instances that have live injections.
         """
         return []
 
     async def sweep(self, lab: LabT, live_ids: Collection[str], instances: Collection[str]) -> Sweep:
-        """Remove the orphans. Returns what was found, each with the error if it could not be removed."""
+        """Remove orphaned resources, and return each one with its removal error, if any."""
         return await self.sweep_helpers(lab, live_ids)
 
     async def sweep_helpers(self, lab: LabT, live_ids: Collection[str]) -> Sweep:
-        """Remove the orphans that one query finds. Raises PlatformError."""
+        """Remove only the orphans that can be found with a single query. Raises PlatformError."""
         return []
 
     async def find_drift(self, lab: LabT) -> list[str]:
-        """Return a message for each deviation from the normal state that carries no mark. Raises PlatformError."""
+        """Return a message for each untagged deviation from the normal state. Raises PlatformError."""
         return [f"{c.service} is {c.state_text}" for c in await lab.list_instances() if c.paused or not c.running]
 
 
@@ -172,12 +173,11 @@ def load_platform(name: str = DEFAULT_PLATFORM) -> Platform[Any]:
 
 
 def get_platform(lab: Lab) -> Platform[Any]:
-    """Return the platform of a lab."""
     return lab.own_platform or load_platform(lab.platform)
 
 
 def find_platform(address: str) -> Platform[Any]:
-    """Return the platform of an address; the default one has the empty address. Raises PlatformError."""
+    """Return the platform for an address. An empty address selects the default platform. Raises PlatformError."""
     names = list_platform_names()
     for platform in map(load_platform, names):
         if platform.owns(address):

@@ -1,4 +1,4 @@
-"""Faults of processes, for every platform that has a `ProcessControl`: kill, stop, restart, pause, and their series."""
+"""Process faults for any platform with a `ProcessControl`: kill, stop, restart, pause, and their repeating variants."""
 
 from __future__ import annotations
 
@@ -44,70 +44,73 @@ from .load_generator import (
 from .pd.admin import expect_cluster
 from .pd.leader_handover import EVICT, HandoverPlan, check_handover_ended, end_handover, hand_over, plan_handover
 
-DEAD_S = 0.3  # between a death of a crash loop and the next start
-MIN_UPTIME_S = 1.0  # between two deaths of a crash loop
+DEAD_S = 0.3  # delay between a kill and the next start in a crash loop
+MIN_UPTIME_S = 1.0  # minimum time between a start and the next kill in a crash loop
 RECOVERY_TIMEOUT_S = 120.0  # time for a target to recover before the next one is restarted
-RECOVERED_SHARE = 0.8  # of the leaders and of the throughput before
-BALANCED_S = 15.0  # PD moves no more leaders if their number has not changed for so long
+RECOVERED_SHARE = 0.8  # fraction of the baseline leader count and throughput
+BALANCED_S = 15.0  # leader balancing counts as finished if the count is unchanged for this long
 POLL_S = 0.5
 
 
 class ReturnPlan(TypedDict, total=False):
-    """How a bare process comes back. An engine knows that of its instances, so they have none of these keys."""
+    """The data needed to restart a bare process. Instances managed by an engine have none of these keys."""
 
     ends_process: bool  # False for a pause
-    server: dict[str, Any]  # a process of this machine, without its secrets
-    until_reverted: list[str]  # its whole command
+    server: dict[str, Any]  # a description of a local process, with secrets removed
+    until_reverted: list[str]  # the full command line
 
 
 class _SignalKeys(ReturnPlan, total=False):
-    id: str  # of the injection, and of the timer that reverts it on the host
-    seconds: int  # until that timer fires
+    id: str  # the injection ID, which also names the revert timer on the host
+    seconds: int  # delay until the revert timer fires
 
 
 class SignalPlan(_SignalKeys, closed=True):
-    """What a platform adds to the plan of a signal."""
+    """Platform-specific keys in the revert plan of a process fault."""
 
 
 class SignalUndo(InstanceUndo, _SignalKeys):
-    """What a platform is told about a process that it has to bring back."""
+    """The part of the revert plan that is passed to `SignalHooks`."""
 
 
 class ProcessUndo(SignalUndo):
-    """The plan of a fault of a process."""
+    """The revert plan of a process fault."""
 
     params: dict[str, float]
-    leaders: NotRequired[int]  # of the store before a rolling restart
-    handover: NotRequired[HandoverPlan]  # of a rolling restart with `evict`
-    client_rate: NotRequired[float]  # operations a second before a rolling restart
+    leaders: NotRequired[int]  # the store's leader count before a rolling restart
+    handover: NotRequired[HandoverPlan]  # set for a rolling restart with `evict`
+    client_rate: NotRequired[float]  # operations per second before a rolling restart
 
 
 class SignalHooks:
-    """What a platform does around a signal. One whose engine looks after its processes does nothing."""
+    """Platform-specific steps that run before and after a signal.
+
+    The defaults do nothing, which suits platforms whose engine manages the processes.
+    """
 
     async def check_availability(self, lab: Lab) -> Availability:
         """Return whether the console may send signals in this lab."""
         return Availability(ok=True)
 
     async def plan(self, lab: Lab, target: InstanceFacts, spec: InjectionSpec, *, ends_process: bool) -> SignalPlan:
-        """Return what the platform needs for the revert. Raises PlatformError if there could be none."""
+        """Return platform-specific revert data. Raises PlatformError if the fault could not be reverted."""
         return {}
 
     async def prepare_signal(self, lab: Lab, undo: SignalUndo) -> None:
-        """Prepare a pause or an end. Raises PlatformError."""
+        """Run before the process is paused or terminated. Raises PlatformError."""
 
     async def prepare_revert(self, lab: Lab, undo: SignalUndo, *, ends_process: bool) -> None:
-        """Prepare the return of the process. Raises PlatformError."""
+        """Run before the process is resumed or restarted. Raises PlatformError."""
 
     def prepare_checks(self, lab: Lab, undo: SignalUndo) -> None:
-        """Prepare reading back the revert, which another process may have done."""
+        """Run before the revert is verified. The revert itself may have run in another process."""
 
     async def clear_up(self, lab: Lab, undo: SignalUndo) -> None:
         """Remove what `prepare_signal` has set up. Raises PlatformError."""
 
 
 class ProcessKind(FaultKind[Lab, ProcessUndo]):
-    """The base of these kinds. It has been reverted when its target runs and answers."""
+    """Base class for process faults. A revert is complete once the target is running and responding."""
 
     is_platform_independent: ClassVar[bool] = True
     ends_process: ClassVar[bool] = True
@@ -119,14 +122,14 @@ class ProcessKind(FaultKind[Lab, ProcessUndo]):
 
     @abstractmethod
     async def send_signal(self, lab: Lab, undo: ProcessUndo) -> None:
-        """End or freeze the process. Raises PlatformError."""
+        """Terminate or freeze the process. Raises PlatformError."""
 
     @abstractmethod
     async def restore_process(self, lab: Lab, undo: ProcessUndo) -> None:
-        """Let the process run again, unless it does. Raises TargetGoneError, PlatformError."""
+        """Restart or resume the process if it is not running. Raises TargetGoneError or PlatformError."""
 
     async def check_recovery(self, lab: Lab, undo: ProcessUndo) -> list[Check]:
-        """Read back that the process runs and answers. Raises TargetGoneError."""
+        """Verify that the process is running and responding. Raises TargetGoneError."""
         return await check_running(lab, undo)
 
     async def check_availability(self, lab: Lab) -> Availability:
@@ -157,7 +160,7 @@ class ProcessKind(FaultKind[Lab, ProcessUndo]):
 
 
 class _ProcessEnd(ProcessKind):
-    """The base of kinds that end the process; reverting starts the instance."""
+    """Base class for faults that terminate the process. The revert starts the instance again."""
 
     async def check_effect(self, lab: Lab, undo: ProcessUndo) -> str:
         facts = await require_instance(lab, undo)
@@ -171,7 +174,7 @@ class _ProcessEnd(ProcessKind):
     async def restore_process(self, lab: Lab, undo: ProcessUndo) -> None:
         facts = await require_instance(lab, undo)
         if facts.paused and facts.started_at != undo["started_at"]:
-            return  # started and frozen again by somebody else, so this console does not resume it
+            return  # restarted and paused externally, so leave it paused
         if not facts.running:
             await lab.find_control(facts.id).start(facts.id)
 
@@ -180,21 +183,21 @@ class _ProcessEnd(ProcessKind):
 
 
 class Kill(_ProcessEnd):
-    """A SIGKILL, as sudden as a crash."""
+    """Sends SIGKILL to simulate a crash."""
 
     async def send_signal(self, lab: Lab, undo: ProcessUndo) -> None:
         await lab.find_control(undo["container"]).kill(undo["container"])
 
 
 class Stop(_ProcessEnd):
-    """A SIGTERM with a grace period: an orderly but unannounced stop."""
+    """Sends SIGTERM with a grace period, for a graceful but unplanned shutdown."""
 
     async def send_signal(self, lab: Lab, undo: ProcessUndo) -> None:
         await lab.find_control(undo["container"]).stop(undo["container"], int(undo["params"]["grace"]))
 
 
 class Restart(ProcessKind):
-    """A stop and a start in one call, like a deployment or a crash under a restart policy."""
+    """Stops and starts the instance in one call, like a deployment or a crash under a restart policy."""
 
     async def send_signal(self, lab: Lab, undo: ProcessUndo) -> None:
         await lab.find_control(undo["container"]).restart(undo["container"], int(undo["params"]["grace"]))
@@ -215,7 +218,7 @@ class Restart(ProcessKind):
 
 
 class Pause(ProcessKind):
-    """A freeze of all threads: sockets stay open and nobody answers, which is worse for waiting clients than a kill."""
+    """Freezes all threads. Sockets stay open but unresponsive, which is worse for waiting clients than a kill."""
 
     ends_process = False
 
@@ -237,7 +240,7 @@ class Pause(ProcessKind):
             try:
                 await lab.find_control(facts.id).unpause(facts.id)
             except PlatformError:
-                if (await require_instance(lab, undo)).paused:  # else somebody was faster
+                if (await require_instance(lab, undo)).paused:  # otherwise it was already resumed
                     raise
 
     async def check_recovery(self, lab: Lab, undo: ProcessUndo) -> list[Check]:
@@ -261,7 +264,7 @@ class Pause(ProcessKind):
 
 
 class CrashLoop(Kill):
-    """A fault that kills and starts the instance a fixed number of times and leaves it dead after the last kill."""
+    """Kills and restarts the instance a fixed number of times, and leaves it down after the last kill."""
 
     interruptible = True
 
@@ -341,7 +344,7 @@ async def _restart_client(lab: Lab) -> bool:
 
 
 class _Recovery:
-    """The recovery of one restarted target: first the store itself, then its leaders, then the clients."""
+    """Tracks the recovery of a restarted target: first its health, then its leader count, then client throughput."""
 
     def __init__(self, lab: Lab, undo: ProcessUndo) -> None:
         self._lab = lab
@@ -353,7 +356,7 @@ class _Recovery:
         self._stuck_since: float | None = None
 
     def is_client_stuck(self) -> bool:
-        """Return whether the clients have done next to nothing for long, although the target is back."""
+        """Return whether client throughput has stayed very low for `MIN_STUCK_S` although the target is healthy."""
         return self._stuck_since is not None and read_loop_time() - self._stuck_since >= MIN_STUCK_S
 
     async def find_missing(self) -> str:
@@ -369,7 +372,7 @@ class _Recovery:
         return await self._find_missing_leaders() or await self._find_missing_clients()
 
     async def _find_missing_leaders(self) -> str:
-        """Leaders are back if there are about as many as before, or if PD has stopped to move them."""
+        """Return a message until the leader count is near its baseline or PD has stopped moving leaders."""
         before = int(self._undo["leaders"])
         if not before:
             return ""
@@ -389,13 +392,13 @@ class _Recovery:
         if not summaries:
             return ""
         latest_s = summaries[-1].seconds
-        if self._clients_since is None or latest_s < self._clients_since:  # A time that went back is of a new run.
+        if self._clients_since is None or latest_s < self._clients_since:  # A decrease means a new run.
             self._clients_since = latest_s
         rate = calculate_rate(summaries, self._clients_since)
         if rate is not None:
             if rate >= RECOVERED_SHARE * before:
                 return ""
-            self._clients_since = latest_s  # The next rate is measured without this slow stretch.
+            self._clients_since = latest_s  # Exclude this slow period from the next measurement.
             if rate >= MAX_STUCK_SHARE * before:
                 self._stuck_since = None
             elif self._stuck_since is None:
@@ -417,10 +420,10 @@ _CLASS_BY_WORD: Mapping[FaultWord, type[ProcessKind]] = {
 
 
 def build_process_kinds(platform: str, mechanisms: Mapping[FaultWord, str]) -> list[ProcessKind]:
-    """Return the process faults that a platform offers.
+    """Return the process faults for a platform.
 
     Args:
-        mechanisms: How each is done there, for the preview.
+        mechanisms: How the platform implements each fault, as shown in the preview.
     """
     return [
         _CLASS_BY_WORD[word](FAULTS[word].with_mechanism(mechanism), platform) for word, mechanism in mechanisms.items()

@@ -15,7 +15,7 @@ from console.tikv.pd_responses import ResponseError, reduce_count
 from console.tikv.region_responses import covers_key_space, parse_region_voters
 
 REGION_CHECKS = ("miss-peer", "down-peer", "pending-peer")  # PD's lists of under-replicated regions
-# The longest list that is read whole. A region takes about 700 bytes of the 8 MB that a response may have.
+# The longest list that is read in full. A region takes about 700 bytes, and a response is limited to 8 MB.
 MAX_REGIONS_READ = 8_000
 
 
@@ -41,7 +41,7 @@ async def _read_all_regions(pd: PdClient, store_names: Mapping[int, str]) -> Reg
         regions = parse_region_voters(response.body, store_names)
     except ResponseError:
         return RegionPeers()
-    # PD's list has holes during splits, and while a new leader is loading regions.
+    # PD's list has gaps during splits, and while a new leader is loading regions.
     return RegionPeers(tuple(regions), is_complete=covers_key_space(response.body))
 
 
@@ -59,7 +59,7 @@ async def _read_under_replicated(pd: PdClient, store_names: Mapping[int, str]) -
             if count > MAX_REGIONS_READ:
                 unread = f"{count:,} regions are under-replicated ({check}), too many to inspect"
                 continue
-            if count and not response.body.get("regions"):  # only the count was read of a longer list
+            if count and not response.body.get("regions"):  # the list was long, so only its count was read
                 response = await pd.request_any("GET", path)
             regions += parse_region_voters(response.body if response.ok else None, store_names)
         except ResponseError:

@@ -1,4 +1,4 @@
-"""The injections that one console knows: its own and those in the journal, and what is being done to them here."""
+"""An in-memory view of the injections in the journal, and of the calls and reverts running in this process."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ from console.storage import StorageError
 from console.storage.journal import InjectionChanges, Journal, RevertSteps
 from console.util.structs import replace
 
-MAX_INJECTIONS = 60  # the newest ones; live injections are kept in addition
+MAX_INJECTIONS = 60  # keep this many recent injections, plus all live ones
 MAX_JOURNAL_ROWS = 30
 
-# It gets the injection before the change (None if it was unknown), after it, and its revert if one has begun.
+# Arguments: the injection before the change (None if unknown), the injection after it, and its revert steps, if any.
 ElsewhereListener = Callable[[Injection | None, Injection, RevertSteps | None], None]
 
 
@@ -24,7 +24,7 @@ def _ignore_change(old_injection: Injection | None, new_injection: Injection, re
 
 
 class Registry:
-    """The injections that a console knows, by id and oldest first, kept in step with the journal."""
+    """The injections known to a console, keyed by ID, oldest first, and synchronized with the journal."""
 
     def __init__(self, journal: Journal) -> None:
         self.journal = journal
@@ -38,17 +38,17 @@ class Registry:
 
     @property
     def all(self) -> tuple[Injection, ...]:
-        """Return all known injections."""
+        """All known injections."""
         return tuple(self._by_id.values())
 
     @property
     def live(self) -> tuple[Injection, ...]:
-        """Return the injections of which something may still be in the system."""
+        """The injections that may still affect the system."""
         return tuple(i for i in self._by_id.values() if i.state.live)
 
     @property
     def busy(self) -> set[str]:
-        """Return the ids of the injections that are being applied or reverted here."""
+        """The IDs of the injections that this process is applying or reverting."""
         return {*self.calls, *self.reverts}
 
     def __contains__(self, injection_id: str) -> bool:
@@ -59,7 +59,7 @@ class Registry:
 
     async def begin(self, injection: Injection) -> None:
         """Write an injection of this console to the journal, then add it; see `Journal.begin`. Raises StorageError."""
-        self._starting_ids.add(injection.id)  # or `read_journal` would take it for another process's injection
+        self._starting_ids.add(injection.id)  # keeps `read_journal` from treating it as another process's injection
         try:
             await self.journal.begin(injection)
             self.put(injection)
@@ -75,26 +75,25 @@ class Registry:
         self.changed()
 
     def forget(self, injection_id: str) -> None:
-        """Remove an injection that never began."""
+        """Remove an injection that never started."""
         self._by_id.pop(injection_id, None)
         self.changed()
 
     def forget_ended_call(self, injection_id: str) -> None:
-        """Remove the engine call of an injection, unless the engine still has not answered."""
+        """Remove an injection's engine call if it has finished."""
         if injection_id in self.calls and self.calls[injection_id].done():
             del self.calls[injection_id]
 
     async def move(
         self, injection: Injection, event: InjectionEvent, note: str = "", **changes: Unpack[InjectionChanges]
     ) -> Injection:
-        """Change an injection in the journal, then here; see `Journal.move`. Raises StorageError."""
+        """Update an injection in the journal, then in the registry. See `Journal.move`. Raises StorageError."""
         moved_injection = await self.journal.move(injection, event, note, **changes)
         self.put(moved_injection)
         return moved_injection
 
     async def read_journal(self) -> None:
-        """Adopt what another console, a command or the watchdog changed, except for what is being applied or reverted
-        here."""
+        """Load changes made by other processes, skipping injections that this process is applying or reverting."""
         busy = self.busy
         known_injections = dict(self._by_id)
         recent_injections = await self.journal.list_recent(MAX_JOURNAL_ROWS)
@@ -120,7 +119,7 @@ class Registry:
                 self.elsewhere(before, after, revert)
 
     async def _adopt_ended(self, injection: Injection) -> None:
-        """Adopt an injection that began and ended between two reads, such as a restart, unless it was never applied."""
+        """Add an injection that started and ended between two reads, such as a restart, if it was applied."""
         if await self.journal.was_applied(injection.id):
             revert = await self.journal.find_revert_steps(injection.id)
             applied = replace(injection, state=InjectionState.APPLIED)
@@ -129,17 +128,16 @@ class Registry:
             self.elsewhere(applied, injection, revert)
 
     async def add_live(self) -> None:
-        """Add everything that is live in the journal. A journal that cannot be read changes nothing."""
+        """Add all live injections from the journal. Does nothing if the journal cannot be read."""
         with contextlib.suppress(StorageError):
             for injection in await self.journal.list_live():
                 known_injection = self._by_id.setdefault(injection.id, injection)
-                # By another process, just now.
+                # Another process has just finished applying this injection.
                 if known_injection.lands_boot and injection.state is InjectionState.VERIFIED:
                     self._by_id[injection.id] = replace(known_injection, lands_boot=injection.lands_boot)
 
     async def read_result(self, injection: Injection) -> None:
-        """Adopt the journal's state of a reverted injection; if the journal cannot be read, the state in which it
-        ended."""
+        """Reload a reverted injection from the journal, falling back to its last known state if the read fails."""
         after: Injection | None = None
         with contextlib.suppress(StorageError):
             after = await self.journal.get(injection.id)

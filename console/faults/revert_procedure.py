@@ -1,7 +1,7 @@
-"""The procedure of every revert: for the kill switch, expiry, quit, a crash, the watchdog and `revert`.
+"""The revert procedure, shared by the kill switch, expiry, exit, crash recovery, the watchdog and `revert`.
 
-Injections are reverted in parallel and independently, so one failure does not stop the others. Reverting is idempotent,
-and every result is verified by reading back. `InjectionEvent` has the states that a revert leads to.
+Injections are reverted in parallel and independently, so one failure does not stop the others. Reverts are idempotent,
+and every result is verified against the actual system state. See `InjectionEvent` for the resulting states.
 """
 
 from __future__ import annotations
@@ -31,20 +31,20 @@ from .pd.down_time import DOWN_TIME, restore_down_time, verify_down_time
 from .pd.slow_store_eviction import describe_eviction, release_store
 from .scratch.record import lock_lab
 
-MAX_ATTEMPTS = 3  # for a revert that the engine answers with an error
+MAX_ATTEMPTS = 3  # for a revert that fails with a non-retryable error
 MAX_PAUSE_S = 2.0
-UNDO_TIMEOUT_S = 25.0  # deadline for reverting one injection, all attempts together
-VERIFY_TIMEOUT_S = 40.0  # a store's first heartbeat after a start may take 10 s, and PD's new state a little longer
-STABLE_S = 2.0  # how long a target must stay healthy: one that starts and dies again is PARTIAL
-END_PERIOD_S = 3.0  # between two questions whether a fault is still in force
-END_TIMEOUT_S = 3.0  # for the response to one
+UNDO_TIMEOUT_S = 25.0  # deadline for reverting one injection, including all retries
+VERIFY_TIMEOUT_S = 40.0  # a store's first heartbeat can take 10s, and PD's state update slightly longer
+STABLE_S = 2.0  # how long a target must stay healthy; a target that starts and crashes again is PARTIAL
+END_PERIOD_S = 3.0  # interval between checks that a fault is still active
+END_TIMEOUT_S = 3.0  # timeout for each of those checks
 NOT_BEGUN_REASON = "it never started, so nothing was changed"
 REVERTED_ELSEWHERE = "another process reverted it"
-# Stored format: the prefix of the journal note for a revert that the cluster is still carrying out. The watchdog
+# Stored format: the prefix of the journal note for a revert that is still in progress in the cluster. The watchdog
 # reads it, including from journals of earlier releases.
 UNDER_WAY = "under way"
 Progress = Callable[[Revert], None]
-_OUTCOME_TABLE = {  # of the events that do not end a revert completely
+_OUTCOME_TABLE = {  # outcomes of the events that leave a revert incomplete
     InjectionEvent.NOT_RECOVERED: Outcome.PARTIAL,
     InjectionEvent.NOT_CONFIRMED: Outcome.PARTIAL,
     InjectionEvent.REVERT_FAILED: Outcome.FAILED,
@@ -55,11 +55,11 @@ _OUTCOME_TABLE = {  # of the events that do not end a revert completely
 class RevertPace(Struct, frozen=True):
     """The deadlines and intervals of a revert, in real seconds."""
 
-    undo_s: float = UNDO_TIMEOUT_S  # for all attempts to revert
-    verify_s: float = VERIFY_TIMEOUT_S  # for the target to recover
-    stable_s: float = STABLE_S  # for which it has to stay well
-    poll_s: float = 0.25  # between two readings
-    snapshot_s: float = SNAPSHOT_WAIT_S  # for the snapshots of a store that was long away
+    undo_s: float = UNDO_TIMEOUT_S  # deadline for all revert attempts
+    verify_s: float = VERIFY_TIMEOUT_S  # deadline for the target to recover
+    stable_s: float = STABLE_S  # how long the target must stay healthy
+    poll_s: float = 0.25  # polling interval
+    snapshot_s: float = SNAPSHOT_WAIT_S  # how long to wait for a returning store to receive snapshots
 
 
 async def revert_many(
@@ -72,12 +72,12 @@ async def revert_many(
     on_undone: Callable[[Injection], None] | None = None,
     pace: RevertPace | None = None,
 ) -> tuple[Revert, ...]:
-    """Revert all of these in parallel.
+    """Revert the given injections in parallel.
 
     Args:
-        reason: What ends the faults, for the journal.
+        reason: The reason for the revert, recorded in the journal.
         progress: Called with each result.
-        on_undone: Called once a fault is reverted, before its verification.
+        on_undone: Called after a fault is reverted and before the revert is verified.
     """
 
     async def revert_and_report(injection: Injection) -> Revert:
@@ -98,9 +98,9 @@ async def revert_one(
     on_undone: Callable[[Injection], None] | None = None,
     pace: RevertPace | None = None,
 ) -> Revert:
-    """Revert one injection, whatever its state, even a half-applied one.
+    """Revert one injection in any state, including a partially applied one.
 
-    Failures of the cluster or the engine are in the result and never raised. A revert that is repeated keeps its first
+    Cluster and engine failures are reported in the result and never raised. A repeated revert keeps its original
     reason.
     """
     pace = pace or RevertPace()
@@ -114,7 +114,7 @@ async def revert_one(
         try:
             await journal.move(injection, InjectionEvent.WITHDRAWN, NOT_BEGUN_REASON)
             return recorder.build_result(Outcome.COMPLETE, NOT_BEGUN_REASON)
-        except ConcurrentUpdateError:  # its console has just begun to apply it
+        except ConcurrentUpdateError:  # the owning console has just started applying it
             injection = recorder.injection = await journal.get(injection.id) or injection
         except StorageError:
             return await recorder.record(InjectionEvent.RECOVERED, NOT_BEGUN_REASON)
@@ -133,9 +133,9 @@ async def revert_one(
 
 
 async def is_still_reverted(lab: Lab, journal: Journal, injection: Injection, pace: RevertPace | None = None) -> bool:
-    """Return whether a watched injection is still reverted, that is, its late call has not taken effect.
+    """Return whether a watched injection is still reverted, meaning that its delayed call has not taken effect.
 
-    This only reads the state. Once no call can take effect any more, the injection is reverted a last time and closed.
+    This is read-only until the call can no longer take effect. The injection is then reverted once more and closed.
     """
     kind = find_kind(lab, injection)
     lab = lab.at_host(injection.host)
@@ -148,8 +148,7 @@ async def is_still_reverted(lab: Lab, journal: Journal, injection: Injection, pa
 
 
 async def find_early_end(lab: Lab, injection: Injection) -> str:
-    """Return why a fault has ended before its time; empty while it lasts, or if the platform
-    does not tell."""
+    """Return the reason why a fault ended early, or an empty string if it is still active or its state is unknown."""
     kind = find_kind(lab, injection)
     if kind is None or injection.state is not InjectionState.VERIFIED:
         return ""
@@ -169,14 +168,14 @@ def describe_early_end(cause: str) -> str:
 
 
 def get_landing_seconds(injection: Injection) -> float:
-    """Return for how many seconds an unanswered engine call may still take effect; 0 after a restart of the machine."""
+    """Return how many more seconds an unanswered engine call may take effect in. Returns 0 after a reboot."""
     return max(0.0, injection.lands_boot - read_boot_clock()) if injection.boot == read_boot_id() else 0.0
 
 
 async def _mark_reverting(journal: Journal, injection: Injection, reason: str) -> Injection:
-    """Write to the journal that the revert begins.
+    """Record the start of the revert in the journal.
 
-    A journal that cannot be written does not delay the revert. Raises ConcurrentUpdateError.
+    The revert proceeds even if the journal is not writable. Raises ConcurrentUpdateError.
     """
     try:
         return await journal.move(injection, InjectionEvent.REVERT_BEGAN, reason)
@@ -187,7 +186,7 @@ async def _mark_reverting(journal: Journal, injection: Injection, reason: str) -
 
 
 class _ResultRecorder:
-    """The writer of one revert's result, to the journal and for the caller."""
+    """Writes the result of one revert to the journal, and builds the `Revert` for the caller."""
 
     def __init__(self, lab: Lab, journal: Journal, injection: Injection, reason: str) -> None:
         self.injection = injection
@@ -226,7 +225,6 @@ class _ResultRecorder:
         return self.build_result(outcome, detail, verified_checks)
 
     def build_result(self, outcome: Outcome, detail: str, verified_checks: tuple[str, ...] = ()) -> Revert:
-        """Return the result for the caller."""
         injection = self.injection
         return Revert(
             injection=injection.id,
@@ -248,7 +246,7 @@ async def _undo_and_verify(
     on_undone: Callable[[Injection], None] | None,
     pace: RevertPace,
 ) -> Revert:
-    """Revert a fault that may be in effect. Raises ConcurrentUpdateError if another process has done so meanwhile."""
+    """Revert and verify a possibly active fault. Raises ConcurrentUpdateError if another process got there first."""
     was_undone = recorder.injection.state.undone
     try:
         injection = recorder.injection = await _mark_reverting(recorder.journal, recorder.injection, reason)
@@ -259,7 +257,7 @@ async def _undo_and_verify(
     lab = recorder.lab
     undo = read_undo(injection)
     try:
-        # In a scratch lab, no revert starts a server while another one replaces them all.
+        # In a scratch lab, a revert must not start a server while another revert is rebuilding the cluster.
         async with nullcontext() if kind.spec.destroys_data else lock_lab(lab.project, is_shared=True):
             error = await _try_undo(lab, kind, undo, replace(pace, undo_s=pace.undo_s + kind.extra_revert_s))
         if isinstance(error, RevertUnderWayError):
@@ -276,9 +274,9 @@ async def _undo_and_verify(
             return await recorder.record(event, str(error))
         if on_undone is not None:
             on_undone(injection)
-        await build_identity(lab).refute()  # another cluster's state says nothing of this revert
+        await build_identity(lab).refute()  # verifying against a different cluster would be meaningless
         checks = await _verify_until_stable(lab, kind, undo, pace)
-        if not was_undone:  # a later eviction is not this fault's
+        if not was_undone:  # a later eviction was not caused by this fault
             checks = [*checks, *await release_store(lab, undo)]
         if not all(check.ok for check in checks):
             await build_identity(lab).refute()
@@ -295,11 +293,10 @@ async def _undo_and_verify(
 
 
 async def is_instance_removed(lab: Lab, injection: Injection, *, with_data: bool = False) -> bool:
-    """Return whether the injection's instance was removed, so that nothing is left of the fault and no call can reach
-    it.
+    """Return whether the injection's instance was removed, which ends the fault and any pending call.
 
     Args:
-        with_data: The volumes were removed too, and with them what PD had stored.
+        with_data: Whether the volumes were removed too, including any state stored in PD.
     """
     kind = find_kind(lab, injection)
     instance = str(injection.undo.get("container", ""))
@@ -326,10 +323,10 @@ async def close_removed(
 
 
 async def _try_undo(lab: Lab, kind: FaultKind[Any, Any], undo: Undo, pace: RevertPace) -> PlatformError | None:
-    """Return None if the fault was reverted, else the last error.
+    """Revert the fault with retries. Returns None on success, or else the last error.
 
-    An engine that answers with an error gets a few attempts; one that does not answer is retried until the deadline.
-    Raises TargetGoneError, ClusterReplacedError.
+    Non-retryable errors get `MAX_ATTEMPTS` attempts. Retryable errors and timeouts are retried until the deadline.
+    Raises TargetGoneError or ClusterReplacedError.
     """
     last_error: PlatformError = PlatformError("no attempt was made")
     began = read_loop_time()
@@ -341,7 +338,7 @@ async def _try_undo(lab: Lab, kind: FaultKind[Any, Any], undo: Undo, pace: Rever
             async with asyncio.timeout(remaining_s):
                 try:
                     await kind.revert(lab, undo)
-                finally:  # also if the target is gone
+                finally:  # even if the target is gone
                     await restore_down_time(lab, undo)
                     await restore_log_limit(lab, undo)
             return None
@@ -349,12 +346,12 @@ async def _try_undo(lab: Lab, kind: FaultKind[Any, Any], undo: Undo, pace: Rever
             raise
         except PlatformError as error:
             last_error = error
-            if isinstance(error, RevertUnderWayError):  # It gets the time of a recovery too.
+            if isinstance(error, RevertUnderWayError):  # Extend the deadline by the recovery time.
                 deadline = began + pace.undo_s + pace.verify_s
             if not error.retryable:
                 refusals += 1
         except TimeoutError:
-            if refusals or isinstance(last_error, RevertUnderWayError):  # That reason says more than a timeout.
+            if refusals or isinstance(last_error, RevertUnderWayError):  # Keep the more specific error.
                 break
             host = f" ({undo['host']})" if len(lab.hosts) > 1 and undo.get("host") else ""
             last_error = PlatformError(
@@ -366,7 +363,7 @@ async def _try_undo(lab: Lab, kind: FaultKind[Any, Any], undo: Undo, pace: Rever
 
 
 async def _verify_until_stable(lab: Lab, kind: FaultKind[Any, Any], undo: Undo, pace: RevertPace) -> list[Check]:
-    """Read back until every check has passed for `stable_s` or the deadline is over; return the last checks."""
+    """Poll until all checks have passed for `stable_s` or the deadline expires, and return the last checks."""
     deadline = read_loop_time() + pace.verify_s
     well_since: float | None = None
     while True:
@@ -397,7 +394,7 @@ async def _read_checks(reading: Awaitable[list[Check]], pace: RevertPace) -> lis
 
 
 def find_worst_outcome(results: Sequence[Revert]) -> Outcome:
-    """Return the worst outcome; COMPLETE for no results."""
+    """Return the worst outcome, or COMPLETE if there are no results."""
     outcomes = {r.outcome for r in results}
     for outcome in (Outcome.FAILED, Outcome.PARTIAL):
         if outcome in outcomes:

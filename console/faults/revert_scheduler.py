@@ -1,7 +1,7 @@
-"""The scheduler of a console's reverts: it decides when an injection is reverted, and `revert_procedure.py` how.
+"""Decides when injections are reverted. The revert itself is implemented in `revert_procedure.py`.
 
-It finds the injections that are due, reverts each only once however many ask for it, and reverts again after an engine
-call that lands late. `InjectionState` explains *landing*, *watched* and *stuck*.
+The scheduler finds injections that are due, deduplicates concurrent revert requests, and reverts again if a delayed
+engine call takes effect. See `InjectionState` for the terms *landing*, *watched* and *stuck*.
 """
 
 from __future__ import annotations
@@ -25,24 +25,24 @@ from .registry import Registry
 
 APPLY_GRACE_S = 6.0  # how long the kill switch waits for an injection that is still being applied
 RETRY_DELAY_S = 5.0  # delay before the next attempt when the engine could not be reached
-OTHER_PROCESS_GRACE_S = 10.0  # how long another process has for the reverts that are its own
-FULL_PACE_REVERTS = 12  # with more injections than these, each is read back less often
+OTHER_PROCESS_GRACE_S = 10.0  # how long to wait for another process to revert its own injections
+FULL_PACE_REVERTS = 12  # above this many injections, polling slows down proportionally
 
 UndoneListener = Callable[[Injection], None]
 
 
 def is_expired(injection: Injection, grace_s: float = 0.0) -> bool:
-    """Return whether its duration is over. After a restart of the machine every injection has expired."""
+    """Return whether the injection's duration has elapsed. All injections count as expired after a reboot."""
     return injection.boot != read_boot_id() or read_boot_clock() >= injection.expires_boot + grace_s
 
 
 def describe_expiry(injection: Injection) -> str:
-    """Return the reason of a revert that nobody asked for."""
+    """Return the revert reason for an expired injection."""
     return DURATION_OVER if injection.boot == read_boot_id() else "the host rebooted"
 
 
 class RevertScheduler:
-    """The part of an actor that decides when to revert. `record_result` is called with every result."""
+    """Schedules reverts for an `Actor`, and calls `record_result` with each result."""
 
     def __init__(
         self,
@@ -52,28 +52,28 @@ class RevertScheduler:
         pace: revert_procedure.RevertPace | None,
         owner: str,
     ) -> None:
-        self._owner = owner  # of the injections that nobody else reverts in time
+        self._owner = owner  # this owner's injections are reverted without a grace period
         self._lab = lab
         self._registry = registry
         self._record_result = record_result
         self._pace = pace
-        self.late: set[asyncio.Task[None]] = set()  # checks of faults, and reverts of calls that may land
-        self._retry_at: dict[str, float] = {}  # monotonic time before which an injection is left alone
-        self.early_ends: dict[str, str] = {}  # why a fault of this console is no longer in force, by injection
+        self.late: set[asyncio.Task[None]] = set()  # background checks and reverts of delayed calls
+        self._retry_at: dict[str, float] = {}  # monotonic time of the next check or retry, by injection
+        self.early_ends: dict[str, str] = {}  # why a fault ended early, by injection ID
         self._landed_ids: set[str] = set()  # watched injections whose late call has taken effect
 
     def list_due(self) -> list[Injection]:
-        """Return the live injections to revert now."""
+        """Return the live injections that are due for a revert."""
         return [i for i in self._registry.live if i.id not in self._registry.reverts and self._is_due(i)]
 
     def _is_due(self, injection: Injection) -> bool:
         now = time.monotonic()
         match injection.state:
             case InjectionState.PARTIAL | InjectionState.FAILED:
-                return False  # a human has to resolve it
+                return False  # requires manual intervention
             case InjectionState.WATCHED:
                 return self._has_landed(injection, now)
-            case InjectionState.REVERTING:  # by another process, or by this one while the engine was away
+            case InjectionState.REVERTING:  # started by another process, or postponed by this one
                 return now >= self._retry_at.setdefault(injection.id, now + OTHER_PROCESS_GRACE_S)
             case _:
                 return self._has_ended(injection, now)
@@ -88,8 +88,7 @@ class RevertScheduler:
         return False
 
     def _has_ended(self, injection: Injection, now: float) -> bool:
-        """Return whether a fault has expired or is known to have ended early, and start the next check if one is
-        due."""
+        """Return whether a fault has expired or ended early, and start the next check if one is due."""
         is_detached = injection.owner == DETACHED_OWNER  # The watchdog reverts these.
         is_own = injection.owner == self._owner and not is_detached
         if is_own:
@@ -107,7 +106,7 @@ class RevertScheduler:
         reason = await revert_procedure.find_early_end(self._lab, injection)
         if not reason:
             return
-        # A revert that began meanwhile, here or in another process, ends the fault too.
+        # The fault may have ended because this or another process started reverting it during the check.
         with contextlib.suppress(StorageError):
             stored = await self._registry.journal.get(injection.id)
             if stored is not None and stored.state is InjectionState.VERIFIED:
@@ -131,7 +130,7 @@ class RevertScheduler:
         progress: revert_procedure.Progress | None = None,
         on_undone: UndoneListener | None = None,
     ) -> tuple[Revert, ...]:
-        """Revert these in parallel. If one is already being reverted, wait for that revert."""
+        """Revert the given injections in parallel. If a revert is already in progress, wait for it."""
         reverts = self._registry.reverts
 
         async def revert_shared(injection_id: str) -> Revert:
@@ -165,7 +164,7 @@ class RevertScheduler:
         return result
 
     def _choose_pace(self) -> revert_procedure.RevertPace:
-        """Return the pace of a revert: many at once read back less often, or their requests would delay each other."""
+        """Return the revert pace. Polling slows down with many concurrent reverts, so they do not delay each other."""
         pace = self._pace or revert_procedure.RevertPace()
         return replace(pace, poll_s=pace.poll_s * max(1.0, len(self._registry.reverts) / FULL_PACE_REVERTS))
 
@@ -175,15 +174,15 @@ class RevertScheduler:
         self._registry.calls.pop(injection.id, None)
         if has_answered(call):
             injection = replace(injection, lands_boot=0.0)
-        # This state tells the procedure that it repeats a revert, so the first reason is kept.
+        # This state marks the revert as a repeat, which preserves the original reason.
         injection = replace(injection, state=InjectionState.REVERTED)
         await revert_procedure.revert_one(self._lab, self._registry.journal, injection, pace=self._pace)
         await self._registry.read_result(injection)
 
     async def _wait_for_call(self, call: asyncio.Task[None], injection: Injection) -> Injection:
-        """Give an engine call that is still applying the fault some seconds to end.
+        """Wait up to `APPLY_GRACE_S` for an engine call that is still applying the fault.
 
-        Returns the injection, without its time of landing if the engine has answered.
+        Returns the injection, with `lands_boot` cleared if the engine has responded.
         """
         kind = find_kind(self._lab, injection)
         if kind is not None and kind.interruptible:

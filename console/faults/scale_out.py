@@ -1,9 +1,9 @@
-"""A store that joins the cluster and leaves it again, on every platform that can start one.
+"""The `scale-out` fault: adds a store to the cluster, and removes it on revert.
 
-The revert is PD's orderly removal. It never uses `force`, and the store runs until PD calls it a tombstone, which it
-does only when every replica has moved away (docs/facts/tikv.md 2.1, 3.6).
+The revert uses PD's graceful removal and never `force`. The store keeps running until PD marks it as Tombstone, which
+happens only after all its replicas have moved (docs/facts/tikv.md 2.1, 3.6).
 
-An address can be used again, so it does not prove which of PD's stores is the new one: see `StoreIdentity`.
+Addresses can be reused, so an address alone does not identify the new store. See `StoreIdentity`.
 """
 
 from __future__ import annotations
@@ -41,12 +41,12 @@ from .lab import Lab, read_loop_time
 from .pd import admin as pd_admin
 from .store_status import read_config
 
-STORE_LABEL = "chaos-console-injection"  # of the new store in PD; its value is the id of the injection
+STORE_LABEL = "chaos-console-injection"  # set on the new store, with the injection ID as its value
 JOIN_TIMEOUT_S = 60.0
-START_ROUNDING_S = 2.0  # PD and Linux both tell a start in whole seconds
+START_ROUNDING_S = 2.0  # PD and Linux both report start times in whole seconds
 POLL_S = 0.5
-NOTICE_S = 2.0  # for every console to see that the store has left PD, so that none takes its end for a kill
-# The new store must agree with the cluster in these. Nothing else is copied: a path would lead into another's folders.
+NOTICE_S = 2.0  # lets every console see that the store left PD, so its exit is not diagnosed as a kill
+# Settings that must match the rest of the cluster. Others are not copied, since they may point to the target's files.
 _COPIED_SETTINGS = {
     "storage": ("api-version", "enable-ttl", "engine"),
     "security": ("ca-path", "cert-path", "key-path", "cert-allowed-cn", "redact-info-log"),
@@ -55,47 +55,48 @@ _COPIED_SETTINGS = {
 
 
 class _JoinKeys(MarkedUndo):
-    address: str  # that the new store announces; no other store has it
-    config: str  # the text of its configuration file
-    pd: str  # its endpoints of PD
-    limits: dict[str, Any]  # PD's store limits before, by the id of each store
+    address: str  # the new store's advertised address, unique in the cluster
+    config: str  # the contents of its config file
+    pd: str  # the PD endpoints
+    limits: dict[str, Any]  # the store limits before the fault, by store ID
 
 
 class JoinUndo(_JoinKeys):
-    """The plan of a store that joins, with what its revert has learned."""
+    """The revert plan of a scale-out, plus data collected during the revert."""
 
-    replicas: NotRequired[int]  # that it held when it began to leave; set during a revert, and never stored
+    replicas: NotRequired[int]  # replica count when draining began; set during a revert and never stored
 
 
 class JoinPlan(_JoinKeys, closed=True):
-    """The part of a plan that is the same on every platform."""
+    """The platform-independent part of the revert plan."""
 
 
 JoinUndoT = TypeVar("JoinUndoT", bound=JoinUndo)
 
 
 class ListedStore(NamedTuple):
-    """A store as PD lists it."""
+    """An entry in PD's store list."""
 
     id: int
     address: str
     state: str
     replicas: int
-    injection: str  # the value of its `STORE_LABEL`; empty without one
-    started_s: int  # in Unix seconds, by its own clock
+    injection: str  # the value of `STORE_LABEL`, or empty
+    started_s: int  # Unix time, on the store's clock
 
 
 class StoreIdentity(Struct, frozen=True):
-    """The proof that a store in PD's list is the one that an injection has added.
+    """Identifies the store that an injection added among PD's stores.
 
-    That is its label. A store has none if PD takes only location labels, or if version 0.4.0 has added it. Such a store
-    must have the address, and must have started together with the process that the console has launched.
+    The store is normally matched by `STORE_LABEL`. It has no such label if PD accepts only location labels, or if
+    version 0.4.0 added it. In that case, both its address and its start time must match the process that the console
+    launched.
     """
 
     injection: str
     address: str
     is_labelled: bool
-    launched_s: float | None = None  # in Unix seconds, by the store's clock; None if no trace of its process is left
+    launched_s: float | None = None  # Unix time on the store's clock; None if the process is gone
 
     def matches(self, store: ListedStore) -> bool:
         """Return whether this is the added store."""
@@ -107,7 +108,7 @@ class StoreIdentity(Struct, frozen=True):
 
 
 class ScaleOut(FaultKind[LabT, JoinUndoT]):
-    """The base of this kind. A platform says how the store is started, stopped and cleared away."""
+    """Base class for `scale-out`. Each platform implements starting, stopping and removing the store."""
 
     outlives_instance: ClassVar[bool] = True
     writes_to_cluster: ClassVar[bool] = True
@@ -115,23 +116,23 @@ class ScaleOut(FaultKind[LabT, JoinUndoT]):
 
     @abstractmethod
     async def start_store(self, lab: LabT, undo: JoinUndoT) -> None:
-        """Start the new store with an empty folder. Raises PlatformError."""
+        """Start the new store with an empty data directory. Raises PlatformError."""
 
     @abstractmethod
     async def stop_store(self, lab: LabT, undo: JoinUndoT) -> None:
-        """End the new store and remove its data, as far as either is there. Raises PlatformError."""
+        """Stop the new store and remove its data, if they exist. Raises PlatformError."""
 
     @abstractmethod
     async def describe_end(self, lab: LabT, undo: JoinUndoT) -> str | None:
-        """Return how the new store has ended; None while it runs. Raises PlatformError."""
+        """Describe how the new store exited, or return None if it is running. Raises PlatformError."""
 
     @abstractmethod
     async def is_store_left(self, lab: LabT, undo: JoinUndoT) -> bool:
-        """Return whether the new store's process or data is there. Raises PlatformError."""
+        """Return whether the new store's process or data still exists. Raises PlatformError."""
 
     @abstractmethod
     async def read_launch_time(self, lab: LabT, undo: JoinUndoT) -> float | None:
-        """Return when the new store was last launched, in Unix seconds; None if it is gone. Raises PlatformError."""
+        """Return the Unix time of the new store's last launch, or None if it is gone. Raises PlatformError."""
 
     async def _identify_store(self, lab: LabT, undo: JoinUndoT) -> StoreIdentity:
         if has_label(undo):
@@ -149,7 +150,7 @@ class ScaleOut(FaultKind[LabT, JoinUndoT]):
             if read_loop_time() > deadline:
                 raise PlatformError(f"the new store did not join within {JOIN_TIMEOUT_S:g}s")
             await asyncio.sleep(POLL_S)
-        # The store is there for its replicas. With this weight it leads few regions, but elections ignore weights.
+        # The store should receive replicas, not leaders. It may still win some elections, which ignore weights.
         await pd_admin.request_pd(lab, "POST", f"/store/{store.id}/weight", {"leader": 0, "region": 1})
 
     async def check_effect(self, lab: LabT, undo: JoinUndoT) -> str:
@@ -176,7 +177,7 @@ class ScaleOut(FaultKind[LabT, JoinUndoT]):
             return [Check(ok=False, message=f"PD lists store {own_store.id} as {own_store.state}", final=False)]
         if await self.is_store_left(lab, undo):
             return [Check(ok=False, message="the new store's process or data still exists", final=False)]
-        # Only the limit of the store that has left is this fault's.
+        # Check only for a leftover limit of the removed store.
         strays = set(await _read_limits(lab)) - set(undo["limits"]) - {str(store.id) for store in stores}
         limits = f"PD still has a limit for store {min(strays)}" if strays else "PD has no store limit left for it"
         checks = [Check(ok=True, message=_describe_departure(undo, own_store)), Check(not strays, limits, final=False)]
@@ -198,7 +199,7 @@ class ScaleOut(FaultKind[LabT, JoinUndoT]):
 
 
 async def plan_join(lab: Lab, target: InstanceFacts, spec: InjectionSpec, address: str) -> JoinPlan:
-    """Return what a store like the target needs to join, and what its revert needs. Raises PlatformError."""
+    """Plan the addition and later removal of a store configured like the target. Raises PlatformError."""
     if len(spec.targets) > 1:
         raise PlatformError("only one store can join at a time; specify one target")
     stores = await _list_stores(lab)
@@ -221,7 +222,7 @@ async def plan_join(lab: Lab, target: InstanceFacts, spec: InjectionSpec, addres
     endpoints = [str(url).rpartition("://")[2] for member in members for url in read_list(member.get("client_urls"))]
     labels = (await lab.pd_queries.read_store_labels()).get(target.service, {})
     replication = read_mapping(await pd_admin.request_pd(lab, "GET", "/config/replicate"))
-    # With this setting PD refuses a store that has any label beyond the location labels.
+    # With this setting, PD rejects a store that has labels other than the location labels.
     if str(replication.get("strictly-match-label")).lower() != "true":
         labels = {**labels, STORE_LABEL: spec.id}
     return {
@@ -254,15 +255,17 @@ def _format_config(of_target: Mapping[str, Any], labels: Mapping[str, str]) -> s
 
 
 async def take_out_store(lab: Lab, identity: StoreIdentity, stop: Callable[[], Awaitable[None]]) -> None:
-    """Take the next steps of a store's removal. Raises RevertUnderWayError until it is gone, and PlatformError.
+    """Advance the removal of a store.
+
+    Raises RevertUnderWayError until the store is gone, or PlatformError on failure.
 
     Args:
-        stop: Ends the store and removes its data. It is called only when PD counts on it for no replica.
+        stop: Stops the store and removes its data. It is called only when the store holds no replicas.
     """
     store = await _find_store(lab, identity)
     if store is None:
         await stop()
-        store = await _find_store(lab, identity)  # It may have joined in its last moment.
+        store = await _find_store(lab, identity)  # It may have joined just before it was stopped.
     if store is None:
         return
     if store.state != TOMBSTONE_STATE:
@@ -294,7 +297,7 @@ async def _find_store(lab: Lab, identity: StoreIdentity) -> ListedStore | None:
 
 
 async def _list_stores(lab: Lab) -> list[ListedStore]:
-    """Return all of PD's stores, tombstones too. Raises PlatformError, so that silence is no empty list."""
+    """Return all stores, including tombstones. Raises PlatformError instead of returning an empty list."""
     body = read_mapping(await pd_admin.request_pd(lab, "GET", "/stores?state=0&state=1&state=2"))
     stores = [_parse_store(read_mapping(row)) for row in read_list(body.get("stores"))]
     if not stores:

@@ -1,4 +1,4 @@
-"""A server that ends itself over its disk: the time after which it does, and the wait for that end."""
+"""Predicts and detects a server exiting on its own because its disk hangs or fails."""
 
 from __future__ import annotations
 
@@ -16,33 +16,36 @@ from .kind import InstanceUndo, require_instance
 from .lab import Lab, read_loop_time
 from .store_status import read_raft_settings
 
-TIMEOUT_SETTING = "disk-hang-timeout"  # TiKV has it since 8.5.7 (docs/facts/tikv.md 3.5)
+TIMEOUT_SETTING = "disk-hang-timeout"  # added in TiKV 8.5.7 (docs/facts/tikv.md 3.5)
 DEFAULT_TIMEOUT_S = 60.0
-LAST_MOMENTS_S = 4.0  # a store that has decided to end writes its log for up to 2 s, and then its backtrace
+LAST_MOMENTS_S = 4.0  # an exiting store flushes its log for up to 2s, then prints a backtrace
 POLL_S = 0.25
 
 
 class SelfEnd(TypedDict):
-    """The end that a server gives itself when its disk fails."""
+    """When a server is expected to exit because of a disk failure."""
 
     after_s: float
     earliest_wall: float
 
 
 class SelfEndPlan(TypedDict, closed=True):
-    """The part of a plan that tells of that end. It is empty for a server that only waits."""
+    """The part of a revert plan that describes the expected exit. Empty if the server is not expected to exit."""
 
     self_end: NotRequired[SelfEnd]
 
 
 class SelfEndUndo(InstanceUndo):
-    """The plan of a fault under which its target may end itself."""
+    """The revert plan of a fault that may cause its target to exit."""
 
     self_end: NotRequired[SelfEnd]
 
 
 async def plan_end_over_hung_disk(lab: Lab, target: InstanceFacts) -> SelfEndPlan:
-    """Return when the target will end itself. A store that does not tell its settings is expected to."""
+    """Return when the target will exit if its disk hangs.
+
+    Assumes the default timeout if its settings are unreadable.
+    """
     if target.role is not Role.STORE:
         return {}
     try:
@@ -56,17 +59,17 @@ async def plan_end_over_hung_disk(lab: Lab, target: InstanceFacts) -> SelfEndPla
 
 
 def plan_end_at_next_sync(lab: Lab) -> SelfEndPlan:
-    """Return the end of a server that does not survive a failed sync."""
+    """Return the plan for a server that exits on its first failed sync."""
     return {"self_end": {"after_s": 0.0, "earliest_wall": lab.read_wall()}}
 
 
 async def describe_ended(lab: Lab, undo: InstanceUndo) -> str:
-    """Return that the target has ended, as the effect of its fault; empty while it runs."""
+    """Return an effect message if the target has exited, or an empty string if it is running."""
     return "" if (await require_instance(lab, undo)).running else f"{undo['service']} exited"
 
 
 def describe_self_end(undo: SelfEndUndo) -> str:
-    """Return the clause of a preview that says what becomes of the process."""
+    """Return a preview clause that says whether and when the process will exit."""
     if "self_end" not in undo:
         return f"{undo['service']} is not expected to exit"
     after_s = undo["self_end"]["after_s"]
@@ -75,9 +78,9 @@ def describe_self_end(undo: SelfEndUndo) -> str:
 
 
 async def has_ended_itself(lab: Lab, undo: SelfEndUndo) -> bool:
-    """Return whether the target has to be started, once its disk works again. Raises TargetGoneError.
+    """Return whether the target has exited and must be restarted after its disk recovers. Raises TargetGoneError.
 
-    A store that has decided to end does so even if the disk returns in its last seconds, so those are waited out.
+    A store that has started to exit does so even if the disk recovers, so this waits up to `LAST_MOMENTS_S`.
     """
     if "self_end" not in undo:
         return False

@@ -1,4 +1,4 @@
-"""The place at which the console's own clients reach a store or a PD member of a lab."""
+"""Resolves the endpoints that the console's clients use to connect to a lab's stores and PD members."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Single points of failure: servers and locations whose loss alone loses a quorum. No I/O."""
+"""Finds single points of failure: servers and locations whose loss alone breaks quorum. Performs no I/O."""
 
 from __future__ import annotations
 
@@ -17,15 +17,15 @@ class SinglePoint(Struct, frozen=True):
     """A server or a location whose loss alone makes a service unavailable."""
 
     what: str  # a component, a label such as `zone=a`, or a platform location such as `host:a`
-    takes: str  # what is lost with it
+    takes: str  # a description of the lost quorum
     remedy: str
 
 
 class SinglePointSearch:
-    """The search for single points of failure in one snapshot of a cluster.
+    """Searches one cluster snapshot for single points of failure.
 
-    It reports what loses quorum now, which the guard also refuses. It also reports placements that the rules allow
-    and no region has yet, because PD can create them at any time.
+    It reports losses that would break quorum now, which the guard also refuses. It also considers replica placements
+    that the rules allow but no region uses yet, because PD can create them at any time.
     """
 
     def __init__(self, cluster: Cluster, placement: Placement, peers: RegionPeers) -> None:

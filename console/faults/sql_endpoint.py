@@ -1,4 +1,4 @@
-"""The endpoint through which SQL clients reach a cluster."""
+"""Resolves the endpoint that SQL clients use to connect to a cluster."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Requests to the status ports of stores on behalf of faults: their settings and their counters."""
+"""Reads and changes store settings, and reads store metrics, through the TiKV status port."""
 
 from __future__ import annotations
 
@@ -16,22 +16,22 @@ from console.observe.tikv_metrics import DEADLINE_S, reduce_metrics
 from .lab import Lab
 from .pd.admin import ORDER_TIMEOUT_S, build_identity
 
-MIN_VOLATILE_VERSION = (7, 4)  # an older TiKV ignores `persist=false`, and rewrites its configuration file
+MIN_VOLATILE_VERSION = (7, 4)  # older versions ignore `persist=false` and rewrite the config file
 _VERSION_PATTERN = re.compile(r"v?(\d{1,4})\.(\d{1,4})\b")
 
 
 async def read_config(lab: Lab, store: InstanceFacts) -> Mapping[str, Any]:
-    """Return the present configuration of a store, by section. Raises PlatformError."""
+    """Return a store's current configuration, by section. Raises PlatformError."""
     return read_mapping(await _request_store(lab, store, "GET", "/config"))
 
 
 async def read_raft_settings(lab: Lab, store: InstanceFacts) -> Mapping[str, Any]:
-    """Return the section `raftstore` of a store's configuration. Raises PlatformError."""
+    """Return the `raftstore` section of a store's configuration. Raises PlatformError."""
     return read_mapping((await read_config(lab, store)).get("raftstore"))
 
 
 async def read_counters(lab: Lab, store: InstanceFacts) -> dict[str, float]:
-    """Return the figures of a store's metrics, by the console's names. Raises PlatformError."""
+    """Return a store's metrics, keyed by the console's metric names. Raises PlatformError."""
     url = _build_status_url(lab, store)
     response = await lab.pd.request_member(store.service, url, "GET", "/metrics", deadline_s=DEADLINE_S, as_text=True)
     if not response.ok:
@@ -57,7 +57,7 @@ async def require_volatile_settings(lab: Lab, stores: Iterable[InstanceFacts]) -
 
 
 async def write_raft_settings(lab: Lab, by_store: Mapping[str, Mapping[str, str]]) -> None:
-    """Change settings of the section `raftstore` in the memory of the stores that run. Raises PlatformError."""
+    """Change `raftstore` settings on the running stores without persisting them. Raises PlatformError."""
 
     async def write_store(store: InstanceFacts) -> None:
         values = {f"raftstore.{name}": value for name, value in by_store[store.service].items()}
@@ -69,12 +69,12 @@ async def write_raft_settings(lab: Lab, by_store: Mapping[str, Mapping[str, str]
 
 
 async def list_running(lab: Lab, names: Collection[str]) -> list[InstanceFacts]:
-    """Return those of the stores that run. One that has ended has forgotten its changes: they are not in its file."""
+    """Return the named stores that are running. A stopped store has already lost its in-memory settings."""
     return [c for c in await lab.list_reachable() if c.service in names and c.running]
 
 
 async def finish_all(calls: Iterable[Awaitable[object]]) -> None:
-    """Try every call, and raise the first failure afterwards."""
+    """Run all calls to completion, then raise the first failure, if any."""
     for result in await asyncio.gather(*calls, return_exceptions=True):
         if isinstance(result, BaseException):
             raise result

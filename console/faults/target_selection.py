@@ -1,23 +1,24 @@
-"""Selectors: the text that names an injection's targets, and the instances that it selects.
+"""Resolves target selectors to instances.
 
-    tikv1                     a service or instance name, or the beginning of an id (12 characters or more)
-    tikv*, tikv0,tikv1        every instance whose name fits; each of several names
-    pd                        PD as a whole, for faults that change its settings or leadership
+    tikv1                     a service or instance name, or an ID prefix of at least 12 characters
+    tikv*, tikv0,tikv1        all instances that match a pattern or a list of names
+    pd                        the PD cluster, for faults that change its settings or leadership
     pd-leader, pd-follower, store-with-most-leaders, load
-    hottest-store             the store that gets most requests, by PD's count
-    store-of-region:7         the store that leads region 7; stores-of-region:7 selects all that hold a peer of it
-    host:b, host:any          every instance on that host, or on one chosen at random, that the fault can target
+    hottest-store             the store with the most requests, according to PD
+    store-of-region:7         the store that leads region 7; stores-of-region:7 selects all stores with a peer
+    host:b, host:any          all eligible instances on that host, or on a random host
     zone:a, zone:any          the same for a zone (see `model/locations.py`)
-    zone=a                    every instance with that label that the fault can target
-    n-1, n-2                  one or two stores, chosen at random (PD members, if the fault cannot target stores)
-    40%                       that share of them, rounded down, at least one
-    random, random:2, random:2@7    one, two, or two chosen with seed 7
-    random:store, random:pd:2       one store, two PD members
-    all, all-stores, all-pd   every one of them that the fault can target
-    majority                  a random majority of them
+    zone=a                    all eligible instances with that label
+    n-1, n-2                  one or two random stores (PD members, if the fault cannot target stores)
+    40%                       that percentage of the stores, rounded down, but at least one
+    random, random:2, random:2@7    one random instance, two, or two chosen with seed 7
+    random:store, random:pd:2       one random store, two random PD members
+    all, all-stores, all-pd   all eligible instances in that group
+    majority                  a random majority of the eligible instances
     tikv0~tikv1, zone:a~zone:b      the two sides of `cut-between`
 
-Random choices use the given generator: the same seed and the same cluster give the same targets.
+An instance is eligible if the fault can target its role. Random selection is reproducible: the same seed and cluster
+give the same targets.
 """
 
 from __future__ import annotations
@@ -61,11 +62,14 @@ Instances = Sequence[InstanceFacts]
 
 
 class SelectorError(Exception):
-    """The selector has a known form but an impossible value; the message is one line."""
+    """The selector is well formed but has an invalid value."""
 
 
 def parse_region(selector: str) -> int | None:
-    """Return the region that a selector names, which must be located before `select_targets`. Raises SelectorError."""
+    """Return the region ID in a selector, or None. Raises SelectorError.
+
+    The caller must look up the region's stores before calling `select_targets`.
+    """
     match = REGION_PATTERN.fullmatch(selector.strip())
     if match is None:
         return None
@@ -82,13 +86,13 @@ def select_targets(
     rng: random.Random,
     region_holders: RegionHolders | None = None,
 ) -> list[InstanceFacts]:
-    """Return the selected instances, sorted by service; empty if there is none. A name selects at most one instance.
+    """Return the instances that a selector matches, sorted by service. An exact name matches at most one.
 
-    Random selectors and shares choose among the running instances that the fault can target. A name, a role or a label
-    is taken as it is, and the guard checks the result. Raises SelectorError.
+    Random and percentage selectors choose among the running instances that the fault can target. Matches by name, role
+    or label are returned regardless of state, and the guard validates them. Raises SelectorError.
 
     Args:
-        region_holders: The stores of the region that `parse_region` returned, or, as its leader, the hottest store.
+        region_holders: The stores of the region from `parse_region`. For `hottest-store`, `leader` is that store.
     """
     text = selector.strip()
     if SIDES_PATTERN.fullmatch(text):
@@ -130,12 +134,12 @@ def select_targets(
 def select_sides(
     selector: str, instances: Instances, select: Callable[[str], list[InstanceFacts]]
 ) -> tuple[list[InstanceFacts], list[InstanceFacts]]:
-    """Return the two sides of a cut. Where only one is named, the other is the next store. Raises SelectorError."""
+    """Return the two sides of a partition. The far side defaults to the next store. Raises SelectorError."""
     if (sides := SIDES_PATTERN.fullmatch(selector.strip())) is None:
         near_side = select(selector)
         stores = sorted((c for c in instances if c.role is Role.STORE), key=lambda c: natural_sort_key(c.service))
         start = stores.index(near_side[-1]) if near_side and near_side[-1] in stores else 0
-        in_turn = stores[start:] + stores[:start]  # The first store follows the last.
+        in_turn = stores[start:] + stores[:start]  # Wrap around to the first store.
         far_side = [c for c in in_turn if c.running and c not in near_side][:1]
     else:
         near_side = select(sides["near"])
@@ -146,7 +150,7 @@ def select_sides(
 
 
 def _select_names(text: str, instances: Instances, fitting_instances: Instances) -> list[InstanceFacts]:
-    """Return the instances with these names; a pattern selects only what the fault can target."""
+    """Return the instances with these names. Patterns match only instances that the fault can target."""
     selected: dict[str, InstanceFacts] = {}
     for name in filter(None, re.split(r"[,\s]+", text)):
         is_pattern = "*" in name or "?" in name
@@ -183,7 +187,7 @@ def _select_domain(
 
 
 def _choose_at_random(text: str, candidates: Instances, rng: random.Random) -> list[InstanceFacts] | None:
-    """Return the random choice, or None if the selector is not a random one."""
+    """Return randomly chosen targets, or None if the selector is not random."""
     for pattern, count in _RANDOM_SELECTORS:
         if match := pattern.fullmatch(text):
             if role := match.groupdict().get("role"):
@@ -233,6 +237,6 @@ def _find_by_role(text: str, cluster: Cluster, instances: Instances) -> set[str]
     if text == "store-with-most-leaders":
         leaders_by_store = {n: s.pd.leaders for n, s in cluster.stores.items() if s.pd and s.pd.leaders is not None}
         if leaders_by_store:
-            by_name = sorted(leaders_by_store, key=natural_sort_key)  # Of equals, the first name wins.
+            by_name = sorted(leaders_by_store, key=natural_sort_key)  # Break ties by name.
             return {max(by_name, key=leaders_by_store.__getitem__)}
     return set()

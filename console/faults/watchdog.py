@@ -1,7 +1,8 @@
-"""The watchdog: a small separate process that reverts injections whose console is gone.
+"""The watchdog: a separate process that reverts injections if their console dies.
 
-It reverts when a console has lost its lease, or when an injection has expired and its console has not reverted it, and
-it exits when nothing is left. It survives the end of the terminal and needs only the database and the engine.
+It reverts an injection when the console loses its lease, or when the injection has expired and the console has not
+reverted it. It survives the terminal closing, needs only the database and the engine, and exits when no injections
+remain.
 """
 
 from __future__ import annotations
@@ -41,18 +42,18 @@ from .watchdog_process import LOG_NAME, WatchdogProcess, open_log, spawn_watchdo
 
 POLL_S = 1.0
 LEASE_S = 15.0
-CONSOLE_GRACE_S = 3.0  # a living console reverts its own injections; the watchdog steps in this much later
+CONSOLE_GRACE_S = 3.0  # time for a running console to revert its own expired injections
 MAX_IDLE_S = 10.0  # the watchdog exits after this time without live injections
-START_TIMEOUT_S = 30.0  # Python takes 10 s to start on a machine that a fault or its users keep busy
+START_TIMEOUT_S = 30.0  # Python can take 10s to start on a heavily loaded host
 START_POLL_S = 0.02
-CHECK_INTERVAL_S = 5.0  # between two checks of a reverted fault whose call may still take effect
-GIVE_UP_S = 1800.0  # an engine that is away this long after the last expiry will not come back by itself
+CHECK_INTERVAL_S = 5.0  # interval for checking a reverted fault whose call may still take effect
+GIVE_UP_S = 1800.0  # give up if the engine is still unreachable this long after the last expiry
 _log = logging.getLogger("chaos-console.watchdog")
 
 
 @dataclass
 class WatchdogState:
-    """A watchdog's view of one lab. If the journal cannot be read, the view keeps what was read last."""
+    """The watchdog's view of one lab. If the journal cannot be read, the last known state is kept."""
 
     lab: Lab
     db: Database
@@ -60,8 +61,8 @@ class WatchdogState:
     holder_name: str = field(default_factory=lambda: f"watchdog {os.getpid()}")
     live: list[Injection] = field(default_factory=list)
     console: Holder | None = None
-    can_renew: bool = True  # leases can be written, so an expired lease means that its holder is gone
-    checked_at: dict[str, float] = field(default_factory=dict)  # monotonic time of the last check of watched injections
+    can_renew: bool = True  # leases are writable, so an expired lease means that its holder is gone
+    checked_at: dict[str, float] = field(default_factory=dict)  # monotonic time of the last check, by watched injection
     ends_checked_at: float = field(default_factory=time.monotonic)
 
     def __post_init__(self) -> None:
@@ -91,7 +92,7 @@ class WatchdogState:
             self.live = [i for i in map(self.journal.get_latest, self.live) if i.state.live]
 
     def list_overdue(self) -> list[Injection]:
-        """Return the live injections that nobody else will revert."""
+        """Return the live injections that are overdue or whose console has died."""
         return [i for i in self.live if not i.state.stuck and (_is_overdue(i) or not self._is_owner_alive(i))]
 
     def _is_owner_alive(self, injection: Injection) -> bool:
@@ -100,11 +101,11 @@ class WatchdogState:
             return True
         if console is None or console.name != injection.owner:
             return False
-        # While no lease can be written, a living console cannot renew its own: then only its process tells.
+        # If leases are not writable, a running console cannot renew its lease, so check its process instead.
         return console.alive if self.can_renew else console.running
 
     async def find_early_ends(self) -> dict[str, str]:
-        """Return why faults that no console looks after are no longer in force, by injection."""
+        """Return the revert reason for each detached injection that has ended early, by injection ID."""
         now = time.monotonic()
         if now - self.ends_checked_at < revert_procedure.END_PERIOD_S:
             return {}
@@ -112,7 +113,7 @@ class WatchdogState:
         detached_injections = [i for i in self.live if i.owner == DETACHED_OWNER]
         reasons = await asyncio.gather(*(revert_procedure.find_early_end(self.lab, i) for i in detached_injections))
         if any(reasons):
-            await self.read_live()  # a revert that began meanwhile ends a fault too
+            await self.read_live()  # the fault may have ended because a revert started
         in_force = {i.id for i in self.live if i.state is InjectionState.VERIFIED}
         return {
             i.id: revert_procedure.describe_early_end(reason)
@@ -136,13 +137,13 @@ class WatchdogState:
 def _is_overdue(injection: Injection) -> bool:
     if injection.owner == DETACHED_OWNER:
         return is_expired(injection) or injection.note.startswith(revert_procedure.UNDER_WAY)
-    if injection.state is InjectionState.REVERTING:  # Its console has begun, and may need all this time.
+    if injection.state is InjectionState.REVERTING:  # Give the console time to finish its revert.
         return is_expired(injection, revert_procedure.UNDO_TIMEOUT_S + revert_procedure.VERIFY_TIMEOUT_S)
     return is_expired(injection, CONSOLE_GRACE_S)
 
 
 async def run_watchdog(lab: Lab, db: Database, *, stop: asyncio.Event | None = None, idle_s: float = MAX_IDLE_S) -> int:
-    """Run until nothing has been live for `idle_s`. Returns the number of injections that it reverted."""
+    """Run until there have been no live injections for `idle_s`, and return the number of reverts."""
     stop = stop or asyncio.Event()
     state = WatchdogState(lab, db)
     quiet_since = time.monotonic()
@@ -168,7 +169,7 @@ async def run_watchdog(lab: Lab, db: Database, *, stop: asyncio.Event | None = N
         ):
             _log.error("giving up on %d injection(s): the platform has been unreachable for too long", len(unreverted))
             break  # the next console and `revert` continue from the journal
-        # A result that is not written yet exists only in this process, so it stays much longer for that.
+        # Unwritten results exist only in this process, so keep running much longer while there are any.
         max_quiet_s = GIVE_UP_S if state.journal.behind else idle_s
         if time.monotonic() - quiet_since > max_quiet_s:
             break
@@ -225,7 +226,7 @@ async def ensure_watchdog_running(db: Database, database: Path, address: str, pr
             raise OSError(f"the watchdog exited with code {process.returncode}; see {log}")
         if time.monotonic() > deadline:
             raise OSError(f"the watchdog did not start within {START_TIMEOUT_S:g}s; see {log}")
-        if process is None or process.returncode == 0:  # it gave way to another one, which was about to end
+        if process is None or process.returncode == 0:  # it yielded to another watchdog that was about to exit
             process = await asyncio.to_thread(spawn_watchdog, database, address, project, lab)
         await asyncio.sleep(START_POLL_S)
 
@@ -238,7 +239,7 @@ def main(words: list[str]) -> None:
     for name in ("--database", "--docker-host", "--project", "--lab"):
         parser.add_argument(name, required=True)
     arguments = parser.parse_args(words)
-    os.dup2(open_log(Path(arguments.database)), sys.stderr.fileno())  # one that stood by began without a log
+    os.dup2(open_log(Path(arguments.database)), sys.stderr.fileno())  # a pre-forked watchdog starts without a log
     logging.basicConfig(format="%(asctime)s %(message)s", level=logging.WARNING)
     _log.setLevel(logging.INFO)
     signal.signal(signal.SIGHUP, signal.SIG_IGN)
@@ -260,7 +261,7 @@ async def _run_process(database: Path, address: str, project: str, lab_id: str) 
 
 
 def _load_settings() -> Settings:
-    """Return the settings, or their defaults if they cannot be read: the faults must be reverted in any case."""
+    """Load the settings, falling back to the defaults so that a bad config file cannot prevent reverts."""
     try:
         return load_settings()
     except SettingsError as error:

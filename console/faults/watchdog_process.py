@@ -1,4 +1,4 @@
-"""The start of a watchdog's process: as a new interpreter, or as a fork of the command that needs it."""
+"""Starts the watchdog process, either as a new interpreter or as a fork of the current command."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ WatchdogMain = Callable[[list[str]], None]
 
 
 class ForkedWatchdog:
-    """A fork of this process that waits for the arguments of a watchdog. It ends if the pipe closes without any."""
+    """A forked standby process that waits for watchdog arguments on a pipe. It exits if the pipe closes first."""
 
     def __init__(self, main: WatchdogMain) -> None:
         read_end, write_end = os.pipe()
@@ -49,15 +49,15 @@ _standby: list[ForkedWatchdog] = []
 
 
 def spawn_watchdog(database: Path, address: str, project: str, lab: str) -> WatchdogProcess:
-    """Start a watchdog for this lab, or give the lab to the one that stands by. Raises OSError.
+    """Start a watchdog for this lab, using the standby process if there is one. Raises OSError.
 
-    The process has its own session and no terminal, so that it outlives this one.
+    The process runs in its own session without a terminal, so that it outlives the caller.
     """
     arguments = ["--database", str(database), "--docker-host", address, "--project", project, "--lab", lab]
     with open(open_log(database), "ab") as log:
         if _standby:
             forked = _standby.pop()
-            with suppress(BrokenPipeError):  # it was killed, so a new interpreter takes its place
+            with suppress(BrokenPipeError):  # the standby was killed, so start a new interpreter
                 with forked.pipe:
                     json.dump(arguments, forked.pipe)
                 return forked
@@ -74,11 +74,11 @@ def spawn_watchdog(database: Path, address: str, project: str, lab: str) -> Watc
 
 @contextmanager
 def keep_watchdog_ready(main: WatchdogMain) -> Iterator[None]:
-    """Fork a watchdog before its lab is known, and end it if it has none at the end of the block. Raises OSError.
+    """Fork a standby watchdog for the duration of the block, and kill it if it is not used. Raises OSError.
 
-    No fault is applied before its watchdog runs. A fork has all modules of this process, which a new interpreter would
-    load again. A process with threads cannot be forked safely, and on macOS none can: there `spawn_watchdog` starts a
-    new interpreter.
+    Injection waits for the watchdog to start, and a fork starts faster because its modules are already imported.
+    Forking is unsafe on macOS and in a process with threads, so `spawn_watchdog` starts a new interpreter in those
+    cases.
     """
     if sys.platform == "linux" and threading.active_count() == 1:
         _standby.append(ForkedWatchdog(main))
@@ -98,12 +98,12 @@ def open_log(database: Path) -> int:
 
 
 def _run_forked(main: WatchdogMain, pipe: int) -> NoReturn:
-    """Run a watchdog in the forked process. It never returns to the code of its parent."""
+    """Run the watchdog in the forked process, and exit without returning to the parent's code."""
     code = 1
     try:
         from setproctitle import setproctitle
 
-        setproctitle(MODULE)  # under its parent's name it would be ended with it, as by `killall chaos-console`
+        setproctitle(MODULE)  # otherwise `killall chaos-console` would also kill the watchdog
         _detach(pipe)
         if arguments := json.loads(sys.stdin.read() or "[]"):
             setproctitle(" ".join((MODULE, *arguments)))
@@ -116,7 +116,7 @@ def _run_forked(main: WatchdogMain, pipe: int) -> NoReturn:
 
 
 def _detach(pipe: int) -> None:
-    """Give up the parent's session, folder, log and open files, and make the pipe the standard input."""
+    """Detach from the parent's session, working directory, logging and open files, and use the pipe as stdin."""
     os.setsid()
     os.environ.update(build_own_environment())
     os.chdir("/")

@@ -1,11 +1,12 @@
-"""The one check that decides whether the console may write test data to a cluster or split its regions.
+"""Decides whether the console may write test data to a cluster or split its regions.
 
 API V1 stores raw and transactional keys in one key space, and mixing them is unsupported (pingcap/kvproto,
 `APIVersion`). TiKV can split a region at any stored key, and an unencoded boundary breaks transactional clients. Raw
 writes therefore require a cluster that is known to be RawKV-only.
 
-The exception is a scratch lab, which the consistency check and the built-in workload may share with a transactional
-app, because their keys are encoded (`consistency/keys.py`). Canary records are go-ycsb's plain keys, so they may not.
+In a scratch lab, the consistency check and the built-in workload may run alongside a transactional app, because their
+keys are encoded (`consistency/keys.py`). This exception does not apply to canary records, which use go-ycsb's unencoded
+keys.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ from .lab import Lab
 
 
 class Writer(StrEnum):
-    """What asks for consent."""
+    """The feature that requests write consent."""
 
     CHECK = "check"
     LOAD = "load"
@@ -37,10 +38,10 @@ class Writer(StrEnum):
     SPLIT = "split"  # only splits regions, at encoded boundaries
 
 
-# In PD's etcd: a running TiDB announces itself under the first, and every one that ever ran has left the second.
+# Key prefixes in PD's etcd. Running TiDB servers register under the first. The second exists if TiDB ever ran.
 _TIDB_PREFIXES = (b"/topology/tidb/", b"/tidb/")
 _HAS_TIDB = "TiDB is registered with PD, and RawKV writes would corrupt its transactional data"
-# The key `y` has only a line for its response, so the remedy for the load comes first.
+# The `y` key shows a one-line response, so the load message starts with the remedy.
 _NOT_KNOWN_RAW_BY_WRITER = {
     Writer.CHECK: (
         "the cluster may hold transactional data; if it is RawKV-only, use `:check raw`, `--raw`, or `raw = "
@@ -52,10 +53,10 @@ _NOT_KNOWN_RAW_BY_WRITER = {
 
 
 class WriteConsent(Struct, frozen=True):
-    """The decision for one writer."""
+    """The result of a consent request."""
 
-    refusal: str  # empty if it may write
-    cluster_id: str  # of the only cluster to which it may write
+    refusal: str  # empty if writing is allowed
+    cluster_id: str  # the only cluster that the writer may write to
     through_sql: bool  # the check and the workload must use TiDB
     sql_address: str = ""  # the endpoint that they must use, if there is one
 
@@ -105,7 +106,7 @@ async def _require_writable(
     if sql_servers and writer is not Writer.CANARY:
         await _require_sql_server(lab, sql_servers, writer)
         return
-    if sql_address:  # Its TiDB servers run somewhere that the platform does not list.
+    if sql_address:  # The TiDB servers are not visible to the platform.
         if not await _has_registered_tidb(lab):
             raise _NoConsentError(f"this cluster has no TiDB, so the SQL endpoint {sql_address} belongs to another")
         return

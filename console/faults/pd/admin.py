@@ -1,4 +1,4 @@
-"""Requests to PD on behalf of faults, answered by the first member that can decide, with errors as PlatformError."""
+"""Sends PD API requests for faults. The first member that can answer is used, and failures raise PlatformError."""
 
 from __future__ import annotations
 
@@ -13,14 +13,17 @@ from console.model.platform import PlatformError
 from console.tikv.cluster_identity import ClusterIdentity
 
 ORDER_TIMEOUT_S = 4.0  # a request may have to wait for a new leader
-# A member answers so while PD changes its leader, and the same request succeeds a few seconds later.
+# PD returns these errors during a leader election. The same request succeeds a few seconds later.
 _LEADERLESS_ERRORS = ("ErrRedirect", "ErrLeaderNil", "ErrNotBootstrapped", "ErrServerNotStarted")
 _expected_cluster = ContextVar("expected_cluster", default="")
 
 
 @contextlib.contextmanager
 def expect_cluster(cluster_id: str) -> Iterator[None]:
-    """Let every write of a block, and of the tasks that it starts, first prove this id. An empty one proves nothing."""
+    """Require every write in the block, including its child tasks, to verify the cluster ID first.
+
+    An empty ID disables the check.
+    """
     token = _expected_cluster.set(cluster_id)
     try:
         yield
@@ -29,14 +32,16 @@ def expect_cluster(cluster_id: str) -> Iterator[None]:
 
 
 def build_identity(lab: Lab) -> ClusterIdentity:
-    """Return the identity of the cluster that `expect_cluster` has named."""
+    """Return a `ClusterIdentity` for the cluster ID set by `expect_cluster`."""
     return ClusterIdentity(lab.pd, _expected_cluster.get())
 
 
 async def request_pd(lab: Lab, method: str, path: str, body: Any = None) -> Any:
-    """Return the decoded answer; `path` is relative to PD's API. Raises PlatformError (`missing` for a 404).
+    """Send a request to PD and return the decoded response. `path` is relative to the PD API root.
 
-    A request that changes something raises ClusterReplacedError in another cluster than the expected one.
+    Raises:
+        PlatformError: The request failed. `missing` is set for a 404.
+        ClusterReplacedError: A write was about to go to a cluster other than the expected one.
     """
     if method == "GET":
         response = await lab.pd.request_any(method, path, body, deadline_s=ORDER_TIMEOUT_S)
@@ -51,7 +56,7 @@ async def request_pd(lab: Lab, method: str, path: str, body: Any = None) -> Any:
 
 
 async def find_leader(lab: Lab) -> str:
-    """Return the name of PD's leader. Raises PlatformError."""
+    """Return the name of the PD leader. Raises PlatformError."""
     response = await request_pd(lab, "GET", "/leader")
     if not isinstance(response, dict) or not response.get("name"):
         raise PlatformError("PD currently has no leader")

@@ -1,4 +1,4 @@
-"""Control-plane faults: changes to PD's leadership, schedulers and limits, each reverted to its exact former value."""
+"""Control plane faults that change PD's leadership, schedulers or limits. Reverts restore the exact original values."""
 
 from __future__ import annotations
 
@@ -27,10 +27,10 @@ from console.tikv.address import PD_PORT
 
 from . import admin as pd_admin
 
-EXTRA_LIFETIME_S = 10  # PD drops a temporary value this long after the end of its injection
+EXTRA_LIFETIME_S = 10  # PD drops a temporary value this long after the injection expires
 RATE_TOLERANCE = 1e-6  # rates are floats that have passed through JSON
 EVICT_SCHEDULER = "evict-leader-scheduler"
-# Limits that stop the balancing of leaders and regions and the repair of replicas (docs/facts/tikv.md 1.3: ttlSecond).
+# Setting these to 0 stops leader balancing, region balancing and replica repair (docs/facts/tikv.md 1.3: ttlSecond).
 SCHEDULE_LIMITS = (
     "leader-schedule-limit",
     "region-schedule-limit",
@@ -39,36 +39,36 @@ SCHEDULE_LIMITS = (
 )
 
 
-# These are names of PD members. `from` is a keyword, so a class cannot declare it.
+# The values are PD member names. The functional syntax is needed because `from` is a keyword.
 _Members = TypedDict("_Members", {"from": str, "to": str})
 
 
 class TransferUndo(InstanceUndo, _Members):
-    """The plan of a transfer of PD's leadership."""
+    """The revert plan of a PD leader transfer."""
 
 
 class StoreUndo(InstanceUndo):
-    """The plan of a fault that PD keeps for one store."""
+    """The revert plan of a per-store fault that is stored in PD."""
 
-    store: int  # PD's id of it
+    store: int  # the store ID
 
 
 class ScheduleUndo(InstanceUndo):
-    """The plan of a stop of all scheduling."""
+    """The revert plan for stopping all scheduling."""
 
-    limits: dict[str, int]  # the former values
-    seconds: int  # after which PD drops the temporary values
+    limits: dict[str, int]  # the original values
+    seconds: int  # TTL of the temporary values
 
 
 class StoreLimitUndo(StoreUndo):
-    """The plan of a limit on the moves of replicas."""
+    """The revert plan of a store limit."""
 
-    before: dict[str, float]  # the former rates, by PD's type of limit
+    before: dict[str, float]  # the original rates, by limit type
     rate: float
 
 
 class _ControlPlaneFault(FaultKind[Lab, UndoT]):
-    """The base of kinds that need a PD member which this console can reach."""
+    """Base class for faults that require a reachable PD member."""
 
     outlives_instance: ClassVar[bool] = True
     writes_to_cluster: ClassVar[bool] = True
@@ -82,7 +82,7 @@ class _ControlPlaneFault(FaultKind[Lab, UndoT]):
 
 
 class LeaderTransfer(_ControlPlaneFault[TransferUndo]):
-    """A fault that moves PD's leadership to another member; the revert moves it back."""
+    """Transfers PD leadership to another member. The revert transfers it back."""
 
     spec = FAULTS[FaultWord.LEADER_TRANSFER].with_mechanism("POST /leader/transfer/{member}")
 
@@ -125,7 +125,7 @@ class LeaderTransfer(_ControlPlaneFault[TransferUndo]):
 
 
 class Eviction(_ControlPlaneFault[StoreUndo]):
-    """A fault that moves all region leaders away from one store."""
+    """Evicts all region leaders from one store."""
 
     spec = FAULTS[FaultWord.EVICTION].with_mechanism(f"POST /schedulers {EVICT_SCHEDULER}")
 
@@ -160,7 +160,7 @@ class Eviction(_ControlPlaneFault[StoreUndo]):
 
 
 class Shuffle(_ControlPlaneFault[InstanceUndo]):
-    """A fault that adds one of PD's schedulers for tests, which move or merge regions at random."""
+    """Adds one of PD's test schedulers, which move or merge regions at random."""
 
     def __init__(self, word: FaultWord) -> None:
         self._scheduler, *_ = SHUFFLE_SCHEDULERS[word]
@@ -198,7 +198,7 @@ class Shuffle(_ControlPlaneFault[InstanceUndo]):
 
 
 async def remove_scheduler(lab: Lab, name: str) -> None:
-    """Remove a scheduler, unless somebody was faster. Raises PlatformError."""
+    """Remove a scheduler if it still exists. Raises PlatformError."""
     try:
         await pd_admin.request_pd(lab, "DELETE", f"/schedulers/{name}")
     except PlatformError as error:
@@ -213,9 +213,11 @@ async def list_schedulers(lab: Lab) -> list[str]:
 
 
 async def _is_running(lab: Lab, scheduler: str) -> bool:
-    """Return whether PD runs a scheduler. Raises PlatformError, also if PD has stored it and not started it yet.
+    """Return whether a scheduler is running.
 
-    A new leader answers before it has started its schedulers, so its list alone does not prove that one is gone.
+    Raises PlatformError, including if it is configured but not yet started.
+
+    A new PD leader serves requests before it starts its schedulers, so absence from the list does not prove removal.
     """
     if scheduler in await list_schedulers(lab):
         return True
@@ -229,7 +231,7 @@ async def _is_running(lab: Lab, scheduler: str) -> bool:
 
 
 async def list_evicted_stores(lab: Lab) -> set[int]:
-    """Return the stores whose leaders are being evicted, from the scheduler's own list; empty where it does not run."""
+    """Return the IDs of the stores in the evict-leader scheduler, or an empty set if it is not running."""
     if not await _is_running(lab, EVICT_SCHEDULER):
         return set()
     try:
@@ -243,7 +245,7 @@ async def list_evicted_stores(lab: Lab) -> set[int]:
 
 
 class SchedulingStopped(_ControlPlaneFault[ScheduleUndo]):
-    """A fault that stops all scheduling by PD; PD drops the setting by itself when its time is up."""
+    """Stops all PD scheduling. The setting has a TTL, so PD removes it automatically."""
 
     ends_by_itself: ClassVar[bool] = True
     spec = FAULTS[FaultWord.SCHEDULING_STOPPED].with_mechanism("POST /config?ttlSecond=... with every schedule limit 0")
@@ -258,7 +260,7 @@ class SchedulingStopped(_ControlPlaneFault[ScheduleUndo]):
         await pd_admin.request_pd(lab, "POST", f"/config?ttlSecond={undo['seconds']}", zero)
 
     async def check_effect(self, lab: Lab, undo: ScheduleUndo) -> str:
-        # PD's stored configuration never shows a temporary value, so all that can be checked is that PD accepted it.
+        # PD does not expose temporary values in its config, so we can only check that it accepted the request.
         await pd_admin.request_pd(lab, "GET", "/config/schedule")
         return f"PD accepted {len(undo['limits'])} limits of 0 for {undo['seconds']}s"
 
@@ -278,7 +280,7 @@ class SchedulingStopped(_ControlPlaneFault[ScheduleUndo]):
 
 
 class StoreLimit(_ControlPlaneFault[StoreLimitUndo]):
-    """A fault that limits the rate at which replicas move to and from a store to almost nothing."""
+    """Limits the rate of replica moves to and from a store to almost zero."""
 
     spec = FAULTS[FaultWord.STORE_LIMIT].with_mechanism("POST /store/{id}/limit")
 

@@ -1,8 +1,8 @@
-"""A shorter wait for the repair of replicas while a store is stopped: the parameter `down_time` of `stop`.
+"""Implements the `down_time` parameter of `stop`, which makes PD replace a stopped store's replicas sooner.
 
-PD replaces a replica when its store is Down, after `max-store-down-time` (30 min), and the region's leader reports the
-peer as down, after TiKV's `max-peer-down-duration` (10 min). So both are shortened. TiKV raises its limit to twice its
-`peer-stale-state-check-interval`, which therefore shrinks too (docs/facts/tikv.md 2.2).
+PD replaces a replica once its store is Down (`max-store-down-time`, 30min) and the region leader reports the peer as
+down (TiKV's `max-peer-down-duration`, 10min), so both settings are shortened. TiKV enforces a minimum of twice
+`peer-stale-state-check-interval` for the latter, so that interval is shortened too (docs/facts/tikv.md 2.2).
 """
 
 from __future__ import annotations
@@ -30,8 +30,8 @@ from console.util.quantity import parse_quantity
 
 from . import admin as pd_admin
 
-DOWN_TIME: Final = "down_time"  # the parameter, and the key of the former values in the plan of the revert
-MIN_DOWN_S = 40  # half of it has to be two of TiKV's election timeouts
+DOWN_TIME: Final = "down_time"  # the parameter name, and its key in the revert plan
+MIN_DOWN_S = 40  # half of this must cover two TiKV election timeouts
 PD_SETTING = "max-store-down-time"
 _SHARE_BY_STORE_SETTING = {"max-peer-down-duration": 1.0, "peer-stale-state-check-interval": 0.5}
 
@@ -39,7 +39,7 @@ _SHARE_BY_STORE_SETTING = {"max-peer-down-duration": 1.0, "peer-stale-state-chec
 async def plan_down_time(
     lab: Lab, targets: Sequence[InstanceFacts], seconds: float, live_injections: Sequence[Injection]
 ) -> SettingsUndo:
-    """Return the present values for the plan of the revert; nothing for 0 seconds. Raises PlatformError."""
+    """Return the current settings for the revert plan, or nothing if `seconds` is 0. Raises PlatformError."""
     if not seconds:
         return {}
     if seconds < MIN_DOWN_S or any(target.role is not Role.STORE for target in targets):
@@ -66,27 +66,27 @@ async def plan_down_time(
 
 
 def describe_down_time(undo: SettingsUndo) -> list[str]:
-    """Return what the revert does about the settings, for the preview."""
+    """Return the preview text for restoring the settings."""
     if not (plan := undo.get(DOWN_TIME)):
         return []
     return [f"PD {PD_SETTING} is reset to {plan['pd']}, and max-peer-down-duration is restored on the other stores"]
 
 
 async def shorten_down_time(lab: Lab, undo: SettingsUndo) -> None:
-    """Set the short values, if the plan has any. Raises PlatformError."""
+    """Apply the shortened settings, if the plan has any. Raises PlatformError."""
     if plan := undo.get(DOWN_TIME):
         short_values = {name: f"{int(share * plan['seconds'])}s" for name, share in _SHARE_BY_STORE_SETTING.items()}
         await _write_all(lab, f"{plan['seconds']}s", dict.fromkeys(plan["stores"], short_values))
 
 
 async def restore_down_time(lab: Lab, undo: SettingsUndo) -> None:
-    """Set the former values, if the plan has any. Raises PlatformError."""
+    """Restore the original settings, if the plan has any. Raises PlatformError."""
     if plan := undo.get(DOWN_TIME):
         await _write_all(lab, plan["pd"], plan["stores"])
 
 
 async def verify_down_time(lab: Lab, undo: SettingsUndo) -> list[Check]:
-    """Read back that the former values hold. Raises PlatformError."""
+    """Verify that the original settings are restored. Raises PlatformError."""
     if not (plan := undo.get(DOWN_TIME)):
         return []
     now = await _read_pd(lab)

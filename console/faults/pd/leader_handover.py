@@ -16,12 +16,12 @@ from . import admin as pd_admin
 from .control import EVICT_SCHEDULER, list_evicted_stores, remove_scheduler
 
 EVICT = "evict"  # the parameter of `rolling-restart`
-HANDOVER_TIMEOUT_S = 40.0  # the restart then proceeds anyway; with its grace period, this fits one injecting call
+HANDOVER_TIMEOUT_S = 40.0  # then restart anyway; with the grace period, this fits within the apply timeout
 POLL_S = 0.5
 
 
 class HandoverPlan(TypedDict, total=False):
-    """The leadership that a server gives up. It is empty for a server without any, such as TiDB."""
+    """The leadership that a server hands over. Empty for servers that have none, such as TiDB."""
 
     store: int  # the ID of the store to evict
     member: str  # the PD member's name
@@ -29,11 +29,11 @@ class HandoverPlan(TypedDict, total=False):
 
 
 async def plan_handover(lab: Lab, target: InstanceFacts, spec: InjectionSpec) -> HandoverPlan:
-    """Raises PlatformError."""
+    """Return the leadership that the target must hand over before it restarts. Raises PlatformError."""
     if target.role is Role.STORE:
         store_id = await lab.pd_queries.find_store_id(target.service)
         if store_id in await list_evicted_stores(lab):
-            return {}  # Someone else's eviction already keeps leaders away, and must stay.
+            return {}  # An existing eviction already keeps leaders away and must not be removed.
         return {"store": store_id}
 
     if target.role is Role.PD:
@@ -46,7 +46,7 @@ async def plan_handover(lab: Lab, target: InstanceFacts, spec: InjectionSpec) ->
 
 
 async def hand_over(lab: Lab, service: str, plan: HandoverPlan) -> None:
-    """Move the leadership, and wait until that is done or times out. Raises PlatformError."""
+    """Transfer leadership, and wait until the transfer completes or times out. Raises PlatformError."""
     if "store" in plan:
         body = {"name": EVICT_SCHEDULER, "store_id": plan["store"]}
         await finish_despite_cancel(pd_admin.request_pd(lab, "POST", "/schedulers", body))

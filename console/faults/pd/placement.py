@@ -1,6 +1,6 @@
-"""Placement faults: a rule that no store can fulfil, and a store without the label that rules refer to.
+"""Placement faults: an unsatisfiable placement rule, and a store that is missing a location label.
 
-Both change settings of PD and move no data. They are refused where PD would react by copying or moving replicas.
+Both only change PD settings. They are refused if PD would respond by copying or moving replicas.
 """
 
 from __future__ import annotations
@@ -31,25 +31,25 @@ from console.tikv.pd_responses import reduce_rules
 from . import admin as pd_admin
 from .control import StoreUndo
 
-RULE_GROUP = "chaos-console"  # the rule group of this console; no other rules are in it
+RULE_GROUP = "chaos-console"  # a dedicated group that contains only the console's rules
 
 
 class RuleUndo(MarkedUndo):
-    """The plan of a placement rule, which has the id of its injection."""
+    """The revert plan of a placement rule. The rule ID is the injection ID."""
 
-    replicas: int  # that all rules ask for together
+    replicas: int  # total required by all rules
     stores: int
 
 
 class LabelUndo(StoreUndo):
-    """The plan of a label that is taken away."""
+    """The revert plan for removing a store label."""
 
     label: str
     value: str
 
 
 class _PlacementFault(FaultKind[Lab, UndoT]):
-    """The base of kinds that need a reachable PD with placement rules enabled, which is PD's default."""
+    """Base class for faults that require a reachable PD with placement rules enabled (the default)."""
 
     outlives_instance: ClassVar[bool] = True
     writes_to_cluster: ClassVar[bool] = True
@@ -68,7 +68,7 @@ class _PlacementFault(FaultKind[Lab, UndoT]):
 
 
 class PlacementConflict(_PlacementFault[RuleUndo]):
-    """A placement rule that asks for one replica more than there are stores."""
+    """Adds a placement rule that requires more replicas than there are stores."""
 
     spec = FAULTS[FaultWord.PLACEMENT_CONFLICT].with_mechanism(
         f"POST /config/rule in a dedicated rule group ({RULE_GROUP}): one more replica than there are stores"
@@ -110,7 +110,7 @@ class PlacementConflict(_PlacementFault[RuleUndo]):
 
 
 class MissingLabel(_PlacementFault[LabelUndo]):
-    """A fault that removes a store's location label, so that PD cannot tell where the store is."""
+    """Removes a store's location label, so that PD no longer knows the store's location."""
 
     spec = FAULTS[FaultWord.MISSING_LABEL].with_mechanism(
         "DELETE /store/{id}/label: the first location label the store has, else its first label"
@@ -168,13 +168,12 @@ class MissingLabel(_PlacementFault[LabelUndo]):
 
 
 async def list_rules(lab: Lab, group: str = "") -> list[Mapping[str, Any]]:
-    """Return PD's placement rules, of one group or all of them. Raises PlatformError."""
+    """Return the placement rules of one group, or of all groups by default. Raises PlatformError."""
     response = await pd_admin.request_pd(lab, "GET", f"/config/rules/group/{group}" if group else "/config/rules")
     return [rule for rule in response if isinstance(rule, dict)] if isinstance(response, list) else []
 
 
 def _list_constrained_labels(rules: Iterable[Mapping[str, Any]]) -> set[str]:
-    """Return the labels that the rules refer to."""
     constraints = (c for rule in rules for c in rule.get("label_constraints") or () if isinstance(c, dict))
     return {str(c.get("key")) for c in constraints}
 

@@ -1,10 +1,11 @@
-"""The eviction that outlasts a fault: PD keeps all leaders away from a store that it found slow.
+"""Ends the leader eviction that PD starts for a slow store, which would otherwise outlast the fault.
 
-`evict-slow-store-scheduler` begins when a store's slow score reaches 100. It ends `recovery-duration` (30 minutes by
-default) after the score has fallen to 1, which takes minutes (PD 8.5, pkg/schedule/schedulers/evict_slow_store.go).
+`evict-slow-store-scheduler` evicts a store's leaders when its slow score reaches 100. The eviction ends
+`recovery-duration` (30 minutes by default) after the score has dropped to 1, which itself takes minutes (PD 8.5,
+pkg/schedule/schedulers/evict_slow_store.go).
 
-A scheduler that is removed releases its store, so a revert removes it and adds it again. Its settings are in the
-journal before the fault begins: if the process dies between the two requests, the next revert adds the scheduler.
+Removing the scheduler releases the store, so a revert removes and re-adds it. Its settings are written to the journal
+before the fault starts. If the process dies between the two requests, the next revert restores the scheduler.
 """
 
 from __future__ import annotations
@@ -30,35 +31,36 @@ CONFIG_PATH = f"/scheduler-config/{SCHEDULER}"
 UNDO_KEY: Final = "slow_store_scheduler"
 DEFAULT_RECOVERY_S = 1800
 DEFAULT_SETTINGS = {"recovery-duration": DEFAULT_RECOVERY_S, "batch": 3, "enable-network-slow-store": False}
-SCORE_TIMEOUT_S = 18.0  # the score falls after a whole round of 3 s, and PD learns it with the next heartbeat
+SCORE_TIMEOUT_S = 18.0  # the score drops after a full 3s round, and reaches PD with the next heartbeat
 POLL_S = 0.5
 WARNING = "PD may evict all leaders from a slow store for 30 minutes or more; the revert tries to cancel this"
 
 
 async def plan_release(lab: Lab) -> SettingsUndo:
-    """Return the scheduler's settings for the journal.
+    """Return the scheduler's settings for the revert plan.
 
-    Empty if it does not run, or already holds a store: such an eviction is not the fault's.
+    Returns nothing if the scheduler is not running or is already evicting a store, since the fault did not cause that
+    eviction.
     """
     try:
         config = await _read_config(lab)
-    except PlatformError:  # the result of the revert then names the eviction
+    except PlatformError:  # the revert result will report the eviction instead
         return {}
     return {} if config is None or _list_held_stores(config) else {UNDO_KEY: _get_settings(config)}
 
 
 async def release_store(lab: Lab, undo: Undo) -> list[Check]:
-    """End the eviction that the fault has caused, and leave the scheduler as it was. Idempotent.
+    """End an eviction caused by the fault, keeping the scheduler's settings. This is idempotent.
 
-    Returns no check if nothing was changed: there is no such eviction, the store is still slow, or somebody has given
-    the scheduler other settings meanwhile.
+    Returns no checks if nothing was changed: there is no such eviction, the store is still slow, or the scheduler has
+    been reconfigured since the fault started.
     """
     wanted_store = undo.get(UNDO_KEY)
     if not isinstance(wanted_store, dict):
         return []
     try:
         config = await _read_config(lab)
-    except PlatformError:  # PD may be away by another fault, which is no failure of this revert
+    except PlatformError:  # another fault may have taken PD down, which must not fail this revert
         return [Check(ok=True, message="PD did not report its slow-store eviction status")]
     try:
         if config is None or _has_lost_settings(config, wanted_store):
@@ -76,8 +78,10 @@ async def release_store(lab: Lab, undo: Undo) -> list[Check]:
 
 
 async def describe_eviction(lab: Lab, undo: Undo) -> str:
-    """Return one message if PD keeps all leaders away from a store that the fault has reached; an empty string if not,
-    or if PD does not tell."""
+    """Return a message if PD is still evicting leaders from an affected store, or else an empty string.
+
+    The result is also empty if PD cannot be queried.
+    """
     if undo.get("role") != Role.STORE.value and UNDO_KEY not in undo:
         return ""
     try:
@@ -102,7 +106,7 @@ def _build_command(seconds: int) -> str:
 
 
 async def _read_config(lab: Lab) -> dict[str, Any] | None:
-    """Return the scheduler's settings and stores; None if it does not run. Raises PlatformError."""
+    """Return the scheduler's settings and stores, or None if it is not running. Raises PlatformError."""
     try:
         config = await pd_admin.request_pd(lab, "GET", f"{CONFIG_PATH}/list")
     except PlatformError as error:
@@ -121,7 +125,7 @@ def _get_settings(config: dict[str, Any]) -> dict[str, int]:
 
 
 def _has_lost_settings(config: dict[str, Any], wanted_settings: dict[str, int]) -> bool:
-    """Return whether the scheduler is as PD creates it, although it had other settings."""
+    """Return whether the scheduler has been reset from custom settings to PD's defaults."""
     settings = _get_settings(config)
     return (
         settings != wanted_settings and settings.items() <= DEFAULT_SETTINGS.items() and not _list_held_stores(config)
@@ -134,13 +138,13 @@ def _list_held_stores(config: dict[str, Any]) -> list[Any]:
 
 
 async def _find_held_store(lab: Lab, undo: Undo, config: dict[str, Any]) -> dict[str, Any] | None:
-    """Return PD's row of the target if it is held; after additional load, that of any held store."""
+    """Return the target's store row if it is being evicted. For a load fault, return any evicted store."""
     held_stores = _list_held_stores(config)
     is_load = undo.get("role") == Role.LOAD.value
     if not held_stores and not _hides_stores(config):
         return None
     rows = await lab.pd_queries.list_stores()
-    if _hides_stores(config):  # This PD does not name its store, so the store's own signs have to tell.
+    if _hides_stores(config):  # This PD version does not list the store, so infer it.
         held_stores = [r["id"] for r in rows if may_be_held(parse_int(r["slow_score"]), parse_int(r["leaders"]))]
     return next(
         (r for r in rows if r["id"] in held_stores and (is_load or r["component"] == undo.get("service"))), None
@@ -148,7 +152,10 @@ async def _find_held_store(lab: Lab, undo: Undo, config: dict[str, Any]) -> dict
 
 
 async def _wait_for_releasable(lab: Lab, undo: Undo, config: dict[str, Any]) -> str:
-    """Return the name of the only held store once a new scheduler would not take it again; else an empty string."""
+    """Wait for the evicted store's slow score to drop, so that a new scheduler would not evict it again.
+
+    Returns the store's name, or an empty string if it cannot be released.
+    """
     if len(_list_held_stores(config)) != 1:  # A new scheduler would release the other stores too.
         return ""
     deadline = read_loop_time() + SCORE_TIMEOUT_S
@@ -163,14 +170,14 @@ async def _renew_scheduler(lab: Lab, settings: dict[str, int]) -> None:
     try:
         await pd_admin.request_pd(lab, "DELETE", f"/schedulers/{SCHEDULER}")
     except PlatformError as error:
-        if not error.missing:  # another process may revert the same fault
+        if not error.missing:  # another process may be reverting the same fault
             raise
-    await asyncio.sleep(POLL_S)  # the old scheduler stores its last state after PD has answered
+    await asyncio.sleep(POLL_S)  # the old scheduler persists its state after PD responds
     await _restore_scheduler(lab, settings)
 
 
 async def _restore_scheduler(lab: Lab, settings: dict[str, int]) -> None:
-    """Add the scheduler unless it runs, give it these settings and read them back. Raises PlatformError."""
+    """Add the scheduler if it is missing, then apply and verify the settings. Raises PlatformError."""
     try:
         await pd_admin.request_pd(lab, "POST", "/schedulers", {"name": SCHEDULER})
     except PlatformError:

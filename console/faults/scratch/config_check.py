@@ -23,7 +23,7 @@ _INVALID = re.compile(r"failed to validate config|invalid configuration")
 _PARSED = re.compile(r"config check successful|deprecated")  # PD prints its warnings instead of the success line
 # TiKV's `--config-check` accepts any key in these tables (`serde(flatten)`), so it cannot detect a typo there.
 _UNCHECKED_TABLES = ("raftstore.", "raft-engine.")
-# Their valid or retired keys that `/config` omits (components/raftstore/src/store/config.rs).
+# Valid or retired raftstore keys that `/config` omits (components/raftstore/src/store/config.rs).
 _HIDDEN_RAFTSTORE_KEYS = frozenset((
     "check-peers-availability-interval", "check-request-snapshot-interval", "check-then-compact-force-bottommost-level",
     "check-then-compact-top-n", "clean-stale-peer-delay", "compaction-filter-enabled",
@@ -35,10 +35,10 @@ _HIDDEN_RAFTSTORE_KEYS = frozenset((
 
 
 async def check_settings(host: ScratchHost, record: ScratchRecord, pd: PdClient, emit: ProgressListener) -> None:
-    """Raise PlatformError for unknown settings.
+    """Raise PlatformError if any configured setting is unknown to its server.
 
-    `/config` omits aliases and deprecated keys, so the server's `--config-check` decides about the keys it lacks.
-    TiDB lists all its keys there.
+    `/config` omits aliases and deprecated keys, so keys missing from it are checked with `--config-check`. TiDB is the
+    exception, because its `/config` lists all keys.
     """
     seen: set[tuple[str, str]] = set()
     unknown: list[str] = []
@@ -62,7 +62,7 @@ async def find_config_error(host: ScratchHost, record: ScratchRecord, server: st
     """Return the output of a server's `--config-check` if it rejects a value, or else an empty string."""
     try:
         output = await host.run_config_check(record, server)
-    except PlatformError as error:  # The caller is reporting a failed start, which this must not replace.
+    except PlatformError as error:  # Do not mask the startup failure that the caller is reporting.
         LOG.warning("config check of %s failed: %s", server, error)
         return ""
     return output if _INVALID.search(output) else ""

@@ -16,7 +16,7 @@ from console.tikv.region_route import RegionRoute
 TARGET_REGIONS = 9
 MAX_SAMPLED_KEYS = 20_000  # per column family
 _TIMESTAMP_BYTES = 8
-# The console's own keys: unencoded up to version 0.6.0, and otherwise by the two full groups of their encoded prefix.
+# Prefixes of the console's own keys: unencoded (up to version 0.6.0), and the first two groups of the encoded form.
 _OWN_KEY_PREFIXES = (KEY_PREFIX.encode(), encode_key(KEY_PREFIX.encode())[:18])
 
 

@@ -1,4 +1,4 @@
-"""What is kept of a scratch lab when it goes: its versions, its settings, and the ends of its logs."""
+"""Saves a scratch lab's versions, settings and log tails before the lab is destroyed."""
 
 from __future__ import annotations
 
@@ -19,17 +19,17 @@ from .host import ScratchHost
 from .lifecycle import get_host
 from .record import ScratchRecord
 
-EVIDENCE_FOLDER = "evidence"  # in the data folder
-LOG_LINES = 2000  # of each server
+EVIDENCE_FOLDER = "evidence"  # relative to the data directory
+LOG_LINES = 2000  # per server
 
 
 def get_evidence_folder(name: str, generation: int) -> Path:
-    """Return the folder that keeps the evidence of one generation of a lab."""
+    """Return the evidence directory for one generation of a lab."""
     return get_state_dir().absolute() / EVIDENCE_FOLDER / f"{name}-{generation}"
 
 
 def read_destroyed_logs(record: ScratchRecord) -> dict[str, str]:
-    """Return the saved ends of the logs of the lab that this one has replaced, by server. It blocks."""
+    """Return the saved log tails of the lab's previous generation, by server. This does blocking I/O."""
     logs = {}
     for path in sorted(get_evidence_folder(record.name, record.generation - 1).glob("*.log")):
         with contextlib.suppress(OSError, caps.ExcessError):
@@ -38,7 +38,7 @@ def read_destroyed_logs(record: ScratchRecord) -> dict[str, str]:
 
 
 async def save_evidence(record: ScratchRecord) -> None:
-    """Write the files of a lab into its folder of evidence. Raises OSError."""
+    """Write the lab's versions, settings and logs to its evidence directory. Raises OSError."""
     folder = get_evidence_folder(record.name, record.generation)
     make_private_folder(folder.parent)
     make_private_folder(folder)
@@ -47,13 +47,13 @@ async def save_evidence(record: ScratchRecord) -> None:
 
 
 def format_place(record: ScratchRecord) -> str:
-    """Return the options by which `up --scratch` and `experiment run` make a lab of the same programs."""
+    """Return the `up --scratch` or `experiment run` options that select the same binaries or images."""
     option = get_host(record).format_option(record)
     return f"{option} --version {record.spec.version}" if record.spec.version else option
 
 
 def list_size_options(spec: ScratchSpec, base: ScratchSpec) -> list[str]:
-    """Return the options that give a lab like `base` the servers and zones of `spec`."""
+    """Return the options for the server and zone counts in which `spec` differs from `base`."""
     counts = {
         "--stores": (spec.stores, base.stores),
         "--tidb": (spec.tidb, base.tidb),
@@ -70,7 +70,7 @@ def format_up_command(record: ScratchRecord) -> str:
 
 
 async def read_lab_files(record: ScratchRecord) -> dict[str, str]:
-    """Return a lab's versions, settings and log ends as redacted texts, by the names of their files."""
+    """Return the lab's versions, settings and log tails with secrets redacted, keyed by file name."""
     versions = [f"{server}: {version}" for server, version in sorted(record.versions.items())]
     files = {"lab.txt": "\n".join([format_up_command(record), *versions, ""])}
     for server in record.spec.server_names:

@@ -1,4 +1,4 @@
-"""What a platform does for a scratch lab."""
+"""The interface that a platform implements to host scratch labs."""
 
 from __future__ import annotations
 
@@ -19,22 +19,22 @@ ProgressListener = Callable[[str], None]
 
 
 class ScratchPlace(NamedTuple):
-    """Where a new lab will run, and of what it is made."""
+    """The address, programs and memory budget chosen for a new lab."""
 
-    address: str  # of the lab on its platform
-    programs: dict[str, str]  # the binary or image of each kind of server, and of `haproxy`
+    address: str  # the lab's address on its platform
+    programs: dict[str, str]  # the binary or image for each server type and for `haproxy`
     memory: MemoryBudget
 
 
 class ScratchHost(ABC):
-    """The part of a platform that makes and removes scratch labs. Every call raises PlatformError or OSError."""
+    """Creates and removes scratch labs on one platform. Any method may raise PlatformError or OSError."""
 
     @abstractmethod
     async def choose_place(self, name: str, spec: ScratchSpec, folder: str) -> ScratchPlace:
-        """Find what a lab needs, and change nothing.
+        """Choose the address, programs and memory budget for a lab, without changing anything.
 
         Args:
-            folder: The programs that the operator has named; empty for the platform's own choice.
+            folder: The binary directory given by the user, or an empty string for the platform's default.
         """
 
     async def check_host_access(self, record: ScratchRecord) -> None:
@@ -51,21 +51,21 @@ class ScratchHost(ABC):
 
     @abstractmethod
     async def start_servers(self, record: ScratchRecord) -> tuple[str, ...]:
-        """Start the PD members and stores without data, and return the instance IDs of all `server_names`.
+        """Start the PD members and stores with empty data directories, without waiting for readiness.
 
-        It does not wait for them to become ready.
+        Returns the instance IDs of all `server_names`.
         """
 
     @abstractmethod
     async def start_sql_layer(self, record: ScratchRecord, names: Sequence[str]) -> None:
-        """Start TiDB servers or the proxy, after `start_servers`. It does not wait for them to become ready."""
+        """Start TiDB servers or the proxy, without waiting for readiness. Call this after `start_servers`."""
 
     @abstractmethod
     async def destroy_servers(self, record: ScratchRecord) -> None:
-        """Kill all servers and delete their data. It does nothing where they are gone already."""
+        """Kill all servers and delete their data. This is idempotent."""
 
     async def forget_lab(self, record: ScratchRecord) -> None:
-        """Remove what the platform keeps of a lab outside its folder."""
+        """Remove any lab state that the platform stores outside the lab's directory."""
         return
 
     @abstractmethod
@@ -73,7 +73,7 @@ class ScratchHost(ABC):
         """Return the `process_names` that have exited. The result for one that was not started is undefined."""
 
     async def finish_start(self, record: ScratchRecord) -> None:
-        """Release whatever was only needed to monitor the startup."""
+        """Release resources that were only needed to monitor the startup."""
         return
 
     @abstractmethod
@@ -82,28 +82,28 @@ class ScratchHost(ABC):
 
     @abstractmethod
     async def read_outputs(self, record: ScratchRecord, server: str, lines: int) -> list[str]:
-        """Return the last lines of a server's log, and then those of its standard error if that is kept apart."""
+        """Return the tail of a server's log, followed by the tail of its stderr if that is stored separately."""
 
     @abstractmethod
     def format_option(self, record: ScratchRecord) -> str:
-        """Return the option by which `up --scratch` and `experiment run` make a lab in the same place."""
+        """Return the `up --scratch` or `experiment run` option that creates a lab on the same platform."""
 
     @abstractmethod
     def has_made(self, record: ScratchRecord, target: InstanceFacts) -> bool:
-        """Return whether an instance is one that `start_servers` has made, and not only named like one."""
+        """Return whether `start_servers` created this instance. A matching name is not sufficient."""
 
     async def check_data(self, record: ScratchRecord, server: str) -> None:
-        """Raise PlatformError if a script in the data folder of a server could change files outside the lab."""
+        """Raise PlatformError if a script in the server's data directory could modify files outside the lab."""
         return
 
     @abstractmethod
     async def run_script(self, lab: Lab, record: ScratchRecord, server: str, script: str) -> str:
-        """Run a script for `sh` in the data folder of a server, which may be frozen or down. Returns its output."""
+        """Run an `sh` script in a server's data directory and return its output. The server may be paused or down."""
 
     async def check_full_folder(self) -> Availability:
-        """Return whether `provide_full_folder` works here."""
+        """Return whether `provide_full_folder` is supported on this host."""
         return Availability(ok=True)
 
     @abstractmethod
     async def provide_full_folder(self, record: ScratchRecord, server: str) -> str:
-        """Return a folder on a full file system, as the server sees it. It lasts as long as the server's data."""
+        """Return a directory on a full file system, as seen by the server. It is removed with the server's data."""

@@ -1,4 +1,4 @@
-"""The faults that destroy data. They work in a scratch lab alone, and their revert is a fresh lab."""
+"""Faults that destroy data. They require a scratch lab, and are reverted by recreating the lab."""
 
 from __future__ import annotations
 
@@ -34,14 +34,14 @@ from .lifecycle import READY_TIMEOUT_S, build_lab, get_host
 from .record import ScratchRecord, lock_lab, read_record
 
 DAMAGE_BYTES = 64
-DAMAGE_OFFSET = 4096  # behind the header of a file, and before the end of what a young store has written
-# Each script runs in the data folder of a store. It leaves what it has done in `$note`, beside that folder.
+DAMAGE_OFFSET = 4096  # past the file header, but within the data that a new store has written
+# Each script runs in a store's data directory, and describes its changes in `$note`, a file next to that directory.
 _SCRIPT_START = 'set -e; note="$PWD.note"; earlier="$PWD.earlier"\n'
 _COPY_DATA = 'rm -rf "$earlier"; cp -a . "$earlier"'
 _PUT_COPY_BACK = 'rm -rf ./*; mv "$earlier"/* .; rmdir "$earlier"'
 _FIND_RAFT_LOG = "ls raft-engine/*.raftlog 2>/dev/null | tail -n 1"
 _FIND_TABLE = "ls -S db/*.sst 2>/dev/null | head -n 1"
-# The damage goes into a copy that replaces the file, because a hard link may share the file with a backup.
+# Corrupt a copy and rename it over the file, because the original may be hard-linked into a backup.
 _DAMAGE_FILE = f"""cp -p "$file" "$file.copy"; mv "$file.copy" "$file"
 size=$(wc -c <"$file"); offset=$((size / 4))
 [ $offset -le {DAMAGE_OFFSET} ] || offset={DAMAGE_OFFSET}
@@ -57,15 +57,15 @@ rm -f snap/trial"""
 
 
 class DestructiveUndo(MarkedUndo):
-    """The plan of a fault that destroys a scratch lab."""
+    """The revert plan of a fault that destroys a scratch lab's data."""
 
-    lab: str  # its name
-    generation: int  # of the lab that the fault has met
+    lab: str  # the lab name
+    generation: int  # the lab generation that the fault was applied to
     params: dict[str, float]
 
 
 class DestructiveFault(FaultKind[Lab, DestructiveUndo]):
-    """The base of these kinds. It has been reverted when a later generation of its lab is ready."""
+    """Base class for destructive faults. A revert is complete once a newer generation of the lab is ready."""
 
     interruptible: ClassVar[bool] = True
     outlives_instance: ClassVar[bool] = True
@@ -73,7 +73,7 @@ class DestructiveFault(FaultKind[Lab, DestructiveUndo]):
 
     @abstractmethod
     async def damage_store(self, lab: Lab, undo: DestructiveUndo) -> None:
-        """Carry the fault out. Raises PlatformError, OSError."""
+        """Apply the fault to the store. Raises PlatformError or OSError."""
 
     async def plan(self, lab: Lab, target: InstanceFacts, spec: InjectionSpec) -> DestructiveUndo:
         record = await lab.find_scratch()
@@ -120,7 +120,10 @@ class DestructiveFault(FaultKind[Lab, DestructiveUndo]):
         lab.forget_answers()
 
     async def _renew_lab(self, record: ScratchRecord, undo: DestructiveUndo) -> None:
-        """Several faults may have destroyed one generation, and an earlier revert may have died halfway."""
+        """Save the evidence and rebuild the lab, unless that is already done.
+
+        Several faults may have damaged the same generation, and an earlier revert may have been interrupted.
+        """
         if record.generation == undo["generation"]:
             await save_evidence(record)
         if record.is_ending:
@@ -143,7 +146,7 @@ class DestructiveFault(FaultKind[Lab, DestructiveUndo]):
 
 
 class LyingDisk(DestructiveFault):
-    """A loss of power under a disk that has acknowledged syncs which it had not carried out."""
+    """Simulates a power loss on a disk that acknowledged syncs without persisting the data."""
 
     spec = FAULTS[FaultWord.LYING_DISK].with_mechanism(
         "copy the paused store's data directory; later SIGKILL, restore the copy, and restart"
@@ -151,7 +154,7 @@ class LyingDisk(DestructiveFault):
 
     async def damage_store(self, lab: Lab, undo: DestructiveUndo) -> None:
         seconds = undo["params"]["seconds"]
-        # The targets of one request lose their power together, however long each copy has taken.
+        # All targets of a request lose power at the same time, regardless of how long each copy takes.
         power_loss_at = read_loop_time() + seconds
         if seconds:
             await finish_despite_cancel(self._copy_data(lab, undo))
@@ -171,7 +174,7 @@ class LyingDisk(DestructiveFault):
 
 
 class FullSnapshots(DestructiveFault):
-    """A folder of snapshots on a file system that is full, while the rest of the store has room."""
+    """Moves a store's snapshot directory to a full file system. The rest of the store still has free space."""
 
     spec = FAULTS[FaultWord.SNAPSHOTS_FULL].with_mechanism("symlink its `snap` directory to a full 4 kB tmpfs")
 
@@ -196,7 +199,7 @@ class FullSnapshots(DestructiveFault):
 
 
 class DamagedFile(DestructiveFault):
-    """Bytes of a store's file that have changed while it was down."""
+    """Corrupts bytes in a store's Raft log or SST file while the store is down."""
 
     spec = FAULTS[FaultWord.DAMAGED_FILE].with_mechanism(
         f"SIGKILL, write {DAMAGE_BYTES} random bytes to a file, restart"
@@ -234,7 +237,7 @@ def _describe_evidence(undo: DestructiveUndo) -> str:
 
 @contextlib.asynccontextmanager
 async def _keep_generation(undo: DestructiveUndo) -> AsyncIterator[ScratchRecord]:
-    """Keep a step of a fault away from a fresh lab, which a revert in another process may make at any time."""
+    """Hold a shared lab lock during a fault step, so that a revert in another process cannot recreate the lab."""
     async with lock_lab(undo["lab"], is_shared=True) as record:
         if record is None or record.generation != undo["generation"]:
             raise PlatformError("the lab has since been recreated or removed")

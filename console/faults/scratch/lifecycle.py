@@ -1,4 +1,4 @@
-"""The life of a scratch lab: it is made, made anew after a fault has destroyed it, and removed."""
+"""Creates scratch labs, rebuilds them after destructive faults, and removes them."""
 
 from __future__ import annotations
 
@@ -29,25 +29,28 @@ POLL_S = 0.5
 
 
 class ScratchRequest(Struct, frozen=True):
-    """A scratch lab that somebody asks for."""
+    """A request to create a scratch lab."""
 
     spec: ScratchSpec
-    platform: str = ""  # empty for the first that has the programs
-    programs: str = ""  # the folder of the programs; empty for the platform's own choice
+    platform: str = ""  # empty to use the first platform that has the programs
+    programs: str = ""  # the binary directory; empty for the platform's default
     needs_host_access: bool = False  # an app on this host will connect to the servers
 
 
 def get_host(record: ScratchRecord) -> ScratchHost:
-    """Return the host of a lab."""
+    """Return the `ScratchHost` of the lab's platform."""
     host = load_platform(record.platform).scratch_host
     assert host is not None, "it has made this lab"
     return host
 
 
 async def plan_lab(name: str, request: ScratchRequest, *, is_temporary: bool) -> ScratchRecord:
-    """Return the record of a new lab, and change nothing. Raises PlatformError with what each platform lacks."""
+    """Build the record for a new lab without changing anything.
+
+    Raises PlatformError with each platform's reason if none can host the lab.
+    """
     reasons = []
-    # The default platform comes last: it would download what another one may have installed.
+    # Try the default platform last, because it downloads programs that another platform may already have.
     candidates = [request.platform] if request.platform else reversed(list_platform_names())
     for platform in candidates:
         host = load_platform(platform).scratch_host
@@ -75,9 +78,9 @@ async def plan_lab(name: str, request: ScratchRequest, *, is_temporary: bool) ->
 async def build_lab(
     record: ScratchRecord, emit: ProgressListener = lambda _: None, timeout_s: float = READY_TIMEOUT_S
 ) -> ScratchRecord:
-    """Replace whatever there is of a lab by new servers, and wait until they can take a fault.
+    """Replace any existing servers of the lab with new ones, and wait until they are ready for faults.
 
-    The caller holds the lab's lock. Raises PlatformError and OSError.
+    The caller must hold the lab's lock. Raises PlatformError or OSError.
     """
     host = get_host(record)
     record = write_record(replace(record, generation=record.generation + 1, is_ready=False))
@@ -86,7 +89,7 @@ async def build_lab(
     pd = PdClient(use_fixed_members(record.pd_urls))
     try:
         await _complete_start(record, pd, emit, timeout_s)
-        if record.generation == 1:  # A rebuild is a revert, and has the same settings.
+        if record.generation == 1:  # A rebuild reuses settings that were already checked.
             await check_settings(host, record, pd, emit)
         versions = await read_versions(pd, record)
     finally:
@@ -147,14 +150,14 @@ async def _explain_exit(record: ScratchRecord, ended: ServerExit) -> str:
     prefix = "" if kind == "tikv" else f"{kind}:"
     quoted = failure.replace("_", "-")
     for key, value in defaults.items():
-        name = key.partition(".")[2] or key  # The servers often leave out the table.
+        name = key.partition(".")[2] or key  # Server errors often omit the table name.
         if name in quoted and not ServerSetting(kind, key, value).leads_outside:
             failure += f"; {key}={value} is the lab's default, which --set {prefix}{key}=VALUE overrides"
     return failure
 
 
 async def _quote_error(record: ScratchRecord, started: Sequence[str]) -> str:
-    """Return a clause with the last error of the first server that has logged one; empty without any."""
+    """Return a clause quoting the last error of the first server that logged one, or an empty string."""
     # A TiDB server starts only after the others are ready, so its error is the relevant one.
     for server in sorted(started, key=lambda name: name not in record.spec.tidb_names):
         if error := find_last_error(await get_host(record).read_outputs(record, server, caps.LAST_OUTPUT.most_items)):
@@ -163,16 +166,16 @@ async def _quote_error(record: ScratchRecord, started: Sequence[str]) -> str:
 
 
 async def mark_ending(name: str) -> None:
-    """Keep every revert from making the lab anew. Raises OSError."""
+    """Mark the lab as being removed, so that no revert rebuilds it. Raises OSError."""
     async with lock_lab(name) as record:
         if record is not None:
             write_record(replace(record, is_ending=True))
 
 
 async def destroy_lab(name: str) -> list[str]:
-    """Remove a lab with its data and its record. Returns a line for each place behind a link, whose files stay.
+    """Remove a lab with its data and record.
 
-    Raises PlatformError and OSError.
+    Returns a note for each symlink target outside the lab, which is left in place. Raises PlatformError or OSError.
     """
     async with lock_lab(name) as record:
         if record is None:

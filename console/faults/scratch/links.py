@@ -1,4 +1,4 @@
-"""Symbolic links in the folder of a scratch lab. The console writes and deletes nothing behind one."""
+"""Handles symlinks in a scratch lab's directory. The console never writes or deletes through a symlink."""
 
 from __future__ import annotations
 
@@ -8,12 +8,12 @@ import shutil
 from collections.abc import Iterator
 from pathlib import Path
 
-# `snapshots-full` reaches its file system, which is mounted in the lab, through the root folder of a process.
+# `snapshots-full` links to a file system mounted inside the lab through `/proc/PID/root`.
 _PROCESS_ROOT = re.compile(r"^/proc/\d+/root(?=/)")
 
 
 def list_links(path: Path) -> Iterator[Path]:
-    """Yield the links at and below a path, and follow none."""
+    """Yield the symlinks at or below a path, without following them."""
     if path.is_symlink():
         yield path
         return
@@ -23,18 +23,18 @@ def list_links(path: Path) -> Iterator[Path]:
 
 
 def resolve_link(link: Path) -> Path:
-    """Return the real path to which a link leads. Raises OSError."""
+    """Return the real path of a symlink's target. Raises OSError."""
     return Path(os.path.realpath(link.parent / _PROCESS_ROOT.sub("", os.readlink(link))))
 
 
 def list_outward_links(path: Path, lab_folder: Path) -> list[Path]:
-    """Return the links at and below a path that lead out of a lab. Raises OSError."""
+    """Return the symlinks at or below a path that point outside the lab. Raises OSError."""
     real_folder = Path(os.path.realpath(lab_folder.parent), lab_folder.name)
     return [link for link in list_links(path) if not resolve_link(link).is_relative_to(real_folder)]
 
 
 def remove_tree(path: Path) -> None:
-    """Delete a folder if it is there. Of a link, only the link goes. Raises OSError."""
+    """Delete a directory tree if it exists. For a symlink, delete only the link. Raises OSError."""
     if path.is_symlink():
         path.unlink()
     elif path.exists():

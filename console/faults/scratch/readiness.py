@@ -30,7 +30,7 @@ _MYSQL_PROTOCOL_VERSION = 10
 
 
 async def advance_lab(pd: PdClient, spec: ScratchSpec) -> str | None:
-    """Ask PD for the next step towards a lab that can take a fault. Returns what is still missing, or None."""
+    """Request the next setup step from PD. Returns a progress line, or None once the lab is ready for faults."""
     stores = await _list_stores(pd)
     if stores is None:
         return "Waiting for a PD leader and the first store"
@@ -83,7 +83,7 @@ async def advance_layout(pd: PdClient, split_keys: Sequence[bytes]) -> str | Non
     if split_keys:  # PD also creates empty keyspace regions, whose leaders serve nothing.
         first_start = max((start for start in starts if start < min(split_keys)), default=b"")
         regions = [region for region in regions if first_start <= region.start <= max(split_keys)]
-    # An even share needs only leader transfers if every store has every replica. Otherwise PD's balancer competes.
+    # An even split needs only leader transfers if every store holds every region. Otherwise, PD's balancer interferes.
     is_fully_replicated = all(store in region.peers for region in regions for store in stores)
     quota = len(regions) // len(stores) if is_fully_replicated else 1
     leader_counts = Counter(region.leader for region in regions)
@@ -126,7 +126,7 @@ def _is_whole(row: object, replicas: int) -> bool:
 
 
 async def _move_leaders(pd: PdClient, regions: Sequence[RegionRoute], idle_stores: Sequence[int]) -> None:
-    """Ask for a region for each idle store, from the stores that lead most. PD declines a step that is under way."""
+    """Request a leader for each idle store from the stores with the most leaders. PD rejects duplicate operators."""
     labels = await read_store_labels(pd)
     if labels is None:
         return
@@ -142,7 +142,7 @@ async def _move_leaders(pd: PdClient, regions: Sequence[RegionRoute], idle_store
 
 
 async def read_versions(pd: PdClient, record: ScratchRecord) -> dict[str, str]:
-    """Return the version and the commit of each kind of server."""
+    """Return the version and commit of each server type."""
     members = read_list(read_mapping((await pd.request_any("GET", "/members")).body).get("members"))
     rows = read_list(read_mapping((await pd.request_any("GET", "/stores")).body).get("stores"))
     stores = [read_mapping(row).get("store") for row in rows]

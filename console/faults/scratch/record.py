@@ -1,4 +1,7 @@
-"""The record of a scratch lab in the data folder. It alone makes a cluster a scratch lab: no label or name does."""
+"""The on-disk record of a scratch lab, and the lock that protects it.
+
+A cluster counts as a scratch lab only if it has a record. Labels and names are never sufficient.
+"""
 
 from __future__ import annotations
 
@@ -24,59 +27,59 @@ from console.observe.supervised_source import run_meanwhile
 from console.settings import get_state_dir
 from console.util.data_folder import make_private_folder, refuse_link
 
-SCRATCH_FOLDER = "scratch"  # in the data folder
+SCRATCH_FOLDER = "scratch"  # relative to the data directory
 NAME_PATTERN = re.compile(r"scratch-[0-9a-f]{6}")
 RECORD_FILE = "lab.json"
 LOCK_POLL_S = 0.1
 WANTED_POLL_S = 0.5
-WANTED_FILE = "wanted"  # in the folder of a lab; a process that waits for its sole lock keeps touching it
-# Above TiKV's usual ports, and below those that the kernel hands out while a server is down.
+WANTED_FILE = "wanted"  # a file in the lab directory that a process touches while it waits for the exclusive lock
+# Above TiKV's default ports, and below the ephemeral range, which the kernel could assign while a server is down.
 _PORTS = range(21_000, 23_000)
 
 
 class ServerPorts(msgspec.Struct, frozen=True):
-    """The ports of one server on the loopback."""
+    """A server's ports on the loopback interface."""
 
     client: int
     second: int  # the peer port of a PD member, or the status port of a store or TiDB server
 
 
 class ScratchRecord(msgspec.Struct, frozen=True):
-    """All that is needed to find a scratch lab, to make it anew, and to remove it."""
+    """The state needed to find, rebuild and remove a scratch lab."""
 
-    name: str  # also the name of its project
+    name: str  # also the project name
     platform: str
     spec: ScratchSpec
-    ports: dict[str, ServerPorts]  # by the spec's `process_names`
-    programs: dict[str, str]  # the binary or image of each kind of server, and of `haproxy`
-    address: str  # of the lab on its platform
-    is_temporary: bool = False  # it ends with the command that has made it
-    generation: int = 0  # counts how often it was made anew
-    is_ready: bool = False  # this generation has come up in full
-    is_ending: bool = False  # it is being removed, so no revert makes it anew
-    versions: dict[str, str] = {}  # by kind of server, as the servers report them
-    instances: tuple[str, ...] = ()  # the ids that the platform gave to the servers of this generation
+    ports: dict[str, ServerPorts]  # keyed by the spec's `process_names`
+    programs: dict[str, str]  # the binary or image for each server type and for `haproxy`
+    address: str  # the lab's address on its platform
+    is_temporary: bool = False  # removed when the command that created it exits
+    generation: int = 0  # incremented on every build
+    is_ready: bool = False  # this generation has finished starting
+    is_ending: bool = False  # being removed, so reverts must not rebuild it
+    versions: dict[str, str] = {}  # by server type, as reported by the servers
+    instances: tuple[str, ...] = ()  # the platform's IDs for this generation's servers
     memory: MemoryBudget = DEFAULT_BUDGET
 
     def format_config(self, server: str) -> str:
-        """Return the config file of one server."""
+        """Return the contents of a server's config file."""
         return self.spec.format_config(server, self.memory)
 
     @property
     def folder(self) -> Path:
-        """The folder that holds the record, and the files of bare processes."""
+        """The directory that holds the record and, for bare processes, the servers' files."""
         return get_lab_folder(self.name)
 
     @property
     def pd_urls(self) -> dict[str, str]:
-        """The addresses of PD's members, by their names."""
+        """The client URL of each PD member, by name."""
         return {name: f"http://127.0.0.1:{self.ports[name].client}" for name in MEMBER_NAMES}
 
     @property
     def sql_endpoint(self) -> str:
-        """The `host:port` for SQL clients: the proxy, or the only TiDB server. It is empty in a lab without TiDB.
+        """The `host:port` for SQL clients: the proxy, or the only TiDB server. Empty if the lab has no TiDB.
 
-        It survives faults and rebuilds. The user is `root`, with no password.
+        The endpoint stays the same across faults and rebuilds. The user is `root`, with no password.
         """
         if not self.spec.tidb:
             return ""
@@ -85,17 +88,17 @@ class ScratchRecord(msgspec.Struct, frozen=True):
 
 
 def get_lab_folder(name: str) -> Path:
-    """Return the folder of a scratch lab, by the real path of the data folder."""
+    """Return a scratch lab's directory, with symlinks in the data directory path resolved."""
     return Path(os.path.realpath(get_state_dir()), SCRATCH_FOLDER, name)
 
 
 def create_name() -> str:
-    """Return the name of a new scratch lab."""
+    """Return a random name for a new scratch lab."""
     return f"scratch-{secrets.token_hex(3)}"
 
 
 def choose_ports(spec: ScratchSpec) -> dict[str, ServerPorts]:
-    """Return free ports for every server. Those of other scratch labs are taken, also while a server is down."""
+    """Choose free ports for every server. Ports assigned to other scratch labs are skipped even if not in use."""
     taken_ports = {
         port for lab in list_records() for ports in lab.ports.values() for port in (ports.client, ports.second)
     }
@@ -117,7 +120,7 @@ def _is_free(port: int) -> bool:
 
 
 def read_record(name: str) -> ScratchRecord | None:
-    """Return the record of a scratch lab; None if there is no such lab."""
+    """Return a scratch lab's record, or None if it is missing or unreadable."""
     if not NAME_PATTERN.fullmatch(name):
         return None
     try:
@@ -127,7 +130,7 @@ def read_record(name: str) -> ScratchRecord | None:
 
 
 def _load_record(name: str) -> ScratchRecord:
-    """Raises OSError and ValueError."""
+    """Read and validate a lab's record. Raises OSError or ValueError."""
     record = msgspec.json.decode(read_file(get_lab_folder(name) / RECORD_FILE, caps.OWN_FILE), type=ScratchRecord)
     if record.name != name:
         raise ValueError("the record belongs to another lab")
@@ -135,7 +138,7 @@ def _load_record(name: str) -> ScratchRecord:
 
 
 def check_records(only: str | None = None) -> None:
-    """Raise PlatformError if a lab, or the one that is named, has a record that cannot be read. Raises OSError."""
+    """Raise PlatformError if any lab's record is unreadable. Pass `only` to check a single lab. Raises OSError."""
     try:
         names = os.listdir(get_state_dir() / SCRATCH_FOLDER)
     except (FileNotFoundError, NotADirectoryError):
@@ -155,18 +158,18 @@ def check_records(only: str | None = None) -> None:
 
 
 def list_records() -> list[ScratchRecord]:
-    """Return the records of all scratch labs of this data folder."""
+    """Return the records of all scratch labs in the data directory."""
     folders = sorted((get_state_dir() / SCRATCH_FOLDER).glob("scratch-*"))
     return [record for folder in folders if (record := read_record(folder.name))]
 
 
 def find_running_record() -> ScratchRecord | None:
-    """Return the lab of `up --scratch`, which stays until `down`; None if there is none."""
+    """Return the persistent lab created by `up --scratch`, or None."""
     return next((record for record in list_records() if not record.is_temporary), None)
 
 
 def make_lab_folder(name: str) -> Path:
-    """Create the folder of a lab unless it exists. Raises OSError."""
+    """Create the lab's directory if it does not exist. Raises OSError."""
     folder = get_lab_folder(name)
     make_private_folder(folder.parent.parent)
     make_private_folder(folder.parent)
@@ -174,11 +177,11 @@ def make_lab_folder(name: str) -> Path:
 
 
 def write_record(record: ScratchRecord) -> ScratchRecord:
-    """Store a record, so that a reader sees the old or the new one, and return it. Raises OSError."""
+    """Write a record atomically and return it. Raises OSError."""
     draft = record.folder / f"{RECORD_FILE}.{secrets.token_hex(4)}"
     with draft.open("xb") as file:
         file.write(msgspec.json.encode(record))
-        if os.geteuid() == 0:  # The lab's own user has to read it too.
+        if os.geteuid() == 0:  # The lab's owner must still be able to read the file.
             os.fchown(file.fileno(), record.folder.stat().st_uid, -1)
     draft.replace(record.folder / RECORD_FILE)
     return record
@@ -186,10 +189,10 @@ def write_record(record: ScratchRecord) -> ScratchRecord:
 
 @contextlib.asynccontextmanager
 async def lock_lab(name: str, *, is_shared: bool = False) -> AsyncIterator[ScratchRecord | None]:
-    """Yield the present record of a lab, while nobody else makes it anew or removes it. Yields None for any other name.
+    """Lock a lab against rebuilds and removal, and yield its current record, or None if it is not a scratch lab.
 
     Args:
-        is_shared: The caller only uses the lab, as others may at the same time.
+        is_shared: Take a shared lock, for callers that only use the lab.
     """
     folder = None
     if NAME_PATTERN.fullmatch(name):
@@ -201,7 +204,7 @@ async def lock_lab(name: str, *, is_shared: bool = False) -> AsyncIterator[Scrat
     try:
         while not try_lock(folder, is_shared=is_shared):
             if not is_shared:
-                with contextlib.suppress(OSError):  # The holder may just have removed the lab.
+                with contextlib.suppress(OSError):  # The lock holder may have just removed the lab.
                     refuse_link(get_lab_folder(name) / WANTED_FILE).touch()
             await asyncio.sleep(LOCK_POLL_S)
         yield read_record(name)
@@ -211,9 +214,9 @@ async def lock_lab(name: str, *, is_shared: bool = False) -> AsyncIterator[Scrat
 
 @contextlib.asynccontextmanager
 async def use_lab(name: str, stop: Callable[[], None]) -> AsyncIterator[None]:
-    """Hold off the end of a scratch lab during a block, and call `stop` when somebody waits for that end.
+    """Hold a shared lock on a scratch lab, and call `stop` when another task is waiting to rebuild or remove it.
 
-    A check that went on in a fresh lab would find all its writes lost.
+    A consistency check that continued in a rebuilt lab would report all its writes as lost.
     """
 
     async def watch() -> None:
@@ -238,7 +241,7 @@ def _read_wanted_at(name: str) -> int | None:
 
 
 def try_lock(descriptor: int, *, is_shared: bool = False) -> bool:
-    """Lock a file until it is closed or its process dies; return False if somebody else has the lock."""
+    """Try to lock a file without blocking, and return whether that succeeded. Closing the file releases the lock."""
     try:
         fcntl.flock(descriptor, (fcntl.LOCK_SH if is_shared else fcntl.LOCK_EX) | fcntl.LOCK_NB)
     except BlockingIOError:

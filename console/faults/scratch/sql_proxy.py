@@ -1,7 +1,7 @@
-"""The HAProxy configuration of a scratch lab with several TiDB servers.
+"""Generates the HAProxy configuration for a scratch lab with several TiDB servers.
 
 Balancing, health checks, retries and timeouts follow "Best Practices for Using HAProxy in TiDB" (pingcap/docs), so that
-a test meets the proxy that most users run. Its health check only opens a TCP connection, which a hung server passes.
+tests match a typical deployment. The health check only opens a TCP connection, so a hung server passes it.
 """
 
 from __future__ import annotations

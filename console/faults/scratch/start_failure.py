@@ -1,4 +1,4 @@
-"""Finds in the output of a server why it did not start."""
+"""Extracts the cause of a startup failure from a server's output."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ SIGKILL_EXIT_CODE = 137
 _LEVEL = re.compile(r'(?:^\s*|^\[[^]]{0,40}\] |"level":")\[?(TRACE|DEBUG|INFO|WARN|WARNING|ERROR)[]"]')
 _COMPLAINT = re.compile(r"error|invalid|fail|cannot|can't|unable|not found|denied|illegal|killed", re.IGNORECASE)
 _NOTICE = re.compile(r"deprecated configuration|override |note: |<jemalloc>|\s*$")
-# TiKV says this of every file that it cannot parse, also of one that it has not generated.
+# TiKV prints this prefix for any config file that it cannot parse, even one that it did not generate.
 _PREAMBLE = re.compile(r"invalid auto generated configuration file .*?\.toml, err ")
 
 
@@ -43,17 +43,20 @@ def describe_start_failure(ended: ServerExit, outputs: Sequence[str]) -> str:
 
 
 def explain_end(outputs: Sequence[str]) -> str:
-    """Return why a server has ended: its crash, else its own complaint, else its last error or line.
+    """Return why a server exited.
+
+    In order of preference, this is a crash message, an error printed outside the log, the last logged error, or the
+    last line.
 
     Args:
-        outputs: Its log, and its standard error if that is kept apart.
+        outputs: The server's log, and its stderr if that is stored separately.
     """
     streams = [_select_last_start(output) for output in outputs]
     if crash := next(filter(None, map(find_crash_log, streams)), None):
         return _quote_crash(crash)
     lines = [line for stream in streams for line in stream if not _NOTICE.match(line)]
     printed_lines = [line for line in lines if _read_level(line) is None]
-    # A usage text or a list of causes follows the complaint, so the first one counts.
+    # Use the first error, because usage text or a list of causes may follow it.
     if reason := next(filter(_COMPLAINT.search, printed_lines), None) or find_last_error(outputs):
         return clean_line(reason.strip(), MAX_REASON_LENGTH)
     if printed_lines:
@@ -69,13 +72,13 @@ def has_logged_crash(outputs: Sequence[str]) -> bool:
 
 
 def find_last_error(outputs: Sequence[str]) -> str | None:
-    """Return the last line of the level ERROR since a server's start."""
+    """Return the last ERROR line since the server's most recent start."""
     errors = [line for output in outputs for line in _select_last_start(output) if _read_level(line) == "ERROR"]
     return clean_line(errors[-1], MAX_REASON_LENGTH) if errors else None
 
 
 def _select_last_start(output: str) -> Sequence[str]:
-    """A lab that is made anew appends to the logs of the old one."""
+    """Return the log lines since the last start. A rebuilt lab appends to its old logs."""
     lines = [_PREAMBLE.sub("", line[: caps.MAX_LINE_LENGTH]) for line in output.splitlines()]
     return select_last_run(lines)
 
@@ -86,7 +89,7 @@ def _read_level(line: str) -> str | None:
 
 
 def _quote_crash(crash: CrashLog) -> str:
-    """Return the whole line where the message is cut: TiKV names the key of a bad value at the end."""
+    """Return the full line if the crash message was truncated, because TiKV names the invalid key at the end."""
     if not crash.message.endswith("…"):
         return crash.message
     start = crash.message.removesuffix("…")
