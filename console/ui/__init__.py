@@ -1,1 +1,1 @@
-"""The screens, panes and dialogs: they render the frozen view of a session, post intents and fetch nothing."""
+"""The terminal UI. Screens, panes and dialogs render an immutable `View` and post intents. They never fetch data."""

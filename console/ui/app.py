@@ -1,4 +1,4 @@
-"""The Textual app: it holds the session, hands each view to the current screen and passes intents to the session."""
+"""The Textual app, which passes views from the session to the current screen and intents back to the session."""
 
 from __future__ import annotations
 
@@ -39,9 +39,9 @@ from .view_feed import CHECK_PERIOD_S, FIRST_CHECK_PERIOD_S, FIRST_CHECKS, ViewF
 
 SessionConnector = Callable[[], Awaitable[SessionApi]]
 LOG = logging.getLogger(__name__)
-PRELOAD_DELAY_S = 1.0  # the first picture of the cluster comes first
-# The screens that open by name, each imported on first use, so that the first paint waits for none. Textual's own
-# `SCREENS` would keep one instance of each, and these start anew each time they open.
+PRELOAD_DELAY_S = 1.0  # Delay preloading until the cluster has been drawn.
+# Screens that can be opened by name. Each is imported on first use to keep startup fast. Textual's `SCREENS` is not
+# used because it caches instances, and these screens must be recreated each time they open.
 CORE_SCREENS = {
     "incidents": "incidents:IncidentsScreen",
     "timeline": "timeline:TimelineScreen",
@@ -57,7 +57,7 @@ CORE_SCREENS = {
 
 
 def describe_new_incident(before: View, view: View) -> str:
-    """Describe a new incident that is more than informative, or return an empty text."""
+    """Describe the first new incident with a severity above `info`, or return an empty string."""
     known_ids = {i.id for i in before.incidents}
     for incident in view.incidents:
         verdict = view.verdicts.get(incident.id)
@@ -67,17 +67,22 @@ def describe_new_incident(before: View, view: View) -> str:
 
 
 def build_terminal_sequence(method: str, text: str) -> str:
-    """Return the sequence for the terminal; the text in it is cleaned of control characters."""
+    """Return the escape sequence for a desktop or bell notification. Control characters are stripped from `text`."""
     if method == "desktop":
         return f"\x1b]9;Chaos Console: {clean_line(text, 200)}\x07"
     return "\x07" if method == "bell" else ""
 
 
 class ConsoleApp(ScreenApp, inherit_bindings=False):
-    """The full-screen application of the console.
+    """The full-screen console application.
 
-    `session` is a running session, or a function that connects to one after the first paint. `revert_by_process` lets
-    another process revert everything, for the case that the event loop does not answer.
+    Create it with a session and pass it to `run_app`, which handles signals and returns the exit code. The app polls
+    the session for views and shows them on the current screen. Screens post `Intent` messages, which the app passes to
+    its `IntentRunner`.
+
+    Args:
+        session: A running session, or an async function that connects to one after the first paint.
+        revert_by_process: Reverts all faults from a separate process if the event loop is unresponsive.
     """
 
     TITLE = "Chaos Console"
@@ -116,17 +121,17 @@ class ConsoleApp(ScreenApp, inherit_bindings=False):
         self.operator = IntentRunner(self, lambda: self.current, self.show_screen)
         self.failure = ""
         self.crash = ""
-        self.error_places: set[tuple[object, ...]] = set()  # of the errors that the app has outlived
-        self.on_driver: Callable[[], None] = lambda: None  # called once Textual has taken over the terminal
+        self.error_places: set[tuple[object, ...]] = set()  # Code locations of non-fatal errors.
+        self.on_driver: Callable[[], None] = lambda: None  # Called after Textual takes over the terminal.
         self._session_source = session
         self._fps = fps
         self.columns = tuple(columns)
         self._notify = notify
-        self.is_ascii = is_ascii  # the driver then writes no other characters
+        self.is_ascii = is_ascii  # If set, the driver writes only ASCII.
         self._kill_path: KillPath | None = None
         self.screenshot_dir = screenshot_dir or Path.cwd()
         self._read_drills = read_drills
-        self.chosen_drill = ""  # the drill to open once this console has closed
+        self.chosen_drill = ""  # The drill to open after this console exits.
         self._feed: ViewFeed | None = None
         self.keymap: Mapping[str, str] = keymap or {}
         self.set_keymap(build_textual_keymap(self.keymap))
@@ -134,9 +139,9 @@ class ConsoleApp(ScreenApp, inherit_bindings=False):
             self.register_theme(own_theme)
         self.theme = themes.choose_theme(theme)
         self._css_variables = self.get_css_variables()
-        self.stylesheet.set_variables(self._css_variables)  # the style sheets are read later
+        self.stylesheet.set_variables(self._css_variables)  # The style sheets are parsed later.
 
-    # start
+    # Startup
 
     def get_default_screen(self) -> ConsoleScreen:
         return Dashboard()
@@ -146,11 +151,11 @@ class ConsoleApp(ScreenApp, inherit_bindings=False):
         self._kill_path = KillPath(
             self.operator.pull_kill_switch, lambda: not self.operator.killing, self.revert_by_process
         )
-        self.app_resume_signal.subscribe(self, lambda _: self.action_redraw())  # the shell has cleared the screen
+        self.app_resume_signal.subscribe(self, lambda _: self.action_redraw())  # The shell cleared the screen.
         self.call_after_refresh(self.connect)
 
     def connect(self) -> None:
-        """Connect after the first paint, or again after a failure."""
+        """Connect to the session. Called after the first paint, and to retry after a failure."""
         if self.session is None:
             self.failure = ""
             self.clear_notice()
@@ -159,7 +164,7 @@ class ConsoleApp(ScreenApp, inherit_bindings=False):
     async def _connect_session(self) -> None:
         try:
             session = await self._session_source() if callable(self._session_source) else self._session_source
-        except Exception as error:  # noqa: BLE001  (every failure becomes one clear message)
+        except Exception as error:  # noqa: BLE001  (any failure is shown as a one-line message)
             self.failure = clean_line(str(error) or type(error).__name__, 300)
             remedy = clean_line(getattr(error, "remedy", "") or "r reconnect, q quit", 300)
             failure_events = (
@@ -180,22 +185,22 @@ class ConsoleApp(ScreenApp, inherit_bindings=False):
             self.operator.pull_kill_switch()
 
     async def _poll_feed(self, feed: ViewFeed) -> None:
-        """Draw a newer view as often as there may be one.
+        """Poll for new views at the frame rate and draw them.
 
-        The loop keeps the common beat, which a Textual timer would not.
+        Unlike a Textual timer, this loop aligns its wakeups with the other periodic tasks.
         """
         period_s = 1 / self._fps
         for number in itertools.count():
-            if number < FIRST_CHECKS and self.view.cluster.leader is None:  # the first answers do not wait for a beat
+            if number < FIRST_CHECKS and self.view.cluster.leader is None:  # Poll faster during startup.
                 await asyncio.sleep(FIRST_CHECK_PERIOD_S)
             else:
                 await feed.wait_for_turn(period_s)
             if self.is_exiting:
-                return  # the app is exiting and removes its screens
+                return  # The screens are being removed.
             self.tick()
 
     def tick(self) -> None:
-        """Draw the newest view, if it differs from the one on screen."""
+        """Draw the latest view if it has changed."""
         try:
             frame = self._feed.poll_frame() if self._feed is not None else None
             if frame is not None and frame.clock_only:
@@ -204,19 +209,19 @@ class ConsoleApp(ScreenApp, inherit_bindings=False):
                 self._send_notification(describe_new_incident(self.view, frame.view))
                 self.view = frame.view
                 self.current.show_view(self.view, frame.quiet)
-        except Exception as error:  # noqa: BLE001  (the next frame is tried all the same)
+        except Exception as error:  # noqa: BLE001  (a failed frame must not stop later frames)
             self.handle_error(error)
 
     def _send_notification(self, news: str) -> None:
-        """Send a notification to the terminal, if the settings ask for one."""
+        """Send a terminal notification if notifications are enabled."""
         if news and self._notify != "off":
             self.write_sequence(build_terminal_sequence(self._notify, news))
 
     def show_screen(self, name: str, initial_row: str = "") -> None:
-        """Open a screen by its name, unless it is open.
+        """Open a screen by name, unless it is already open.
 
         Args:
-            initial_row: The ticket or run to select first.
+            initial_row: The ticket or run to select initially.
         """
         kind = (
             resolve_name(f"console.ui.screens.{CORE_SCREENS[name]}")
@@ -229,13 +234,13 @@ class ConsoleApp(ScreenApp, inherit_bindings=False):
             self.push_screen(screen)
 
     def open_search(self, question: str) -> None:
-        """Open the search screen with the results for these words."""
+        """Open the search screen with the results for `question`."""
         from console.ui.screens.search import SearchScreen
 
         self.push_screen(SearchScreen(question))
 
     def ask_advisor(self, question: str) -> None:
-        """Ask the advisor. The question belongs to the ticket that is selected, if any."""
+        """Ask the advisor a question, in the context of the selected ticket if there is one."""
         kind = load_extra("advice screen")
         if isinstance(self.current, kind):
             self.current.ask_question(question)
@@ -243,13 +248,13 @@ class ConsoleApp(ScreenApp, inherit_bindings=False):
             self.push_screen(kind(question, self.current.ticket_id))
 
     def show_help(self, places: tuple[Where, ...]) -> None:
-        """List every key that works in these places."""
+        """Open the help screen for the given key scopes."""
         from console.ui.screens.help import HelpScreen
 
         self.push_screen(HelpScreen(places))
 
     def show_details(self, component: str, *, only_log: bool = False) -> None:
-        """Show the details of one component, or its log on the whole screen."""
+        """Open the details screen for a component. With `only_log`, show its log in full screen."""
         from console.ui.screens.details import DetailsScreen
 
         if not self.connected:
@@ -262,15 +267,15 @@ class ConsoleApp(ScreenApp, inherit_bindings=False):
             self.switch_screen(DetailsScreen(component, only_log))
 
     async def show_stores(self) -> None:
-        """Return to the dashboard, and show the stores on the whole screen."""
+        """Return to the dashboard and show the stores in full screen."""
         while not isinstance(self.current, Dashboard):
             await self.pop_screen()
         self.current.zoom_stores()
 
     def report_error(self, error: BaseException, source: MessagePump) -> None:
-        """Show an error in one line, and log it the first time that its place in the code fails.
+        """Show an error in the footer, and log it once per code location.
 
-        A screen or dialog that failed while it was built is closed, because its keys may not work.
+        A screen or dialog that failed before it was mounted is closed, because its keys may not work.
         """
         frames = traceback.extract_tb(error.__traceback__)
         place = (type(error), *((frame.filename, frame.lineno) for frame in frames[-1:]))
@@ -280,12 +285,12 @@ class ConsoleApp(ScreenApp, inherit_bindings=False):
             LOG.error("UI error", exc_info=error)
         if isinstance(source, ConsoleScreen | Overlay) and not source.is_mounted:
             self.call_later(source.close)
-        if is_new or not self.notice[0]:  # an error in every frame must not hide the other notices
+        if is_new or not self.notice[0]:  # A recurring error must not hide other notices.
             text = f"error, see {LOG_FILE}: {type(error).__name__}: {error}"
-            with contextlib.suppress(Exception):  # the footer may be what fails; the log has the error
+            with contextlib.suppress(Exception):  # The footer itself may be broken. The error is already logged.
                 self.show_notice(text, "bad")
 
-    # intents
+    # Intents
 
     @on(Notice)
     def _handle_notice(self, message: Notice) -> None:
@@ -305,15 +310,15 @@ class ConsoleApp(ScreenApp, inherit_bindings=False):
             self._feed.note_input()
         await run_command(self, message.text)
 
-    # actions
+    # Actions
 
     def defer_for_key(self) -> None:
-        """Let a key that has arrived go before the session's observations."""
+        """Ask the session to delay its observations so that a pending key press is handled first."""
         if self.session is not None:
             self.session.defer_for_key()
 
     def pull_kill_switch(self) -> None:
-        """Revert everything. Works from any thread, even if the event loop is busy."""
+        """Revert all faults. Safe to call from any thread, even while the event loop is busy."""
         if self._kill_path is not None:
             self._kill_path.pull_switch()
 
@@ -324,29 +329,29 @@ class ConsoleApp(ScreenApp, inherit_bindings=False):
         self.operator.quit()
 
     def action_copy_or_quit(self) -> None:
-        if not self.copy_marked() and "quit" not in self.keymap:  # who has chosen other keys to quit means these alone
+        if not self.copy_marked() and "quit" not in self.keymap:  # Custom quit keys replace this one.
             self.operator.quit()
 
     def refresh_css(self, animate: bool = True) -> None:
-        """Parse the style sheets again for another theme. They were read with the first one."""
+        """Reparse the style sheets only if the theme variables have changed."""
         variables = self.get_css_variables()
         if variables != self._css_variables:
             self._css_variables = variables
             super().refresh_css(animate)
 
-    # exit
+    # Exit
 
     def list_drills(self) -> tuple[DrillEntry, ...]:
-        """Return the drills that can be started."""
+        """Return the available drills."""
         return self._read_drills()
 
     def start_drill(self, name: str) -> None:
-        """Close this console, which reverts its faults; the command line then opens the drill."""
+        """Quit the console, reverting its faults, so that the CLI can open the drill."""
         self.chosen_drill = name
         self.operator.quit()
 
     def close_and_exit(self, reason: str, code: int) -> None:
-        """Close the session because of a signal or a lost terminal, then exit with this code."""
+        """Close the session after a signal or a terminal hangup, then exit with `code`."""
         if not self.shutdown.code:
             self.shutdown.begin(reason, code).add_done_callback(lambda _: self._exit_after_close())
 
@@ -355,11 +360,11 @@ class ConsoleApp(ScreenApp, inherit_bindings=False):
         self.exit(return_code=self.shutdown.code)
 
     def panic(self, *renderables: RenderableType) -> None:
-        """Record a crash when Textual gives up because one of its threads failed."""
+        """Set the crash exit code when Textual aborts because one of its threads failed."""
         self.shutdown.code = self.shutdown.code or CRASH_EXIT_CODE
         super().panic(*renderables)
 
     def note_crash(self) -> None:
-        """Keep the traceback of an unhandled exception, without the values of any variable."""
+        """Save the traceback of an unhandled exception, without local variable values."""
         self.crash = clean_block(traceback.format_exc(limit=-12))
         self.shutdown.code = self.shutdown.code or CRASH_EXIT_CODE

@@ -1,4 +1,4 @@
-"""Run the app from the first paint to the exit code, through signals, a lost terminal and crashes."""
+"""Runs the app and determines its exit code. Handles signals, terminal hangups and crashes."""
 
 from __future__ import annotations
 
@@ -29,10 +29,10 @@ SCREEN_ERRORS_MESSAGE = "UI errors occurred."
 
 
 class TolerantStream:
-    """A stream to the terminal that never raises: text that cannot be written is dropped, and the loss is reported.
+    """A terminal stream wrapper that drops output and calls `report_loss` instead of raising on write errors.
 
-    Textual writes from a thread with a short queue. If that thread died of a closed terminal, the next few frames
-    would fill the queue and stop the event loop, and with it the revert.
+    Textual writes from a thread with a small queue. If a closed terminal killed that thread, the queue would fill up
+    and block the event loop, so faults would not be reverted.
     """
 
     def __init__(self, file: TextIO, report_loss: Callable[[], None]) -> None:
@@ -59,7 +59,7 @@ class TolerantStream:
 
 
 def _create_event_loop() -> asyncio.AbstractEventLoop:
-    """Return an event loop of uvloop where it exists: a console at rest mostly wakes up, which costs less there."""
+    """Create a uvloop event loop, except on Windows. Wakeups dominate idle CPU usage and are cheaper with uvloop."""
     if sys.platform == "win32":
         return asyncio.new_event_loop()
     import uvloop
@@ -70,12 +70,12 @@ def _create_event_loop() -> asyncio.AbstractEventLoop:
 def run_app(app: ConsoleApp, *, mouse: bool = True) -> int:
     """Run the app until the operator quits, and return the exit code.
 
-    Whatever ends the run, the session is closed first, so everything is reverted, within the app's deadline. The code
-    is 0 after a clean quit, 4 after an incomplete rollback, 128 + n after a signal, 129 after a lost terminal and 1
-    after a crash.
+    However the app exits, the session is closed first, which reverts all faults within the app's close deadline. The
+    exit code is 0 after a clean quit, 4 after an incomplete rollback, 128 + n after signal n, 129 after a terminal
+    hangup and 1 after a crash.
     """
     size = read_page_size(os.environ)
-    for name in ("COLUMNS", "LINES"):  # if exported, they override the real size of the terminal
+    for name in ("COLUMNS", "LINES"):  # If exported, these override the real terminal size.
         os.environ.pop(name, None)
     if size is None:
         app.limit_colours(os.environ)
@@ -98,7 +98,7 @@ def run_app(app: ConsoleApp, *, mouse: bool = True) -> int:
 
 
 def read_page_size(environ: Mapping[str, str]) -> tuple[int, int] | None:
-    """Return columns and rows of the browser page that shows the console, or None on a terminal."""
+    """Return the (columns, rows) of the browser page in web mode, or None in a terminal."""
     words = (environ.get("COLUMNS", ""), environ.get("ROWS", ""))
     if "TEXTUAL_DRIVER" not in environ or not all(w.isascii() and w.isdecimal() and len(w) < 4 for w in words):
         return None
@@ -106,7 +106,7 @@ def read_page_size(environ: Mapping[str, str]) -> tuple[int, int] | None:
 
 
 def _redirect_to_null(ttys: list[int]) -> None:
-    """Redirect the streams of a closed terminal to /dev/null: otherwise the interpreter ends with its own error."""
+    """Redirect a closed terminal's file descriptors to /dev/null so that the interpreter can exit without an error."""
     nowhere = os.open(os.devnull, os.O_RDWR)
     for fd in ttys:
         with contextlib.suppress(OSError):
@@ -115,7 +115,7 @@ def _redirect_to_null(ttys: list[int]) -> None:
 
 @contextlib.contextmanager
 def _tolerate_terminal_errors(report_loss: Callable[[], None]) -> Iterator[None]:
-    """Report errors of the terminal instead of raising them, as long as the context is open."""
+    """Call `report_loss` instead of raising when a write to stderr fails inside this context."""
     plain = sys.stderr
     real_stderr = sys.__stderr__
     if real_stderr is None:
@@ -155,7 +155,7 @@ async def _run_until_exit(app: ConsoleApp, mouse: bool, ttys: list[int], size: t
 
 
 def _guard_resume(ttys: list[int]) -> None:
-    """Ignore SIGCONT on a closed terminal: it is sent after SIGHUP there, not by `fg`, and nothing can be drawn."""
+    """Ignore SIGCONT if the terminal is closed. In that case it follows SIGHUP rather than `fg`, and drawing fails."""
     resume = signal.getsignal(signal.SIGCONT)
 
     def on_continue(number: int, frame: FrameType | None) -> None:
@@ -170,7 +170,7 @@ def _handle_signal(app: ConsoleApp, number: signal.Signals) -> None:
 
 
 async def _watch_terminal(app: ConsoleApp, ttys: list[int]) -> None:
-    """End the app when the terminal closes. Polling is needed where SIGHUP is ignored and nothing is drawn."""
+    """Exit the app when the terminal closes. Polling is needed when SIGHUP is ignored and nothing is being drawn."""
     while ttys:
         await asyncio.sleep(calculate_beat_delay(TERMINAL_CHECK_PERIOD_S))
         if is_terminal_gone(ttys):

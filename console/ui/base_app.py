@@ -1,4 +1,4 @@
-"""The part of the app that knows no screen: session, view, notices and theme. Dialogs and widgets use it."""
+"""The screen-independent base of the app: session, view, notices and theme. Dialogs and widgets depend on it."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ NOTICE_DURATION_S = {"info": 5.0, "good": 6.0, "warn": 9.0, "bad": 20.0}
 
 
 class BaseApp(TerminalApp, inherit_bindings=False):
-    """Holds the state of the console that screens, dialogs and widgets share."""
+    """Base app with the state shared by screens, dialogs and widgets."""
 
     def __init__(
         self,
@@ -37,7 +37,7 @@ class BaseApp(TerminalApp, inherit_bindings=False):
         on_theme: Callable[[str], None] | None,
     ) -> None:
         self.view = view
-        # Textual drops all colours for NO_COLOR only if it believes that the terminal's own colours are wanted.
+        # Textual removes all colors for NO_COLOR only if `ansi_color` is enabled.
         super().__init__(ansi_color=True if os.environ.get("NO_COLOR") else None)
         self.animation_level = "none"
         self.session: SessionApi | None = None
@@ -46,12 +46,12 @@ class BaseApp(TerminalApp, inherit_bindings=False):
         self.revert_by_process = revert_by_process
         self.copied_file = copied_file
         self._on_theme = on_theme
-        self.notice = ("", "info")  # the message in place of the keys, and its tone
+        self.notice = ("", "info")  # The footer message that replaces the key hints, and its tone.
         self._notice_timer: Timer | None = None
 
     @abstractmethod
     def refresh_chrome(self) -> None:
-        """Update header and footer of the screen that is shown."""
+        """Update the header and footer of the current screen."""
 
     @property
     def connected(self) -> bool:
@@ -60,12 +60,12 @@ class BaseApp(TerminalApp, inherit_bindings=False):
 
     @property
     def live(self) -> Live | None:
-        """The part of the session that acts on the cluster; None before there is a session and for a record."""
+        """The session's live cluster interface, or None before connecting and during a replay."""
         return self.session.live if self.session is not None else None
 
     @property
     def transport(self) -> Transport | None:
-        """The part of the session that controls a replay; None before there is a session and for a live cluster."""
+        """The session's replay controls, or None before connecting and for a live cluster."""
         return self.session.transport if self.session is not None else None
 
     @property
@@ -75,20 +75,20 @@ class BaseApp(TerminalApp, inherit_bindings=False):
 
     @property
     def read_only(self) -> bool:
-        """True where no fault may be injected: by option, by the session, or because the session is a record."""
+        """Whether fault injection is disabled by an option, by the session, or because this is a replay."""
         return self._read_only or self.view.read_only or self.view.playback is not None
 
     @property
     def read_only_message(self) -> str:
-        """The message for an operator who presses a fault key in read-only mode."""
+        """The message shown when the operator presses a fault key in read-only mode."""
         return explain_read_only(self.view)
 
     def is_key_enabled(self, key: Key) -> bool:
-        """Return whether a key works: in read-only mode those that change the system do not."""
+        """Return whether a key is enabled. Fault keys are disabled in read-only mode."""
         return not (key.fault and self.read_only)
 
     def show_notice(self, text: str, tone: str = "info", *, keep: bool = False) -> None:
-        """Show one message in the footer: for some seconds by its tone, or with `keep` until the next one."""
+        """Show a message in the footer. Its duration depends on `tone`. With `keep`, it stays until it is replaced."""
         if self._notice_timer is not None:
             self._notice_timer.stop()
         self.notice = (clean_line(text, 400), tone)
@@ -96,13 +96,13 @@ class BaseApp(TerminalApp, inherit_bindings=False):
         self._notice_timer = None if keep else self.set_timer(NOTICE_DURATION_S.get(tone, 6.0), self.clear_notice)
 
     def clear_notice(self) -> None:
-        """Show the keys in the footer again."""
+        """Clear the notice and restore the key hints in the footer."""
         self.notice = ("", "info")
-        if self.is_running:  # the timer may fire while the app closes
+        if self.is_running:  # The timer may fire during shutdown.
             self.refresh_chrome()
 
     def copy_marked(self) -> bool:
-        """Copy what is marked on the screen, and unmark it. Returns False if nothing is marked."""
+        """Copy the selected text and clear the selection. Return False if nothing is selected."""
         text = self.screen.get_selected_text()
         if not text:
             return False
@@ -129,5 +129,5 @@ class BaseApp(TerminalApp, inherit_bindings=False):
         self.show_notice(f"theme {name}", "info")
 
     def exit_console(self) -> None:
-        """Exit the app; the session is closed already."""
+        """Exit the app. The session must already be closed."""
         self.exit(return_code=self.shutdown.choose_exit_code(None))

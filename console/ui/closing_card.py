@@ -1,7 +1,7 @@
-"""The card that is left of a session: each fault, how soon it was seen, what clients felt, crashes, and the data.
+"""The session summary: faults, detection times, client impact, crashes and data check results.
 
-It is fit to be posted. It is made of kinds, figures and the names of components, and names no user, host, process or
-path.
+The summary is safe to share. It contains only fault types, metrics and component names, and no users, hosts, processes
+or paths.
 """
 
 from __future__ import annotations
@@ -54,7 +54,7 @@ MIN_CHART_ROWS = 4
 MAX_CHART_ROWS = 18
 LABEL_WIDTH = 12
 COLUMN_GAP = 2
-MAX_OUTCOMES = 40  # the latest ones
+MAX_OUTCOMES = 40  # Only the most recent outcomes are shown.
 MAX_TEXT_LENGTH = 300
 _FAULT_TITLES = ("fault", "lasted", "detection", "PD noticed", "client impact")
 _INCIDENT_TITLES = ("incident (not injected)", "client impact")
@@ -63,14 +63,14 @@ _PLAIN_NAME_PATTERN = re.compile(r"(tikv|pd|tidb|tiflash|ticdc|tiproxy|store|ycs
 
 
 class Table(NamedTuple):
-    """The titles of some columns, and their rows."""
+    """Column titles and rows of a summary table."""
 
     titles: tuple[str, ...]
     rows: Sequence[tuple[str, ...]]
 
 
 class ClosingCard:
-    """The card of a view."""
+    """Renders the session summary of a view as text, Markdown, SVG or screen lines."""
 
     def __init__(self, view: View) -> None:
         self._view = view
@@ -78,30 +78,30 @@ class ClosingCard:
         self._fault_labels = dict(view.chapter.fault_labels) if view.chapter is not None else {}
         faults = [record for record in view.fault_records if record.injection]
         self._fault_count = len(faults)
-        self._faults = dict(list(enumerate(faults, 1))[-MAX_OUTCOMES:])  # by their numbers
+        self._faults = dict(list(enumerate(faults, 1))[-MAX_OUTCOMES:])  # Keyed by fault number.
         self._incidents = [record for record in view.fault_records if not record.injection][-MAX_OUTCOMES:]
 
     @property
     def has_content(self) -> bool:
-        """Whether anything has happened."""
+        """Whether there is any fault, incident, crash or consistency check to report."""
         cluster = self._view.cluster
         return bool(self._view.fault_records or cluster.crashes or cluster.consistency)
 
     @property
     def title(self) -> str:
-        """Says what the cluster was, and whether it was real."""
+        """The summary title, with the fault count, the cluster size and whether the cluster was simulated."""
         view = self._view
         origin = "a simulated" if view.mode is Mode.SIMULATED or view.was_simulated else "a live"
         stores = pluralize(len(list_components(view.cluster, Role.STORE)), "store")
         return f"Chaos Console: {pluralize(self._fault_count, 'fault')} on {origin} TiKV cluster of {stores}"
 
     def format_text(self, columns: int = CARD_COLUMNS) -> str:
-        """Return the card for a terminal of this width, without the chart."""
+        """Return the summary as plain text for the given terminal width, without the chart."""
         rows = (get_plain_text(row).rstrip() for row in self._draw_words(min(columns, CARD_COLUMNS)))
         return "\n".join([self.title, "", *rows])
 
     def format_markdown(self, picture: str) -> str:
-        """Return the card as Markdown, which shows the picture with this file name."""
+        """Return the summary as Markdown that embeds the image file named `picture`."""
         tables = list[str]()
         for titles, rows in self._list_tables():
             cells = (" | ".join(escape_markdown_cell(cell, MAX_TEXT_LENGTH) for cell in row) for row in rows)
@@ -110,7 +110,7 @@ class ClosingCard:
         return "\n".join([f"## {self.title}", "", *tables, *facts, "", f"![Client throughput]({picture})", ""])
 
     def draw_svg(self) -> str:
-        """Return the card with the chart of the whole session as a picture that loads nothing."""
+        """Return the summary and the session chart as a self-contained SVG image."""
         console = Console(file=io.StringIO(), record=True, width=CARD_COLUMNS, color_system="truecolor")
         heading = [line((self.title, "strong")), EMPTY_LINE]
         for row in (*heading, *self._draw_words(CARD_COLUMNS), *self._draw_chart(CARD_COLUMNS, CHART_ROWS)):
@@ -120,13 +120,13 @@ class ClosingCard:
         return re.sub(r"\s*@font-face \{.*?\}", "", svg, flags=re.DOTALL)
 
     def draw_body(self, columns: int, rows: int) -> list[Line]:
-        """Return the card without its title for a screen, with the chart if that has room."""
+        """Return the summary lines for a screen, without the title. The chart is included if it fits."""
         words = [EMPTY_LINE, *self._draw_words(columns)]
-        chart_rows = min(MAX_CHART_ROWS, rows - len(words) - 4)  # beside a gap, its heading and the check's lines
+        chart_rows = min(MAX_CHART_ROWS, rows - len(words) - 4)  # 4 rows: gap, heading and two check lines.
         return words if chart_rows < MIN_CHART_ROWS else words + self._draw_chart(columns, chart_rows)
 
     def save(self, folder: Path) -> Path:
-        """Write the picture and the Markdown, and return the path of the latter. Raises OSError."""
+        """Write the SVG and Markdown files and return the Markdown path. Raises OSError on failure."""
         stem = make_private_folder(folder) / f"card-{datetime.now(UTC):%Y%m%dT%H%M%S}"
         picture = refuse_link(stem.with_suffix(".svg"))
         picture.write_text(self.draw_svg(), encoding="utf-8")
@@ -135,13 +135,13 @@ class ClosingCard:
         return page
 
     def _hide_names(self, text: str) -> str:
-        """Return a text without the names of hosts that components may have, and without anything else private."""
+        """Replace component names that may be hostnames, and redact other private data."""
         for name in sorted(self._aliases, key=len, reverse=True):
             text = re.sub(rf"(?<![\w.-]){re.escape(name)}(?![\w-])", self._aliases[name], text)
         return clean_line(hide_private(text), MAX_TEXT_LENGTH)
 
     def _list_tables(self) -> list[Table]:
-        """Return the table of faults and that of other incidents, if they have rows."""
+        """Return the fault table and the table of other incidents, omitting empty tables."""
         faults = Table(_FAULT_TITLES, [self._build_fault_row(record) for record in self._faults.values()])
         if self._fault_count > 1:
             numbered_rows = [(str(number), *row) for number, row in zip(self._faults, faults.rows, strict=True)]
@@ -186,7 +186,7 @@ class ClosingCard:
         return facts or [("crashes", none_seen if cluster.instances else "not visible from PD alone")]
 
     def _list_check_facts(self) -> list[tuple[str, str]]:
-        """Return the verdict of each check, with the faults that it covered and the way in which it read."""
+        """Return each consistency check's verdict, the faults it covered and its read mode."""
         checks = self._list_checks()
         facts = list[tuple[str, str]]()
         for check in checks:
@@ -200,7 +200,7 @@ class ClosingCard:
         return facts
 
     def _list_verify_facts(self) -> list[tuple[str, str]]:
-        """Return the result of the app's verify command. Its output is left out, because it may be private."""
+        """Return the result of the app's verify command. Its output is omitted because it may be private."""
         application = self._view.cluster.application
         if application is None or not application.verifications:
             return []
@@ -230,7 +230,7 @@ class ClosingCard:
         return " and ".join(parts) or "outside any fault"
 
     def _name_faults(self, numbers: Sequence[int]) -> str:
-        """Return `the fault`, `fault 2` or `faults 1 to 4 and 7`."""
+        """Format fault numbers, for example `the fault`, `fault 2` or `faults 1 to 4 and 7`."""
         if self._fault_count == 1:
             return "the fault"
         words = list[str]()
@@ -249,10 +249,10 @@ class ClosingCard:
         return lines
 
     def _draw_chart(self, columns: int, rows: int) -> list[Line]:
-        """Return the chart under its heading. Several faults are marked by their numbers."""
+        """Draw the chart and its heading. If there are several faults, they are marked by number."""
         view = self._view
         impact = build_cluster_status(view).client_impact
-        # A client that has finished still shows more of the session than the probes do.
+        # Prefer client traffic. Even a finished client covers more of the session than the read probes.
         has_client = impact.traffic is not None and impact.traffic.source.is_conclusive
         shown = impact.traffic if has_client else impact.shown
         if shown is None:
@@ -296,7 +296,7 @@ def _describe_reads(check: CheckState) -> str:
 
 
 def _is_partly_checked(check: CheckState, record: FaultRecord) -> bool:
-    """Return whether a check's clients were at work at some time of a fault."""
+    """Return whether the check was running during any part of the fault."""
     if check.recorded is None:
         return False
     began, ended = check.recorded
@@ -304,7 +304,7 @@ def _is_partly_checked(check: CheckState, record: FaultRecord) -> bool:
 
 
 def _is_wholly_checked(check: CheckState, record: FaultRecord) -> bool:
-    """Return whether a check's clients were at work from the injection to the end of the fault, or until now."""
+    """Return whether the check ran from the injection until the fault ended, or is still running."""
     if check.recorded is None or not _is_partly_checked(check, record):
         return False
     began, ended = check.recorded
@@ -316,7 +316,7 @@ def _measure_columns(table: Table) -> list[int]:
 
 
 def _draw_table(table: Table, columns: int) -> list[Line]:
-    """Draw a table. One that is too wide takes brief words; then the cells of its widest columns take several lines."""
+    """Draw a table. If it is too wide, abbreviate cells first, then wrap the widest columns."""
     room = columns - COLUMN_GAP * (len(table.titles) - 1)
     if sum(_measure_columns(table)) > room:
         table = Table(table.titles, [tuple(_BRIEF_CELLS.get(cell, cell) for cell in row) for row in table.rows])
@@ -334,7 +334,7 @@ def _draw_table(table: Table, columns: int) -> list[Line]:
 
 
 def _choose_aliases(cluster: Cluster) -> dict[str, str]:
-    """Return another name for each server whose own may be that of a host."""
+    """Return an alias for each server whose name may be a hostname."""
     return {
         name: f"{role.traits.title} {number}"
         for role in SERVER_ROLES

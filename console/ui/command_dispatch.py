@@ -1,4 +1,4 @@
-"""Run the commands of the command line: each calls the same action as its key."""
+"""Dispatches commands entered at the `:` prompt. Each command runs the same action as its key."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ from .keys import list_command_keys
 from .messages import FilterChanged
 from .screens.base import ScreenApp
 
-CommandHandler = Callable[[ScreenApp, Command], object]  # an awaitable result is awaited
+CommandHandler = Callable[[ScreenApp, Command], object]  # If the result is awaitable, it is awaited.
 
 
 async def run_command(app: ScreenApp, text: str) -> None:
-    """Parse and run a command, or show why that is not possible."""
+    """Parse and run a command. Show a notice if it is invalid or disabled."""
     command = parse_command(text, app.view)
     if isinstance(command, Problem):
         app.show_notice(command.reason, "warn")
@@ -23,7 +23,7 @@ async def run_command(app: ScreenApp, text: str) -> None:
         app.show_notice(app.read_only_message, "warn")
         return
     handler = _COMMAND_HANDLERS.get(command.verb)
-    if handler is None:  # a command without arguments runs the action of its key
+    if handler is None:  # Commands without arguments run their key's action.
         await app.current.run_action(key.action)
     elif isinstance(result := handler(app, command), Awaitable):
         await result

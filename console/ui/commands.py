@@ -1,4 +1,4 @@
-"""The grammar of the command line: parsing, completion and error messages, without widgets or a session."""
+"""Parsing, completion and error messages for the `:` prompt. This module needs no widgets and no session."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ LOAD_WORDS = {
 
 
 class Suggestion(Struct, frozen=True):
-    """A completion: the whole line that it makes, the word to show, and a hint."""
+    """A completion, consisting of the full completed line, the word to display and a hint."""
 
     line: str
     word: str
@@ -53,7 +53,7 @@ class Command(Struct, frozen=True):
 
 
 class Problem(Struct, frozen=True):
-    """The reason why a line is not a valid command, in one sentence."""
+    """A parse error with a one-sentence reason."""
 
     reason: str
 
@@ -71,11 +71,11 @@ def _suggest_correction(word: str, choices: Sequence[str]) -> str:
     return f" — did you mean {nearest_name}?" if nearest_name else ""
 
 
-# parsing
+# Parsing
 
 
 def parse_command(text: str, view: View) -> Command | Problem:
-    """Parse a line into a command, or return what is wrong with it."""
+    """Parse a line into a `Command`, or return a `Problem` if it is invalid."""
     words = text.split()
     if not words:
         return Problem("no command entered")
@@ -108,10 +108,10 @@ def parse_command(text: str, view: View) -> Command | Problem:
 
 
 def _translate_chat_command(word: str, text: str) -> str:
-    """Return the line for a command of Discord or Slack, with or without its slash, or an empty text."""
+    """Translate a Discord or Slack command, with or without its slash. Return an empty string if it is unknown."""
     name = word.removeprefix("/")
     verb = "kpi" if name == "stats" else name
-    if verb != "logs" and _find_command_key(verb) is not None:  # in a chat, `logs` is a question to the advisor
+    if verb != "logs" and _find_command_key(verb) is not None:  # In chat, `logs` is an advisor question.
         return f"{verb} {text}"
     if (translated_command := load_extra("translate_command")(name, text)) is None:
         return ""
@@ -194,7 +194,7 @@ def _parse_injection(words: Sequence[str], view: View) -> Command | Problem:
     return Command("inject", text=" ".join(words), kind=kind, target=target, number=duration, params=params)
 
 
-# completing
+# Completion
 
 
 def suggest_completions(text: str, view: View) -> list[Suggestion]:
@@ -208,7 +208,7 @@ def suggest_completions(text: str, view: View) -> list[Suggestion]:
 
 
 def _list_arguments(verb: str, before: Sequence[str], view: View) -> list[tuple[str, str]]:
-    """Return the words that may follow, each with a hint."""
+    """Return (word, hint) pairs for the next argument."""
     if verb == "inject":
         return _list_inject_arguments(before, view)
     if verb == "load":
@@ -227,7 +227,7 @@ def _list_arguments(verb: str, before: Sequence[str], view: View) -> list[tuple[
 
 
 def _list_advisor_modes() -> list[tuple[str, str]]:
-    """Return the advisor's modes with their titles. They are read from disk on the first use."""
+    """Return the advisor modes and their titles. They are loaded from disk on first use."""
     modes = load_extra("load_modes")().values()
     return [(f"@{m.name}", f"{m.title}{' (FILE)' if m.takes == 'file' else ''}") for m in modes]
 
@@ -252,7 +252,7 @@ def _list_inject_arguments(before: Sequence[str], view: View) -> list[tuple[str,
 
 
 def _match_choices(word: str, head: str, choices: Sequence[tuple[str, str]]) -> list[Suggestion]:
-    """Return the choices that begin with a word, then those that contain it."""
+    """Return the choices that match `word`, with prefix matches before substring matches."""
     low = word.lower()
     begin = [c for c in choices if c[0].lower().startswith(low)]
     substring_matches = [c for c in choices if low in c[0].lower() and c not in begin]
@@ -260,7 +260,7 @@ def _match_choices(word: str, head: str, choices: Sequence[tuple[str, str]]) -> 
 
 
 def find_common_start(lines: Sequence[str]) -> str:
-    """Return the longest beginning that all lines share; `tab` types it."""
+    """Return the longest common prefix of the lines, for tab completion."""
     if not lines:
         return ""
     low = min(lines)

@@ -1,4 +1,4 @@
-"""Format numbers and times for an operator: short, unambiguous, of constant width, and steady under noise."""
+"""Formats numbers and times compactly for display, and smooths noisy metrics so that they do not flicker."""
 
 from __future__ import annotations
 
@@ -10,10 +10,11 @@ from msgspec import Struct
 
 
 class FigureNoise(Struct, frozen=True):
-    """The usual noise of a figure: changes by at most `min_change` (in its own unit) or by the factor `max_factor`.
+    """The noise tolerance of a displayed metric.
 
-    The figure is the median of its last `median_of` values: among nine, one late answer changes nothing; with one, a
-    drop shows at once.
+    A change is noise if it is at most `min_change` (in the metric's unit) or at most a factor of `max_factor`. The
+    displayed value is the median of the last `median_of` samples. A window of 9 hides a single slow response, and a
+    window of 1 shows a drop immediately.
     """
 
     min_change: float
@@ -21,7 +22,7 @@ class FigureNoise(Struct, frozen=True):
     median_of: int = 9
 
     def is_within(self, shown: float, value: float) -> bool:
-        """Return whether a new value is the shown one within the noise."""
+        """Return whether `value` differs from the displayed value only by noise."""
         low, high = sorted((abs(shown), abs(value)))
         return high - low <= self.min_change or high <= low * self.max_factor
 
@@ -40,15 +41,15 @@ class _Figure(Struct):
 
 
 class SteadyFigures:
-    """The figures of one widget by name."""
+    """Smooths a widget's metrics, keyed by name, so that noise does not change the display."""
 
     def __init__(self) -> None:
         self._figures: dict[tuple[str, ...], _Figure] = {}
 
     def __call__(self, name: tuple[str, ...], value: float, at: float, noise: FigureNoise) -> float:
-        """Return the figure to show for a value measured at `at`: the shown one, until the value leaves its noise."""
+        """Record a sample taken at time `at` and return the value to display, which changes only beyond the noise."""
         figure = self._figures.get(name)
-        if figure is None or at < figure.at:  # start anew when a replay was wound back
+        if figure is None or at < figure.at:  # Reset when a replay is rewound.
             figure = self._figures[name] = _Figure(value, at, deque((value,), noise.median_of))
         elif at > figure.at:
             figure.at = at
@@ -72,7 +73,7 @@ def format_age(seconds: float) -> str:
 
 
 def format_clock(seconds: float) -> str:
-    """Format seconds as `02:05`, from an hour on as `1:02:05`."""
+    """Format seconds as `02:05`, or as `1:02:05` for an hour or more."""
     s = max(0, int(seconds))
     if s < 3600:
         return f"{s // 60:02d}:{s % 60:02d}"
@@ -80,13 +81,13 @@ def format_clock(seconds: float) -> str:
 
 
 def format_clock_tenths(seconds: float) -> str:
-    """Format seconds as `00:12.3`. Tenths are cut, not rounded, so that a running clock is never early."""
+    """Format seconds as `00:12.3`. Tenths are truncated so that a running clock is never ahead."""
     tenths = max(0, int(seconds * 10 + 1e-6))
     return f"{tenths // 600:02d}:{tenths // 10 % 60:02d}.{tenths % 10}"
 
 
 def format_seconds(seconds: float) -> str:
-    """Format seconds as `0.4 s`."""
+    """Format seconds as `0.4s`."""
     return f"{max(0.0, seconds):.1f}s"
 
 
@@ -96,7 +97,7 @@ def format_count(value: float) -> str:
 
 
 def round_to_two_digits(value: float) -> float:
-    """Round a number to its first two digits: 3,322 becomes 3,300."""
+    """Round to two significant digits, so 3,322 becomes 3,300. Values below 100 are rounded to an integer."""
     return round(value, 1 - math.floor(math.log10(abs(value)))) if abs(value) >= 100 else round(value)
 
 
@@ -110,7 +111,7 @@ def shorten_number(value: float) -> str:
 
 
 def format_axis_number(value: float) -> str:
-    """Format a number for an axis, without a decimal zero: `0`, `500`, `1.5k`, `12k`."""
+    """Format an axis label without a trailing `.0`: `0`, `500`, `1.5k`, `12k`."""
     return shorten_number(value).replace(".0", "")
 
 
@@ -124,7 +125,7 @@ def format_bytes(n: float) -> str:
 
 
 def format_milliseconds(ms: float | None) -> str:
-    """Format milliseconds as `0.4 ms`, `12 ms` or `1.2 s`; an em dash stands for an unknown value."""
+    """Format milliseconds as `0.4ms`, `12ms` or `1.2s`, and None as an em dash."""
     if ms is None:
         return "—"
     if ms >= 1000:
@@ -133,5 +134,5 @@ def format_milliseconds(ms: float | None) -> str:
 
 
 def format_optional(value: object) -> str:
-    """Format a count; an em dash stands for an unknown value."""
+    """Format a value with `str`, and None as an em dash."""
     return "—" if value is None else str(value)

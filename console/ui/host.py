@@ -1,4 +1,4 @@
-"""The view that the app shows before it has a session."""
+"""The placeholder view that the app shows before it connects to a session."""
 
 from __future__ import annotations
 
@@ -9,10 +9,10 @@ from console.model.view import Mode, View
 
 
 def build_blank_view(starting: str, mode: Mode = Mode.SIMULATED) -> View:
-    """Return a view without any observation.
+    """Return a view with no observations.
 
     Args:
-        starting: What the console waits for.
+        starting: The name of whatever the console is waiting for, such as `the cluster`.
     """
     return View(seq=-1, now=0.0, wall=time.time(), mode=mode, project="", cluster=Cluster(), starting=starting)
 

@@ -1,6 +1,6 @@
-"""Carry the operator's intents to the session, in workers of the app, and report the results.
+"""Runs the operator's intents against the session and reports the results.
 
-The workers belong to the app and not to the dialog that posted the intent: closing a dialog never interrupts an
+Each intent runs in a worker owned by the app, not by the dialog that posted it, so closing a dialog never interrupts an
 injection.
 """
 
@@ -37,7 +37,7 @@ NOT_CONNECTED = "not connected yet; this console injected no faults"
 
 
 class IntentRunner:
-    """The operator's intents, each as a method."""
+    """Performs operator actions on the session, such as inject, revert and quit, and shows the results as notices."""
 
     def __init__(self, app: BaseApp, get_host: Callable[[], OverlayHost], show_screen: Callable[[str], None]) -> None:
         self._app = app
@@ -45,15 +45,15 @@ class IntentRunner:
         self._show_screen = show_screen
         self._killing = False
         self._leaving = False
-        self.kill_requested = False  # the kill switch was pressed before there was a session
+        self.kill_requested = False  # The kill switch was pressed before the session connected.
 
     @property
     def session(self) -> SessionApi | None:
-        """The session, once the app has one."""
+        """The session, or None before the app connects."""
         return self._app.session
 
     def _find_live(self) -> Live | None:
-        """Return the part of the session that acts on the cluster, or show why there is none and return None."""
+        """Return the session's live cluster interface. If there is none, show a notice and return None."""
         if self.session is None:
             self._app.show_notice(NOT_CONNECTED, "warn")
         elif self.session.live is None:
@@ -66,7 +66,7 @@ class IntentRunner:
         self._app.run_worker(work, name=name, group="operator", description=name, exit_on_error=True)
 
     def run_intent(self, intent: Intent) -> None:
-        """Carry out the intent of a pane or a dialog."""
+        """Dispatch an intent posted by a pane or dialog."""
         match intent:
             case PreviewRequested():
                 self.request_preview(intent.request)
@@ -84,18 +84,18 @@ class IntentRunner:
                 raise NotImplementedError(type(intent).__name__)
 
     def preload_revert_dialog(self) -> None:
-        """Import the dialog of the kill switch, so that pressing the key does not wait for it."""
+        """Preload the kill switch dialog so that the key press is not delayed by an import."""
         import console.ui.overlays.revert  # noqa: F401
 
-    # reverting
+    # Reverting
 
     @property
     def killing(self) -> bool:
-        """True while the kill switch reverts."""
+        """Whether a kill switch revert is in progress."""
         return self._killing
 
     def pull_kill_switch(self) -> None:
-        """Revert everything at once, from any screen."""
+        """Revert all faults immediately. Works from any screen."""
         if self.session is None:
             self.kill_requested = True
             self._app.show_notice(f"{NOT_CONNECTED}; the kill switch runs once connected", "warn")
@@ -112,11 +112,11 @@ class IntentRunner:
         overlay = RevertOverlay()
         work = asyncio.create_task(_revert_all(session.live), name="revert all")
         try:
-            await self._wait_until_painted()  # show first that the key was noticed: the dialog may take a frame
+            await self._wait_until_painted()  # Acknowledge the key first. The dialog may take a frame.
             await self._get_host().open_overlay(overlay)
             results = await work
         except Exception:
-            overlay.close()  # without results no key would close it
+            overlay.close()  # Without results, no key can close the dialog.
             await asyncio.to_thread(self._app.revert_by_process)
             raise
         finally:
@@ -125,7 +125,10 @@ class IntentRunner:
         self._app.show_notice(*_describe_reverts(results))
 
     async def _wait_until_painted(self) -> None:
-        """Wait until the terminal shows the last notice. A screen that closes meanwhile never reports that."""
+        """Wait until the latest notice is painted.
+
+        The timeout is needed because a closing screen never reports a paint.
+        """
         painted_event = asyncio.Event()
         self._app.call_after_refresh(painted_event.set)
         with contextlib.suppress(TimeoutError):
@@ -142,27 +145,30 @@ class IntentRunner:
         self._app.show_notice(*_describe_reverts((await live.revert(injection),)))
 
     def revert_named(self, name: str) -> None:
-        """Revert the injection with this id, or all on this target; an empty name reverts everything."""
+        """Revert the injection with this ID, or all injections on this target.
+
+        An empty name triggers the kill switch.
+        """
         if not name:
             self.pull_kill_switch()
             return
         injections = [i for i in self._app.view.active if normalize_selector(name) in _list_names(i)]
         if not injections:
             self._app.show_notice(f"no active faults on {name}", "warn")
-        # Reverting one injection of a host or zone reverts the others too.
+        # Reverting one injection of a host or zone fault reverts all of them.
         for injection in {each.domain or each.id: each for each in injections}.values():
             self.revert(injection.id)
 
     def quit(self) -> None:
-        """Revert everything, close the session and exit. `esc` does not stop it."""
+        """Revert all faults, close the session and exit. This cannot be canceled with `esc`."""
         if not self._leaving:
             self._leaving = True
             self._start_worker(self._close_and_exit(), "quit")
-        elif self._app.shutdown.is_done:  # the dialog of a failed quit may have been replaced
+        elif self._app.shutdown.is_done:  # The dialog of a failed quit may have been replaced.
             self._app.exit_console()
 
     def detach(self) -> None:
-        """Exit without reverting, if the session allows that."""
+        """Exit without reverting, if the session allows it."""
         if (live := self._find_live()) is not None:
             self._start_worker(self._detach_session(live), "detach")
 
@@ -187,10 +193,10 @@ class IntentRunner:
         elif self._app.shutdown.error:
             self._app.show_notice(self._app.shutdown.error, "bad")
 
-    # injecting
+    # Injecting
 
     def request_preview(self, request: InjectionRequest) -> None:
-        """Request the preview of an injection; it replaces a request that is still open."""
+        """Request an injection preview, canceling any pending preview request."""
         if (live := self._find_live()) is not None:
             self._app.run_worker(self._show_preview(live, request), name="preview", group="preview", exclusive=True)
 
@@ -203,7 +209,7 @@ class IntentRunner:
             form.show_preview(preview)
 
     def inject(self, request: InjectionRequest) -> None:
-        """Inject a fault. The session checks, journals, applies and verifies it; this waits for the result."""
+        """Inject a fault and show the result. The session checks, journals, applies and verifies it."""
         if self._app.read_only:
             self._app.show_notice(self._app.read_only_message, "warn")
         elif (live := self._find_live()) is not None:
@@ -225,7 +231,7 @@ class IntentRunner:
         self._app.show_notice(*_describe_injection(result[0]))
 
     def arm(self, reason: str) -> None:
-        """Allow injections again."""
+        """Re-arm the console so that faults can be injected again."""
         if self._app.read_only:
             self._app.show_notice(self._app.read_only_message, "warn")
         elif (live := self._find_live()) is not None:
@@ -235,10 +241,10 @@ class IntentRunner:
         refusal = await live.arm(reason)
         self._app.show_notice(*(("armed", "good") if refusal is None else (f"refused: {refusal.reason}", "warn")))
 
-    # the consistency check
+    # Consistency check
 
     def control_check(self, word: str) -> None:
-        """Act on the consistency check by a word of `:check`; without one, show it, or offer to start it."""
+        """Handle the `:check` command. Without an argument, show the current check or offer to start one."""
         check = self._app.view.cluster.consistency
         is_running = check is not None and check.is_running
         if not word and (check is not None or self._app.transport is not None):
@@ -262,7 +268,7 @@ class IntentRunner:
         dialog.show_preview(await live.check.preview(request))
 
     def start_check(self, request: CheckRequest) -> None:
-        """Start the consistency check; the session evaluates the request anew."""
+        """Start the consistency check. The session validates the request again."""
         if (live := self._find_live()) is not None:
             self._start_worker(self._start_check(live, request), "start check")
 
@@ -275,10 +281,10 @@ class IntentRunner:
     async def _stop_check(self, live: Live) -> None:
         await live.check.stop()
 
-    # tickets, load, diagnosis, demo
+    # Tickets, workload, diagnosis and demo
 
     def change_ticket(self, request: TicketActRequested) -> None:
-        """Change a ticket. A read-only console may do it too, because nothing changes in the cluster."""
+        """Update a ticket. This is allowed in read-only mode because it does not affect the cluster."""
         if self.session is None:
             self._app.show_notice(NOT_CONNECTED, "warn")
         else:
@@ -294,7 +300,7 @@ class IntentRunner:
             self._start_worker(self._switch_load(live), "load")
 
     def control_load(self, words: str) -> None:
-        """Act on the words of `:load`, which the command line has checked."""
+        """Handle the `:load` command. The arguments must already be validated."""
         if not words:
             self.toggle_load()
         elif (live := self._find_live()) is not None:
@@ -316,7 +322,7 @@ class IntentRunner:
         self._app.show_notice(NOT_CONNECTED if self.session is None else self.session.diagnose(incident), "info")
 
     def run_deciding_test(self) -> None:
-        """Run the deciding test, which only reads, and show its result in one line."""
+        """Run the read-only deciding test and show its result as a notice."""
         if self.session is None:
             self._app.show_notice(NOT_CONNECTED, "warn")
         else:
@@ -327,14 +333,14 @@ class IntentRunner:
         self._app.show_notice(await session.run_deciding_test(), "info")
 
     def cancel_diagnosis(self) -> bool:
-        """Cancel a streaming diagnosis. Returns False if none is streaming."""
+        """Cancel a streaming diagnosis. Return False if there is none."""
         if self.session is None or not self.session.cancel_diagnosis():
             return False
         self._app.show_notice("diagnosis canceled", "info")
         return True
 
     def abort_demo(self) -> None:
-        """End a demo early; the demo reverts its own faults."""
+        """Abort the demo, which reverts its own faults."""
         if (demo := self._app.demo) is not None:
             self._start_worker(self._abort_demo(demo), "abort demo")
 
@@ -345,12 +351,12 @@ class IntentRunner:
 
 
 async def _revert_all(live: Live | None) -> tuple[Revert, ...]:
-    """Revert everything. A session that cannot inject has nothing to revert."""
+    """Revert all faults. A session without a live cluster has none."""
     return await live.revert_all("kill switch") if live is not None else ()
 
 
 def _list_names(injection: Injection) -> tuple[str, ...]:
-    """Return all words by which an operator may mean an injection. A cut between two is named from either side."""
+    """Return all names that can refer to an injection. A two-sided partition can be named in either order."""
     reverse = f"{','.join(injection.far_side)}~{injection.component}"
     targets = (target.service for target in injection.targets)
     return (injection.id, injection.component, injection.place, reverse, *targets, *injection.far_side)
@@ -364,7 +370,7 @@ def _describe_injection(injection: Injection) -> tuple[str, str]:
 
 
 def _describe_reverts(results: tuple[Revert, ...]) -> tuple[str, str]:
-    """Return the result of reverts as one message with its tone."""
+    """Summarize revert results as a (message, tone) pair."""
     if not results:
         return ("no active faults to revert", "good")
     incomplete = [r for r in results if r.outcome is not Outcome.COMPLETE]

@@ -1,4 +1,4 @@
-"""Every key of the console in one table, from which bindings, help screen, footer and command line are generated."""
+"""The key table, from which the key bindings, help screen, footer and `:` commands are generated."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from console.util.structs import replace
 
 
 class Where(StrEnum):
-    """The place where a key works; its value is the heading in the help screen."""
+    """The scope in which a key is active. The value is its heading on the help screen."""
 
     APP = "Global (including dialogs and inputs)"
     SCREEN = "All screens"
@@ -47,12 +47,15 @@ class Where(StrEnum):
 
 
 class Key(Struct, frozen=True):
-    """One action with its keys, its texts and the place where it works.
+    """An action with its key bindings, labels and scope.
 
-    The app handles `priority` keys before the focused widget: the kill switch, and the keys that open an input line,
-    so that the next characters go into that line and not to a pane.
-    `show` is the weight in the footer (0: never shown). `fault` marks actions that change the system; they are off in
-    read-only mode. `verb` is the word for the command line, `usage` its arguments.
+    Attributes:
+        show: The priority in the footer. 0 means never shown.
+        priority: The key is handled before the focused widget sees it. Set for the kill switch, and for keys that open
+            a prompt so that the following characters go to the prompt instead of a pane.
+        fault: The action changes the cluster and is disabled in read-only mode.
+        verb: The command name at the `:` prompt.
+        usage: The command's arguments.
     """
 
     id: str
@@ -65,7 +68,7 @@ class Key(Struct, frozen=True):
     fault: bool = False
     verb: str = ""
     usage: str = ""
-    opens_screen: bool = False  # its action only opens the screen that has its id as its name
+    opens_screen: bool = False  # The action only opens the screen named by `id`.
 
     @property
     def works_in_replay(self) -> bool:
@@ -82,16 +85,16 @@ class Key(Struct, frozen=True):
 
     @property
     def key_text(self) -> str:
-        """The keys as text for people: `↑/k`, `?/f1`, `ctrl+r`."""
+        """The keys in display form, such as `↑/k`, `?/f1` or `ctrl+r`."""
         return "/".join(_KEY_NAMES.get(k, k) for k in self.keys.split(",")) if self.keys else ""
 
     @property
     def first_key(self) -> str:
-        """The first of the keys as text for people."""
+        """The first key in display form."""
         return self.key_text.split("/")[0] if self.keys != "slash" else "/"
 
 
-# These actions stay enabled in read-only mode, unlike those marked `fault`, but have nothing to act on in a replay.
+# Actions that need a live cluster but, unlike `fault` actions, stay enabled in read-only mode.
 _LIVE_ACTIONS = frozenset({"kill", "undo", "revert", "check", "experiments", "reads", "detach", "decide"})
 _KEY_NAMES = {
     "question_mark": "?", "colon": ":", "slash": "/", "escape": "esc", "up": "↑", "down": "↓", "left": "←",
@@ -264,17 +267,17 @@ KEY_TABLE: tuple[Key, ...] = (
     Key("more", "right,plus,l", "more", "increase", _W.DIALOG),
     Key("offer", "o", "offer", "in a preview, use the suggested value or exceed the limit", _W.DIALOG),
 )  # fmt: skip
-# The first key of each action counts, so it is put in last.
+# Iterate in reverse so that the first key of each action wins.
 _KEYS_BY_ACTION = {key.action.partition("(")[0]: key for key in reversed(KEY_TABLE)}
 
 
 def list_keys(where: Where) -> tuple[Key, ...]:
-    """Return the keys of one place, in the order of the table."""
+    """Return the keys for a scope, in table order."""
     return tuple(k for k in KEY_TABLE if k.where is where)
 
 
 def build_bindings(where: Where) -> list[Binding | tuple[str, str] | tuple[str, str, str]]:
-    """Return the Textual bindings of one place."""
+    """Return the Textual bindings for a scope."""
     return [
         Binding(k.keys, k.action, k.label, show=False, priority=k.priority, tooltip=k.help, id=f"{where.name}.{k.id}")
         for k in list_keys(where)
@@ -283,7 +286,7 @@ def build_bindings(where: Where) -> list[Binding | tuple[str, str] | tuple[str, 
 
 
 def apply_keymap(key: Key, keymap: Mapping[str, str]) -> Key:
-    """Return the key with the user's own keys (`keymap`: keys by action id); the kill switch also keeps its own."""
+    """Apply the user's keymap, which maps action IDs to keys. The kill switch always keeps its default key too."""
     user_keys = keymap.get(key.id)
     if not user_keys:
         return key
@@ -291,20 +294,20 @@ def apply_keymap(key: Key, keymap: Mapping[str, str]) -> Key:
 
 
 def build_textual_keymap(keymap: Mapping[str, str]) -> dict[str, str]:
-    """Return a user's keymap with the ids of the Textual bindings."""
+    """Convert the user's keymap to one keyed by Textual binding IDs."""
     return {f"{k.where.name}.{k.id}": apply_keymap(k, keymap).keys for k in KEY_TABLE if k.id in keymap and k.keys}
 
 
 def list_rebindable_actions() -> tuple[str, ...]:
-    """Return the ids of all actions to which a keymap may assign other keys."""
+    """Return the IDs of all actions that a keymap can rebind."""
     return tuple(dict.fromkeys(k.id for k in KEY_TABLE if k.keys))
 
 
 def find_key(action: str) -> Key | None:
-    """Return the first key that runs the Textual action of this name, or None."""
+    """Return the first key bound to a Textual action, or None."""
     return _KEYS_BY_ACTION.get(action)
 
 
 def list_command_keys() -> tuple[Key, ...]:
-    """Return every action that has a word for the command line."""
+    """Return the actions that have a `:` command."""
     return tuple(k for k in KEY_TABLE if k.verb)

@@ -1,6 +1,6 @@
-"""The direct path of the kill switch, from the thread that reads the keyboard to the session, past every queue.
+"""Delivers the kill switch from the keyboard thread directly to the session, bypassing the message queues.
 
-If the event loop of the screen does not answer, another process reverts.
+If the UI event loop is unresponsive, a separate process reverts the faults.
 """
 
 from __future__ import annotations
@@ -17,14 +17,16 @@ from typing import TypeVar
 LOG = logging.getLogger(__name__)
 T = TypeVar("T")
 
-LOOP_TIMEOUT_S = 1.0  # the time in which the event loop has to answer
+LOOP_TIMEOUT_S = 1.0  # How long to wait for the event loop to respond.
 
 
 class KillPath:
-    """The path from a key press to a finished revert.
+    """Starts a kill switch revert and monitors it until it finishes. Must be created on the event loop.
 
-    `start_revert` begins the revert on the event loop and `is_finished` checks it there; `revert_by_process` lets
-    another process revert, at most once per press. Create it on the event loop.
+    Args:
+        start_revert: Starts the revert. Called on the event loop.
+        is_finished: Reports whether the revert has finished. Called on the event loop.
+        revert_by_process: The fallback that reverts from a separate process. Called at most once per key press.
     """
 
     def __init__(
@@ -43,18 +45,18 @@ class KillPath:
         self._pull_lock = threading.Lock()
 
     def pull_switch(self) -> None:
-        """Start the revert from any thread, and return at once."""
+        """Start the revert and return immediately. Safe to call from any thread."""
         if self._pull_lock.acquire(blocking=False):
             threading.Thread(target=self._revert_to_end, name="kill switch", daemon=True).start()
 
     def _revert_to_end(self) -> None:
-        """Watch the revert until it has finished: an event loop that took the key may still get stuck."""
+        """Start the revert and poll until it finishes, because the event loop can still hang afterward."""
         try:
             self._call_on_loop(self._start_revert)
             while not self._call_on_loop(self._is_finished):
                 time.sleep(self._timeout_s / 4)
-        except Exception as error:  # noqa: BLE001 - whatever failed, the faults must be reverted
-            if not self._loop.is_closed():  # a closed loop means that the session ended, which reverts everything
+        except Exception as error:  # noqa: BLE001 - faults must be reverted after any failure
+            if not self._loop.is_closed():  # If the loop is closed, the session ended and reverted all faults.
                 LOG.warning("UI failed to revert (%s); reverting from another process", type(error).__name__)
                 self._revert_by_process()
         finally:
@@ -66,7 +68,7 @@ class KillPath:
         def set_answer() -> None:
             try:
                 answer.set_result(function())
-            except Exception as error:  # noqa: BLE001 - raised again by the caller that waits for the answer
+            except Exception as error:  # noqa: BLE001 - re-raised in the waiting thread
                 answer.set_exception(error)
 
         self._loop.call_soon_threadsafe(set_answer, context=self._context)

@@ -8,25 +8,25 @@ from console.model.health.cluster_level import Level
 from console.model.view import View
 from console.util.structs import replace
 
-MAX_PLAYBACK_STEP_S = 5.0  # between two views of a replay at normal speed; a longer step is a seek
+MAX_PLAYBACK_STEP_S = 5.0  # At normal speed, a larger gap between replay views counts as a seek.
 
 
 class StaleView(View, frozen=True, kw_only=True):
-    """A view whose cluster state is unknown, with the last view in which it was known."""
+    """A view whose cluster state is unknown, paired with the last view in which it was known."""
 
     known: View
 
     @property
     def age_s(self) -> float:
-        """The age of the last known state."""
+        """The age of the last known state, in seconds."""
         return self.now - self.known.now
 
     def restore_known_state(self) -> View:
-        """Return the last known observations, combined with what the console knows first-hand, such as its faults."""
+        """Return the last known cluster state combined with the console's current state, such as its active faults."""
         live_fields = {name: getattr(self, name) for name in View.__struct_fields__}
         return replace(
             View(**live_fields),
-            now=self.known.now,  # at a later time, every source would count as silent
+            now=self.known.now,  # With the current time, every source would appear silent.
             cluster=self.known.cluster,
             level=self.known.level,
             incidents=self.known.incidents,
@@ -43,7 +43,7 @@ class LastKnownState:
         self._previous: View | None = None
 
     def attach_to(self, view: View) -> View:
-        """Return the view, as a `StaleView` if its cluster state is unknown and an earlier one was known."""
+        """Return a `StaleView` if the cluster state is unknown but was known earlier. Otherwise return `view`."""
         if self._previous is not None and not _is_continuous(self._previous, view):
             self._known = None
         self._previous = view
@@ -54,7 +54,7 @@ class LastKnownState:
 
 
 def _is_continuous(previous: View, view: View) -> bool:
-    """Return whether a view follows another with no seek in between, and hides no diagnosis that the other showed."""
+    """Return whether `previous` still applies: there was no seek, and diagnoses have not been hidden since."""
     if view.is_opinion_hidden and not previous.is_opinion_hidden:
         return False
     if view.playback is None:

@@ -1,4 +1,4 @@
-"""The places of the five panes and the timeline. They depend only on the size of the terminal, never on a fault."""
+"""Lays out the five dashboard panes and the timeline. The layout depends on the terminal size, never on faults."""
 
 from __future__ import annotations
 
@@ -9,21 +9,20 @@ from textual.geometry import NULL_OFFSET, NULL_SPACING, Region, Size
 from textual.layout import ArrangeResult, Layout, WidgetPlacement
 from textual.widget import Widget
 
-# The size of the whole screen from which every pane has a frame, and that from which the map, the chart and the
-# diagnosis have one. In a smaller screen only the pane with the focus is open.
+# Minimum screen sizes as (columns, rows). On a wide screen, every pane has a border. On a compact screen, only the map,
+# chart and diagnosis do. On smaller screens, only the focused pane is expanded.
 WIDE_SCREEN = (100, 30)
 COMPACT_SCREEN = (72, 20)
-MIN_OPEN_ROWS = 5  # of an open pane: with fewer, a pane shows less than its one-line summary
-MIN_MAP_COLUMNS = 48  # for three boxes
-# The rows of the timer with all its lanes, and with the six first ones, each with the rows that it needs with the
-# diagnosis.
+MIN_OPEN_ROWS = 5  # With fewer rows, an expanded pane shows less than its one-line summary.
+MIN_MAP_COLUMNS = 48  # Fits three boxes.
+# Pairs of (timer height, minimum combined height of timer and diagnosis), for all lanes and for the first six.
 TIMER_ROWS = ((10, 23), (8, 15))
 LOW_TIMER_ROWS = 5
-MIN_TIMELINE_ROWS = 19  # of a compact layout
+MIN_TIMELINE_ROWS = 19  # Minimum height at which the compact layout shows the timeline.
 
 
 class Places(NamedTuple):
-    """The regions of the panes in the order of their numbers, and that of the timeline."""
+    """The screen regions of the panes, in pane number order, followed by the timeline."""
 
     topology: Region
     throughput: Region
@@ -34,24 +33,24 @@ class Places(NamedTuple):
 
 
 class LayoutInput(NamedTuple):
-    """What the operator has chosen."""
+    """The operator's layout choices: the expanded pane and whether it is in full screen."""
 
     open_pane: int = 0
     zoomed: bool = False
 
 
 def has_size(screen: tuple[int, int], least: tuple[int, int]) -> bool:
-    """Return whether a screen of (columns, rows) is at least of a size."""
+    """Return whether `screen` is at least as large as `least`. Both are (columns, rows)."""
     return screen[0] >= least[0] and screen[1] >= least[1]
 
 
 def arrange_zoomed(columns: int, rows: int, open_pane: int) -> Places:
-    """Return the places for one pane over the whole area; the others get no rows."""
+    """Give one pane the whole area. The other panes get zero rows."""
     return Places(*(Region(0, 0, columns, rows if n == open_pane else 0) for n in range(len(Places._fields))))
 
 
 def arrange_accordion(columns: int, rows: int, open_pane: int) -> Places:
-    """Return the places for one open pane and one line for each other; without room, each gets one line."""
+    """Expand one pane and collapse the others to one line each. If space is too tight, collapse all panes."""
     heights = [1] * len(Places._fields)
     spare = rows - sum(heights)
     if spare < 0:
@@ -64,8 +63,8 @@ def arrange_accordion(columns: int, rows: int, open_pane: int) -> Places:
 
 
 def arrange_compact(columns: int, rows: int) -> Places:
-    """Return the map beside the diagnosis, the chart under them, and one line each for faults, timer and timeline."""
-    timeline = 1 if rows >= MIN_TIMELINE_ROWS else 0  # the caption of a demo takes its line
+    """Place the map beside the diagnosis, the chart below, then one line each for faults, timer and timeline."""
+    timeline = 1 if rows >= MIN_TIMELINE_ROWS else 0  # A demo caption takes this row.
     framed_rows = rows - 2 - timeline
     chart = max(MIN_OPEN_ROWS, round(framed_rows * 0.37))
     top = framed_rows - chart
@@ -81,7 +80,7 @@ def arrange_compact(columns: int, rows: int) -> Places:
 
 
 def arrange_wide(columns: int, rows: int) -> Places:
-    """Return the map beside timer and diagnosis, the chart under them, and the faults beside the timeline."""
+    """Place the map beside the timer and diagnosis, the chart below, then the faults beside the timeline."""
     bottom = max(4, round(rows * 0.2))
     chart = max(6, round(rows * 0.27))
     top = rows - chart - bottom
@@ -99,7 +98,7 @@ def arrange_wide(columns: int, rows: int) -> Places:
 
 
 def choose_places(screen: tuple[int, int], rows: int, layout_input: LayoutInput) -> Places:
-    """Return the places in a screen of (columns, rows) that has so many rows for them."""
+    """Choose a layout for a screen of (columns, rows), of which `rows` are available for panes."""
     columns = screen[0]
     if layout_input.zoomed:
         return arrange_zoomed(columns, rows, layout_input.open_pane)
@@ -111,7 +110,7 @@ def choose_places(screen: tuple[int, int], rows: int, layout_input: LayoutInput)
 
 
 class PaneLayout(Layout):
-    """The Textual layout for the panes and the timeline; it calls `read_input` at every layout."""
+    """The Textual layout for the panes and the timeline. Calls `read_input` on every layout pass."""
 
     name = "panes"
 
@@ -125,7 +124,7 @@ class PaneLayout(Layout):
         size: Size,
         greedy: bool = True,  # noqa: ARG002  (Textual's signature)
     ) -> ArrangeResult:
-        """Return the placements of the children, which are in the order of `Places`."""
+        """Place the children, which must be in the same order as the fields of `Places`."""
         places = choose_places((size.width, parent.screen.size.height), size.height, self._read_input())
         return [
             WidgetPlacement(region, NULL_OFFSET, NULL_SPACING, widget)

@@ -1,4 +1,4 @@
-"""Render Markdown as lines of spans: headings, lists and aligned tables. Links and HTML stay plain text."""
+"""Renders Markdown headings, lists and tables as styled lines. Links and HTML are left as plain text."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ from .styled_text import EMPTY_LINE, Line, count_cells, line, measure_width, pad
 
 _MARKDOWN_PARSER = MarkdownIt("commonmark", {"html": False}).enable("table")
 COLUMN_GAP = 2
-MIN_COLUMN_WIDTH = 8  # cells that a wrapped table column keeps
+MIN_COLUMN_WIDTH = 8  # Table columns are not shrunk below this width.
 
 
 def render_markdown(text: str, columns: int) -> list[Line]:
-    """Render the whole text, wrapped to so many cells."""
+    """Render Markdown text, wrapped to `columns` cells."""
     tokens = _MARKDOWN_PARSER.parse(text)
     rows: list[Line] = []
     index = 0
@@ -40,7 +40,7 @@ def render_markdown(text: str, columns: int) -> list[Line]:
 
 
 def _find_block_end(tokens: Sequence[Token], index: int) -> int:
-    """Return the index after the block that begins at this token."""
+    """Return the index just past the block that starts at `index`."""
     level = tokens[index].level
     if tokens[index].nesting != 1:
         return index + 1
@@ -48,7 +48,7 @@ def _find_block_end(tokens: Sequence[Token], index: int) -> int:
 
 
 def _read_inline_text(inline: Token) -> str:
-    """Return the text without its marks; an image becomes its description in brackets."""
+    """Return the text without inline markup. An image is replaced by its alt text in brackets."""
     parts = []
     for child in inline.children or ():
         if child.type == "image":

@@ -1,4 +1,4 @@
-"""Messages from panes, dialogs and the command line to the app, which passes the intents among them to the session."""
+"""Messages that panes, dialogs and prompts post to the app. The app forwards `Intent` messages to the session."""
 
 from __future__ import annotations
 
@@ -12,14 +12,14 @@ from console.model.ticket import TicketAct
 
 @dataclass(eq=False)
 class Notice(Message):
-    """A message for the operator."""
+    """A notice to show in the footer."""
 
     text: str
     tone: str = "info"  # good, warn, bad or info
 
 
 class Intent(Message):
-    """A request to the session."""
+    """Base class for requests to the session."""
 
 
 @dataclass(eq=False)
@@ -44,19 +44,19 @@ class RevertRequested(Intent):
 
 
 class DecidingTestRequested(Intent):
-    """Run the test that decides between two explanations."""
+    """Run the test that distinguishes between two hypotheses."""
 
 
 @dataclass(eq=False)
 class ArmRequested(Intent):
-    """Allow injections again, with the reason for the audit log."""
+    """Re-arm the console. The reason is recorded in the audit log."""
 
     reason: str
 
 
 @dataclass(eq=False)
 class TicketActRequested(Intent):
-    """Acknowledge, hold, resolve or note a ticket, or draft its post-mortem."""
+    """Acknowledge, hold, resolve or annotate a ticket, or draft its postmortem."""
 
     ticket: str
     act: TicketAct
@@ -64,19 +64,19 @@ class TicketActRequested(Intent):
 
 
 class TicketsChanged(Message):
-    """A ticket was changed by this console: screens that show tickets load them again."""
+    """Posted after this console changes a ticket, so that screens reload their tickets."""
 
 
 @dataclass(eq=False)
 class CommandEntered(Message):
-    """A line of the command line was entered."""
+    """Posted when a command is entered at the `:` prompt."""
 
     text: str
 
 
 @dataclass(eq=False)
 class FilterChanged(Message):
-    """The text of a filter while it is typed; `done` once it was entered."""
+    """Posted as the filter text changes. `done` is set when the filter prompt closes."""
 
     text: str
     done: bool = False

@@ -1,4 +1,4 @@
-"""Copy from the screen: a text to the clipboard and a file, or a picture of the screen as SVG."""
+"""Exports screen content: text to the clipboard and a file, screenshots as SVG, and the session summary."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from console.util.secrets import redact_secrets
 
 
 def copy_text(app: App[Any], text: str, file: Path | None) -> str:
-    """Copy a text, and return a message that says where it is. `file` keeps only the text copied last."""
+    """Copy text to the clipboard and to `file`, overwriting it. Return a message that says where the text went."""
     app.copy_to_clipboard(text)
     if file is None:
         return "copied to the clipboard (if supported)"
@@ -29,7 +29,7 @@ def copy_text(app: App[Any], text: str, file: Path | None) -> str:
 
 
 def save_screenshot(app: App[Any], directory: Path) -> tuple[str, str]:
-    """Write the picture, and return a message with its tone."""
+    """Save an SVG screenshot and return a (message, tone) pair for the footer."""
     path = directory / f"chaos-console-{datetime.now(UTC):%Y%m%dT%H%M%S}.svg"
     try:
         make_private_folder(directory)
@@ -40,7 +40,7 @@ def save_screenshot(app: App[Any], directory: Path) -> tuple[str, str]:
 
 
 def save_card(view: View, directory: Path) -> tuple[str, str]:
-    """Write the closing card, and return a message with its tone."""
+    """Save the session summary and return a (message, tone) pair for the footer."""
     from .closing_card import ClosingCard
 
     try:

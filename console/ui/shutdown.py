@@ -1,6 +1,6 @@
-"""The shutdown of the console: every exit closes the session once, with a deadline.
+"""Closes the session exactly once, within a deadline, however the console exits.
 
-Quit, signals, a lost terminal and a crash all call `begin`; the first call closes the session.
+A quit, a signal, a terminal hangup and a crash all call `Shutdown.begin`. Only the first call closes the session.
 """
 
 from __future__ import annotations
@@ -19,11 +19,11 @@ from console.model.session_api import SessionApi
 from console.util.safe_output import clean_line
 
 CRASH_EXIT_CODE: Final = 1
-FORCED_EXIT_S: Final = 5.0  # time for a thread that is stuck on a dead terminal, once the session is closed
+FORCED_EXIT_S: Final = 5.0  # Grace period for a thread stuck on a dead terminal after the session closes.
 
 
 class Shutdown:
-    """The one shutdown of a session, and its result."""
+    """Closes a session and records the revert results and exit code."""
 
     def __init__(self, deadline_s: float = 30.0) -> None:
         self.deadline_s = deadline_s
@@ -32,7 +32,7 @@ class Shutdown:
         self.error = ""
         self.code = 0
         self.reason = ""
-        self.last_message = ""  # printed on the terminal after the exit
+        self.last_message = ""  # Printed to the terminal after exit.
         self._closing: asyncio.Task[None] | None = None
 
     @property
@@ -51,7 +51,7 @@ class Shutdown:
         return not self.error and all(r.outcome is Outcome.COMPLETE for r in self.results)
 
     def begin(self, reason: str, code: int = 0) -> asyncio.Task[None]:
-        """Close the session. A second call returns the task of the first."""
+        """Start closing the session and return the task. Later calls return the same task."""
         self.code = self.code or code
         if self._closing is None:
             self.reason = reason
@@ -71,7 +71,7 @@ class Shutdown:
             self.results = work.result()
 
     def choose_exit_code(self, app_code: int | None) -> int:
-        """Return the exit code: that of a signal or a crash first, then that of an incomplete rollback."""
+        """Return the exit code. A signal or crash takes precedence over an incomplete rollback."""
         if self.code:
             return self.code
         if app_code:
@@ -84,7 +84,7 @@ class Shutdown:
         return [clean_line(text, 300) for text in (*out, self.last_message, self.error) if text]
 
     def format_card(self) -> str:
-        """Return the closing card for the terminal; empty if nothing has happened in the session."""
+        """Return the session summary for the terminal, or an empty string if there is nothing to report."""
         from .closing_card import ClosingCard
 
         card = None if self.session is None else ClosingCard(self.session.view())
@@ -93,7 +93,7 @@ class Shutdown:
         return card.format_text(shutil.get_terminal_size().columns)
 
     def force_exit(self) -> None:
-        """Exit even if a thread hangs: the session is closed at this point, so only the terminal can be stuck."""
+        """Schedule a hard exit in case a thread is stuck on the terminal. The session must already be closed."""
         timer = threading.Timer(FORCED_EXIT_S, os._exit, [self.code or CRASH_EXIT_CODE])
         timer.daemon = True
         timer.start()
@@ -105,7 +105,7 @@ def is_terminal_gone(descriptors: Sequence[int]) -> bool:
 
 
 def list_terminals() -> list[int]:
-    """Return the standard streams that are terminals at present."""
+    """Return the file descriptors of the standard streams that are connected to a terminal."""
     descriptors = []
     for stream in (sys.__stdin__, sys.__stdout__, sys.__stderr__):
         if stream is not None and stream.isatty():

@@ -1,4 +1,4 @@
-"""The states of console and workload in one word each, and the styles of harms and tones."""
+"""Status labels for the console and the workload, source staleness checks, and styles for impact levels and tones."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ TONE_GLYPHS = {
 
 
 class LoadState(StrEnum):
-    """The state of the workload according to its own output; the value is the text on screen."""
+    """The workload state, derived from its output. The value is the display text."""
 
     UNKNOWN = "no workload detected"
     UNREADABLE = "workload log unreadable"
@@ -66,19 +66,19 @@ def find_last_interval(view: View) -> Interval | None:
 
 
 def measure_silence_s(view: View) -> float | None:
-    """Return the seconds since the last summary line, or None if there was none."""
+    """Return the seconds since the workload's last summary line, or None if there has been none."""
     last = view.cluster.workload.last_summary
     return None if last is None else max(0.0, view.now - last)
 
 
 def find_tool_name(view: View) -> str:
-    """Return the name of the user's load tool if the workload's figures are its own, which are shown unrounded."""
+    """Return the name of the user's load tool if the metrics come from it. Such metrics are shown unrounded."""
     tool = view.cluster.load_tool
     return tool.name if tool is not None and view.cluster.workload.counted_by == "client" else ""
 
 
 def find_load_state(view: View) -> LoadState:
-    """Return the state of the workload; a silent client, zero throughput and no load are three states."""
+    """Return the workload state, distinguishing between a silent client, zero throughput and no workload."""
     work = view.cluster.workload
     last = find_last_interval(view)
     tool = view.cluster.load_tool
@@ -106,7 +106,7 @@ def find_load_state(view: View) -> LoadState:
 
 
 def _has_lost_requests(view: View) -> bool:
-    """Return whether a rate of zero may be an outage, not an idle cluster: there was load, and there is a fault."""
+    """Return whether a zero rate may be an outage, because there was load earlier and a fault is present."""
     has_fault = bool(view.active) or any(incident.ended is None for incident in view.incidents)
     return has_fault and any(interval.count for interval in view.cluster.workload.intervals)
 
@@ -119,7 +119,7 @@ def is_reverting(view: View) -> bool:
 
 
 def choose_console_word(view: View, failed: bool = False) -> tuple[str, str]:
-    """Return what the console itself is doing, the most urgent first, and its style; no word while it only watches."""
+    """Return the (label, style) for the console's most urgent state. The label is empty if it is only observing."""
     stuck = any(i.state.stuck for i in view.active)
     rules = (
         (failed, "NO SESSION", "chip-bad"),
@@ -132,7 +132,7 @@ def choose_console_word(view: View, failed: bool = False) -> tuple[str, str]:
         (bool(view.disarmed), "DISARMED", "chip-warn"),
         (view.playback is not None and view.playback.playing, "PLAYING", "chip-info"),
         (view.playback is not None, "PAUSED", "badge"),
-        (view.drill is not None and view.drill.points is None, "DRILL", "badge"),  # its fault is a secret
+        (view.drill is not None and view.drill.points is None, "DRILL", "badge"),  # The drill's fault is hidden.
     )
     return next(((text, style) for applies, text, style in rules if applies), ("", "badge"))
 
@@ -143,19 +143,19 @@ def has_active_faults(view: View) -> bool:
 
 
 def explain_read_only(view: View) -> str:
-    """Return the message for an operator who presses a fault key in read-only mode."""
+    """Return the message shown when the operator presses a fault key in read-only mode."""
     if view.playback is not None:
         return "cannot inject faults into a recording"
     return f"READ-ONLY: fault injection disabled. {view.read_only_reason}".strip()
 
 
 def measure_time_left(injection: Injection, view: View) -> float:
-    """Return the seconds until an injection expires by itself."""
+    """Return the seconds until an injection expires."""
     return max(0.0, injection.expires_wall - view.wall)
 
 
 def measure_staleness_s(view: View, source: SourceHealth) -> float | None:
-    """Return the seconds since a source last answered if that is too long, or None if the source is fresh."""
+    """Return the seconds since a stale source last responded, or None if the source is not stale."""
     if view.starting or (view.mode is Mode.REPLAY and view.cluster.sparse):
         return None
     seen_at = source.last_ok if source.last_ok is not None else source.since
@@ -163,14 +163,14 @@ def measure_staleness_s(view: View, source: SourceHealth) -> float | None:
     limit = max(5.0, 4 * (source.period_s or 1.0))
     if not source.ok and silence >= 1.0:
         return silence
-    is_event_stream = source.name.endswith("events")  # events are rare, so such a stream may be silent for long
+    is_event_stream = source.name.endswith("events")  # Event streams are often silent for long periods.
     return silence if silence > limit and not is_event_stream else None
 
 
 def is_source_stale(view: View, prefix: str) -> bool:
-    """Return whether the source of this name, or every source whose name begins with it, is stale.
+    """Return whether the source named `prefix` is stale, or else whether all sources with that prefix are.
 
-    False if there is none.
+    Returns False if no source matches.
     """
     sources = view.cluster.sources
     matching_sources = (
@@ -180,7 +180,7 @@ def is_source_stale(view: View, prefix: str) -> bool:
 
 
 def find_stalest_source(view: View, prefixes: tuple[str, ...]) -> tuple[SourceHealth, float] | None:
-    """Return the stale source that has been silent longest, among those whose names begin with one of the prefixes."""
+    """Return the stalest source matching any of the prefixes and its staleness in seconds, or None."""
     stale_sources = [
         (source, seconds)
         for name, source in view.cluster.sources.items()
@@ -190,7 +190,7 @@ def find_stalest_source(view: View, prefixes: tuple[str, ...]) -> tuple[SourceHe
 
 
 def choose_impact_tone(impact: ImpactSummary) -> str:
-    """Return the style for a fault's client impact: red for an outage, and amber for anything less."""
+    """Return the style for a fault's client impact: red for an outage and amber for a lesser impact."""
     if impact.select(ImpactType.STALLED) or impact.select(ImpactType.BLOCKED):
         return "bad"
     return "warn" if impact.periods else "t"

@@ -1,4 +1,8 @@
-"""Styled text as plain data: every widget draws tuples of (text, style name), which tests can read."""
+"""Styled text as plain data, with helpers to measure, truncate and wrap it.
+
+A `Span` is a (text, style name) pair and a `Line` is a tuple of spans. Widgets draw lines, so tests can inspect their
+output without a terminal.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +18,7 @@ from console.util.safe_output import clean_line
 Span = tuple[str, str]
 Line = tuple[Span, ...]
 
-# The names of the styles; base.tcss defines the colour of each as `.ln--<name>`.
+# base.tcss defines the colors of each style in a `.ln--<name>` class.
 TEXT_STYLE = "ln--"
 STYLE_NAMES = (
     "t", "strong", "dim", "faint", "accent", "head", "ok", "warn", "bad", "act", "info",
@@ -25,7 +29,7 @@ STYLE_NAMES = (
 )  # fmt: skip
 
 EMPTY_LINE: Line = ()
-# Every blank but those in `24 s` and in `98% confidence`.
+# Break at any space except within `24 s` and `98% confidence`.
 _BREAK_PATTERN = re.compile(r"(?!(?<=%) confidence)(?:(?<!\d) | (?!(?:m?s|min|h|%|ops/s)(?!\w)))")
 
 
@@ -35,22 +39,22 @@ def _clean_cached(text: str) -> str:
 
 
 def clean_text(text: str) -> str:
-    """Return the text without anything that a terminal would interpret; printable text stays as it is."""
+    """Strip control characters and escape sequences. Printable text is returned unchanged."""
     return text if text.isprintable() else _clean_cached(text)
 
 
 def count_cells(text: str) -> int:
-    """Return how many terminal cells the text takes."""
+    """Return the width of the text in terminal cells."""
     return len(text) if text.isascii() else cell_len(text)
 
 
 def span(text: object, style: str = "t") -> Span:
-    """Return a text in one style."""
+    """Build a span from `str(text)`, with control characters stripped."""
     return (clean_text(str(text)), style)
 
 
 def line(*parts: Span | str) -> Line:
-    """Build a line from spans and plain strings; empty parts are left out."""
+    """Build a line from spans and plain strings, skipping empty parts."""
     out: list[Span] = []
     for part in parts:
         text, style = (part, "t") if isinstance(part, str) else part
@@ -64,9 +68,9 @@ def get_plain_text(spans: Line) -> str:
     return "".join(text for text, _ in spans)
 
 
-@lru_cache(maxsize=2048)  # most lines of a frame were in the one before
+@lru_cache(maxsize=2048)  # Most lines repeat from one frame to the next.
 def measure_width(spans: Line) -> int:
-    """Return how many cells a line takes."""
+    """Return the width of a line in terminal cells."""
     total = 0
     for text, _ in spans:
         total += len(text) if text.isascii() else cell_len(text)
@@ -74,7 +78,7 @@ def measure_width(spans: Line) -> int:
 
 
 def clip(text: str, limit: int) -> str:
-    """Shorten the text to at most `limit` cells; a shortened text ends in an ellipsis."""
+    """Truncate text to at most `limit` cells, ending with an ellipsis if truncated."""
     if count_cells(text) <= limit:
         return text
     if limit > 1:
@@ -83,7 +87,7 @@ def clip(text: str, limit: int) -> str:
 
 
 def cut(spans: Line, limit: int) -> Line:
-    """Shorten the line to at most `limit` cells; a shortened line ends in an ellipsis."""
+    """Truncate a line to at most `limit` cells, ending with an ellipsis if truncated."""
     if measure_width(spans) <= limit:
         return spans
     out: list[Span] = []
@@ -101,16 +105,16 @@ def cut(spans: Line, limit: int) -> Line:
 
 @lru_cache(maxsize=2048)
 def pad(spans: Line, size: int, style: str = "t") -> Line:
-    """Shorten or fill the line to exactly `size` cells. A size below zero, as in a tiny terminal, counts as zero."""
+    """Truncate or pad a line to exactly `size` cells. A negative size, possible in a tiny terminal, counts as zero."""
     have = measure_width(spans)
     if have > size:
         spans = cut(spans, size)
-        have = measure_width(spans)  # cutting a wide character may leave one cell free
+        have = measure_width(spans)  # Truncating a wide character may leave one cell free.
     return spans if have >= size else (*spans, (" " * (size - have), style))
 
 
 def join_ends(left: Line, right: Line, size: int) -> Line:
-    """Put `left` at the left and `right` at the right end of `size` cells; `left` is shortened if needed."""
+    """Left-align `left` and right-align `right` in `size` cells, truncating `left` if needed."""
     room = size - measure_width(right)
     if room <= 0:
         return cut(right, size)
@@ -118,7 +122,7 @@ def join_ends(left: Line, right: Line, size: int) -> Line:
 
 
 def join_parts(parts: Iterable[Line], size: int, separator: Span = (" · ", "faint")) -> Line:
-    """Join parts, the most important first, and leave out those that do not fit; the first is cut between words."""
+    """Join as many leading parts as fit in `size` cells. If the first part is too long, truncate it between words."""
     out: list[Span] = []
     used_cells = 0
     gap = count_cells(separator[0])
@@ -138,7 +142,7 @@ def join_parts(parts: Iterable[Line], size: int, separator: Span = (" · ", "fai
 
 
 def fit_words(text: str, room: int, style: str = "t") -> Line:
-    """Return as many whole words of a text as fit, with an ellipsis if some are left out."""
+    """Truncate text to `room` cells at a word boundary, ending with an ellipsis if truncated."""
     text = clean_text(text)
     if count_cells(text) <= room:
         return line((text, style))
@@ -152,7 +156,7 @@ def fit_words(text: str, room: int, style: str = "t") -> Line:
 
 
 def cut_words(spans: Line, limit: int) -> Line:
-    """Shorten the line to at most `limit` cells, between words."""
+    """Truncate a line to at most `limit` cells at a word boundary."""
     out: list[Span] = []
     remaining_cells = limit
     for text, style in spans:
@@ -165,7 +169,7 @@ def cut_words(spans: Line, limit: int) -> Line:
 
 
 def wrap(text: str, size: int) -> list[str]:
-    """Wrap plain text between words into lines of at most `size` cells; line breaks in the text stay."""
+    """Word-wrap plain text to at most `size` cells per line, preserving existing line breaks."""
     out: list[str] = []
     for paragraph in text.split("\n"):
         out.extend(_wrap_paragraph(paragraph, max(4, size)))
@@ -178,7 +182,7 @@ def _wrap_paragraph(paragraph: str, size: int) -> tuple[str, ...]:
     rows: list[str] = []
     row = ""
     for word in _BREAK_PATTERN.split(paragraph):
-        while count_cells(word) > size:  # only a word that is longer than the line is broken inside
+        while count_cells(word) > size:  # Split a word only if it is longer than the line.
             if row:
                 rows.append(row)
                 row = ""
@@ -196,12 +200,12 @@ def _wrap_paragraph(paragraph: str, size: int) -> tuple[str, ...]:
 
 
 def merge_spans(cells: Iterable[Span]) -> Line:
-    """Join neighbouring cells of the same style into spans."""
+    """Merge adjacent cells with the same style into spans."""
     return tuple(("".join(text for text, _ in group), style) for style, group in groupby(cells, lambda cell: cell[1]))
 
 
 def draw_bar(part: float, size: int, style: str, rest: str = "faint") -> Line:
-    """Draw a horizontal bar of `size` cells, filled to `part` (0 to 1) in halves of a cell."""
+    """Draw a horizontal bar of `size` cells, filled to the fraction `part` with half-cell resolution."""
     size = max(0, size)
     full, half = divmod(round(max(0.0, min(1.0, part)) * size * 2), 2)
     head = "━" * full + "╸" * half

@@ -1,4 +1,4 @@
-"""Tables with aligned columns: where room is short, the least important columns are left out whole."""
+"""Lays out tables with aligned columns, dropping the least important columns when space is tight."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ MINOR_COLUMN = 60
 
 
 def normalize_cell(cell: Cell) -> Line:
-    """Return a cell as a line, whether it is one span or several."""
+    """Convert a cell, which may be a span or a line, to a line."""
     return (cell,) if cell and isinstance(cell[0], str) else cell
 
 
 class Column(Struct, frozen=True):
-    """One column: `width` in cells at least; a higher `keep` is left out later; `right` aligns to the right."""
+    """A table column. `width` is its minimum width, a lower `keep` is dropped sooner, and `right` right-aligns it."""
 
     key: str
     title: str
@@ -41,7 +41,7 @@ class Grid(Struct, frozen=True):
         return self.build_row({c.key: (c.title, "head") for c in self.columns})
 
     def build_row(self, values: Mapping[str, Cell]) -> Line:
-        """Return one line; a column without a value stays empty."""
+        """Build a row from cells keyed by column. Missing cells are left blank."""
         out: list[Span] = []
         for n, column in enumerate(self.columns):
             out += _align_cell(values.get(column.key, ("", "t")), column.width, column.right, self.gap if n else 0)
@@ -53,7 +53,7 @@ class Grid(Struct, frozen=True):
         return sum(c.width for c in self.columns) + self.gap * max(0, len(self.columns) - 1)
 
 
-@lru_cache(maxsize=2048)  # most cells of a frame were in the one before
+@lru_cache(maxsize=2048)  # Most cells repeat from one frame to the next.
 def _align_cell(cell: Cell, width: int, right: bool, gap: int) -> Line:
     text = cut(normalize_cell(cell), width)
     space = " " * (width - measure_width(text))
@@ -61,10 +61,10 @@ def _align_cell(cell: Cell, width: int, right: bool, gap: int) -> Line:
 
 
 def fit_grid(columns: Sequence[Column], room: int, max_gap: int = 3, *, grows: str = "") -> Grid:
-    """Choose the columns that fit into `room` cells; those with the lowest `keep` are left out first.
+    """Choose the columns that fit in `room` cells, dropping those with the lowest `keep` first.
 
     Args:
-        grows: The key of the column that gets the remaining room.
+        grows: The key of the column that takes the remaining space.
     """
     kept_columns = list(columns)
     while (
@@ -80,10 +80,10 @@ def fit_grid(columns: Sequence[Column], room: int, max_gap: int = 3, *, grows: s
 
 
 def _find_min_gap(columns: Sequence[Column]) -> int:
-    """Return the smallest gap: minor columns stay only if they leave two cells between columns."""
+    """Return the minimum column gap. Minor columns are kept only if a two-cell gap still fits."""
     return 2 if min(c.keep for c in columns) < MINOR_COLUMN else 1
 
 
 def fit_column(column: Column, texts: Sequence[str], limit: int) -> Column:
-    """Return the column as wide as its longest text, between its own width and `limit`."""
+    """Widen the column to fit its longest text, up to `limit`."""
     return replace(column, width=min(limit, max([column.width, *(count_cells(t) for t in texts)])))

@@ -1,7 +1,7 @@
-"""The style sheets, and the colour themes: `chaos`, `projector`, `colour-blind`, `ansi` and `mono`.
+"""Locates the style sheets and defines the color themes.
 
-`chaos` is dark, `projector` light for a lecture hall; `colour-blind` is dark and shows states in blue, yellow and
-orange; `ansi` uses the terminal's own colours, and `mono` none.
+`chaos` is dark and `projector` is light. `colour-blind` is dark and shows states in blue, yellow and orange. `ansi`
+uses the terminal's own palette, and `mono` uses no colors.
 """
 
 from __future__ import annotations
@@ -16,8 +16,8 @@ from textual.theme import Theme
 from console.model.theme_names import THEME_BY_ALIAS, THEMES
 
 _PACKAGE = Path(__file__).resolve().parent.parent
-# Dark greys are nearly neutral: with 256 colours a bluish one would turn navy, and red stays clear of pink.
-# The style sheets use these values as $c-<name> (colours) and $s-<name> (text styles).
+# The style sheets use these values as $c-<name> (colors) and $s-<name> (text styles). They are chosen to survive
+# conversion to 256 colors, where a bluish dark gray would turn navy and a lighter red would turn pink.
 _CHAOS_STYLES = {
     "c-text": "#c9d1dc", "c-strong": "#f2f5f9", "c-dim": "#8c97a8", "c-faint": "#4a4f57", "c-accent": "#5fc7d8",
     "c-ok": "#7cc78f", "c-warn": "#e5b567", "c-bad": "#f2666f", "c-act": "#b59df2", "c-info": "#7fb0e6",
@@ -40,7 +40,7 @@ _PROJECTOR_STYLES = {
     "s-title-focus": "bold reverse", "s-field": "bold", "s-alarm": "bold", "s-cursor-blur": "none",
     "s-badge": "bold", "s-badge-quiet": "bold", "s-chip-quiet": "bold",
 }  # fmt: skip
-# Okabe and Ito's palette, lighter where it colours text: no state depends on telling red from green.
+# The Okabe-Ito palette, lightened for text. No state depends on distinguishing red from green.
 _COLOUR_BLIND_STYLES = {
     **_CHAOS_STYLES,
     "c-ok": "#6cbdf0", "c-warn": "#f0e442", "c-bad": "#ff9a4d", "c-act": "#dd9cc4", "c-info": "#9fc4e8",
@@ -59,7 +59,7 @@ _ANSI_STYLES = {
     "s-title-focus": "bold reverse", "s-field": "reverse", "s-alarm": "bold", "s-cursor-blur": "bold",
     "s-badge": "bold reverse", "s-badge-quiet": "bold", "s-chip-quiet": "bold",
 }  # fmt: skip
-# No colours: urgent text is reversed, minor text is dim, and every state is also a word.
+# Without colors, urgent text is reversed and minor text is dimmed. Every state also has a text label.
 _MONO_STYLES = {
     **{name: "ansi_default" for name in _ANSI_STYLES if name.startswith("c-")},
     "s-chip": "bold reverse", "s-dim": "dim", "s-cursor": "reverse", "s-kill": "bold reverse", "s-kill-idle": "none",
@@ -68,7 +68,7 @@ _MONO_STYLES = {
 }  # fmt: skip
 
 
-# The colours of the closing card, which is drawn without a screen, by the names of the text styles.
+# Colors for the session summary, which is rendered without a screen. `CARD_STYLES` is keyed by text style name.
 CARD_BACKGROUND = (15, 17, 20)
 CARD_STYLES = {
     **{name: _CHAOS_STYLES[f"c-{name}"] for name in ("dim", "faint", "ok", "warn", "act", "info", "area")},
@@ -84,7 +84,10 @@ CARD_STYLES = {
 
 
 def find_style_root() -> Path:
-    """Return the first existing of `<package>/styles` and `<package>/../styles`. Raises FileNotFoundError."""
+    """Return `<package>/styles` or `<package>/../styles`, whichever exists.
+
+    Raises FileNotFoundError if neither does.
+    """
     for root in (_PACKAGE / "styles", _PACKAGE.parent / "styles"):
         if (root / "base.tcss").is_file():
             return root
@@ -112,7 +115,7 @@ ROUND_BORDER = Border("╭", top_right="╮", bottom_right="╯", bottom_left="�
 SINGLE_BORDER = Border("┌", top_right="┐", bottom_right="┘", bottom_left="└", horizontal="─", vertical="│")
 HEAVY_BORDER = Border("┏", top_right="┓", bottom_right="┛", bottom_left="┗", horizontal="━", vertical="┃")
 
-# theme name: frame of a pane, frame of the focused pane
+# Maps a theme name to (pane border, focused pane border).
 BORDERS_BY_THEME: Mapping[str, tuple[Border, Border]] = {
     "chaos": (ROUND_BORDER, ROUND_BORDER),
     "projector": (SINGLE_BORDER, HEAVY_BORDER),
@@ -151,7 +154,7 @@ ALL_THEMES: tuple[Theme, ...] = (
 
 
 def choose_default_theme(environ: Mapping[str, str] = os.environ) -> str:
-    """Return `mono` if colours are unwanted, `ansi` if the terminal has few, and `chaos` otherwise."""
+    """Return `mono` if NO_COLOR is set, `ansi` if the terminal has few colors, and `chaos` otherwise."""
     term = environ.get("TERM", "")
     if environ.get("NO_COLOR"):
         return "mono"
@@ -166,5 +169,5 @@ def choose_theme(name: str | None) -> str:
 
 
 def find_next_theme(name: str) -> str:
-    """Return the theme after this one."""
+    """Return the next theme in the cycle."""
     return THEMES[(THEMES.index(name) + 1) % len(THEMES)] if name in THEMES else THEMES[0]

@@ -1,4 +1,4 @@
-"""Describe the state of a component for each vantage point in one word, and overall with a glyph and a tone."""
+"""Short labels for a component's state as seen by each source, and glyphs and styles for its overall status."""
 
 from __future__ import annotations
 
@@ -16,20 +16,20 @@ from .styled_text import Span
 _DOCKER_STYLES = {"running": "t", "restarting": "warn", "paused": "warn", "created": "warn", "unknown": "dim"}
 _PD_STYLES = {"Up": "t", "Serving": "t", "Disconnected": "warn", "Down": "bad", "Offline": "warn", "Tombstone": "dim"}
 _MEMBER_PROBES = ("ping", "health", "members", "stores", "leader")
-HEARTBEAT_PERIOD_S = 10.5  # stores send a heartbeat every 10 s, and PD is polled every half second
-LATE_HEARTBEAT_S = 12.0  # PD itself reports Disconnected only after 20 s
+HEARTBEAT_PERIOD_S = 10.5  # Stores send a heartbeat every 10s, and PD is polled every 0.5s.
+LATE_HEARTBEAT_S = 12.0  # PD does not report Disconnected until 20s.
 
 
 def describe_instance(instance: Instance | None, engine_asked: bool = False) -> Span:
-    """Return the instance's state: `running`, `exited 137`, `paused`.
+    """Return a label for the instance state, such as `running`, `exited 137` or `paused`.
 
-    Without an instance it is `absent` if the engine was asked, and a dash otherwise.
+    If there is no instance, the label is `absent` if the engine was queried, and a dash otherwise.
     """
     if instance is None:
         return ("absent" if engine_asked else "—", "dim")
     word = instance.state
     if word == "unobservable":
-        return ("unseen", "dim")  # its engine does not answer; it may well run
+        return ("unseen", "dim")  # The engine is unreachable, so the instance may still be running.
     if word in ("exited", "dead") and instance.exit_code is not None:
         word = f"{word} {instance.exit_code}"
     elif word == "running" and instance.networks == ():
@@ -42,7 +42,7 @@ def describe_instance(instance: Instance | None, engine_asked: bool = False) -> 
 
 
 def describe_probe(probe: Probe | None, now: float) -> Span:
-    """Return the probe's result: `ok 0.4 ms`, `silent 12s`, `refused 3s`; a dash if there was no probe."""
+    """Return a label for the probe result, such as `ok 0.4ms` or `refused 3s`, or a dash if there is none."""
     if probe is None or probe.reach is Reach.UNKNOWN:
         return ("—", "dim")
     if probe.reach is Reach.OK:
@@ -51,20 +51,21 @@ def describe_probe(probe: Probe | None, now: float) -> Span:
             f"ok {format_milliseconds(probe.rtt_ms)}" if probe.rtt_ms is not None else "ok",
             "warn" if slow else "t",
         )
-    tone = "warn" if probe.reach is Reach.ERROR or probe.misses == 1 else "bad"  # a single miss may be chance
+    tone = "warn" if probe.reach is Reach.ERROR or probe.misses == 1 else "bad"  # A single miss may be a fluke.
     return (f"{probe.reach.label} {format_age(now - probe.since)}", tone)
 
 
 def find_member_probe(cluster: Cluster, member: str) -> Probe | None:
-    """Return the probe that represents a member: that of the simplest endpoint."""
+    """Return the probe that represents a PD member, preferring the simplest endpoint."""
     probes = cluster.get_probes(member)
     return next((probes[name] for name in (*_MEMBER_PROBES, *sorted(probes)) if name in probes), None)
 
 
 def measure_heartbeat_age_s(pd: PdStore, now: float) -> float | None:
-    """Return the seconds since the store's last heartbeat according to PD, or None if it is unknown.
+    """Return the seconds since the store's last heartbeat according to PD, or None if unknown.
 
-    The age stands still unless a heartbeat was overdue in PD's last answer: the next one may have come since.
+    The age advances between polls only if the heartbeat was already overdue in PD's last response. Otherwise, a new
+    heartbeat may have arrived since.
     """
     if pd.beat_at is None:
         return None
@@ -72,15 +73,15 @@ def measure_heartbeat_age_s(pd: PdStore, now: float) -> float | None:
 
 
 def describe_pd_state(pd: PdStore | None) -> Span:
-    """Return PD's state of a store in lower case."""
+    """Return the store state reported by PD, in lowercase."""
     if pd is None or pd.state is None:
         return ("—", "dim")
-    kind = f" {pd.engine}" if pd.engine else ""  # the engine of a store that is not TiKV
+    kind = f" {pd.engine}" if pd.engine else ""  # Set for non-TiKV storage engines.
     return (f"{pd.state.lower()}{kind}", _PD_STYLES.get(pd.state, "warn"))
 
 
 def describe_heartbeat(pd: PdStore | None, now: float) -> Span:
-    """Return the age of the last heartbeat, exact once the next is due. It is a warning before PD itself gives one."""
+    """Return the heartbeat age, which is exact only once the next one is due. Warns earlier than PD does."""
     age_s = measure_heartbeat_age_s(pd, now) if pd is not None else None
     if age_s is None:
         return ("—", "dim")
@@ -90,7 +91,7 @@ def describe_heartbeat(pd: PdStore | None, now: float) -> Span:
 
 
 def count_healthy_votes(name: str, cluster: Cluster) -> Span:
-    """Return how many of the other members report this one as healthy: `2 of 2`. A lost one reports nothing."""
+    """Return how many other PD members report this one as healthy, such as `2 of 2`. Lost members are excluded."""
     lost_members = {
         health.name for health in evaluate_components(cluster, Role.PD) if health.condition is Condition.LOST
     }
@@ -109,7 +110,6 @@ def count_healthy_votes(name: str, cluster: Cluster) -> Span:
 
 
 def choose_status_tone(component_status: ComponentStatus) -> str:
-    """Return the style of a status."""
     if component_status.is_over:
         return "info"
     is_cut = component_status.link_state in (LinkState.CUT, LinkState.UNUSED)
@@ -117,14 +117,14 @@ def choose_status_tone(component_status: ComponentStatus) -> str:
 
 
 def choose_status_glyph(component_status: ComponentStatus) -> Span:
-    """Return the glyph of a status, which tells it without colour too."""
+    """Return the glyph for a status. The glyphs can be distinguished without color."""
     tone = choose_status_tone(component_status)
     glyph = {"bad": "✖", "warn": "▲", "info": "○"}[tone]
     return ("‖" if component_status.word == FROZEN.word else glyph, tone)
 
 
 def choose_glyph(view: View, name: str) -> Span:
-    """Return the glyph for a server: that of its status, else whether it is known to be well."""
+    """Return a server's status glyph. If it has no known problem, the glyph shows whether it is confirmed healthy."""
     status = build_cluster_status(view)
     if (component_status := status.unhealthy_components.get(name)) is not None:
         return choose_status_glyph(component_status)
@@ -137,7 +137,7 @@ def choose_glyph(view: View, name: str) -> Span:
 
 
 def list_injected_kinds(view: View) -> dict[str, str]:
-    """Return the kinds that this console has injected, by component."""
+    """Map each component to the comma-separated fault types that this console has injected into it."""
     out: dict[str, str] = {}
     for injection in view.begun:
         for target in injection.targets:

@@ -1,6 +1,6 @@
-"""Decide when to draw a new view, and which.
+"""Decides when the UI draws a new view, to keep idle CPU usage low.
 
-Events are drawn at once, new figures once a second while something goes on, and less often while nothing happens.
+Events are drawn immediately. Metrics are drawn once a second during activity, and less often when the cluster is idle.
 """
 
 from __future__ import annotations
@@ -15,15 +15,15 @@ from console.util.structs import replace
 
 from .last_known import LastKnownState, StaleView
 
-SILENCE_NOTICE_S = 3.0  # probes run twice a second, so a longer silence is worth a notice
-CALM_FRAME_PERIOD_S = 2.0  # between two frames while nothing happens
-IDLE_AFTER_S = 10.0  # without events or input
-IDLE_FRAME_PERIOD_S = 4.0  # the period of the frames from then on
-INPUT_FOLLOW_S = 1.0  # after an operator's action, new figures are drawn at once for so long; events always are
+SILENCE_NOTICE_S = 3.0  # Probes run twice a second, so a longer silence is reported.
+CALM_FRAME_PERIOD_S = 2.0  # Frame period when nothing is happening.
+IDLE_AFTER_S = 10.0  # Time without events or input before switching to idle.
+IDLE_FRAME_PERIOD_S = 4.0  # Frame period when idle.
+INPUT_FOLLOW_S = 1.0  # For this long after an operator action, metrics are drawn immediately.
 
 
-CHECK_PERIOD_S = BEAT_S  # the period of the check
-# The feed looks this often until PD has answered.
+CHECK_PERIOD_S = BEAT_S  # How often to check for a new view.
+# Check more often at startup, until PD responds.
 FIRST_CHECKS = 50
 FIRST_CHECK_PERIOD_S = 0.02
 _NEWS_FIELDS = (
@@ -42,42 +42,45 @@ _NEWS_FIELDS = (
 
 
 class Frame(NamedTuple):
-    """A view at the present time, with the seconds since the last observation (0: there is a recent one)."""
+    """A view to draw. `quiet` is the seconds since the last observation, or 0 if there is a recent one."""
 
     view: View
     quiet: int
-    clock_only: bool = False  # only the clock in the header has to be drawn
+    clock_only: bool = False  # Only the header clock needs to be redrawn.
 
 
 class ViewFeed:
-    """Take a view from a session when its version has changed, and advance ages once a second in between."""
+    """Polls a session for new views, and advances the displayed time once a second between them."""
 
     def __init__(self, session: SessionApi) -> None:
         self._session = session
         self._version: int | None = None
         self._base: View | None = None
         self._last_known = LastKnownState()
-        self._last_view_at = 0.0  # session time of the newest view
-        self._last_frame_at = -IDLE_FRAME_PERIOD_S  # session time of the newest frame
+        self._last_view_at = 0.0  # Session time of the latest view.
+        self._last_frame_at = -IDLE_FRAME_PERIOD_S  # Session time of the latest frame.
         self._drawn_second = 0
         self._news: int | None = None
-        self._last_input_at = -INPUT_FOLLOW_S  # session time of the operator's last action
-        self._last_change_at = 0.0  # session time of the last event
-        self._relaxed = False  # whether the session was told to poll less often
+        self._last_input_at = -INPUT_FOLLOW_S  # Session time of the operator's last action.
+        self._last_change_at = 0.0  # Session time of the last event.
+        self._relaxed = False  # Whether the session has been asked to poll less often.
 
     def note_input(self) -> None:
-        """Note an action of the operator, so that its effects are drawn at once."""
+        """Record an operator action so that its effects are drawn immediately."""
         self._last_input_at = self._session.now()
 
     async def wait_for_turn(self, period_s: float) -> None:
-        """Wait until there may be a new frame: for one period, and at rest for the clock's next second or an event."""
+        """Wait one period for the next possible frame.
+
+        When idle, wait for the next clock second or an event instead.
+        """
         if self._relaxed and period_s < REST_BEAT_S:
             await self._session.wait_for_news(calculate_beat_delay(REST_BEAT_S))
         else:
             await asyncio.sleep(calculate_beat_delay(period_s) if period_s >= CHECK_PERIOD_S else period_s)
 
     def poll_frame(self) -> Frame | None:
-        """Return the frame to draw, or None if the one on screen is still right."""
+        """Return the next frame, or None if the screen is up to date."""
         now = self._session.now()
         has_news = self._base is None or self._session.news != self._news
         is_active = has_news or (self._base is not None and _is_active(self._base))
@@ -87,7 +90,7 @@ class ViewFeed:
             if not is_active and self._can_wait(now):
                 return self._build_clock_frame(now)
             if not has_news and _find_clock_second(now) == self._drawn_second and not self._follows_input(now):
-                return None  # new figures are drawn with the clock, once a second, while something goes on
+                return None  # During activity, metrics are drawn with the clock, once a second.
             before = self._base
             self._base = self._last_known.attach_to(self._session.view())
             self._version = version
@@ -105,7 +108,7 @@ class ViewFeed:
         return Frame(_advance_time(self._base, now), int(silent) if silent >= SILENCE_NOTICE_S else 0)
 
     def _relax_polling(self, now: float, is_active: bool) -> None:
-        """Let the session poll less often after a while without events or input, and normally again afterwards."""
+        """Slow down the session's polling when idle, and restore it on an event or input."""
         if is_active:
             self._last_change_at = now
         is_idle = now - max(self._last_change_at, self._last_input_at) >= IDLE_AFTER_S
@@ -114,16 +117,16 @@ class ViewFeed:
             self._session.relax_polling(is_idle)
 
     def _build_clock_frame(self, now: float) -> Frame | None:
-        """Return the present time for the clock, once a second has passed."""
+        """Return a frame that advances the clock, or None if the displayed second has not changed."""
         if self._base is None or _find_clock_second(now) == self._drawn_second:
             return None
         self._drawn_second = _find_clock_second(now)
-        is_aging = isinstance(self._base, StaleView)  # the panes show the age of its state
+        is_aging = isinstance(self._base, StaleView)  # The panes show the age of a stale view.
         return Frame(_advance_time(self._base, now), 0, clock_only=not is_aging)
 
     def _can_wait(self, now: float) -> bool:
-        """Return whether new figures can wait, because nothing happens and the last frame is recent."""
-        # Figures change together with the clock.
+        """Return whether drawing new metrics can be deferred because the last frame is recent and there is no input."""
+        # Update metrics together with the clock.
         due = not self._is_recently_drawn(now) and _find_clock_second(now) != self._drawn_second
         return not due and not self._follows_input(now)
 
@@ -136,7 +139,7 @@ class ViewFeed:
 
 
 def _find_clock_second(now: float) -> int:
-    """Return the second to show. It changes at a time when no source is being polled."""
+    """Return the second to display, offset so that it changes between source polls."""
     return int(now - BEAT_S / 2)
 
 
@@ -148,14 +151,14 @@ def _is_active(view: View) -> bool:
 
 
 def _has_changed(before: View, view: View) -> bool:
-    """Return whether anything is going on in this view, or has changed since the one before."""
+    """Return whether the view shows activity or differs significantly from the previous one."""
     if _is_active(view) or _summarize_cluster(before) != _summarize_cluster(view):
         return True
     return any(getattr(before, name) != getattr(view, name) for name in _NEWS_FIELDS)
 
 
 def _summarize_cluster(view: View) -> tuple[object, ...]:
-    """Return which components exist, and their states."""
+    """Return a comparable summary of the cluster's components and their states."""
     cluster = view.cluster
     states = tuple((name, c.state) for name, c in cluster.instances.items())
     return cluster.leader, tuple(cluster.stores), (*cluster.members, *cluster.sql_servers), states, cluster.region_list
@@ -167,5 +170,5 @@ def _advance_time(view: View, now: float) -> View:
 
 
 def _is_time_running(view: View) -> bool:
-    """Return whether time passes in this view."""
+    """Return whether the view's clock is running, which it is not during startup or a paused replay."""
     return not view.starting and (view.playback is None or view.playback.playing)

@@ -1,4 +1,4 @@
-"""The console in a browser on this machine, protected by a token."""
+"""Serves the console to a browser on localhost, protected by a token."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
 
 class WebConsole(Server):
-    """Textual's own server with an access check, because each page is a console that can inject faults."""
+    """Textual's web server with an added access check, because every page is a console that can inject faults."""
 
     def __init__(self, command: str, port: int, print_line: Callable[[str], None]) -> None:
         super().__init__(command, host=LOOPBACK_HOST, port=port, title="Chaos Console", templates_path=PAGE_FOLDER)
@@ -33,14 +33,14 @@ class WebConsole(Server):
 
     @property
     def address(self) -> str:
-        """The address to open, with the token."""
+        """The URL to open, including the token."""
         return f"{self.public_url}/?token={self.token}"
 
     def initialize_logging(self) -> None:
-        """Disable the access log: the console's own log does not list page requests."""
+        """Disable the access log to keep page requests out of the console log."""
         logging.getLogger("aiohttp.access").disabled = True
 
-    async def on_startup(self, app: web.Application) -> None:  # noqa: ARG002  (its signature)
+    async def on_startup(self, app: web.Application) -> None:  # noqa: ARG002  (Textual's signature)
         """Print the address as soon as the server accepts connections."""
         self._announcing = asyncio.create_task(self._announce_address())
 
@@ -66,9 +66,9 @@ class WebConsole(Server):
         return app
 
     async def _check_access(self, request: web.Request, handler: Handler) -> web.StreamResponse:
-        """Admit requests with the token.
+        """Reject requests that have no valid token or that come from another origin.
 
-        It opens the first page and becomes a cookie; other sites' pages are refused.
+        The first page passes the token in the URL. Later requests send it as a cookie.
         """
         given_token = request.query.get("token") or request.cookies.get(COOKIE_NAME, "")
         foreign = (
@@ -84,8 +84,8 @@ class WebConsole(Server):
 
 
 def serve_console(arguments: Sequence[str], port: int, print_line: Callable[[str], None]) -> None:
-    """Serve consoles started with these arguments until interrupted. Raises OSError if the port cannot be used."""
-    socket.create_server((LOOPBACK_HOST, port)).close()  # fails before an address is printed that does not work
+    """Serve consoles started with these arguments until interrupted. Raises OSError if the port is unavailable."""
+    socket.create_server((LOOPBACK_HOST, port)).close()  # Fail before printing a URL that would not work.
     command = shlex.join(build_own_command("console", "run", *arguments))
-    os.environ.pop("NO_COLOR", None)  # the browser has colours even if this terminal has none
+    os.environ.pop("NO_COLOR", None)  # The browser supports color even if this terminal does not.
     WebConsole(command, port, print_line).serve()

@@ -1,4 +1,4 @@
-"""The map as a row of boxes, with PD above it, the clients below it, and the links of the stores as a ring.
+"""Draws the cluster map as a row of boxes, with PD above, the clients below, and the store links as a ring.
 
      ● pd0 ── ★ pd1 ── ● pd2
    ┌─────────────┼─────────────┐
@@ -9,7 +9,7 @@
 │         clients: active         │
 ╰───── links between stores ──────╯
 
-Boxes that do not fit into one row have a second one below the clients. Its links to PD go round the left side.
+Boxes that do not fit in one row continue in a second row below the clients, linked to PD around the left side.
 """
 
 from __future__ import annotations
@@ -29,66 +29,66 @@ from .cell_grid import CELL_SIZES, draw_cells, fit_grid
 from .nodes import APPLICATION_TITLE, EMPTY_CELL, MAX_SORTED_BY_NAME, MapContent, Node, find_worse_link, join_labels
 from .store_list import draw_store_list
 
-MIN_BOX_WIDTH = 12  # the longest word of a status between two walls
+MIN_BOX_WIDTH = 12  # The longest status word plus two borders.
 MAX_BOX_WIDTH = 48
 APPLICATION_WIDTH = 21
-MIN_GAP = 1  # for the mark of a link
+MIN_GAP = 1  # Space for a link marker.
 GOOD_GAP = 3
 MAX_GAP = 9
 FRAME_ROWS = 2
-MIN_INNER_ROWS = 2  # regions and status
+MIN_INNER_ROWS = 2  # One row for regions and one for the status.
 MIN_BOX_ROWS = FRAME_ROWS + MIN_INNER_ROWS
-# The rows beside the boxes, for one and for two rows of them: PD, the clients, and their buses.
+# Rows needed for PD, the clients and their bus lines, with one and with two rows of boxes.
 OTHER_ROWS = (4, 6)
-MAX_PLAIN_REGION_ROWS = 4  # of cells without any space between them
+MAX_PLAIN_REGION_ROWS = 4  # Limit for region cells drawn without spacing.
 MAX_STEM_ROWS = 3
 RING_COLUMNS = 2
-RAIL_COLUMNS = 2  # for the links of the second row to PD
+RAIL_COLUMNS = 2  # Space for the links from the second row to PD.
 RING_TITLE = " store links "
 RAIL_TITLE = " to PD "
 _PLAIN_WALLS = "╭╮╰╯─│┤├┬"
-_HEAVY_WALLS = "┏┓┗┛━┃┨┠┯"  # of a store that is unhealthy, so that it stands out without color too
-# The left end, middle and right end of a bus, by whether a link goes up and whether one goes down.
+_HEAVY_WALLS = "┏┓┗┛━┃┨┠┯"  # Makes an unhealthy store stand out even without color.
+# Glyphs for the left end, middle and right end of a bus line, keyed by (has upward link, has downward link).
 _JUNCTIONS = {(False, False): "───", (True, False): "└┴┘", (False, True): "┌┬┐", (True, True): "├┼┤"}
 SQL_BOX_WIDTH = 14
 SQL_BOX_ROWS = 3
-MIN_PARTIAL_LIST_ROWS = 6  # a shorter list of a large group says less than one cell for each store
+MIN_PARTIAL_LIST_ROWS = 6  # With fewer rows, one cell per store is more informative than a partial list.
 
 
 class BoxPlan(Struct, frozen=True):
-    """The sizes of a map of boxes."""
+    """The dimensions of the box layout, in terminal cells."""
 
-    in_row: int  # boxes side by side
-    width: int  # of a box
+    in_row: int  # Boxes per row.
+    width: int  # Width of each box.
     gap: int
     left: int
     top: int
     region_rows: int
-    detail_rows: int  # for the detail of a status; without such a row, it takes one of the regions' rows
-    stem_rows: int  # for the link of each box to PD, and as many for that to the clients
+    detail_rows: int  # Rows for the status detail. If 0, the detail uses a region row.
+    stem_rows: int  # Height of each box's link to PD, and of its link to the clients.
     has_ring: bool
-    frame_rows: int = 0  # of the application's box; without them it is one line
-    sql_rows: int = 0  # of the TiDB boxes, which lie between the stores and the clients
-    load_rows: int = 0  # in each box, for its request rate and latency
+    frame_rows: int = 0  # Border rows of the application box. If 0, the box is drawn as one line.
+    sql_rows: int = 0  # Rows for the TiDB boxes between the stores and the clients.
+    load_rows: int = 0  # Rows in each box for the request rate and latency.
 
     @property
     def box_rows(self) -> int:
-        """The rows of a box, with its status and its frame."""
+        """The height of a box, including its status and border."""
         return self.region_rows + self.detail_rows + self.load_rows + 1 + FRAME_ROWS
 
     @property
     def lefts(self) -> list[int]:
-        """The first column of each box of a row."""
+        """The left column of each box in a row."""
         return [self.left + n * (self.width + self.gap) for n in range(self.in_row)]
 
     @property
     def centres(self) -> list[int]:
-        """The middle column of each box of a row."""
+        """The center column of each box in a row."""
         return [left + self.width // 2 for left in self.lefts]
 
 
 def plan_boxes(content: MapContent, columns: int, rows: int) -> BoxPlan | None:
-    """Return the sizes that use the room best, for one row of boxes or else for two; None if the boxes do not fit."""
+    """Return the best layout with one row of boxes, falling back to two rows. Return None if neither fits."""
     return _plan_tiers(content, columns, rows, 1) or _plan_tiers(content, columns, rows, 2)
 
 
@@ -110,20 +110,20 @@ def _plan_tiers(content: MapContent, columns: int, rows: int, tiers: int) -> Box
     listed = max(
         (min(len(node.stores), max_list_rows) for node in content.nodes if _can_list(node, max_list_rows)), default=0
     )
-    # The spare rows go to the parts in the order of their worth, the names of stores first.
+    # Allocate spare rows in order of importance, starting with store names.
     unlisted_rows = spare - tiers * max(0, listed - MIN_INNER_ROWS)
     ring_rows = min(1, unlisted_rows) if tiers == 1 and in_row > 2 else 0
     has_frame = content.application is not None and tiers == 1 and unlisted_rows - ring_rows >= FRAME_ROWS
     frame_rows = FRAME_ROWS if has_frame else 0
     rows_per_tier = (spare - ring_rows - frame_rows) // tiers
     inner_width = width - 2
-    grid = fit_grid(cells, inner_width, rows_per_tier)  # which leaves a row for the detail
+    grid = fit_grid(cells, inner_width, rows_per_tier)  # Leaves one row for the detail.
     if listed:
         region_rows = 2 * listed - 1 if 2 * listed <= rows_per_tier else min(listed, 1 + rows_per_tier)
     elif grid is not None and grid.size is not CELL_SIZES[-1]:
         region_rows = grid.rows
         if width > MIN_BOX_WIDTH:
-            width -= (inner_width - grid.columns) % 2  # so that the cells stand in the middle
+            width -= (inner_width - grid.columns) % 2  # Center the cells.
     else:
         region_rows = min(MAX_PLAIN_REGION_ROWS, math.ceil(cells / inner_width), 1 + rows_per_tier)
     detail_rows = min(1, rows_per_tier - (region_rows - 1))
@@ -154,7 +154,7 @@ def _has_room_for_sql(content: MapContent, columns: int) -> bool:
 
 
 def draw_boxes(canvas: Canvas, content: MapContent, plan: BoxPlan) -> None:
-    """Draw the map."""
+    """Draw the box layout on the canvas."""
     upper = content.nodes[: plan.in_row]
     lower = content.nodes[plan.in_row :]
     centres = plan.centres
@@ -196,7 +196,7 @@ def draw_boxes(canvas: Canvas, content: MapContent, plan: BoxPlan) -> None:
 def _draw_sql_servers(
     canvas: Canvas, nodes: Sequence[Node], middle: int, top: int, store_centres: Sequence[int]
 ) -> None:
-    """Draw a box for each TiDB server, hanging from the bus below the stores."""
+    """Draw a box for each TiDB server, attached to the bus line below the stores."""
     pitch = SQL_BOX_WIDTH + MIN_GAP
     first_left = middle - (len(nodes) * pitch - MIN_GAP) // 2
     centres = [first_left + number * pitch + SQL_BOX_WIDTH // 2 for number in range(len(nodes))]
@@ -215,7 +215,7 @@ def _draw_sql_servers(
 
 
 def _draw_junction(canvas: Canvas, y: int, above: Sequence[int], below: Sequence[int]) -> None:
-    """Draw a horizontal bus with links that go up and down at these columns."""
+    """Draw a horizontal bus line with upward and downward links at the given columns."""
     first, last = min(*above, *below), max(*above, *below)
     for x in range(first, last + 1):
         glyphs = _JUNCTIONS[x in above, x in below]
@@ -223,7 +223,7 @@ def _draw_junction(canvas: Canvas, y: int, above: Sequence[int], below: Sequence
 
 
 def _draw_application(canvas: Canvas, content: MapContent, plan: BoxPlan, middle: int, top: int) -> None:
-    """Draw the application's box, with the servers that have none on its left, and the transactions on its right."""
+    """Draw the application box, with unboxed servers on its left and the transaction state on its right."""
     assert content.application is not None
     text, tone = content.application
     is_well = tone == "ok"
@@ -252,10 +252,10 @@ def _draw_tier(
     upper_bus: int,
     links: tuple[Links, Links],
 ) -> None:
-    """Draw a row of boxes between two buses.
+    """Draw a row of boxes between two bus lines.
 
     Args:
-        links: Those that go up, and those that go down.
+        links: The upward and downward link types.
     """
     top = upper_bus + 1 + plan.stem_rows
     below = top + plan.box_rows
@@ -269,7 +269,7 @@ def _draw_tier(
 
 
 def _draw_rail(canvas: Canvas, plan: BoxPlan, rows: range, centres: Sequence[int]) -> None:
-    """Draw the line from PD's bus, round the left side, to the boxes of the second row."""
+    """Draw the line from the PD bus around the left side to the second row of boxes."""
     x = plan.left - 1 - RAIL_COLUMNS
     canvas.draw_line(x, rows[0], "┌" + "─" * (centres[0] - x - 1) + "┬")
     for y in rows[1:]:
@@ -280,7 +280,7 @@ def _draw_rail(canvas: Canvas, plan: BoxPlan, rows: range, centres: Sequence[int
 
 
 def _draw_double_ring(canvas: Canvas, content: MapContent, plan: BoxPlan, rows: range) -> None:
-    """Draw the links between the two rows of boxes, at both of their ends."""
+    """Draw the links that connect the two rows of boxes at both ends."""
     nodes = content.nodes
     right = plan.lefts[-1] + plan.width
     lower_end = plan.lefts[len(nodes) - plan.in_row - 1] + plan.width
@@ -300,13 +300,13 @@ def _write_centred(canvas: Canvas, middle: int, y: int, pieces: Sequence[tuple[s
 
 
 def _draw_bus(canvas: Canvas, y: int, centres: Sequence[int], middle: int, *, is_above: bool) -> None:
-    """Draw the line that joins the boxes with PD above them, or with the clients below them."""
+    """Draw the bus line that connects the boxes to PD above or to the clients below."""
     first, last, to_box, to_label = tuple("┌┐┬┴" if is_above else "└┘┴┬")
     canvas.draw_line(centres[0], y, "─" * (max(middle, centres[-1]) - centres[0]))
     for centre in centres:
         canvas.draw_line(centre, y, to_box)
     canvas.draw_line(centres[0], y, first)
-    if middle > centres[-1]:  # a second row of one box
+    if middle > centres[-1]:  # The second row has only one box.
         canvas.draw_line(middle, y, "┘")
     elif len(centres) == 1:
         canvas.draw_line(middle, y, "│")
@@ -317,14 +317,14 @@ def _draw_bus(canvas: Canvas, y: int, centres: Sequence[int], middle: int, *, is
 
 
 def _draw_stem(canvas: Canvas, x: int, rows: range, state: LinkState) -> None:
-    """Draw the link from a bus, which is the first of the rows, to a box. Without other rows, the bus has its mark."""
+    """Draw the link from the bus line at `rows[0]` to a box. With only one row, the marker is drawn on the bus line."""
     for y in rows[1:]:
         canvas.draw_line(x, y, "│")
     canvas.mark_link(x, rows[len(rows) // 2], state)
 
 
 def _draw_ring(canvas: Canvas, content: MapContent, columns: range, rows: range) -> None:
-    """Draw the link from the last box back to the first, around the clients. Its marks stand beside those boxes."""
+    """Draw the link from the last box around the clients to the first box, with a marker beside each of the two."""
     first = content.nodes[0]
     last = content.nodes[-1]
     for x, corner, node in ((columns[0], "╭", first), (columns[-1], "╮", last)):
@@ -368,7 +368,7 @@ def _draw_box(canvas: Canvas, node: Node, left: int, top: int, plan: BoxPlan, *,
     if node.load and len(node.load) <= inner_width and plan.load_rows:
         canvas.write(columns.start, rows[-1], (node.load.center(inner_width), "dim"))
     rows = rows[: len(rows) - plan.load_rows]
-    # In a list, the row of the store has the selection and the injection mark.
+    # In a store list, the selection and injection markers go on the store's row instead of the title.
     titled_node = replace(node, is_selected=False, is_injected=False) if is_listed else node
     title = ((" ", "t"), *titled_node.build_title(inner_width - 2), (" ", "t"))
     canvas.write(left + (plan.width - measure_width(title)) // 2, top, *title)
@@ -379,7 +379,7 @@ def _draw_box(canvas: Canvas, node: Node, left: int, top: int, plan: BoxPlan, *,
 
 
 def _can_list(node: Node, row_count: int) -> bool:
-    """Return whether a group shows its stores by name: all of them, or the notable ones of a large group."""
+    """Return whether a group has space to list all its stores by name, or the notable stores of a large group."""
     if not node.listed_stores:
         return False
     return len(node.stores) <= row_count or (
@@ -388,7 +388,7 @@ def _can_list(node: Node, row_count: int) -> bool:
 
 
 def _draw_listed_stores(canvas: Canvas, node: Node, columns: range, rows: range) -> None:
-    """Draw the stores of a group with its status under them. Without a free row, a problem goes on the frame."""
+    """Draw a group's stores with its status below. If no row is free, a problem status is drawn on the border."""
     text, style = node.status
     text = clip(text, len(columns))
     has_status_row = len(rows) != len(node.stores)
@@ -411,7 +411,7 @@ def _draw_cells_and_status(canvas: Canvas, node: Node, words: Sequence[Span], co
 
 
 def _list_words(node: Node, plan: BoxPlan) -> list[Span]:
-    """Return the last rows of a box: the status, and its detail if that finds room."""
+    """Return the bottom rows of a box: the status, and the detail if it fits."""
     text, style = node.detail
     detail = [(row, style) for row in wrap(text, plan.width - 2) if row]
     room = plan.region_rows + plan.detail_rows

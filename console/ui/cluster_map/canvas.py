@@ -1,4 +1,4 @@
-"""A grid of styled cells on which the map is drawn, and the marks of its links."""
+"""The grid of styled cells that the cluster map is drawn on, and the link state markers."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from console.model.health.component_status import LinkState
 from console.ui.styled_text import Line, Span, count_cells, merge_spans
 
 LINE_STYLE = "faint"
-# The mark that stands on a link which is not well, and its word in the legend.
+# The marker and legend label for each unhealthy link state.
 LINK_MARKS: dict[LinkState, tuple[Span, str]] = {
     LinkState.CUT: (("✖", "bad"), "cut"),
     LinkState.UNUSED: (("×", "bad"), "no response"),
@@ -17,7 +17,7 @@ INJECTED_MARK: Span = ("◆", "act")
 
 
 class Canvas:
-    """Cells of one column each. What lies outside is left out."""
+    """A grid of single-width styled cells. Writes outside the grid are ignored."""
 
     def __init__(self, columns: int, rows: int) -> None:
         self.columns = columns
@@ -25,10 +25,10 @@ class Canvas:
         self._names: dict[tuple[int, int], str] = {}
 
     def write(self, x: int, y: int, *spans: Span, name: str = "") -> None:
-        """Write spans from a cell to the right.
+        """Write spans starting at (x, y).
 
         Args:
-            name: The component that a click on these cells selects.
+            name: The component to select when these cells are clicked.
         """
         cells = (
             (character if count_cells(character) == 1 else "?", style) for text, style in spans for character in text
@@ -40,18 +40,18 @@ class Canvas:
                     self._names[column, y] = name
 
     def draw_line(self, x: int, y: int, glyphs: str) -> None:
-        """Draw a piece of a link."""
+        """Draw a link segment."""
         self.write(x, y, (glyphs, LINE_STYLE))
 
     def mark_link(self, x: int, y: int, state: LinkState) -> None:
-        """Put the mark of a state on a link; one that is well has none."""
+        """Draw the marker for a link state. Healthy links have no marker."""
         if state in LINK_MARKS:
             self.write(x, y, LINK_MARKS[state][0])
 
     def find_name(self, x: int, y: int) -> str:
-        """Return the component that is drawn in a cell, or an empty text."""
+        """Return the name of the component drawn at (x, y), or an empty string."""
         return self._names.get((x, y), "")
 
     def to_lines(self) -> list[Line]:
-        """Return the rows."""
+        """Return the grid as styled lines."""
         return [merge_spans(row) for row in self._cells]

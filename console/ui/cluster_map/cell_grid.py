@@ -1,4 +1,4 @@
-"""The cells inside a box of the map, as large as its room allows: framed tiles, spaced glyphs or plain ones."""
+"""Lays out the cells inside a map box, using the largest style that fits: tiles, spaced glyphs or plain glyphs."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from .nodes import EMPTY_CELL, FOLLOWER_CELL
 
 
 class CellSize(NamedTuple):
-    """The room of one cell, and the space to its neighbours."""
+    """The size of a cell and the gap between cells."""
 
     columns: int
     rows: int
@@ -21,7 +21,7 @@ class CellSize(NamedTuple):
     gap_rows: int = 0
 
 
-CELL_SIZES = (  # the largest first
+CELL_SIZES = (  # Largest first.
     CellSize(13, 7, 1),
     CellSize(9, 5, 1),
     CellSize(7, 3, 1),
@@ -33,28 +33,28 @@ CELL_SIZES = (  # the largest first
 
 
 class CellGrid(NamedTuple):
-    """The arrangement of the cells of a box."""
+    """The cell layout within a box."""
 
     size: CellSize
     in_row: int
-    lines: int  # of cells
+    lines: int  # Number of cell rows.
 
     @property
     def columns(self) -> int:
-        """Its width."""
+        """The grid width in terminal columns."""
         return self.in_row * (self.size.columns + self.size.gap_columns) - self.size.gap_columns
 
     @property
     def rows(self) -> int:
-        """Its height."""
+        """The grid height in terminal rows."""
         return self.lines * (self.size.rows + self.size.gap_rows) - self.size.gap_rows
 
 
 def fit_grid(count: int, columns: int, rows: int) -> CellGrid | None:
-    """Return the grid with the largest cells in which so many find room; None if there is none."""
+    """Return the grid with the largest cell size that fits `count` cells, or None if no size fits."""
     for size in CELL_SIZES:
         most_in_row = (columns + size.gap_columns) // (size.columns + size.gap_columns)
-        if most_in_row >= min(count, 2):  # one column would read as a list
+        if most_in_row >= min(count, 2):  # A single column would look like a list.
             lines = math.ceil(count / most_in_row)
             grid = CellGrid(size, math.ceil(count / lines), lines)
             if grid.rows <= rows:
@@ -63,7 +63,7 @@ def fit_grid(count: int, columns: int, rows: int) -> CellGrid | None:
 
 
 def draw_cells(canvas: Canvas, cells: Sequence[Span], columns: range, rows: range) -> None:
-    """Draw cells in the middle of an area that has room for them."""
+    """Draw cells centered in an area. Nothing is drawn if they do not fit."""
     grid = fit_grid(len(cells), len(columns), len(rows)) if cells else None
     if grid is None:
         return

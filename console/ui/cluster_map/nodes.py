@@ -1,4 +1,4 @@
-"""What the map shows: a node for each store or group of stores, labels for the other servers, and the clients."""
+"""Builds the cluster map content: a node per store or store group, labels for other servers, and the client status."""
 
 from __future__ import annotations
 
@@ -36,16 +36,16 @@ from .canvas import INJECTED_MARK
 from .server_load import describe_sql_load, describe_store_load
 
 APPLICATION_TITLE = " application "
-MAX_SINGLE_STORES = 6  # more are grouped by zone or by host
-MAX_LISTED_STORES = 32  # of a group; no box has rows for more
-MAX_SORTED_BY_NAME = 8  # stores of a group; a longer list may be cut off
+MAX_SINGLE_STORES = 6  # Above this count, stores are grouped by zone or host.
+MAX_LISTED_STORES = 32  # Per group. No box is tall enough for more.
+MAX_SORTED_BY_NAME = 8  # Larger groups may be truncated, so they are sorted by importance.
 SELECTION_MARK: Span = ("▸", "t")
-MAX_COUNTED_WORD = 8  # characters of a status that leave room for a count in the narrowest box
-_MAX_COUNTED_CELLS = 120  # more than a box can show
+MAX_COUNTED_WORD = 8  # The longest status that leaves space for a count in the narrowest box.
+_MAX_COUNTED_CELLS = 120  # More than any box can show.
 LEADER_CELL: Span = ("★", "accent")
 NEW_LEADER_CELL: Span = ("★", "chip-info")
 LOST_LEADER_CELL: Span = ("?", "bad")
-HOT_CELL: Span = ("!", "warn")  # of the leader
+HOT_CELL: Span = ("!", "warn")  # The leader of a hot region.
 FOLLOWER_CELL: Span = ("·", "dim")
 EMPTY_CELL: Span = (" ", "t")
 UNKNOWN_GLYPH: Span = ("○", "dim")
@@ -53,47 +53,49 @@ WELL_GLYPH: Span = ("●", "dim")
 
 
 class ListedStore(Struct, frozen=True):
-    """One store in the box of its group."""
+    """A store row in a group's box."""
 
     name: str
     glyph: Span
     title: Line
-    statuses: tuple[Line, ...]  # its status or its leader count, the longest form first
+    statuses: tuple[Line, ...]  # Variants of the status or leader count, longest first.
 
 
 class Node(Struct, frozen=True):
-    """One store, or one group of stores."""
+    """A box on the map, representing a store or a group of stores."""
 
     title: str
     stores: tuple[str, ...]
-    cells: tuple[Span, ...]  # one for each region, or in a group for each store, the most telling first
-    status: Span  # its status, or how much it leads
+    cells: tuple[Span, ...]  # One per region. For a group, one per store, most severe first.
+    status: Span  # The status or leader count.
     detail: Span
-    component_status: ComponentStatus | None = None  # of a group, only if all its stores are unhealthy
+    component_status: ComponentStatus | None = None  # Set for a group only if all its stores are unhealthy.
     is_injected: bool = False
     is_selected: bool = False
-    listed_stores: tuple[ListedStore, ...] = ()  # of a group, the most notable first if it has too many to list
-    load: str = ""  # request rate and latency; shown in a wide box
+    listed_stores: tuple[ListedStore, ...] = ()  # Groups only. Large groups list notable stores first.
+    load: str = ""  # Request rate and latency, shown in wide boxes.
 
     @property
     def tone(self) -> str:
-        """The style of its frame."""
+        """The border style."""
         if self.component_status is not None:
             return choose_status_tone(self.component_status)
         return "dim"
 
     def get_link_state(self, link: Links) -> LinkState:
-        """Return the state of one of its links."""
         return LinkState.WELL if self.component_status is None else self.component_status.get_link_state(link)
 
     def build_title(self, room: int) -> Line:
-        """Return its name in so many cells, with the mark of an injection. A long name keeps its end."""
+        """Return the title with its markers, at most `room` cells wide. Long names are truncated on the left."""
         room -= self.is_injected + self.is_selected
         name = self.title if len(self.title) <= room else f"…{self.title[len(self.title) - room + 1 :]}"
         return _format_name(name, self.component_status, is_selected=self.is_selected, is_injected=self.is_injected)
 
     def fit_cells(self, room: int) -> list[Span]:
-        """Return at most so many cells. Followers are left out first; of still more, each stands for an equal share."""
+        """Return at most `room` cells.
+
+        Followers are dropped first. If too many cells remain, they are sampled evenly.
+        """
         if len(self.cells) <= room:
             return list(self.cells)
         ranked_cells = sorted((cell for cell in self.cells if cell != EMPTY_CELL), key=lambda cell: cell[1] == "dim")
@@ -108,36 +110,36 @@ class Label(Struct, frozen=True):
     name: str
     text: Line
     component_status: ComponentStatus | None
-    is_notable: bool  # it is unhealthy, leads, is selected or has a fault, so it is the last to be left out
+    is_notable: bool  # Unhealthy, leader, selected or injected. Notable labels are dropped last.
 
 
 class MapContent(Struct, frozen=True):
-    """All that the map shows."""
+    """The layout-independent content of the cluster map."""
 
-    pd_title: Line  # before the members
+    pd_title: Line  # Shown before the PD members.
     members: tuple[Label, ...]
     nodes: tuple[Node, ...]
-    servers: tuple[Label, ...]  # those of the plain roles, such as TiDB
-    sql_nodes: tuple[Node, ...]  # the TiDB servers among them, for a map with room for their boxes
-    clients: tuple[Line, ...]  # its forms, the longest first
-    injected_cuts: frozenset[frozenset[str]]  # the pairs of stores between which a cut was injected
-    leaderless: int | None  # regions; None without a present list of all of them
-    transactions: Line = EMPTY_LINE  # that none can begin, while that is so
-    application: Span | None = None  # what the user's application does; its box stands in place of the clients
+    servers: tuple[Label, ...]  # Servers other than PD and stores, such as TiDB.
+    sql_nodes: tuple[Node, ...]  # The TiDB servers as boxes, used if there is enough space.
+    clients: tuple[Line, ...]  # Variants of the client status line, longest first.
+    injected_cuts: frozenset[frozenset[str]]  # Store pairs with an injected partition.
+    leaderless: int | None  # Number of leaderless regions, or None without a complete, current region list.
+    transactions: Line = EMPTY_LINE  # A warning shown while transactions cannot start.
+    application: Span | None = None  # The app's status. If set, the application box replaces the client status.
 
     def fit_clients(self, width: int) -> Line:
-        """Return the longest form of the clients' line that fits; the last one is cut if none does."""
+        """Return the longest client status line that fits, or truncate the shortest if none fits."""
         return next((form for form in self.clients if measure_width(form) <= width), cut(self.clients[-1], width))
 
     def is_cut_injected(self, left: Node, right: Node) -> bool:
-        """Return whether a cut was injected between two nodes."""
+        """Return whether a partition was injected between two nodes."""
         return any(
             not pair.isdisjoint(left.stores) and not pair.isdisjoint(right.stores) for pair in self.injected_cuts
         )
 
 
 def _format_name(name: str, status: ComponentStatus | None, *, is_selected: bool, is_injected: bool) -> Line:
-    """Return a server's name. Only a failure is highlighted; the selection is a pointer and an underline."""
+    """Style a server name. Only failures are highlighted. The selection is shown by a pointer and an underline."""
     if status is not None and status.is_sure and not status.is_over:
         style = "chip-bad" if choose_status_tone(status) == "bad" else "chip-warn"
     else:
@@ -155,12 +157,12 @@ def _name_status(component_status: ComponentStatus) -> Span:
 
 
 def find_worse_link(left: Node, right: Node) -> LinkState:
-    """Return the state of the link between two nodes."""
+    """Return the worse of the two nodes' peer link states."""
     return min(left.get_link_state(Links.PEERS), right.get_link_state(Links.PEERS), key=lambda state: state.value)
 
 
 def join_labels(labels: Sequence[Label], room: int, gap: Span) -> list[tuple[str, Line]]:
-    """Return the labels that fit, with their names and with gaps between them; the notable ones stay longest."""
+    """Return (name, text) pairs for the labels that fit, separated by `gap`. Notable labels are dropped last."""
     kept_labels = list(labels)
     while True:
         pieces: list[tuple[str, Line]] = []
@@ -176,11 +178,11 @@ def join_labels(labels: Sequence[Label], room: int, gap: Span) -> list[tuple[str
 
 
 class MapReader:
-    """Reads the content of the map from a view.
+    """Builds a `MapContent` from a view.
 
     Args:
-        selected: The component that the operator has selected.
-        shows_load: The map is wide enough for the load of stores, which changes with every scrape.
+        selected: The name of the selected component.
+        shows_load: Whether the map is wide enough to show store load, which changes with every scrape.
     """
 
     def __init__(self, view: View, selected: str, *, shows_load: bool = False) -> None:
@@ -204,7 +206,7 @@ class MapReader:
         self._shows_heat = any(cause.diagnosis.fault == FaultWord.HOT_KEYS for cause in causes)
 
     def read_content(self, max_nodes: int) -> MapContent:
-        """Return the content, with at most so many nodes."""
+        """Return the map content with at most `max_nodes` nodes."""
         cluster = self._cluster
         members = evaluate_components(cluster, Role.PD)
         regions = self._regions
@@ -241,7 +243,7 @@ class MapReader:
         return _format_name(name, status, is_selected=name == self._selected, is_injected=name in self._injected)
 
     def _describe_server(self, name: str) -> Span:
-        """Return the status of an unhealthy server, or else the QPS of a TiDB server."""
+        """Return the server's status if it is unhealthy, otherwise its QPS if it is a TiDB server."""
         if (component_status := self._status.unhealthy_components.get(name)) is not None:
             return _name_status(component_status)
         return ("" if self._status.is_unknown else describe_sql_load(self._cluster, name), "dim")
@@ -265,7 +267,7 @@ class MapReader:
         return describe_store_load(self._cluster, serving) if serving else ""
 
     def _build_nodes(self, max_nodes: int) -> list[Node]:
-        """Return a node for each group. If they are too many, those without any news share the last node."""
+        """Return a node per group. If there are too many, the least notable groups are merged into an `others` node."""
         stores = list_components(self._cluster, Role.STORE, voters=False)
         groups = _group_stores(self._cluster, stores, self._zones)
         if len(groups) > max_nodes:
@@ -342,7 +344,10 @@ class MapReader:
         return ListedStore(name, WELL_GLYPH, title, counts)
 
     def _list_stores(self, names: list[str]) -> tuple[ListedStore, ...]:
-        """Return the rows of a group. A large group lists its unhealthy and marked stores first, then the busiest."""
+        """Return a group's store rows.
+
+        Large groups list unhealthy, injected and selected stores first, then the busiest.
+        """
         if len(names) > MAX_SORTED_BY_NAME:
             marked = {*self._injected, self._selected}
             unhealthy = self._status.unhealthy_components
@@ -350,7 +355,7 @@ class MapReader:
         return tuple(map(self._build_listed_store, names[:MAX_LISTED_STORES]))
 
     def _list_region_cells(self, name: str) -> tuple[Span, ...]:
-        """Return a cell for each region. A region has the same place in every store, so its leader is seen to move."""
+        """Return a cell per region. A region has the same position in every store, which makes leader moves visible."""
         if self._regions is not None:
             return tuple(self._draw_peer(health, name) for health in self._regions)
         store = self._cluster.stores.get(name)
@@ -399,7 +404,7 @@ class MapReader:
             cells=cells,
             status=status,
             detail=detail,
-            # The frame and links stand for every store, so they show only what the least affected one has.
+            # The border and links represent all stores in the group, so use the status of the least affected store.
             component_status=unhealthy_components[unhealthy[-1]] if len(unhealthy) == len(names) else None,
             is_injected=is_injected,
             is_selected=self._selected in names,
@@ -419,7 +424,7 @@ class MapReader:
         return ("available", "ok") if application.phase is ApplicationPhase.RUNNING else ("not ready", "warn")
 
     def _draw_application(self, words: Span) -> tuple[Line, ...]:
-        """Return its box in one line, with and without the state of transactions."""
+        """Return the one-line application box, with and without the transaction state."""
         box = line(("[", words[1]), (APPLICATION_TITLE, "strong"), words, (" ]", words[1]))
         transactions = self._describe_transactions()
         return (line(*box, " ", *transactions), box) if transactions else (box,)
@@ -455,7 +460,7 @@ def _rank_status(component_status: ComponentStatus) -> tuple[bool, bool, int]:
 
 
 def _map_zones(cluster: Cluster) -> dict[str, str]:
-    """Return the zone of each store. Without a platform, only PD's labels say."""
+    """Map store names to zones. Without a platform, PD labels are the only source."""
     zones = {
         name: normalize_domain_name(DomainType.ZONE, store.pd.zone)
         for name, store in cluster.stores.items()
@@ -465,7 +470,7 @@ def _map_zones(cluster: Cluster) -> dict[str, str]:
 
 
 def _group_stores(cluster: Cluster, stores: Sequence[str], zones: Mapping[str, str]) -> Mapping[str, list[str]]:
-    """Return the stores by the title of their node: their zone if they share it, their host if many, or their name."""
+    """Group stores by node title: the zone if shared, the host in a large cluster, or otherwise the store name."""
     zone_count = len({zones.get(name) for name in stores})
     is_crowded = len(stores) > MAX_SINGLE_STORES
     groups = dict[str, list[str]]()
@@ -480,7 +485,7 @@ def _group_stores(cluster: Cluster, stores: Sequence[str], zones: Mapping[str, s
 
 
 def _describe_service(view: View, status: ClusterStatus) -> Span:
-    """Return what clients get, as far as that is measured."""
+    """Return the client status based on the available measurements."""
     shown = status.client_impact.shown
     if status.is_unknown:
         return ("unknown", "dim")

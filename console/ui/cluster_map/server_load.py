@@ -1,4 +1,4 @@
-"""The request rate and latency that the map shows for stores and TiDB servers, from their own metrics."""
+"""Formats the request rate and latency of stores and TiDB servers for the map, based on their metrics."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from console.model.cluster import Cluster, StoreMetrics
 from console.ui.formatting import format_count, format_milliseconds, round_to_two_digits, shorten_number
 
 MIN_SHOWN_MS = 0.1
-MAX_METRICS_AGE_S = 60.0  # a large cluster is scraped a few stores at a time
+MAX_METRICS_AGE_S = 60.0  # Large clusters are scraped a few stores at a time.
 
 
 def _read_rate(metrics: StoreMetrics | None, name: str, now: float) -> float | None:
@@ -18,7 +18,7 @@ def _read_rate(metrics: StoreMetrics | None, name: str, now: float) -> float | N
 
 
 def read_request_rate(cluster: Cluster, store: str) -> float | None:
-    """Return the gRPC requests per second of a store; None if that was not measured recently."""
+    """Return a store's gRPC requests per second, or None if there is no recent measurement."""
     if store not in cluster.stores:
         return None
     return _read_rate(cluster.stores[store].metrics, "grpc_n", cluster.t)
@@ -45,7 +45,7 @@ def describe_store_load(cluster: Cluster, stores: Iterable[str]) -> str:
 
 
 def describe_sql_load(cluster: Cluster, name: str) -> str:
-    """Return the client statements per second of a TiDB server, such as `15 QPS`; empty if not measured."""
+    """Return a TiDB server's client statement rate, such as `15 QPS`, or an empty string if it was not measured."""
     server = cluster.sql_servers.get(name)
     rate = None if server is None else _read_rate(server.metrics, "sql_n", cluster.t)
     return "" if rate is None else f"{format_count(round_to_two_digits(rate))} QPS"

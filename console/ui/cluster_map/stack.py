@@ -1,4 +1,4 @@
-"""The map as a stack of one-line boxes, for stores that do not fit side by side. Rails are their links.
+"""Draws the cluster map as a stack of one-line boxes when the stores do not fit side by side.
 
 PD ● pd0 ★ pd1 ● pd2            peers
 ├─[tikv0  ★··★·  2 leaders ]──●──┐
@@ -14,10 +14,10 @@ from console.ui.styled_text import clip, measure_width
 from .canvas import LINE_STYLE, Canvas
 from .nodes import MapContent, Node, join_labels
 
-LABEL_ROWS = 2  # for PD and for the clients
+LABEL_ROWS = 2  # One row for PD and one for the clients.
 MAX_WIDTH = 76
 MAX_TITLE_WIDTH = 16
-STATUS_WIDTH = 19  # a status with its detail
+STATUS_WIDTH = 19  # Fits a status and its detail.
 MIN_CELLS = 4
 _LEFT_RAIL = "├─"
 _RIGHT_RAILS = "─●──┤"
@@ -25,11 +25,11 @@ _PEERS_TITLE = "peers"
 
 
 def draw_stack(canvas: Canvas, content: MapContent, rows: int) -> None:
-    """Draw the map."""
+    """Draw the stacked layout on the canvas."""
     width = min(MAX_WIDTH, canvas.columns)
     left = (canvas.columns - width) // 2
     right = left + width - 1
-    pitch = 2 if rows >= LABEL_ROWS + 2 * len(content.nodes) + 1 else 1  # rows from one box to the next
+    pitch = 2 if rows >= LABEL_ROWS + 2 * len(content.nodes) + 1 else 1  # Row distance between boxes.
     height = pitch * (len(content.nodes) + 1)
     top = max(0, (rows - height - 1) // 2)
     x = left + measure_width(content.pd_title)

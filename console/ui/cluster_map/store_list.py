@@ -1,4 +1,4 @@
-"""The stores inside the box of a zone or host, one per row: name, and status or leader count."""
+"""Draws the store list inside a zone or host box. Each row shows a store's name and its status or leader count."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ from .canvas import Canvas
 from .nodes import WELL_GLYPH, ListedStore
 
 MAX_ROW_WIDTH = 32
-MIN_PADDED_WIDTH = 14  # a narrower box has no room for a margin
-MIN_GLYPH_WIDTH = 12  # in a narrower row, only an unhealthy store has a glyph
+MIN_PADDED_WIDTH = 14  # Narrower boxes have no margin.
+MIN_GLYPH_WIDTH = 12  # In narrower rows, only unhealthy stores get a glyph.
 
 
 def draw_store_list(canvas: Canvas, stores: Sequence[ListedStore], columns: range, rows: range) -> None:
-    """Draw the stores in an area with at least one row for each."""
+    """Draw the stores in an area, which must have at least one row per store."""
     width = min(MAX_ROW_WIDTH, len(columns) - 2) if len(columns) >= MIN_PADDED_WIDTH else len(columns)
     left = columns.start + (len(columns) - width) // 2
     pitch = 2 if len(rows) >= 2 * len(stores) else 1
@@ -25,7 +25,10 @@ def draw_store_list(canvas: Canvas, stores: Sequence[ListedStore], columns: rang
 
 
 def _fit_row(store: ListedStore, title_width: int, width: int) -> Line:
-    """Return the most complete row that fits. An unhealthy store keeps its glyph, a healthy one its leader count."""
+    """Return the most detailed row that fits.
+
+    Unhealthy stores keep their glyph, and healthy stores their leader count.
+    """
     heads = [line(store.glyph, " ", *pad(store.title, title_width))]
     if store.glyph != WELL_GLYPH:
         heads.append(line(store.glyph, " ", *store.title))

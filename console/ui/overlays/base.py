@@ -1,4 +1,4 @@
-"""The base class of dialogs: an opaque box over a screen that receives all keys except the kill switch."""
+"""The base class for dialogs, and the interface that a screen implements to host them."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from console.ui.widgets.listing import Listing, Row
 
 
 class OverlayHost(Protocol):
-    """The screen under a dialog."""
+    """The interface of a screen that hosts dialogs."""
 
     overlay: Overlay | None
 
@@ -28,28 +28,28 @@ class OverlayHost(Protocol):
         """Whether the screen is closed."""
 
     async def open_overlay(self, overlay: Overlay) -> None:
-        """Show a dialog in place of an open one."""
+        """Open a dialog, replacing any open dialog."""
 
     def close_overlay(self) -> None:
         """Close the dialog."""
 
     def refresh_chrome(self) -> None:
-        """Update header and footer."""
+        """Update the header and footer."""
 
     def post_message(self, message: Message) -> bool:
-        """Post a message that outlives the dialog."""
+        """Post a message from the screen, so that it is delivered even after the dialog closes."""
 
 
 class Sheet(Listing):
-    """The framed list inside a dialog; the dialog provides its rows and titles."""
+    """The bordered list inside a dialog. The dialog provides its rows and titles."""
 
     @property
     def shows_focus(self) -> bool:
-        return True  # a dialog always receives the keys, directly or through its input line
+        return True  # A dialog always receives keys, directly or through its input field.
 
     @property
     def owner(self) -> Overlay:
-        """The dialog around it."""
+        """The dialog that contains this list."""
         return cast("Overlay", self.parent)
 
     def build_rows(self, columns: int) -> list[Row]:
@@ -63,32 +63,36 @@ class Sheet(Listing):
 
 
 class Overlay(ErrorBoundary):
-    """The base class of all dialogs. An open dialog receives all keys except the priority keys of the app."""
+    """Base class for dialogs. An open dialog receives all keys except the app's priority keys.
+
+    Subclasses override `get_title`, `build_rows` and `accept`, and call `refresh_content` when their state changes.
+    Open a dialog with the screen's `open_overlay`.
+    """
 
     BINDINGS = build_bindings(Where.DIALOG)
     view: reactive[View] = reactive(BLANK_VIEW, repaint=False, init=False)
-    columns = 76  # maximum width in cells
-    rows = 0  # maximum height in rows; 0: as high as the content
-    docked = False  # whether it lies at the bottom of the screen, over the whole width
-    host: OverlayHost  # the screen under the dialog, which sets this when it opens the dialog
+    columns = 76  # Maximum width in cells.
+    rows = 0  # Maximum height in rows. 0 fits the content.
+    docked = False  # Whether the dialog spans the full width at the bottom of the screen.
+    host: OverlayHost  # Set by the screen that opens the dialog.
 
     def __init__(self, *, id: str | None = None) -> None:  # noqa: A002
         super().__init__(id=id, classes="overlay")
-        self.sheet = Sheet()  # an attribute, because a last key may arrive while the dialog is being removed
+        self.sheet = Sheet()  # Stored because a key may still arrive while the dialog is being removed.
 
     @property
     def is_modal(self) -> bool:
-        """True, so that Textual looks for key bindings no further than this dialog."""
+        """Always True, so that Textual does not look for key bindings outside this dialog."""
         return True
 
     @property
     def console(self) -> BaseApp:
-        """The app, with the interface that dialogs use."""
+        """The app, typed as `BaseApp`."""
         return cast(BaseApp, self.app)
 
     @property
     def is_open(self) -> bool:
-        """True until the dialog or its screen is closed. Keys and answers may still arrive after that."""
+        """True until the dialog or its screen is closed. Keys and responses may still arrive afterward."""
         return self.host.overlay is self and not self.host.is_removed
 
     def close(self) -> None:
@@ -96,15 +100,15 @@ class Overlay(ErrorBoundary):
         if self.is_open:
             self.host.close_overlay()
 
-    # for subclasses
+    # Subclass hooks
 
     @property
     def can_arm(self) -> bool:
-        """True if the key that arms the console works in this dialog."""
+        """Whether the arm key works in this dialog."""
         return False
 
     def get_title(self) -> str:
-        """Return the title in the upper border."""
+        """Return the title for the top border."""
         return ""
 
     def build_rows(self, columns: int) -> list[Row]:  # noqa: ARG002
@@ -112,7 +116,7 @@ class Overlay(ErrorBoundary):
         return []
 
     def build_footer(self) -> Line:
-        """Return the text in the lower border."""
+        """Return the text for the bottom border."""
         return EMPTY_LINE
 
     async def accept(self) -> None:
@@ -122,7 +126,7 @@ class Overlay(ErrorBoundary):
         """Handle `esc`."""
         self.close()
 
-    # layout and drawing
+    # Layout and drawing
 
     def compose(self) -> ComposeResult:
         yield self.sheet
@@ -135,7 +139,7 @@ class Overlay(ErrorBoundary):
         """Prepare the dialog once all its widgets are mounted."""
 
     def fit_to_screen(self) -> None:
-        """Fit the size to the content and to the screen."""
+        """Size the dialog to its content, limited by the screen size."""
         screen = self.app.size
         columns = screen.width if self.docked else min(self.columns, screen.width - 2)
         self.styles.width = columns
@@ -146,7 +150,7 @@ class Overlay(ErrorBoundary):
             self.styles.height = min(max_height, self.rows)
 
     def refresh_content(self) -> None:
-        """Draw the content again, with a new size if it needs one."""
+        """Redraw the dialog, resizing it if needed."""
         if self.is_mounted and self.is_open:
             self.fit_to_screen()
             self.sheet.rebuild()
@@ -157,7 +161,7 @@ class Overlay(ErrorBoundary):
 
     @property
     def focus_target(self) -> Widget:
-        """The widget that receives the keys."""
+        """The widget that gets focus when the dialog opens."""
         return self.sheet
 
     async def action_accept(self) -> None:
@@ -169,7 +173,7 @@ class Overlay(ErrorBoundary):
             await self.cancel()
 
     def action_less(self) -> None:
-        """Lower the selected value by one step, where there is one."""
+        """Decrease the selected value by one step. Does nothing by default."""
 
     def action_more(self) -> None:
-        """Raise the selected value by one step, where there is one."""
+        """Increase the selected value by one step. Does nothing by default."""

@@ -16,7 +16,7 @@ _PENDING_PREVIEW = CheckPreview((("", "querying the cluster…"),))
 
 
 class CheckDialog(Overlay):
-    """The preview of a check; `enter` starts it."""
+    """Previews a consistency check. `enter` starts it."""
 
     columns = 84
 
@@ -25,10 +25,10 @@ class CheckDialog(Overlay):
         self._request = request
         self._start_check = start_check
         self._preview = _PENDING_PREVIEW
-        self._is_accepted = False  # `enter` was pressed before the preview had come
+        self._is_accepted = False  # `enter` was pressed before the preview arrived.
 
     def show_preview(self, preview: CheckPreview) -> None:
-        """Show the session's answer."""
+        """Show the preview, and start the check if `enter` was already pressed."""
         self._preview = preview
         self.refresh_content()
         if self._is_accepted:

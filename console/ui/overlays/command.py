@@ -1,4 +1,4 @@
-"""The input lines at the bottom of the screen: the command line with completion, and the filter."""
+"""The prompts at the bottom of the screen: the command prompt with completion, and the filter prompt."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ WORD_WIDTH = 26
 
 
 class LineInput(Input, ErrorBoundary):
-    """Textual's input without a blinking cursor, so that an idle line writes nothing to the terminal."""
+    """An input field whose cursor does not blink, so that an idle prompt writes nothing to the terminal."""
 
     def __init__(self, value: str = "", placeholder: str = "") -> None:
         super().__init__(value, placeholder=placeholder, select_on_focus=False, compact=True)
@@ -29,7 +29,7 @@ class LineInput(Input, ErrorBoundary):
 
 
 class Prompt(Overlay):
-    """A dialog with an input line under its list."""
+    """A dialog with an input field below its list."""
 
     docked = True
     prompt = ":"
@@ -53,7 +53,7 @@ class Prompt(Overlay):
     def fit_to_screen(self) -> None:
         super().fit_to_screen()
         rows = len(self.build_rows(self.app.size.width - 4))
-        # The header stays visible.
+        # Keep the header visible.
         self.styles.height = min(min(MAX_ROWS_SHOWN, max(1, rows)) + 3, self.app.size.height - 1)
 
     async def on_input_submitted(self, event: Input.Submitted) -> None:
@@ -62,14 +62,14 @@ class Prompt(Overlay):
 
 
 class CommandPrompt(Prompt):
-    """The command line (`:`). Tab completes, up and down choose a suggestion, or an earlier command if it is empty."""
+    """The `:` prompt. Tab completes. Up and down select a suggestion, or browse the history if the input is empty."""
 
-    history: list[str] = []  # commands of this process, oldest first
+    history: list[str] = []  # Shared within the process, oldest first.
 
     def __init__(self, value: str = "") -> None:
         super().__init__(value)
         self.suggestions: list[Suggestion] = []
-        self._history_steps = 0  # steps back in the history
+        self._history_steps = 0  # How far back in the history the input is.
         self._theme_before = ""
 
     def set_up(self) -> None:
@@ -108,7 +108,7 @@ class CommandPrompt(Prompt):
         self.refresh_content()
 
     def _preview_theme(self) -> None:
-        """Show the theme of `theme NAME` while the name is being chosen."""
+        """Preview the theme while `theme NAME` is being typed."""
         verb, _, name = self.input.value.partition(" ")
         if verb == "theme" and name in THEME_NAMES:
             self.console.preview_theme(name)
@@ -116,7 +116,7 @@ class CommandPrompt(Prompt):
             self.console.preview_theme(self._theme_before)
 
     def on_key(self, event: events.Key) -> None:
-        """Handle up, down and tab, which the input does not use."""
+        """Handle the navigation and completion keys."""
         moves = {"up": -1, "down": 1, "ctrl+p": -1, "ctrl+n": 1}
         if event.key in moves:
             event.stop()
@@ -140,7 +140,7 @@ class CommandPrompt(Prompt):
             self.sheet.move_cursor(direction)
 
     def _complete_input(self) -> None:
-        """Complete the input to the text that all suggestions share, or to the selected suggestion."""
+        """Complete the input to the suggestions' common prefix, or else to the selected suggestion."""
         common_start = find_common_start([s.line for s in self.suggestions])
         if len(self.suggestions) == 1:
             self._set_input(common_start + " ")
@@ -160,7 +160,7 @@ class CommandPrompt(Prompt):
             and self.sheet.cursor.startswith(typed_text)
             and typed_text
         ):
-            chosen_key = self.sheet.cursor  # an incomplete word stands for the selected suggestion
+            chosen_key = self.sheet.cursor  # Expand an incomplete word to the selected suggestion.
             if isinstance(parse_command(chosen_key, self.view), Problem):
                 self._set_input(chosen_key + " ")
                 return
@@ -178,7 +178,7 @@ class CommandPrompt(Prompt):
 
 
 class FilterPrompt(Prompt):
-    """The filter line (`/`). It filters while you type; enter keeps the filter, esc clears it."""
+    """The `/` prompt, which filters as you type. `enter` keeps the filter and `esc` clears it."""
 
     def get_title(self) -> str:
         return "Filter"

@@ -1,4 +1,4 @@
-"""The dialogs that choose a fault: the kinds for the selected target, or the targets for a kind."""
+"""Dialogs for choosing a fault type for a target, or a target for a fault type."""
 
 from __future__ import annotations
 
@@ -32,18 +32,18 @@ NAME_CHARACTERS = string.ascii_lowercase + string.digits + "-_.:"
 
 
 def find_target_roles(view: View, target: str) -> tuple[Role, ...]:
-    """Return the roles that a target stands for: those of a selector, or that of a component."""
+    """Return the roles that a selector matches, or the role of a named component."""
     role = find_role(view.cluster, target)
     return ROLES_BY_SELECTOR.get(target) or (() if role is Role.OTHER else (role,))
 
 
 def can_inject(view: View, fault: Fault, target: str) -> bool:
-    """Return whether a kind of fault can be injected on a target."""
+    """Return whether a fault type supports the target's role."""
     return any(role in fault.targets for role in find_target_roles(view, target))
 
 
 def list_targets(view: View, fault: Fault | None = None) -> list[str]:
-    """Return the services and roles on which a kind can be injected, or all of them."""
+    """Return the components, selectors and domains that `fault` can target, or all of them if `fault` is None."""
     services = {*view.cluster.stores, *view.cluster.members}
     services |= {n for n, c in view.cluster.instances.items() if c.role is not Role.OTHER}
     absent = set(PLAIN_ROLES) - {c.role for c in view.cluster.instances.values()}
@@ -60,14 +60,14 @@ def _has_target(view: View, domain: Domain, fault: Fault | None) -> bool:
 
 
 class Picker(Overlay):
-    """A list of names that typing narrows to those with the typed text. Every letter is text here; the arrows move."""
+    """A list that filters as you type. Letters always go to the filter, so only the arrow keys move the cursor."""
 
     def __init__(self) -> None:
         super().__init__()
         self.typed = ""
 
     def get_prompt(self) -> str:
-        """Return what is chosen here."""
+        """Return the prompt shown in the dialog title."""
         return ""
 
     def get_title(self) -> str:
@@ -77,7 +77,7 @@ class Picker(Overlay):
         return PICKER_KEYS
 
     def on_key(self, event: events.Key) -> None:
-        """Narrow the list by a typed letter, or widen it by backspace."""
+        """Update the filter on a typed character or backspace."""
         typed_text = (event.character or "").lower()
         if event.key == "backspace" and self.typed:
             self.typed = self.typed[:-1]
@@ -93,7 +93,7 @@ class Picker(Overlay):
         )
 
     async def cancel(self) -> None:
-        """Show the whole list again; where it is whole, close."""
+        """Clear the filter, or close the dialog if there is no filter."""
         if self.typed:
             self.typed = ""
             self.refresh_content()
@@ -102,9 +102,9 @@ class Picker(Overlay):
 
 
 class KindPicker(Picker):
-    """The catalogue: the kinds for one target, then those for others.
+    """Lists the fault types, starting with those that apply to the target.
 
-    Kinds that cannot work here are dimmed and show the reason.
+    Unavailable fault types are dimmed and show the reason.
     """
 
     columns = 86
@@ -132,7 +132,7 @@ class KindPicker(Picker):
         return entry.fault.family if can_inject(self.view, entry.fault, self.target) else "for other targets"
 
     async def accept(self) -> None:
-        """Open the preview of the selected kind, or show why it cannot work."""
+        """Open the preview for the selected fault type, or show why it is unavailable."""
         entry = next((e for e in self.view.faults if e.fault.kind == self.sheet.cursor), None)
         if entry is None:
             return
@@ -151,7 +151,7 @@ class KindPicker(Picker):
 
 
 class TargetPicker(Picker):
-    """The targets on which one kind can be injected."""
+    """Lists the valid targets for a fault type."""
 
     columns = 60
 

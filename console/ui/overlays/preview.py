@@ -1,4 +1,4 @@
-"""The preview of an injection: its effect, whether it is allowed, and its duration and parameters to change."""
+"""The injection preview dialog, with the expected effect, safety check results and editable parameters."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from .base import Overlay
 
 LABEL_WIDTH = 14
 DURATION_PARAM = Param("duration", default=300.0, low=1.0, high=600.0, unit="s", help="time until automatic revert")
-PREVIEW_DELAY_S = 0.15  # so that typing "120" requests one preview, not three
+PREVIEW_DELAY_S = 0.15  # Debounce, so that typing "120" requests one preview instead of three.
 
 
 def choose_step(param: Param) -> float:
@@ -32,12 +32,12 @@ def choose_step(param: Param) -> float:
 
 
 def format_value(value: float) -> str:
-    """Format a parameter value without needless zeros."""
+    """Format a parameter value without trailing zeros."""
     return f"{value:.10g}"
 
 
 class PreviewForm(Overlay):
-    """The form with the preview: `enter` injects, `esc` returns to the choice."""
+    """Previews an injection. `enter` injects and `esc` returns to the picker."""
 
     columns = 84
 
@@ -56,18 +56,18 @@ class PreviewForm(Overlay):
         self.fields = (DURATION_PARAM, *fault.params)
         self.values = {p.name: (params or {}).get(p.name, p.default) for p in fault.params}
         self.values[DURATION_PARAM.name] = duration_s or fault.default_duration_s
-        self._is_duration_chosen = bool(duration_s)  # else it is the fault's own, which depends on the target
+        self._is_duration_chosen = bool(duration_s)  # If False, use the default, which depends on the target.
         self.preview: Preview | None = None
-        self.injecting = False  # the injection was requested, and the guard has not decided yet
-        self._earlier_ids: set[str] = set()  # of the injections from before the request
+        self.injecting = False  # The injection was requested and is waiting for the guard.
+        self._earlier_ids: set[str] = set()  # IDs of injections that existed before the request.
         self.refusal = ""
-        self._is_accepted = False  # `enter` was pressed before the preview had come
-        self._is_limit_exceeded = False  # the user confirmed that this host or zone may exceed the limit
+        self._is_accepted = False  # `enter` was pressed before the preview arrived.
+        self._is_limit_exceeded = False  # The user allowed this host or zone fault to exceed the limit.
         self._typed_digits = ""
         self._build_previous = build_previous
         self._preview_timer: Timer | None = None
 
-    # calls from the app
+    # Called by the app
 
     def set_up(self) -> None:
         self.request_preview()
@@ -77,13 +77,13 @@ class PreviewForm(Overlay):
         self.post_message(PreviewRequested(self.build_request()))
 
     def build_request(self) -> InjectionRequest:
-        """Return the request with the values of the fields."""
+        """Build the injection request from the field values."""
         params = {k: v for k, v in self.values.items() if k != DURATION_PARAM.name}
         duration_s = self.values[DURATION_PARAM.name] if self._is_duration_chosen else None
         return InjectionRequest(self.fault.kind, self.target, params, duration_s, exceed_limit=self._is_limit_exceeded)
 
     def show_preview(self, preview: Preview) -> None:
-        """Show the preview of the session."""
+        """Show the preview, and inject if `enter` was already pressed."""
         self.preview = preview
         if not self._is_duration_chosen and preview.expires_s:
             self.values[DURATION_PARAM.name] = preview.expires_s
@@ -99,13 +99,13 @@ class PreviewForm(Overlay):
         self.refresh_content()
 
     def watch_view(self) -> None:
-        """Close as soon as the injection is accepted, so that the form does not cover the fault."""
+        """Close as soon as the injection is accepted, so that the dialog does not hide its effects."""
         if self.injecting and any(injection.id not in self._earlier_ids for injection in self.view.injections):
             self.close()
         else:
             super().watch_view()
 
-    # drawing
+    # Drawing
 
     def get_title(self) -> str:
         return f"{self.fault.kind} on {self.target}"
@@ -129,7 +129,7 @@ class PreviewForm(Overlay):
 
     @property
     def problem(self) -> str:
-        """The reason why this injection is not possible, or an empty text."""
+        """The reason the injection is not allowed, or an empty string."""
         for param in self.fields:
             problem = param.check(self.values[param.name])
             if problem:
@@ -200,7 +200,7 @@ class PreviewForm(Overlay):
         ]
         return join_parts(parts, 60)
 
-    # changing values
+    # Editing values
 
     @property
     def _current_field(self) -> Param | None:
@@ -244,7 +244,7 @@ class PreviewForm(Overlay):
         self._step_value(1)
 
     def on_key(self, event: events.Key) -> None:
-        """Type digits into the selected field."""
+        """Edit the selected numeric field."""
         param = self._current_field
         if param is None:
             return
@@ -265,7 +265,7 @@ class PreviewForm(Overlay):
     def on_listing_moved(self) -> None:
         self._typed_digits = ""
 
-    # accepting and cancelling
+    # Accepting and canceling
 
     async def accept(self) -> None:
         if self.injecting:
@@ -273,7 +273,7 @@ class PreviewForm(Overlay):
         if self.problem:
             self.post_message(Notice(self.problem, "warn"))
             self.refusal = ""
-            self.request_preview()  # its reason may have passed
+            self.request_preview()  # The refusal may no longer apply.
         elif self.preview is None:
             self._is_accepted = True
             self.post_message(Notice("injecting once safety checks pass; esc cancels", "info"))
@@ -284,7 +284,7 @@ class PreviewForm(Overlay):
             self.post_message(InjectRequested(self.build_request()))
 
     async def cancel(self) -> None:
-        """Return to the dialog that opened this one, or close it."""
+        """Return to the previous dialog, or close if there is none."""
         self._is_accepted = False
         if self._build_previous is not None:
             await self.host.open_overlay(self._build_previous())

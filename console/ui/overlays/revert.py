@@ -1,4 +1,4 @@
-"""The dialogs of the kill switch: the progress and the result of each revert, and arming again with a reason."""
+"""Dialogs that show revert progress and results after the kill switch or a quit, and the prompt to re-arm."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ OUTCOME_GLYPHS = {Outcome.COMPLETE: ("●", "ok"), Outcome.PARTIAL: ("▲", "war
 
 
 class ArmPrompt(Prompt):
-    """The input line for the reason."""
+    """Prompts for the reason to re-arm the console."""
 
     def get_title(self) -> str:
         return "Arm the console"
@@ -39,7 +39,7 @@ class ArmPrompt(Prompt):
             self.host.post_message(Notice("arming requires a reason", "warn"))
             return
         self.close()
-        if reason:  # right after the kill switch the view may not yet say that the console is disarmed
+        if reason:  # Right after the kill switch, the view may not show the disarmed state yet.
             self.host.post_message(ArmRequested(reason))
 
 
@@ -62,14 +62,14 @@ def build_result_rows(revert: Revert, columns: int, *, is_presented: bool = Fals
 
 
 class RevertOverlay(Overlay):
-    """The progress of a revert; the dialog stays open until the operator closes it."""
+    """Shows revert progress and results. Stays open until the operator closes it."""
 
     columns = 84
     dialog_title = "Kill switch"
 
     def __init__(self) -> None:
         super().__init__()
-        self.results: tuple[Revert, ...] | None = None  # the results, once the revert has returned
+        self.results: tuple[Revert, ...] | None = None  # None until the revert finishes.
 
     @property
     def progress(self) -> RevertProgress:
@@ -85,7 +85,7 @@ class RevertOverlay(Overlay):
 
     @property
     def finished(self) -> bool:
-        """True once the revert has returned."""
+        """Whether the revert has finished."""
         return self.results is not None
 
     @property
@@ -95,10 +95,9 @@ class RevertOverlay(Overlay):
 
     @property
     def can_arm(self) -> bool:
-        return self.finished and self.view.playback is None  # there is nothing to arm in a record
+        return self.finished and self.view.playback is None  # A replay cannot be armed.
 
     def show_results(self, results: tuple[Revert, ...]) -> None:
-        """Show the results of the revert."""
         self.results = results
         self.refresh_content()
 
@@ -151,7 +150,7 @@ class RevertOverlay(Overlay):
 
 
 class QuitOverlay(RevertOverlay):
-    """The dialog of a quit: it reverts, then exits, and stays open only if an injection was not reverted."""
+    """Shows revert progress during a quit. Stays open only if a revert was incomplete."""
 
     dialog_title = "Quitting: reverting first"
 

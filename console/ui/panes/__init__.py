@@ -1,1 +1,1 @@
-"""The five panes and the event strip: each draws one part of the view and posts the operator's intents."""
+"""The five dashboard panes and the event strip. Each draws part of the view and posts the operator's intents."""

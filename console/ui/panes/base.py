@@ -1,4 +1,4 @@
-"""The base class of all panes, with the view, a title and a one-line summary for a collapsed pane."""
+"""The base class for dashboard panes, which handles titles, collapsing and stale state."""
 
 from __future__ import annotations
 
@@ -12,38 +12,42 @@ from console.ui.last_known import StaleView
 from console.ui.styled_text import EMPTY_LINE, Line, join_parts, line, pad, wrap
 from console.ui.widgets.listing import Listing, Row, dim_line
 
-NAME_WIDTH = 16  # so that the summaries of collapsed panes are aligned
-# The IDs of the panes that describe the cluster. The others show the console's own faults, timers and client data.
+NAME_WIDTH = 16  # Aligns the summaries of collapsed panes.
+# IDs of the panes that show cluster state. The others show faults, timers and client data.
 _CLUSTER_STATE_PANES = (ChapterFocus.TOPOLOGY, ChapterFocus.DIAGNOSIS)
 
 
 class Pane(Listing):
-    """One pane of the dashboard; it draws only `view`."""
+    """Base class for dashboard panes. A pane renders only from its `view`.
 
-    number = 0  # its key; shown only while it is collapsed, because framed panes are not laid out in this order
+    Subclasses implement `build_rows` for the expanded pane and `build_summary` for the collapsed one-line form.
+    Assigning `view` redraws the pane.
+    """
+
+    number = 0  # The pane's number key. Shown only when collapsed, because expanded panes are not in this order.
     title = ""
-    short_title = ""  # the title for a collapsed pane
+    short_title = ""  # The title when collapsed.
     view: reactive[View] = reactive(BLANK_VIEW, repaint=False, init=False)
 
-    _drawn_height = 0  # rows of the pane when it was last drawn
+    _drawn_height = 0  # The height at the last draw.
     _stale_note = EMPTY_LINE
 
-    # for subclasses
+    # Subclass hooks
 
     def build_summary(self) -> list[Line]:
         """Return the parts of the one-line summary, most important first."""
         return []
 
-    # drawing
+    # Drawing
 
     @property
     def collapsed(self) -> bool:
-        """True where the pane has room for only one line."""
+        """Whether the pane is too short to show more than one line."""
         return self.size.height < 3
 
     @property
     def is_highlighted(self) -> bool:
-        """Whether a caption talks about this pane. Its title then has the colour of the caption's."""
+        """Whether the current demo caption refers to this pane. If so, the title uses the caption color."""
         return self.view.focus is not None and self.view.focus == self.id
 
     def build_heading(self) -> Line:
@@ -53,7 +57,7 @@ class Pane(Listing):
         return line((self.title, "title-focus" if self.has_focus else "title"), mark)
 
     def validate_view(self, view: View) -> View:
-        """Return the view to draw: the last known state, if this pane would otherwise be blank."""
+        """Substitute the last known state for a stale view if this pane shows cluster state."""
         if not isinstance(view, StaleView) or self.id not in _CLUSTER_STATE_PANES:
             self._stale_note = EMPTY_LINE
             return view
@@ -71,18 +75,18 @@ class Pane(Listing):
         super().rebuild()
         if self._drawn_height != self.size.height:
             self._drawn_height = self.size.height
-            self.move_cursor(0)  # scroll the cursor into sight if the new height hides it
+            self.move_cursor(0)  # Keep the cursor visible after a resize.
 
     def build_collapsed_lines(self) -> list[Line]:
-        """Return the collapsed pane: its name and its summary."""
+        """Return the collapsed form of the pane: its name and summary."""
         parts = self.build_summary()
         if self._stale_note:
-            parts = [self._stale_note[:1], *map(dim_line, parts)]  # only the age, to leave room for the summary
+            parts = [self._stale_note[:1], *map(dim_line, parts)]  # Show only the age, to leave space for the summary.
         return [(*self.build_collapsed_name(), *join_parts(parts, self.summary_width))]
 
     @property
     def summary_width(self) -> int:
-        """The cells beside the name of a collapsed pane."""
+        """The width available for the summary of a collapsed pane."""
         return self.size.width - NAME_WIDTH - 1
 
     def build_collapsed_name(self) -> Line:
@@ -98,8 +102,11 @@ class Pane(Listing):
         return pad(name, NAME_WIDTH)
 
     def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:  # noqa: ARG002
-        """Leave keys to others: in a replay `home`, `end` and `space` control the record, in a demo `space` the
-        chapters, and `enter` on a collapsed pane opens it."""
+        """Disable pane actions whose keys are needed elsewhere.
+
+        A replay uses `home`, `end` and `space` for playback, a demo uses `space` to advance, and `enter` expands a
+        collapsed pane.
+        """
         if action in ("choose", "decide") and self.collapsed:
             return False
         if action in ("home", "end", "hold") and self.view.playback is not None:
@@ -107,10 +114,9 @@ class Pane(Listing):
         return not (action == "hold" and self.view.chapter is not None)
 
     def watch_view(self) -> None:
-        """Draw a new view."""
         self.rebuild()
 
 
 def build_empty_state(columns: int, *texts: str) -> list[Row]:
-    """Return the rows of an empty pane: what will appear here, and what makes it appear."""
+    """Return dimmed placeholder rows for an empty pane."""
     return [Row(EMPTY_LINE), *(Row(line((r, "dim"))) for text in texts if text for r in wrap(text, columns))]

@@ -1,4 +1,4 @@
-"""The consistency check as one line under the chart, on the chart's time axis."""
+"""Draws the consistency check as a single line below the chart, aligned with its time axis."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from console.ui.widgets.chart import AXIS_WIDTH
 from console.ui.widgets.time_axis import TimeAxis
 from console.util.structs import replace
 
-# The glyph, the style and the word of each cell that is not plainly done, the worst first.
+# The (glyph, style, label) for each cell state other than success, most severe first.
 LOOK_BY_CELL = {
     consistency.EVIDENCE_CELL: ("!", "alarm", "violation"),
     consistency.UNKNOWN_CELL: ("?", "act", "unknown"),
@@ -21,12 +21,12 @@ LOOK_BY_CELL = {
     consistency.IDLE_CELL: (" ", "t", ""),
 }
 DONE_LOOK = ("▪", "area", "done")
-# The check splits its own regions, so its first requests fail on outdated routes even in a healthy cluster.
+# The check splits its own regions, so its first requests fail on stale routes even in a healthy cluster.
 WARM_UP_S = 1.0
 
 
 def draw_check_line(check: CheckState, axis: TimeAxis, earlier: Sequence[CheckState] = ()) -> Line:
-    """Return the results of all clients of a check, and of any `earlier` checks, as one line."""
+    """Merge the results of all clients of `check` and any `earlier` checks into one line."""
     lanes: list[str] = []
     for each in (*earlier, check):
         lanes += _skip_warm_up(each).draw_lanes(axis.began, axis.step_s, axis.columns)
@@ -35,7 +35,7 @@ def draw_check_line(check: CheckState, axis: TimeAxis, earlier: Sequence[CheckSt
 
 
 def _skip_warm_up(check: CheckState) -> CheckState:
-    """Return the check without its first ticks. The evidence of a violation is kept."""
+    """Drop the ticks of the warm-up period. Evidence of a violation is kept."""
     if check.recorded is None:
         return check
     warm_at = check.recorded[0] + WARM_UP_S
@@ -43,7 +43,7 @@ def _skip_warm_up(check: CheckState) -> CheckState:
 
 
 def _merge_cells(column: Sequence[str]) -> Span:
-    """Return the worst of the clients' cells."""
+    """Return the most severe cell across all clients."""
     cells = [cell for cell in column if cell != consistency.IDLE_CELL]
     if not cells:
         return (" ", "t")
@@ -52,7 +52,7 @@ def _merge_cells(column: Sequence[str]) -> Span:
 
 
 def describe_check(check: CheckState) -> list[Line]:
-    """Return the verdict of the check so far, then what limits it."""
+    """Return the check's current verdict, followed by any caveats, the legend and a key hint."""
     analysis = check.analysis
     if analysis.verdict is Verdict.VIOLATED:
         verdict = line((format_counts(analysis), "bad"))
@@ -67,7 +67,7 @@ def describe_check(check: CheckState) -> list[Line]:
 
 
 def draw_check_legend(check: CheckState) -> Line:
-    """Return the meaning of the cell that a stranger would take for lost data; empty while the line has none."""
+    """Return a legend for the failed-request glyph, which could be mistaken for data loss. Empty if none is shown."""
     glyph, style, word = LOOK_BY_CELL[consistency.FAILED_CELL]
     lanes = (lane for tick in _skip_warm_up(check).ticks for lane in tick.lanes)
     has_failure = bool(check.not_done) and any(consistency.FAILED_CELL in lane for lane in lanes)

@@ -1,4 +1,4 @@
-"""The Diagnosis pane: the answer as it is written, ranked hypotheses, the test that decides, and what to do."""
+"""The Diagnosis pane: the streaming diagnosis, ranked hypotheses, the deciding test and the recommended action."""
 
 from __future__ import annotations
 
@@ -41,11 +41,11 @@ _STATUS_WORDS = {
 _SEVERITY_STYLES = {"critical": "chip-bad", "warning": "chip-warn", "info": "chip-info"}
 BAR_WIDTH = 16
 MAX_OTHER_INCIDENTS = 3
-MIN_SHOWN_CONFIDENCE = 0.05  # of a rival
+MIN_SHOWN_CONFIDENCE = 0.05  # Alternative hypotheses below this confidence are hidden.
 
 
 def find_rules_answer(view: View) -> DiagnosisRun | None:
-    """Return the rules' present diagnosis of the incident about which a model is asked."""
+    """Return the current rule-based diagnosis of the incident that a model is diagnosing, or None."""
     run = view.diagnosis
     if run is None or run.author == RULES_AUTHOR or run.incident not in view.verdicts:
         return None
@@ -54,9 +54,9 @@ def find_rules_answer(view: View) -> DiagnosisRun | None:
 
 
 def find_shown_run(view: View) -> DiagnosisRun | None:
-    """Return the answer to show.
+    """Return the diagnosis run to display, or None.
 
-    One about an earlier cause that is over gives way to a new fault, or a new incident.
+    A diagnosis of a cause that has ended is hidden once a new fault or incident starts.
     """
     run = None if build_cluster_status(view).is_unknown else view.diagnosis
     if run is None or run.status is DiagnosisStatus.STREAMING:
@@ -73,7 +73,7 @@ def find_shown_run(view: View) -> DiagnosisRun | None:
 
 
 def list_unseen_faults(view: View) -> list[str]:
-    """Return a message for each present fault that nothing shows; if none is present, for the last one."""
+    """Return a message for each undetected active fault. If no fault is active, consider the most recent one."""
     if build_cluster_status(view).is_unknown:
         return []
     present = [record for record in view.fault_records if record.running] or view.fault_records[-1:]
@@ -85,7 +85,7 @@ def list_unseen_faults(view: View) -> list[str]:
 
 
 def find_open_diagnosis(view: View) -> Diagnosis | None:
-    """Return the diagnosis to act on. After a revert it is in the past tense, even while the signs linger."""
+    """Return the diagnosis to act on. After a revert it is in the past tense, even if symptoms remain."""
     run = find_shown_run(view)
     if run is None:
         return None
@@ -106,9 +106,10 @@ def _mark_still_active(diagnosis: Diagnosis) -> Diagnosis:
 
 
 def _choose_author(view: View) -> Diagnosis | None:
-    """Return the diagnosis of the rules, until a model has given a valid one.
+    """Return the model's diagnosis if it is valid, otherwise the rule-based one.
 
-    No model overrules a fact, and only the rules' text tells that the cause has ended.
+    The rule-based diagnosis also wins if the model contradicts a fact, or if the cause has ended, which only the
+    rule-based text reports.
     """
     rules = find_rules_answer(view)
     if rules and rules.diagnosis:
@@ -119,7 +120,7 @@ def _choose_author(view: View) -> Diagnosis | None:
 
 
 def find_contradiction(view: View) -> DiagnosisRun | None:
-    """Return the other author's answer to the same incident, if it names another fault or component."""
+    """Return another author's diagnosis of the same incident if it names a different fault or component."""
     run = view.diagnosis
     if run is None or run.diagnosis is None:
         return None
@@ -131,7 +132,7 @@ def find_contradiction(view: View) -> DiagnosisRun | None:
 
 
 def find_deciding_test(run: DiagnosisRun, other: DiagnosisRun) -> str:
-    """Return the test that decides between two answers: that of a hypothesis for the rival, else the first test."""
+    """Return a test that distinguishes two diagnoses. Prefer the competing hypothesis's test, then the first test."""
     for a, b in ((run, other), (other, run)):
         if a.diagnosis is None or b.diagnosis is None:
             continue
@@ -149,19 +150,19 @@ def _is_reading(run: DiagnosisRun) -> bool:
 
 
 def _describe_status(run: DiagnosisRun) -> tuple[str, str]:
-    """Return the word for the state of a run, and its style."""
+    """Return the (label, style) for a run's status."""
     return ("reading", "accent") if _is_reading(run) else _STATUS_WORDS[run.status]
 
 
 def _wrap_paragraph(text: str, columns: int, style: str = "t", label: Line = EMPTY_LINE, indent: int = 0) -> list[Line]:
-    """Wrap a text, with a label before its first line."""
+    """Wrap text, with an optional label before the first line."""
     rows = wrap(clean_block(text), columns - indent)
     first = pad(label, indent) if indent else label
     return [line(*(first if n == 0 else ((" " * indent, "t"),)), (row, style)) for n, row in enumerate(rows)]
 
 
 class DiagnosisView(Pane):
-    """The answers of rules and model to the current incident."""
+    """Shows the rule-based and model diagnoses of the current incident."""
 
     number = 5
     title = "Diagnosis"
@@ -170,12 +171,12 @@ class DiagnosisView(Pane):
 
     def __init__(self, *, id: str | None = None) -> None:  # noqa: A002
         super().__init__(id=id)
-        self.shows_evidence = False  # whether the hypotheses stand under the narrative
-        # Author, start and status of the run on screen, and whether its text has begun.
+        self.shows_evidence = False  # Whether the hypotheses are shown below the diagnosis.
+        # The displayed run's author, start time, status and whether it has any text yet.
         self._shown_run: tuple[str, float, DiagnosisStatus, bool] | None = None
 
     def watch_view(self) -> None:
-        """Follow a new answer while it is written. Show the pane from its beginning before that, and afterwards."""
+        """Auto-scroll while a new diagnosis streams in. Before and after streaming, scroll to the top."""
         run = self.view.diagnosis
         run_state = None if run is None else (run.author, run.started, run.status, bool(run.text))
         before = self._shown_run
@@ -189,11 +190,11 @@ class DiagnosisView(Pane):
         self.rebuild()
 
     def action_decide(self) -> None:
-        """Run the deciding test; its result also appears on the timeline."""
+        """Run the deciding test. The result also appears on the timeline."""
         self.post_message(DecidingTestRequested())
 
     def action_copy(self) -> None:
-        """Copy the recommended commands; the console itself never runs them."""
+        """Copy the recommended commands. The console never runs them itself."""
         from console.ui.screen_copies import copy_text
 
         diagnosis = find_open_diagnosis(self.view)
@@ -206,7 +207,7 @@ class DiagnosisView(Pane):
 
     @property
     def streaming(self) -> bool:
-        """True while an answer is being written."""
+        """Whether a diagnosis is streaming."""
         run = self.view.diagnosis
         return run is not None and run.status is DiagnosisStatus.STREAMING
 
@@ -256,7 +257,7 @@ class DiagnosisView(Pane):
         return rows
 
     def _build_diagnosis(self, run: DiagnosisRun, diagnosis: Diagnosis, columns: int, height: int) -> list[Line]:
-        """Return the headline and the labeled rows. Client impact is always measured, never a model's claim."""
+        """Return the headline and labeled rows. Client impact always comes from measurements, never from a model."""
         measured = self.view.verdicts.get(run.incident, diagnosis)
         sections = diagnosis.sections
         if sections is None:
@@ -285,7 +286,7 @@ class DiagnosisView(Pane):
         return next((choose_impact_tone(record.impact) for record in records), "t")
 
     def _build_follow_up(self, run: DiagnosisRun, diagnosis: Diagnosis | None, columns: int) -> list[Line]:
-        """Return what follows the diagnosis. The pane scrolls with a streaming answer, so that comes last."""
+        """Return the rows below the diagnosis. Streaming text comes last because the pane scrolls with it."""
         rows = [*self._build_contradiction(run, columns), *self._build_ambiguity(run, columns)]
         is_model = run.author != RULES_AUTHOR
         is_model_shown = run.diagnosis is not None and diagnosis is not None and diagnosis.sections is None
@@ -346,7 +347,7 @@ class DiagnosisView(Pane):
         )
 
     def _build_ambiguity(self, run: DiagnosisRun, columns: int) -> list[Line]:
-        """Return the ambiguity between two hypotheses of one answer; an ambiguity of two authors is shown above."""
+        """Return the rows for two undecided hypotheses in one diagnosis. See `_build_contradiction` for two authors."""
         ambiguity = run.diagnosis.ambiguity if run.diagnosis is not None else None
         if ambiguity is None:
             return []
@@ -400,7 +401,7 @@ def _style_sentences(sentences: Sequence[str], first_style: str = "t") -> tuple[
 
 
 def build_other_incidents(view: View, run: DiagnosisRun, columns: int) -> list[Line]:
-    """Return the headline of each other incident whose cause lasts; the worst one fills the pane."""
+    """Return the headlines of other ongoing incidents. Only the most severe incident is shown in full."""
     other_causes = [
         c
         for c in build_cluster_status(view).causes
@@ -411,7 +412,7 @@ def build_other_incidents(view: View, run: DiagnosisRun, columns: int) -> list[L
 
 
 def describe_action(diagnosis: Diagnosis, cause: Injection | None, view: View) -> tuple[Span, ...]:
-    """Return the recommended action, or how to revert an injected fault. An ended cause needs none."""
+    """Return the recommended action, or how to revert an injected fault. Empty if the cause has ended."""
     if diagnosis.is_over:
         return ()
     if cause is None:
@@ -444,7 +445,7 @@ def build_commands(diagnosis: Diagnosis, columns: int) -> list[Line]:
 
 
 def build_hypotheses(diagnosis: Diagnosis, columns: int) -> list[Line]:
-    """Return the best hypothesis and its plausible rivals."""
+    """Return the rows for the top hypothesis and its plausible alternatives."""
     shown_hypotheses = (h for n, h in enumerate(diagnosis.hypotheses) if not n or h.confidence >= MIN_SHOWN_CONFIDENCE)
     shown_hypotheses = (replace(h, test="") if diagnosis.is_over else h for h in shown_hypotheses)
     return [
@@ -454,7 +455,7 @@ def build_hypotheses(diagnosis: Diagnosis, columns: int) -> list[Line]:
 
 
 def _build_hypothesis(rank: int, h: Hypothesis, columns: int) -> list[Line]:
-    """Return one hypothesis: its confidence as a bar, the evidence for and against it, and the deciding test."""
+    """Return the rows for a hypothesis: a confidence bar, the evidence for and against, and the deciding test."""
     tone = "accent" if rank == 1 else "dim"
     name = line((f"{rank} ", "dim"), (f"{h.fault} ", "strong"), (h.component, "strong"))
     right = line(*draw_bar(h.confidence, BAR_WIDTH, tone), (f" {100 * h.confidence:2.0f}%", tone))

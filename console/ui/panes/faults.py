@@ -1,4 +1,4 @@
-"""The Faults pane: the active injections with their remaining time, then what the earlier ones did."""
+"""The Faults pane: active injections with their remaining time, followed by the outcomes of earlier faults."""
 
 from __future__ import annotations
 
@@ -69,13 +69,13 @@ INDENT = 2
 
 
 def measure_life_left(injection: Injection, view: View) -> float:
-    """Return the remaining share of an injection's lifetime, 0 to 1."""
+    """Return the remaining fraction of an injection's duration, from 0 to 1."""
     total_s = injection.expires_wall - injection.began_wall
     return measure_time_left(injection, view) / total_s if total_s > 0 else 0.0
 
 
 def list_shown_injections(view: View) -> list[tuple[Injection, str]]:
-    """Return the active injections, each with its progress in words. Of a series only the present step is listed."""
+    """Return (injection, progress label) for each active injection. A rolling restart lists only its current step."""
     shown_injections = list[tuple[Injection, str]]()
     for request in group_by_request(view.injections):
         active = [injection for injection in request if injection.state.live]
@@ -106,7 +106,7 @@ def _describe_progress(injection: Injection, view: View) -> str:
 
 
 class Faults(Pane):
-    """Active injections and earlier faults."""
+    """Lists active injections and earlier faults."""
 
     number = 3
     title = "Faults"
@@ -114,7 +114,7 @@ class Faults(Pane):
 
     @property
     def injection(self) -> str:
-        """The id of the selected injection, or an empty text."""
+        """The ID of the selected injection, or an empty string."""
         return self.cursor
 
     def action_choose(self) -> None:
@@ -132,7 +132,7 @@ class Faults(Pane):
             rows = [Row(line((f"○ {empty_text}", "dim")))]
         earlier = [record for record in view.fault_records[-MAX_EARLIER:] if not _is_listed_as_active(record)]
         outcomes = [build_outcome(record) for record in reversed(earlier)]
-        outcomes.sort(key=lambda outcome: not outcome.is_injected)  # injected faults come first
+        outcomes.sort(key=lambda outcome: not outcome.is_injected)  # List injected faults first.
         width = min(columns // 3, max((count_cells(outcome.title) for outcome in outcomes), default=0))
         for outcome in outcomes:
             lines = [*_build_outcome_lines(outcome, width, columns), *_build_side_effect_lines(outcome)]
@@ -141,7 +141,7 @@ class Faults(Pane):
         return rows
 
     def _build_active(self, injection: Injection, progress: str, columns: int) -> list[Row]:
-        """Return an active injection, with the side effects of its fault under the first one."""
+        """Return the rows for an active injection. A fault's side effects are listed under its first injection."""
         outcomes = (build_outcome(record) for record in self.view.fault_records if record.injection == injection.id)
         side_effects = (Row(each) for outcome in outcomes for each in _build_side_effect_lines(outcome))
         return [*self._build_injection(injection, progress, columns), *side_effects]
@@ -163,7 +163,7 @@ class Faults(Pane):
         left_s = measure_time_left(injection, self.view)
         return line((f"{format_duration(left_s)} left", "warn" if left_s < 30 else "t"))
 
-    # frame
+    # Border
 
     def build_status(self) -> Line:
         view = self.view
@@ -202,7 +202,7 @@ class Faults(Pane):
 
 
 def build_revert_hint(view: View) -> Line:
-    """Return the key that reverts a fault, while there is one that it would revert."""
+    """Return the hint for the revert key, or an empty line if nothing can be reverted."""
     if view.read_only or all(injection.state is InjectionState.REVERTING for injection in view.active):
         return EMPTY_LINE
     is_one = len(list_shown_injections(view)) == 1
@@ -210,7 +210,7 @@ def build_revert_hint(view: View) -> Line:
 
 
 def name_injection(injection: Injection) -> Line:
-    """Return the mark, the kind and the place of an injection."""
+    """Return an injection's marker, fault type and target."""
     if injection.is_hidden:
         return line((f"◆ {HIDDEN_TITLE}", "act"))
     place = injection.component if injection.domain and injection.state.stuck else injection.place
@@ -218,7 +218,7 @@ def name_injection(injection: Injection) -> Line:
 
 
 def _has_time_left(injection: Injection) -> bool:
-    """Return whether the remaining time is known, and is the news: before and after it, the progress is."""
+    """Return whether to show the remaining time. While injecting or reverting, progress is shown instead."""
     return injection.state is InjectionState.VERIFIED and bool(injection.expires_wall)
 
 
@@ -227,7 +227,7 @@ def _is_listed_as_active(record: FaultRecord) -> bool:
 
 
 def _build_outcome_lines(outcome: FaultOutcome, title_width: int, columns: int) -> list[Line]:
-    """Return the result of a fault on one line, in brief words if necessary, or else wrapped under its title."""
+    """Format a fault outcome on one line, abbreviated if needed. If it still does not fit, wrap it below the title."""
     mark = ("· ", "dim") if outcome.is_injected else ("▲ ", "warn")
     words = f"{outcome.detection} · {outcome.clients}"
     width = max(title_width, count_cells(outcome.title))
@@ -249,7 +249,7 @@ def _build_side_effect_lines(outcome: FaultOutcome) -> list[Line]:
 
 
 def build_entry_line(entry: FaultEntry, columns: int) -> Line:
-    """Return one line for a kind: its name and what it does, or dimmed with the reason why it cannot work here."""
+    """Return a fault type's name and summary. If it is unavailable, dim it and show the reason instead."""
     fault = entry.fault
     availability = entry.availability
     kind = clean_text(fault.kind)

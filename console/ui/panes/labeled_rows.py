@@ -10,15 +10,15 @@ from console.ui.styled_text import Line, Span, line, merge_spans, pad, wrap
 from console.util.safe_output import clean_block
 
 LABEL_WIDTH = 10
-MIN_HANGING_COLUMNS = 44  # in a narrower pane, the text wraps under its label
+MIN_HANGING_COLUMNS = 44  # In narrower panes, text wraps below its label.
 
 
 class LabeledRow(Struct, frozen=True):
-    """A label and its sentences, the most important first. Each sentence has a style."""
+    """A label and its styled sentences, most important first."""
 
     label: str
     sentences: tuple[Span, ...]
-    is_optional: bool = False  # it may be omitted entirely
+    is_optional: bool = False  # The row may be omitted entirely.
 
 
 def fit_rows(rows: Sequence[LabeledRow], columns: int, height: int) -> list[Line]:

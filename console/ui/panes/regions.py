@@ -1,4 +1,4 @@
-"""The list of regions by stores, and the text about one region."""
+"""The widgets of the Regions screen: the region table and the details of the selected region."""
 
 from __future__ import annotations
 
@@ -35,8 +35,8 @@ from console.util.formatting import pluralize
 MAX_STORE_ROWS = 8
 BAR_WIDTH = 20
 LABEL_WIDTH = 10
-WORD_WIDTH = 10  # of the longest peer with its word
-OTHER_COLUMNS_WIDTH = 42  # that the stores' columns leave to region, state and last change
+WORD_WIDTH = 10  # Fits the longest peer glyph and label.
+OTHER_COLUMNS_WIDTH = 42  # Reserved for the region, state and last change columns.
 _PEER_GLYPHS: dict[PeerState, Span] = {
     PeerState.LEADER: ("★", "accent"),
     PeerState.FOLLOWER: ("·", "dim"),
@@ -55,7 +55,7 @@ _STORE_COLUMNS = (
 
 
 class RegionTable(Listing):
-    """A row for each region and a column for each store; for many regions or stores, a summary and a list."""
+    """Shows a region-by-store matrix. With many regions or stores, shows a store summary and a region list instead."""
 
     BINDINGS = build_bindings(Where.REGIONS)
     view: reactive[View] = reactive(BLANK_VIEW, repaint=False, init=False)
@@ -70,7 +70,7 @@ class RegionTable(Listing):
         self.rebuild()
 
     def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:  # noqa: ARG002
-        """Leave `home` and `end` to a replay."""
+        """Disable `home` and `end` during a replay, where they control playback."""
         return not (action in ("home", "end") and self.view.playback is not None)
 
     def build_heading(self) -> Line:
@@ -160,7 +160,7 @@ class RegionTable(Listing):
 
 
 def _has_list(view: View) -> bool:
-    """Return whether there is a list to show. In a replay an outdated one does not count."""
+    """Return whether there is a region list to show. During a replay, an outdated list is not shown."""
     if build_cluster_status(view).is_unknown:
         return False
     return view.cluster.region_list.at is not None and (view.playback is None or is_list_current(view.cluster))
@@ -179,7 +179,7 @@ def _build_note(text: str, columns: int) -> list[Row]:
 
 
 def _build_search_text(health: RegionHealth) -> str:
-    """Return what the filter looks at: `/tikv1 leader` finds the regions that a store leads."""
+    """Return the text that the filter matches. For example, `/tikv1 leader` finds the regions led by tikv1."""
     region = health.region
     peers = " ".join(f"{name} {state.label}" for name, state in health.peers.items())
     heat = "hot" if region.is_hot else ""
@@ -196,7 +196,7 @@ def _build_store_name(view: View, name: str) -> Line:
 
 
 def _build_store_rows(view: View, columns: int) -> list[Row]:
-    """Return the summary by store; of many stores the unhealthy ones, then those with the most leaders."""
+    """Return the per-store summary. If there are too many stores, keep unhealthy ones, then those with most leaders."""
     cluster = view.cluster
     pd_stores = {name: pd for name in _list_stores(cluster) if (pd := cluster.stores[name].pd) is not None}
     lost_components = build_cluster_status(view).lost
@@ -276,7 +276,7 @@ def _build_state(health: RegionHealth) -> Span:
 
 
 def _build_change(region: PdRegion, view: View) -> Line:
-    """Return the latest change with its age, as in `★ tikv1 → tikv0 3s` or `+ tikv3 12s`."""
+    """Format the latest change and its age, such as `★ tikv1 → tikv0 3s` or `+ tikv3 12s`."""
     change = region.change
     if change is None:
         return EMPTY_LINE
@@ -294,7 +294,7 @@ def _build_change(region: PdRegion, view: View) -> Line:
 
 
 class RegionText(Listing, can_focus=False):
-    """The peers, the range and the running operator of one region."""
+    """Shows a region's peers, key range and running operator."""
 
     def __init__(self) -> None:
         super().__init__(id="region")
@@ -302,7 +302,6 @@ class RegionText(Listing, can_focus=False):
         self._view = BLANK_VIEW
 
     def show_region(self, health: RegionHealth | None, view: View) -> None:
-        """Show this region, or none."""
         self._health = health
         self._view = view
         self.rebuild()

@@ -1,4 +1,4 @@
-"""The progress of an experiment: its plan before it runs, live figures while it runs, and its result afterwards."""
+"""Shows an experiment's plan before it runs, live metrics while it runs, and the result afterward."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from console.util.formatting import compact_units, pluralize
 
 STATUS_TONES = {"HYPOTHESIS_CONFIRMED": "ok", "HYPOTHESIS_REJECTED": "warn", "EXPERIMENT_FAILED": "bad"}
 LABEL_WIDTH = 12
-GAUGES_WIDTH = 74  # cells for the gauges where criteria are shown beside them
+GAUGES_WIDTH = 74  # Width of the gauges when criteria are shown beside them.
 MIN_CRITERIA_WIDTH = 36
 GAUGE_COLUMNS = (
     Column("name", "", width=11, keep=100),
@@ -38,7 +38,7 @@ _PHASE_MESSAGES = {
 
 
 class RunProgress(Listing):
-    """The plan or the progress of the selected experiment."""
+    """Shows the plan or progress of the selected experiment."""
 
     def __init__(self) -> None:
         super().__init__(id="course")
@@ -50,7 +50,7 @@ class RunProgress(Listing):
     def show_experiment(
         self, entry: ExperimentEntry | None, run: ExperimentRun | None, now: float, *, needs_confirmation: bool = False
     ) -> None:
-        """Show this experiment, and its run if it has one."""
+        """Show an experiment. `run` is ignored if it belongs to a different experiment."""
         is_own_run = run is not None and entry is not None and run.name == entry.name
         self.entry = entry
         self.run = run if is_own_run else None
@@ -62,7 +62,7 @@ class RunProgress(Listing):
         return line((self.entry.title if self.entry else "", "title"))
 
     def build_status(self) -> Line:
-        """Return the time that is left of the present phase."""
+        """Return the time remaining in the current phase."""
         run = self.run
         if run is None or not run.running or run.phase_ends is None or run.phase_ends < self._now:
             return EMPTY_LINE
@@ -96,7 +96,7 @@ def _build_labelled_lines(label: str, text: str, columns: int) -> list[Line]:
 
 
 def _build_progress(run: ExperimentRun, columns: int) -> list[Line]:
-    """Return the state and the gauges of a run first, then its steps."""
+    """Return the run's status and gauges, followed by its steps."""
     rows = _build_result(run, columns) if run.status else [line((_PHASE_MESSAGES.get(run.phase, run.phase), "act"))]
     criteria_width = columns - GAUGES_WIDTH - 2
     gauges = _build_gauges(run.gauges, min(columns, GAUGES_WIDTH))
@@ -119,7 +119,7 @@ def _build_progress(run: ExperimentRun, columns: int) -> list[Line]:
 
 
 def _build_analyses(run: ExperimentRun, evaluated: Sequence[tuple[str, str, bool | None]], columns: int) -> list[Line]:
-    """Return criteria or gates; while the run lasts, with the verdicts that they would get now."""
+    """Return the lines for criteria or gates. While the run is in progress, their verdicts are provisional."""
     words = _FINAL_MARKS if run.status else _INTERIM_MARKS
     return [
         one for name, measured, passed in evaluated for one in _build_analysis(*words[passed], name, measured, columns)
@@ -127,7 +127,7 @@ def _build_analyses(run: ExperimentRun, evaluated: Sequence[tuple[str, str, bool
 
 
 def _build_gauges(gauges: tuple[Gauge, ...], columns: int) -> list[Line]:
-    """Return baseline, live value and difference of every measure."""
+    """Return a table with the baseline, live value and delta of each metric."""
     if not gauges:
         return []
     table = fit_grid((fit_column(GAUGE_COLUMNS[0], [g.name for g in gauges], 24), *GAUGE_COLUMNS[1:]), columns)

@@ -1,4 +1,4 @@
-"""The strip with the newest events of the timeline; the newest is at the bottom."""
+"""The dashboard's event strip, which shows the latest timeline events with the newest at the bottom."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ from console.ui.styled_text import Line, clean_text, clip, line, measure_width, 
 from console.ui.widgets.listing import Listing, Row, is_match
 
 SOURCE_WIDTH = 10
-MIN_SOURCE_COLUMNS = 72  # a narrower strip gives the room of the sources to the texts
+MIN_SOURCE_COLUMNS = 72  # Narrower strips omit the source column.
 
 
 def build_event_line(event: TimelineEvent, *, with_source: bool = True) -> Line:
-    """Return an event as a line: time, tone, source and text."""
+    """Format an event as one line with its time, tone glyph, source and text."""
     glyph, tone = TONE_GLYPHS.get(event.tone, TONE_GLYPHS["info"])
     text = {"info": "t", "good": "t"}.get(event.tone, tone)
     source = pad(line((clip(clean_text(event.source), SOURCE_WIDTH - 1), "dim")), SOURCE_WIDTH) if with_source else ()
@@ -26,7 +26,7 @@ def build_event_line(event: TimelineEvent, *, with_source: bool = True) -> Line:
 
 
 def _wrap_event(event_line: Line, columns: int) -> list[Line]:
-    """Return an event on as many rows as it needs."""
+    """Wrap an event line with a hanging indent."""
     *head, (text, style) = event_line
     indent = measure_width(tuple(head))
     if measure_width(event_line) <= columns:
@@ -36,8 +36,11 @@ def _wrap_event(event_line: Line, columns: int) -> list[Line]:
 
 
 def filter_events(events: tuple[TimelineEvent, ...], filter_text: str) -> list[TimelineEvent]:
-    """Return the events that match a filter: `from:docker` is a source, `on:tikv1` a component, and all other words a
-    text in source, tone or text."""
+    """Return the events that match a filter.
+
+    `from:docker` matches a source and `on:tikv1` matches a component. Any other words are matched against the source,
+    tone and text.
+    """
     remaining_events = []
     for word in filter_text.split(" "):
         key, colon, value = word.partition(":")
@@ -53,7 +56,7 @@ def filter_events(events: tuple[TimelineEvent, ...], filter_text: str) -> list[T
 
 
 class Strip(Listing, can_focus=False):
-    """The newest events, in a frame or as single lines; `t` opens the whole timeline."""
+    """Shows the latest events, with a border if there is space. `t` opens the full timeline."""
 
     view: reactive[View] = reactive(BLANK_VIEW, repaint=False, init=False)
 
@@ -69,7 +72,7 @@ class Strip(Listing, can_focus=False):
 
     def _list_lines(self, count: int) -> list[Line]:
         events = filter_events(self.view.timeline, self.filter_text)
-        if not self.filter_text:  # the addresses of a simulated cluster are for those who look them up
+        if not self.filter_text:  # Hide the simulator's info events, such as its addresses, unless filtering.
             events = [event for event in events if (event.source, event.tone) != (SIMULATED_SOURCE, "info")]
         empty_text = "no event matches the filter" if self.filter_text else "events appear here as they happen"
         return [

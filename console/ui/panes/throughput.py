@@ -1,4 +1,4 @@
-"""The Throughput pane: what clients get against what they usually get, with the consistency check under it."""
+"""The Throughput pane: client throughput compared with the baseline, with the consistency check below the chart."""
 
 from __future__ import annotations
 
@@ -54,25 +54,25 @@ from console.util.structs import replace
 from .base import Pane
 from .check_line import describe_check, draw_check_line
 
-PRESENT_ERRORS_S = 10.0  # for so long after its last line, a burst of the client's errors is shown
-MIN_TWO_CHART_ROWS = 20  # rows from which latency gets its own chart
+PRESENT_ERRORS_S = 10.0  # How long a burst of client errors stays visible after its last log line.
+MIN_TWO_CHART_ROWS = 20  # Minimum height for a separate latency chart.
 MIN_CHART_COLUMNS = 20
-TITLE_WIDTH = 18  # of the pane's name in its frame
+TITLE_WIDTH = 18  # Space for the pane title in the border.
 _ERROR_WORDS = {FAILED_AT_ONCE: "refused or reset", TIMED_OUT: "timed out", OTHER_ERROR: "from PD"}
 _LABEL_BY_COUNTER = {"check": "consistency check", "application": "app probes"}
 WHOSE_READS = "read probes"
 SPARKLINE_WIDTH = 20
-MAX_SCRAPES = 600  # scrapes; there is one every five seconds
+MAX_SCRAPES = 600  # Stores are scraped every 5s.
 
 
 class StoreLatencies:
-    """The 99th percentile of the stores' latency at each scrape, in milliseconds."""
+    """The history of store p99 latency in milliseconds, with one sample per scrape."""
 
     def __init__(self) -> None:
         self._points: deque[tuple[float, float]] = deque(maxlen=MAX_SCRAPES)
 
     def add_sample(self, cluster: Cluster) -> None:
-        """Add the value of a new scrape, if there is one."""
+        """Record the p99 latency if there has been a new scrape."""
         at = max((s.metrics.at for s in cluster.stores.values() if s.metrics is not None), default=None)
         if at is None or (self._points and at <= self._points[-1][0]):
             return
@@ -80,12 +80,12 @@ class StoreLatencies:
             self._points.append((at, ms))
 
     def list_until(self, cluster: Cluster) -> list[tuple[float, float]]:
-        """Return the values up to the time of this cluster: a replay may have been wound back."""
+        """Return the samples up to `cluster.t`. Later samples can exist after a replay is rewound."""
         return [p for p in self._points if p[0] <= cluster.t]
 
 
 class Throughput(Pane):
-    """The throughput, latency and errors that the workload reports."""
+    """Shows client throughput, latency and errors."""
 
     number = 2
     title = "Throughput"
@@ -100,7 +100,7 @@ class Throughput(Pane):
         return build_cluster_status(self.view).client_impact
 
     def _find_shown_round(self) -> ReadRound | None:
-        """Return the latest round of read probes if the chart shows those."""
+        """Return the latest read probe round if the chart shows read probes, otherwise None."""
         shown = self._impact.shown
         return self.view.cluster.reads.rounds[-1] if shown is not None and shown.source is Source.PROBES else None
 
@@ -134,10 +134,10 @@ class Throughput(Pane):
             lines += draw_latencies(shown.samples, points, axis, latency_rows - 1)
         return [Row(each) for each in lines]
 
-    # figures
+    # Metrics
 
     def _list_figures(self) -> list[Line]:
-        """Return the present figures of the best source, the most important first."""
+        """Return the current metrics from the best available source, most important first."""
         if (latest := self._find_shown_round()) is not None:
             return self._list_read_figures(latest)
         last = self._read_last_interval()
@@ -155,11 +155,11 @@ class Throughput(Pane):
             source_label = _LABEL_BY_COUNTER.get(self.view.cluster.workload.counted_by, find_tool_name(self.view))
         rate = self._build_rate(last, UNIT_BY_STATE.get(state, "ops/s"))
         failed = line((f"{format_count(last.errors)} failed", "bad")) if last.errors else EMPTY_LINE
-        latency = self._build_latency(last) if last.count else EMPTY_LINE  # Without requests it would look healthy.
+        latency = self._build_latency(last) if last.count else EMPTY_LINE  # Idle latency would look healthy.
         return [rate, line((source_label, "dim")), failed, latency]
 
     def _build_rate(self, last: Interval, unit: str) -> Line:
-        """Return the last rate, beside the usual one where it is far from that."""
+        """Return the latest rate, with the baseline if the two differ significantly."""
         status = build_cluster_status(self.view)
         impact = status.client_impact
         baseline_ops = self._find_baseline_ops()
@@ -169,7 +169,7 @@ class Throughput(Pane):
         baseline_rate = format_count(round_to_two_digits(baseline_ops))
         losses = [period for period in impact.periods if period.type in AREA_STYLES]
         if status.client_state is not None and any(period.is_ongoing for period in losses):
-            rate = format_count(round_to_two_digits(impact.traffic.latest.ops))  # as in the map and the diagnosis
+            rate = format_count(round_to_two_digits(impact.traffic.latest.ops))  # Matches the map and the diagnosis.
             return line((f"{rate} {unit}, baseline {baseline_rate}", IMPACT_TONES[status.client_state.impact]))
         if is_catching_up(last.ops, baseline_ops):
             word = "catching up" if losses and losses[-1].ended > last.t - CATCH_UP_S else "now"
@@ -177,9 +177,9 @@ class Throughput(Pane):
         return line((rate, "strong"), f" {unit}")
 
     def _build_latency(self, last: Interval) -> Line:
-        """Return one current latency: the mean that clients measure, or else the p99 that the stores report.
+        """Return the current latency measured by clients, falling back to the p99 reported by stores.
 
-        The percentiles of go-ycsb are cumulative since its start, so they would hide a fault.
+        go-ycsb's percentiles are not used, because they are cumulative since startup and would hide a fault.
         """
         cluster = self.view.cluster
         mean_ms = read_mean_ms(last)
@@ -203,7 +203,7 @@ class Throughput(Pane):
         return parts
 
     def _read_last_interval(self) -> Interval | None:
-        """Return the last interval with the steady figures that are on screen."""
+        """Return the last workload interval, with its values rounded and smoothed for display."""
         last = find_last_interval(self.view)
         if last is None or not last.count or find_tool_name(self.view):
             return last
@@ -211,11 +211,14 @@ class Throughput(Pane):
         mean_ms = read_mean_ms(last)
         mean_us = None if mean_ms is None else 1000 * self._steady(("mean",), mean_ms, last.t, LATENCY_NOISE)
         if (slow := self._impact.find_ongoing(ImpactType.HIGH_LATENCY)) is not None and slow.latency_ms is not None:
-            mean_us = 1000 * round_rate(slow.latency_ms)  # the diagnosis quotes this figure
+            mean_us = 1000 * round_rate(slow.latency_ms)  # Matches the value in the diagnosis.
         return replace(last, ops=ops, mean_us=mean_us)
 
     def _build_load_hint(self) -> Line:
-        """Return the state of the load, with the key that starts it. Without a generator that is the console's own."""
+        """Return the workload state and its start key.
+
+        Without a load generator, the key starts the built-in workload.
+        """
         view = self.view
         state = find_load_state(view)
         has_own = view.load_on is None and not view.read_only and bool(view.cluster.instances)
@@ -224,7 +227,7 @@ class Throughput(Pane):
         is_problem = state in (LoadState.UNREADABLE, LoadState.TOOL_DOWN, LoadState.TOOL_FAILED)
         return line((state.value, "warn" if is_problem else "dim"), *hint)
 
-    # frame
+    # Border
 
     def build_status(self) -> Line:
         stale_source = find_stalest_source(self.view, ("ycsb", "workload", "load"))
@@ -234,13 +237,13 @@ class Throughput(Pane):
         return join_parts([stale, *self._list_figures()], self.body_width - TITLE_WIDTH)
 
     def build_footer(self) -> Line:
-        """Return the verdict of the check; without one, what else is known of the load."""
+        """Return the consistency check verdict, or workload notes if there is no check."""
         cluster = self.view.cluster
         parts = self._list_load_notes() if cluster.consistency is None else describe_check(cluster.consistency)
         return join_parts(parts, self.body_width - 2)
 
     def _list_load_notes(self) -> list[Line]:
-        """Return the servers' count beside the own reads, why those are missing, or the client's connection errors."""
+        """Return notes on the workload, such as the server-reported rate, why read probes are off, or client errors."""
         cluster = self.view.cluster
         load = cluster.workload
         if cluster.application is not None and cluster.application.error and not is_serving(cluster.application):
@@ -274,7 +277,7 @@ class Throughput(Pane):
 
 
 class ThroughputChart(Throughput, can_focus=False):
-    """The Throughput pane on another screen than the dashboard, where it has no number."""
+    """The Throughput pane for use outside the dashboard. It cannot be focused."""
 
     def build_heading(self) -> Line:
         return line((self.title, "title"))

@@ -1,7 +1,6 @@
-"""The Detection and impact pane: the time to detect and the client impact in large digits, and each source's time.
+"""The Detection and impact pane: time to detect and client impact in large digits, and each source's detection time.
 
-Every time counts from the same zero: the moment before the fault was injected, or the beginning of an incident that no
-injection explains.
+All times are measured from just before the injection, or from the start of the incident if it was not injected.
 """
 
 from __future__ import annotations
@@ -27,20 +26,20 @@ from console.util.formatting import format_duration
 
 from .base import Pane
 
-FIGURE_WIDTH = 20  # for `123.4 s` in large digits
+FIGURE_WIDTH = 20  # Fits `123.4 s` in large digits.
 MIN_LANES_WIDTH = 28
 IDLE_TEXT = "Inject a fault (f) to measure the time to detect it and its client impact."
-TITLE_WIDTH = 29  # of the pane's name in its frame
+TITLE_WIDTH = 29  # Space for the pane title in the border.
 NAME_WIDTH = 13
 VALUE_WIDTH = 8
 MIN_TRACK_WIDTH = 5
-SAME_TIME_S = 0.05  # a smaller difference counts as the same time
+SAME_TIME_S = 0.05  # Times closer than this are treated as equal.
 _TRACK_SCALES_S = (5, 10, 30, 60, 120, 300, 600)
 DIAGNOSED = "diagnosed"
-PD_NOTICED = "PD noticed"  # PD itself says that something is wrong
-PD_DATA = "PD metrics"  # the console found a symptom in PD's metrics before PD itself reported a problem
+PD_NOTICED = "PD noticed"  # PD itself reported a problem.
+PD_DATA = "PD metrics"  # The console found a symptom in PD's metrics before PD reported a problem.
 _NAME_BY_LANE = {Vantage.PD.value: PD_DATA, Vantage.WORKLOAD.value: "clients"}
-_CAPTION_BY_IMPACT_TYPE = {  # the first type with a period is shown
+_CAPTION_BY_IMPACT_TYPE = {  # The first type that has an impact period is shown.
     ImpactType.STALLED: "{subject} stalled",
     ImpactType.BLOCKED: "txns blocked",
     ImpactType.DEGRADED: "{subject} slowed",
@@ -51,30 +50,33 @@ _CAPTION_BY_IMPACT_TYPE = {  # the first type with a period is shown
 
 
 class Lane(NamedTuple):
-    """One event of a timer."""
+    """A milestone in a fault's timeline, such as detection by one source."""
 
     name: str
-    seconds: float | None  # since the timer's zero; None if it has not happened
+    seconds: float | None  # Time since the fault began, or None if the milestone has not been reached.
 
 
 class Figure(NamedTuple):
-    """A duration in large digits."""
+    """A duration to draw in large digits, with its caption."""
 
-    seconds: str  # `--` if it is not known
+    seconds: str  # `--` if unknown.
     caption: str
     style: str
 
 
 def list_shown_records(view: View) -> list[FaultRecord]:
-    """Return the timers that run, or else the newest. While the state is unknown, only those of injected faults."""
+    """Return the running fault records, or else the latest.
+
+    If the cluster state is unknown, only injected faults count.
+    """
     records = [record for record in view.fault_records if record.injection or not build_cluster_status(view).is_unknown]
     return [record for record in records if record.running] or records[-1:]
 
 
 def format_figure(record: FaultRecord, now: float) -> str:
-    """Return the time to detect. Until then it counts whole seconds, so that it never has to run back.
+    """Format the time to detect. Before detection, count whole seconds so that the display never runs backward.
 
-    An incident that nobody injected has none, because nobody knows when it began.
+    Returns `--` for an incident that was not injected, because its true start time is unknown.
     """
     if record.before or not record.injection or (record.detected is None and not record.running):
         return "--"
@@ -84,13 +86,12 @@ def format_figure(record: FaultRecord, now: float) -> str:
 
 
 def describe_detection(record: FaultRecord, now: float) -> Figure:
-    """Return the time to detect."""
     caption = "to detect" if record.injection else NOT_INJECTED
     return Figure(format_figure(record, now), caption, "dim" if record.detected is None else "strong")
 
 
 def describe_client_impact(record: FaultRecord) -> Figure:
-    """Return the duration of the worst client impact."""
+    """Return the duration of the most severe client impact."""
     impact = record.impact
     for impact_type, caption in _CAPTION_BY_IMPACT_TYPE.items():
         if (period := impact.find_longest(impact_type)) is not None:
@@ -104,7 +105,7 @@ def describe_client_impact(record: FaultRecord) -> Figure:
 
 
 def list_lanes(record: FaultRecord, view: View) -> list[Lane]:
-    """Return the vantage points, the diagnosis and PD's own notice."""
+    """Return the lanes for detection by each source, for the diagnosis, and for when PD noticed."""
     lane_times = dict(record.lanes)
     times = [(_NAME_BY_LANE.get(v) or name_vantage(v.value, view.cluster), lane_times.get(v)) for v in Vantage]
     pd_data = lane_times.get(Vantage.PD)
@@ -116,7 +117,7 @@ def list_lanes(record: FaultRecord, view: View) -> list[Lane]:
 
 
 def list_later_lanes(record: FaultRecord) -> list[Lane]:
-    """Return the other milestones that were reached, the most important first."""
+    """Return the remaining milestones that have been reached, most important first."""
     times = (
         ("clients back", record.clients_recovered),
         ("reverted", record.reverted),
@@ -135,7 +136,7 @@ def _sort_lanes(lanes: Sequence[Lane]) -> list[Lane]:
 
 
 def _join_lanes(lanes: Sequence[Lane], columns: int) -> Line:
-    """Return as many of the first lanes as fit, in the order in which they happened."""
+    """Join as many leading lanes as fit on one line, sorted by time."""
     for count in range(len(lanes), 0, -1):
         joined = join_parts(map(_format_lane, _sort_lanes(lanes[:count])), sys.maxsize)
         if measure_width(joined) <= columns:
@@ -148,14 +149,14 @@ def _format_lane(lane: Lane) -> Line:
 
 
 def compare_with_pd(record: FaultRecord) -> Span:
-    """Return how the console's detection compares with PD's own notice."""
+    """Describe the console's detection time relative to when PD noticed the problem."""
     detected_at = record.detected
     if record.before:
         return ("began before this session", "dim")
     if detected_at is None:
         return ("not detected yet" if record.running else "not detected", "dim")
     if record.pd_noticed is not None:
-        lead_s = round(record.pd_noticed - record.began, 1) - round(detected_at - record.began, 1)  # as the lanes show
+        lead_s = round(record.pd_noticed - record.began, 1) - round(detected_at - record.began, 1)  # Match the lanes.
         if record.pd_noticed - detected_at < SAME_TIME_S or not lead_s:
             return ("PD noticed first", "dim")
         return (f"{format_seconds(lead_s)} before PD noticed", "accent")
@@ -174,7 +175,7 @@ def _describe_impact_in_words(record: FaultRecord) -> Line:
 
 
 class DetectionTimer(Pane):
-    """A timer for each present cause."""
+    """Shows the detection time and client impact of each active fault or incident."""
 
     number = 4
     title = "Detection and impact"
@@ -194,7 +195,7 @@ class DetectionTimer(Pane):
         return [Row(each) for each in lines]
 
     def _draw_in_words(self, record: FaultRecord, columns: int, count: int) -> list[Line]:
-        """Return one of several faults, on two lines if there is room."""
+        """Draw a text summary of one of `count` concurrent faults, on two lines if there is space."""
         title = line((record.title, "act"))
         parts = [part for part in self._list_parts(record) if part != title]
         if self.body_height < 2 * count:
@@ -202,7 +203,7 @@ class DetectionTimer(Pane):
         return [title, line("  ", *join_parts(parts, columns - 2))]
 
     def _draw_with_figures(self, record: FaultRecord, columns: int) -> list[Line]:
-        """Return both figures side by side. The lanes go to their right, or else on the lines below."""
+        """Draw detection time and client impact side by side, with the lanes on the right or below."""
         has_lanes = columns >= 2 * FIGURE_WIDTH + MIN_LANES_WIDTH and self.body_height > DIGIT_ROWS
         width = FIGURE_WIDTH if has_lanes else columns // 2
         detection = self._draw_figure(describe_detection(record, self.view.now), width)
@@ -228,7 +229,7 @@ class DetectionTimer(Pane):
         return self.body_width >= 2 * FIGURE_WIDTH + MIN_LANES_WIDTH and lane_count <= self.body_height
 
     def _draw_figure(self, figure: Figure, width: int) -> list[Line]:
-        """Return the digits with the caption below, or beside them in a low pane."""
+        """Draw large digits with the caption below, or beside them if the pane is short."""
         unit = "" if figure.seconds == "--" else " s"
         top, middle, bottom = draw_large_digits(figure.seconds, figure.style)
         caption = (figure.caption, "dim" if figure.style == "dim" else "t")
@@ -239,7 +240,7 @@ class DetectionTimer(Pane):
         return [pad(cut(each, width - 1), width) for each in lines]
 
     def _draw_lane(self, lane: Lane, record: FaultRecord, room: int) -> Line:
-        """Return one lane: its name, a track up to its time, and the time."""
+        """Draw a lane: its name, a bar proportional to its time, and the time."""
         name = pad(line((lane.name, "dim" if lane.seconds is None else "t")), NAME_WIDTH)
         is_blind_spot = lane.seconds is None and lane.name in (PD_DATA, PD_NOTICED) and not record.pd_sees
         if lane.seconds is not None:
@@ -254,7 +255,10 @@ class DetectionTimer(Pane):
         return (*name, *pad(track, max(0, width)), (value[0].rjust(VALUE_WIDTH), value[1]))
 
     def _draw_track(self, lane: Lane, record: FaultRecord, width: int) -> Line:
-        """Draw a line up to the lane's time; before that, a dotted line that grows while the fault lasts."""
+        """Draw a bar up to the lane's time.
+
+        For a pending lane, draw a dashed bar that grows while the fault is active.
+        """
         is_waiting = record.running and record.ended is None
         waited_s = max(0.0, self.view.now - record.began) if is_waiting else 0.0
         longest_s = max(waited_s, *(each.seconds or 0.0 for each in list_lanes(record, self.view)))
@@ -264,7 +268,7 @@ class DetectionTimer(Pane):
         return line(("━" * round(min(1.0, lane.seconds / scale_s) * (width - 1)) + "●", "info"))
 
     def _list_parts(self, record: FaultRecord) -> list[Line]:
-        """Return a timer in words."""
+        """Return the parts of a fault's one-line text summary."""
         title = line((record.title, "act"))
         impact = _describe_impact_in_words(record)
         if not record.injection and not record.before:
@@ -279,11 +283,11 @@ class DetectionTimer(Pane):
 
     def build_status(self) -> Line:
         records = list_shown_records(self.view)
-        has_lanes = len(records) == 1 and self.body_height >= DIGIT_ROWS  # every other form names its faults itself
+        has_lanes = len(records) == 1 and self.body_height >= DIGIT_ROWS  # Other layouts show the title in the body.
         return line((clip(records[0].title, self.body_width - TITLE_WIDTH), "act")) if has_lanes else EMPTY_LINE
 
     def build_footer(self) -> Line:
-        """Return the later events, where they have no lanes."""
+        """Return the later milestones if there is no space to show them as lanes."""
         records = list_shown_records(self.view)
         later_lanes = list_later_lanes(records[0]) if len(records) == 1 else []
         if not later_lanes or self._has_room_for_later_lanes(records[0]):

@@ -1,4 +1,4 @@
-"""The Topology pane: a map of the cluster, or the table of what each vantage point reports."""
+"""The Topology pane, which shows the cluster as a map or as a table of states by source."""
 
 from __future__ import annotations
 
@@ -27,31 +27,31 @@ from console.util.formatting import pluralize
 
 from .topology_table import TopologyTable
 
-_TARGET_ROLES = (Role.PD, Role.STORE, *PLAIN_ROLES, Role.LOAD)  # in the order of the table's rows
-TITLE_MARGIN = 4  # cells of the frame between the title and the status
+_TARGET_ROLES = (Role.PD, Role.STORE, *PLAIN_ROLES, Role.LOAD)  # In table row order.
+TITLE_MARGIN = 4  # Border cells between the title and the status.
 SEPARATOR_WIDTH = 3
-MIN_LOAD_COLUMNS = 72  # for three boxes with their request rate and latency
-BODY_OFFSET = (2, 1)  # of the first cell of the body from the corner of the frame
+MIN_LOAD_COLUMNS = 72  # Fits three boxes with their request rate and latency.
+BODY_OFFSET = (2, 1)  # Offset of the body from the top left corner of the border.
 
 
 class Topology(TopologyTable):
-    """The map, unless the operator asks for the table or filters its rows."""
+    """Shows the cluster map, or the table if the operator toggles it or sets a filter."""
 
     def __init__(self, *, id: str | None = None) -> None:  # noqa: A002  (Textual's name)
         super().__init__(id=id)
         self.wants_table = False
         self._has_user_selected = False
-        self._content: MapContent | None = None  # of the map that is shown
+        self._content: MapContent | None = None  # None while the table is shown.
         self._canvas = Canvas(0, 0)
-        self._drawn_map: tuple[MapContent, int, int, list[Row]] | None = None  # content, size, and the rows for them
+        self._drawn_map: tuple[MapContent, int, int, list[Row]] | None = None  # Cache: content, width, height, result.
 
     @property
     def shows_table(self) -> bool:
-        """Whether the table stands in place of the map."""
+        """Whether the table is shown instead of the map."""
         return self.wants_table or bool(self.filter_text)
 
     def switch_form(self) -> None:
-        """Show the table in place of the map, or the map again."""
+        """Toggle between the map and the table, and clear the filter."""
         self.wants_table = not self.shows_table
         self.set_filter("")
         self.move_cursor(0)
@@ -68,7 +68,7 @@ class Topology(TopologyTable):
             self._content = None
             return super().build_rows(columns)
         rows = self.body_height
-        # The default selection would draw an audience's attention to a store that the demo is not about.
+        # Hide the default selection in a demo, where it would draw attention to an unrelated store.
         is_hidden = self.view.is_presented and self.view.drill is None and not self._has_user_selected
         reader = MapReader(self.view, "" if is_hidden else self.cursor, shows_load=columns >= MIN_LOAD_COLUMNS)
         self._content = reader.read_content(max(1, rows - LABEL_ROWS))
@@ -110,13 +110,13 @@ class Topology(TopologyTable):
         return True
 
     def on_click(self, event: events.Click) -> None:
-        """Select the component under the mouse; a double click chooses it."""
+        """Select the clicked component. A double click opens its details."""
         name = self._canvas.find_name(event.x - BODY_OFFSET[0], event.y - BODY_OFFSET[1])
         self._has_user_selected |= bool(name)
         if self._content is not None and self.select_row(name) and event.chain > 1:
             self.action_choose()
 
-    # frame
+    # Border
 
     def build_status(self) -> Line:
         selected = line(("▸ ", "t"), (self.cursor, "t")) if self._content is not None and self.cursor else ()
@@ -124,11 +124,11 @@ class Topology(TopologyTable):
         room = self.body_width - measure_width(self.build_heading()) - TITLE_MARGIN
         staleness = self.build_staleness()
         if measure_width(selected) + measure_width(staleness) + SEPARATOR_WIDTH > room:
-            staleness = staleness[:1]  # without its reason
+            staleness = staleness[:1]  # Drop the reason.
         return join_parts([selected, staleness, switch], room)
 
     def build_footer(self) -> Line:
-        """Return what the map cannot draw, then the legend of what it draws now."""
+        """Return problems that the map cannot show, followed by a legend for the visible markers."""
         content = self._content
         if content is None:
             return EMPTY_LINE

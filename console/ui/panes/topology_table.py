@@ -1,4 +1,4 @@
-"""The table of the Topology pane: the servers and the health of regions, as each vantage point reports them."""
+"""The table form of the Topology pane: each server's state by source, and region health."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ BAR_WIDTH = 8  # cells
 _NAME_COLUMN = Column("name", "STORE", width=5, keep=100)
 _HOST_COLUMN = Column("host", "HOST", width=4, keep=86)
 MAX_HOST_WIDTH = 12
-MAX_PROBLEMS = 2  # lines
+MAX_PROBLEMS = 2  # Maximum number of problem lines.
 _STORE_COLUMNS = (
     Column("id", "ID", width=3, keep=40, right=True),
     Column("pd", "PD STATE", width=12, keep=90),
@@ -74,7 +74,7 @@ _MEMBER_COLUMNS = (
     Column("cpu", "CPU", width=5, keep=30, right=True),
     Column("mem", "MEM", width=5, keep=25, right=True),
 )
-NEAR_LIMIT_SHARE = 0.9  # share of the memory limit from which on the value is a warning
+NEAR_LIMIT_SHARE = 0.9  # Warn above this fraction of the memory limit.
 COLUMN_NAMES = tuple(c.key for c in _STORE_COLUMNS)
 REGION_KINDS = ("miss-peer", "down-peer", "pending-peer", "extra-peer", "offline-peer")
 _REGION_WORDS = ("miss", "down", "pending", "extra", "offline")
@@ -95,7 +95,7 @@ def _list_names(cluster: Cluster, role: Role, seen: Mapping[str, object]) -> tup
 
 @lru_cache(maxsize=8)
 def _build_name_column(names: tuple[str, ...]) -> Column:
-    """Return a name column with room for every name, its glyph and the mark of an injection."""
+    """Return a name column wide enough for every name, its glyph and the injection marker."""
     return fit_column(_NAME_COLUMN, [f"● {clean_text(n)} ◆" for n in names], MAX_NAME_WIDTH)
 
 
@@ -114,13 +114,13 @@ def _build_slow_score(score: int | None) -> Span:
 
 
 def draw_share_bar(value: int, maximum: int, size: int = BAR_WIDTH) -> str:
-    """Draw a value as its share of the maximum, in halves of a cell; a value above zero always shows."""
+    """Draw `value` as a fraction of `maximum` with half-cell resolution. A nonzero value is always visible."""
     halves = max(1, round(2 * size * value / maximum)) if value and maximum else 0
     return "━" * (halves // 2) + "╸" * (halves % 2)
 
 
 def _build_name(glyph: Span, name: str, marks: Mapping[str, str]) -> Line:
-    """Return a glyph with the component's name, and a diamond if this console has injected a fault into it."""
+    """Return a component's glyph and name, with a diamond if this console has injected a fault into it."""
     return line(glyph, (f" {name}", "strong"), (" ◆" if name in marks else "", "act"))
 
 
@@ -129,38 +129,38 @@ def _build_host(instance: Instance | None) -> dict[str, Cell]:
 
 
 class TopologyTable(Pane):
-    """The cluster as rows; the selected one is the target of `inject` and `details`."""
+    """Lists the cluster's components. The selected row is the target of `inject` and `details`."""
 
     number = 1
     title = "Topology"
     BINDINGS = build_bindings(Where.TOPOLOGY)
 
-    _initial_cursor = ""  # the row that was selected before any store was known
-    _cursor_placed = False  # whether a store has been selected since
+    _initial_cursor = ""  # The row that was selected before any store was known.
+    _cursor_placed = False  # Whether the initial store selection has been made.
 
     def __init__(self, *, id: str | None = None) -> None:  # noqa: A002  (Textual's name)
         super().__init__(id=id)
         self._steady = SteadyFigures()
-        self._most_leaders = 0  # of any store
-        self._store_rows: tuple[object, list[Row]] = None, []  # after the table and the names that they were made for
+        self._most_leaders = 0  # The highest leader count of any store.
+        self._store_rows: tuple[object, list[Row]] = None, []  # Cached rows, keyed by (table, store names).
 
     def rebuild(self) -> None:
-        """Select a store first: it is the usual target, and a PD leader should not be hit by accident."""
+        """Redraw, selecting a store initially. Stores are the usual target, and this avoids hitting PD by accident."""
         stores = _list_names(self.view.cluster, Role.STORE, self.view.cluster.stores)
         if stores and not self._cursor_placed:
-            if self.cursor == self._initial_cursor:  # the operator has not moved the cursor
+            if self.cursor == self._initial_cursor:  # The operator has not moved the cursor.
                 self.cursor = min(stores, key=natural_sort_key)
             self._cursor_placed = True
         super().rebuild()
         if not self._cursor_placed:
             self._initial_cursor = self.cursor
 
-    # rows
+    # Rows
 
     def build_rows(self, columns: int) -> list[Row]:
         cluster = self.view.cluster
         self._most_leaders = max((s.pd.leaders or 0 for s in cluster.stores.values() if s.pd is not None), default=0)
-        # A component has a row if any source knows it: an instance without a store in PD, and the reverse.
+        # Show a component if any source reports it, such as an instance unknown to PD or a store without an instance.
         all_members = _list_names(cluster, Role.PD, cluster.members)
         all_stores = _list_names(cluster, Role.STORE, cluster.stores)
         members = list(filter(self._is_shown, all_members))
@@ -209,7 +209,7 @@ class TopologyTable(Pane):
 
     @property
     def _engine(self) -> str:
-        """The source of the instances."""
+        """The name of the platform source that reports instances."""
         return self.view.cluster.traits.source
 
     def _name_columns(self, columns: Iterable[Column]) -> Iterator[Column]:
@@ -217,13 +217,13 @@ class TopologyTable(Pane):
         return (replace(c, title=title) if c.key == "docker" else c for c in columns)
 
     def _choose_columns(self) -> tuple[Column, ...]:
-        """Return the columns from the settings, in their order, or all."""
+        """Return the store columns configured in the settings, in that order, or all columns by default."""
         by_key = {c.key: c for c in _STORE_COLUMNS}
         chosen_columns = tuple(by_key[key] for key in getattr(self.app, "columns", ()) if key in by_key)
         return chosen_columns or _STORE_COLUMNS
 
     def _is_shown(self, name: str) -> bool:
-        """Return whether a component matches the filter, by its name and state words but not by its numbers."""
+        """Return whether a component's name or state labels match the filter. Numbers are not matched."""
         if not self.filter_text:
             return True
         cluster = self.view.cluster
@@ -257,7 +257,7 @@ class TopologyTable(Pane):
         return table.build_row(values)
 
     def _build_role(self, member: Member) -> Span:
-        """Return the member's role, or a dash if the member has never answered and no leader is known."""
+        """Return the PD member's role, or a dash if it has never responded and no leader is known."""
         if member.name == self.view.cluster.leader:
             return ("leader", "accent")
         heard = any(
@@ -289,7 +289,7 @@ class TopologyTable(Pane):
         return table.build_row(values)
 
     def _build_plain_row(self, table: Grid, name: str) -> Line:
-        """Return the row of a load client or of a plain server, which has its title in place of PD's state."""
+        """Return the row for a load client or a server other than PD or a store. The PD state column shows its role."""
         view = self.view
         instance = view.cluster.instances.get(name)
         role = find_role(view.cluster, name)
@@ -306,7 +306,7 @@ class TopologyTable(Pane):
         return table.build_row({"name": _build_name(glyph, name, list_injected_kinds(view)), **values})
 
     def _build_probe(self, name: str, probe: Probe | None) -> Span:
-        """Return the state of the probe; the round trip changes only when the difference means something."""
+        """Return the probe state, with the round-trip time smoothed so that it does not flicker."""
         if probe is not None and probe.reach is Reach.OK and probe.rtt_ms is not None:
             probe = replace(probe, rtt_ms=self._steady((name, "round trip"), probe.rtt_ms, probe.at, ROUND_TRIP_NOISE))
         return describe_probe(probe, self.view.now)
@@ -325,7 +325,7 @@ class TopologyTable(Pane):
         if stats.cpu_pct is not None:
             cpu = f"{self._steady((instance.service, 'cpu'), stats.cpu_pct, stats.at, CPU_NOISE):.0f}%"
         is_throttled = bool(stats.throttled_pct and stats.throttled_pct > 10)
-        # The kernel may kill a process soon.
+        # The process is at risk of an OOM kill.
         is_near_limit = bool(stats.mem_limit and stats.mem > NEAR_LIMIT_SHARE * stats.mem_limit)
         return {
             "cpu": (cpu, "warn" if is_throttled else "t"),
@@ -339,11 +339,11 @@ class TopologyTable(Pane):
         )
 
     def _fade_if_stale(self, word: Span, source: str) -> Span:
-        """Return the word in grey if its source is stale: it may no longer be true."""
+        """Gray out a value if its source is stale."""
         return (word[0], "faint") if is_source_stale(self.view, source) else word
 
     def _build_host_line(self, hosts: list[str], columns: int) -> Line:
-        """Return each host with the number of its components that run, or since when its engine is silent."""
+        """Return each host's count of running components, or how long its engine has been unreachable."""
         instances = self.view.cluster.instances.values()
         parts = list[Line]()
         for host in hosts:
@@ -358,7 +358,7 @@ class TopologyTable(Pane):
         return join_parts([line(("hosts ", "head"), parts[0][0], *parts[0][1:]), *parts[1:]], columns, (" · ", "faint"))
 
     def _build_zone_line(self, columns: int) -> Line:
-        """Return each zone with the number of its components that run."""
+        """Return each zone's count of running components."""
         running_by_zone: dict[str, list[bool]] = {}
         for instance in self.view.cluster.instances.values():
             if instance.zone:
@@ -381,7 +381,7 @@ class TopologyTable(Pane):
         return join_parts(brief, columns, (" ", "faint"))
 
     def _build_region_counts(self, words: tuple[str, ...]) -> list[Line]:
-        """Return the number of regions and the count for each kind of problem, under these names."""
+        """Return the total region count and the count for each problem type, labeled with `words`."""
         regions = self.view.cluster.regions
         total = "—" if regions.total is None else format_count(regions.total)
         parts: list[Line] = [line(("regions ", "head"), (total, "strong"))]
@@ -396,20 +396,20 @@ class TopologyTable(Pane):
             parts.append(line((f"{word} ", "dim"), ("—" if n is None else format_count(n), tone)))
         return parts
 
-    # frame
+    # Border
 
     def build_status(self) -> Line:
         return self.build_staleness()
 
     def build_staleness(self) -> Line:
-        """Return the source that has been silent longest; empty if all answer."""
+        """Return a warning about the stalest source, or an empty line if all sources are responding."""
         stale_source = find_stalest_source(self.view, ("docker", "kube", "pd", "probe", "tikv"))
         if stale_source is None:
             return EMPTY_LINE
         source, seconds = stale_source
         cluster = self.view.cluster
         if source.name in cluster.members and cluster.leader in build_cluster_status(self.view).lost:
-            return line((f"PD data stale {format_age(seconds)}", "warn"))  # no member can respond without a leader
+            return line((f"PD data stale {format_age(seconds)}", "warn"))  # No member can respond without a leader.
         reason = f" {describe_failure(source.error).removeprefix(f'{source.name}: ')}" if source.error else ""
         return line((f"{source.name} stale {format_age(seconds)}", "warn"), (reason, "dim"))
 

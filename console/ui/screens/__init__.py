@@ -1,1 +1,1 @@
-"""The full screens: the dashboard, and the screens that open over it."""
+"""The dashboard and the secondary screens that open on top of it."""

@@ -1,4 +1,4 @@
-"""The screen for the audit log: the newest rows, whether the log is intact, and the selected row with related data."""
+"""The audit log screen: recent entries, the log's integrity status, and details of the selected entry."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ AUDIT_COLUMNS = (
     Column("actor", "ACTOR", width=16, keep=60),
     Column("text", "DETAILS", width=20, keep=95),
 )
-MIN_ACTOR_COLUMNS = 100  # columns from which the list shows who did it
+MIN_ACTOR_COLUMNS = 100  # Minimum width at which the actor column is shown.
 _STYLE_BY_ACTION = {"refused": "warn", "inject": "info", "revert": "ok", "kill-switch": "bad", "approval": "accent"}
 
 
@@ -38,7 +38,7 @@ def _build_cells(entry: AuditEntry) -> dict[str, Cell]:
 
 
 class AuditList(Listing):
-    """The rows of the log, newest first."""
+    """Lists audit log entries, newest first."""
 
     BINDINGS = build_bindings(Where.AUDIT)
 
@@ -66,7 +66,7 @@ class AuditList(Listing):
 
 
 class AuditRowText(Listing):
-    """The complete text of the selected row."""
+    """Shows the full text of the selected entry."""
 
     def __init__(self) -> None:
         super().__init__(id="audit-row")
@@ -74,7 +74,7 @@ class AuditRowText(Listing):
         self.lines: tuple[str, ...] = ()
 
     def show_row(self, row_id: str, lines: tuple[str, ...]) -> None:
-        """Show a row, from its beginning if it is another one."""
+        """Show an entry, scrolling to the top if it differs from the current one."""
         if (row_id, lines) != (self.row_id, self.lines):
             self.first_row = 0 if row_id != self.row_id else self.first_row
             self.row_id = row_id
@@ -87,13 +87,13 @@ class AuditRowText(Listing):
     def build_rows(self, columns: int) -> list[Row]:
         rows = []
         for text in self.lines:
-            indent = " " * min(columns // 2, len(text) - len(text.lstrip(" ")))  # `wrap` drops the indentation of JSON
+            indent = " " * min(columns // 2, len(text) - len(text.lstrip(" ")))  # `wrap` would drop JSON indentation.
             rows += [Row(line((indent + part, "t"))) for part in wrap(text.lstrip(" "), columns - len(indent))]
         return rows
 
 
 class AuditScreen(LoadedScreen):
-    """The screen for `L`. It verifies the log when it opens, and loads the rows every two seconds."""
+    """The audit log screen (`L`). Verifies the log on opening and reloads it every two seconds."""
 
     CSS_PATH = find_style_sheets("audit")
     BINDINGS = build_bindings(Where.PAIR)
@@ -141,11 +141,11 @@ class AuditScreen(LoadedScreen):
 
     @on(Listing.Chosen)
     def _focus_row(self) -> None:
-        """Move the focus to the text of the row, so that the keys scroll it."""
+        """Focus the entry text so that it can be scrolled."""
         self.query_one(AuditRowText).focus()
 
     def go_back(self) -> None:
-        """Go back from the row to the list, then as on every screen."""
+        """Return focus from the entry text to the list, or else go back as usual."""
         if self.query_one(AuditRowText).has_focus:
             self.query_one(AuditList).focus()
         else:

@@ -1,4 +1,4 @@
-"""The base class of all screens: header with the kill switch, bars, footer, one dialog at a time, common actions."""
+"""The base class for screens, which provides the header, bars, footer, dialog hosting and common actions."""
 
 from __future__ import annotations
 
@@ -33,16 +33,16 @@ _INPUT_ACTIONS = frozenset({"command", "filter", "search", "ask", "arm"})
 
 
 class ScreenApp(BaseApp, inherit_bindings=False):
-    """The app as screens and commands use it. `ConsoleApp` knows all screens, and implements the ways between them."""
+    """The app interface used by screens and commands. `ConsoleApp` implements the navigation methods."""
 
     operator: IntentRunner
     keymap: Mapping[str, str]
     screenshot_dir: Path
-    failure: str  # why there is no session
+    failure: str  # The connection error, if connecting to the session failed.
 
     @property
     def current(self) -> ConsoleScreen:
-        """The screen that is shown."""
+        """The active screen."""
         return cast(ConsoleScreen, self.screen)
 
     def refresh_chrome(self) -> None:
@@ -50,27 +50,27 @@ class ScreenApp(BaseApp, inherit_bindings=False):
 
     @abstractmethod
     def connect(self) -> None:
-        """Connect to the session, unless there is one."""
+        """Connect to the session, unless already connected."""
 
     @abstractmethod
     def show_screen(self, name: str, initial_row: str = "") -> None:
-        """Open a screen by its name."""
+        """Open a screen by name."""
 
     @abstractmethod
     def show_help(self, places: tuple[Where, ...]) -> None:
-        """List every key that works in these places."""
+        """Open the help screen for the given key scopes."""
 
     @abstractmethod
     def show_details(self, component: str, *, only_log: bool = False) -> None:
-        """Show the details of one component, or its log."""
+        """Open the details screen for a component, or only its log."""
 
     @abstractmethod
     async def show_stores(self) -> None:
-        """Show the stores on the whole screen."""
+        """Show the stores in full screen."""
 
     @abstractmethod
     def open_search(self, question: str) -> None:
-        """Show the results for these words."""
+        """Open the search screen with the results for `question`."""
 
     @abstractmethod
     def ask_advisor(self, question: str) -> None:
@@ -82,15 +82,19 @@ class ScreenApp(BaseApp, inherit_bindings=False):
 
     @abstractmethod
     def list_drills(self) -> tuple[DrillEntry, ...]:
-        """Return the drills that can be started."""
+        """Return the available drills."""
 
 
 class ConsoleScreen(Screen[None], ErrorBoundary, inherit_bindings=False):
-    """The base class of all screens; the app sets `view` on the current one."""
+    """Base class for all screens.
+
+    The app sets `view` on the current screen. A subclass yields its widgets from `compose_body`, binds them to `view`
+    with `data_bind`, and lists its key scopes in `PLACES`. A screen hosts at most one dialog at a time.
+    """
 
     BINDINGS = build_bindings(Where.SCREEN)
     AUTO_FOCUS = ""
-    HAS_STATUS: ClassVar[bool] = False  # its body tells of the check and of disarming, so it has no bars for them
+    HAS_STATUS: ClassVar[bool] = False  # If set, the body shows the check and disarmed state, so their bars are hidden.
     MAIN_LIST: ClassVar[type[Listing] | None] = None
     PLACES: ClassVar[tuple[Where, ...]] = (Where.OVER, Where.SCREEN)
     view: reactive[View] = reactive(BLANK_VIEW, repaint=False, init=False)
@@ -99,22 +103,22 @@ class ConsoleScreen(Screen[None], ErrorBoundary, inherit_bindings=False):
     def __init__(self) -> None:
         super().__init__()
         self.overlay: Overlay | None = None
-        self.initial_row = ""  # the row to select first, once it is loaded
+        self.initial_row = ""  # The row to select once the data has loaded.
         self._focus_before: Widget | None = None
 
     @property
     def console(self) -> ScreenApp:
-        """The app, with the interface that screens use."""
+        """The app, typed as `ScreenApp`."""
         return cast(ScreenApp, self.app)
 
-    # for subclasses
+    # Subclass hooks
 
     def compose_body(self) -> ComposeResult:
-        """Return the widgets between header and footer."""
+        """Yield the widgets between the header and footer."""
         yield from ()
 
     def list_places(self) -> tuple[Where, ...]:
-        """Return the places whose keys work here, for footer and help, the most specific first."""
+        """Return the active key scopes for the footer and help screen, most specific first."""
         return self.PLACES
 
     @property
@@ -124,7 +128,7 @@ class ConsoleScreen(Screen[None], ErrorBoundary, inherit_bindings=False):
 
     @property
     def ticket_id(self) -> str:
-        """The id of the selected ticket, or an empty text."""
+        """The ID of the selected ticket, or an empty string."""
         return ""
 
     def get_filter(self) -> str:
@@ -137,18 +141,18 @@ class ConsoleScreen(Screen[None], ErrorBoundary, inherit_bindings=False):
             self.main_list.set_filter(filter_text)
 
     def go_back(self) -> None:
-        """Handle `esc` when there is nothing to cancel: clear a filter, then close the screen."""
+        """Handle `esc` when there is nothing to cancel: clear the filter if there is one, or else close the screen."""
         if self.get_filter():
             self.set_filter("")
         else:
             self.close()
 
     def close(self) -> None:
-        """Close this screen if it is the one on top. Textual's `dismiss` would close any screen that is on top."""
+        """Close this screen if it is on top. Textual's `dismiss` alone would close whichever screen is on top."""
         if self.app.screen_stack[1:][-1:] == [self]:
             self.dismiss()
 
-    # composing
+    # Composition
 
     def compose(self) -> ComposeResult:
         yield Header().data_bind(ConsoleScreen.view, ConsoleScreen.quiet)
@@ -162,10 +166,10 @@ class ConsoleScreen(Screen[None], ErrorBoundary, inherit_bindings=False):
         self.call_after_refresh(self.refresh_chrome)
 
     def on_resize(self, event: events.Resize) -> None:
-        """Ignore an outdated size.
+        """Ignore outdated resize events.
 
-        Textual reports every size of a layout to the screen again; two pending ones, as while a window is dragged,
-        would trigger each other without end.
+        Textual posts a resize event back to the screen for each layout. Two pending sizes, which can occur while a
+        window is being dragged, would trigger each other forever.
         """
         if event.size != self.app.size:
             event.prevent_default()
@@ -178,14 +182,14 @@ class ConsoleScreen(Screen[None], ErrorBoundary, inherit_bindings=False):
             self.focus_behind_overlay(self.main_list)
 
     def apply_theme(self) -> None:
-        """Draw frames and colours of a new theme."""
+        """Redraw borders and colors after a theme change."""
         for board in self.query(Board):
             board.notify_style_update()
             board.rebuild()
             board.refresh()
 
     def refresh_chrome(self) -> None:
-        """Update header and footer after a change of focus, connection or read-only mode."""
+        """Update the header and footer after a change in focus, connection state or read-only mode."""
         if not self.is_mounted or self.is_removed:
             return
         header = self.query_one(Header)
@@ -198,23 +202,23 @@ class ConsoleScreen(Screen[None], ErrorBoundary, inherit_bindings=False):
         footer.show_notice(*self.console.notice)
 
     def footer_keys(self) -> list[tuple[Key, bool]]:
-        """Return the keys for the footer, each once, and whether they work. An open dialog leaves only global keys."""
+        """Return unique (key, enabled) pairs for the footer. While a dialog is open, only global keys are listed."""
         shown_keys: dict[str, tuple[Key, bool]] = {}
         places = self.list_places() if self.overlay is None else (Where.APP,)
         for where in places:
             for plain in list_keys(where):
                 key = apply_keymap(plain, self.console.keymap)
-                off = key.fault and self.view.playback is not None  # hidden, not struck through: a record has no faults
+                off = key.fault and self.view.playback is not None  # Hidden in a replay, not just disabled.
                 works = self.check_action(key.action.partition("(")[0], ()) is not False
                 if key.show and key.keys and works and not off and key.first_key not in shown_keys:
                     shown_keys[key.first_key] = (key, self.console.is_key_enabled(key))
         return list(shown_keys.values())
 
     def show_view(self, view: View, quiet: int = 0) -> None:
-        """Show this view.
+        """Display a view.
 
         Args:
-            quiet: Seconds without any new observation.
+            quiet: Seconds since the last observation.
         """
         with self.app.batch_update():
             self.quiet = quiet
@@ -222,11 +226,11 @@ class ConsoleScreen(Screen[None], ErrorBoundary, inherit_bindings=False):
 
     def update_clock(self, now: float) -> None:
         """Update only the clock in the header."""
-        for header in self.query(Header):  # a screen that is still being built has none
+        for header in self.query(Header):  # A screen that is still being built has no header.
             header.show_clock(now)
 
     def watch_view(self, old: View, new: View) -> None:
-        """Pass a new view to the open dialog, and update the footer if other keys work now."""
+        """Pass the view to the open dialog, and update the footer if the available keys have changed."""
         if self.overlay is not None:
             self.overlay.view = new
         if (old.read_only, old.playback is None, old.chapter is None) != (
@@ -244,10 +248,10 @@ class ConsoleScreen(Screen[None], ErrorBoundary, inherit_bindings=False):
         message.stop()
         self.set_filter(message.text)
 
-    # one dialog at a time
+    # Dialogs
 
     async def open_overlay(self, overlay: Overlay) -> None:
-        """Show a dialog in place of an open one. Returns when it has the focus, or is closed already."""
+        """Open a dialog, replacing any open one. Returns once it has focus or has already been closed."""
         overlay.host = self
         if self.is_removed:
             return
@@ -258,21 +262,21 @@ class ConsoleScreen(Screen[None], ErrorBoundary, inherit_bindings=False):
         overlay.set_reactive(type(overlay).view, self.view)
         await self.mount(overlay)
         if overlay.is_open:
-            lay_out_now(self)  # a list without a size has no rows, and a key may come before the next frame
+            lay_out_now(self)  # A key may arrive before the next frame, and a list has no rows until it has a size.
             overlay.sheet.rebuild()
             self.set_focus(overlay.focus_target)
-        if before is not None:  # removed only after the change of focus, which would otherwise go to a pane in between
+        if before is not None:  # Remove it after moving focus, or a pane would briefly get focus.
             await before.remove()
 
     def focus_behind_overlay(self, widget: Widget) -> None:
-        """Give a widget the focus: at once, or when the open dialog closes."""
+        """Focus a widget now, or when the open dialog closes."""
         if self.overlay is None:
             self.set_focus(widget)
         else:
             self._focus_before = widget
 
     def close_overlay(self) -> None:
-        """Close the dialog and return the focus."""
+        """Close the dialog and restore the previous focus."""
         if self.overlay is None:
             return
         overlay = self.overlay
@@ -282,7 +286,7 @@ class ConsoleScreen(Screen[None], ErrorBoundary, inherit_bindings=False):
         overlay.remove()
         self.refresh_chrome()
 
-    # actions
+    # Actions
 
     def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:  # noqa: ARG002
         if self.overlay is not None and action in _INPUT_ACTIONS and not (action == "arm" and self.overlay.can_arm):
@@ -291,7 +295,7 @@ class ConsoleScreen(Screen[None], ErrorBoundary, inherit_bindings=False):
         return None if key is not None and not self.console.is_key_enabled(key) else True
 
     def on_key(self, event: events.Key) -> None:
-        """Unmark with `esc` before it goes back, and show why a fault key does nothing where it is switched off."""
+        """Clear the text selection on `esc` instead of going back, and show a notice for a disabled fault key."""
         if event.key == "escape" and self.selections:
             self.clear_selection()
             event.stop().prevent_default()
@@ -303,7 +307,7 @@ class ConsoleScreen(Screen[None], ErrorBoundary, inherit_bindings=False):
                 return
 
     def on_screen_resume(self) -> None:
-        """Show at once what happened while another screen was open."""
+        """Show the latest view immediately when this screen becomes active again."""
         if self.is_mounted and self.query(Header):
             self.show_view(self.console.view)
             self.refresh_chrome()
@@ -353,7 +357,7 @@ class ConsoleScreen(Screen[None], ErrorBoundary, inherit_bindings=False):
         await self.open_overlay(ArmPrompt())
 
     def action_experiments(self) -> None:
-        """Show the experiments. It is an action of its own, because the screen of a run overrides it."""
+        """Open the experiments screen. This is a separate action so that `RunScreen` can override it."""
         self.console.show_screen("experiments")
 
     def action_show_screen(self, name: str) -> None:
@@ -371,7 +375,7 @@ class ConsoleScreen(Screen[None], ErrorBoundary, inherit_bindings=False):
         self.console.switch_theme()
 
     def action_suspend(self) -> None:
-        if os.getpgrp() == os.getsid(0):  # without a shell, nobody could resume a suspended console
+        if os.getpgrp() == os.getsid(0):  # Without a shell, the console could not be resumed.
             self.console.show_notice("cannot suspend: the console was not started from a shell", "warn")
         else:
             self.app.action_suspend_process()

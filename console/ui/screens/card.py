@@ -1,4 +1,4 @@
-"""The closing card on the whole screen: the last picture of a demo, which stays when the demo has ended."""
+"""The session summary screen, which is shown at the end of a demo and stays open afterward."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from .kinds import PlayableScreen
 
 
 class CardText(Listing):
-    """The card in a frame; its chart takes the rows that are left."""
+    """Shows the session summary. The chart fills the remaining rows."""
 
     view: reactive[View] = reactive(BLANK_VIEW, repaint=False, init=False)
 
@@ -34,7 +34,7 @@ class CardText(Listing):
 
 
 class CardScreen(PlayableScreen, inherit_bindings=False):
-    """The screen with the card."""
+    """The session summary screen."""
 
     CSS_PATH = find_style_sheets("card")
     HAS_STATUS = True
@@ -49,7 +49,7 @@ class CardScreen(PlayableScreen, inherit_bindings=False):
 
     def watch_view(self, old: View, new: View) -> None:
         super().watch_view(old, new)
-        if old.focus is ChapterFocus.CARD and new.focus not in (ChapterFocus.CARD, None):  # the presenter has gone back
+        if old.focus is ChapterFocus.CARD and new.focus not in (ChapterFocus.CARD, None):  # The presenter went back.
             self.close()
 
     def action_card(self) -> None:

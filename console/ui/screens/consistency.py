@@ -1,4 +1,4 @@
-"""The consistency check on the screen: its preview, and its clients' operations in lanes under the faults."""
+"""The consistency check screen, which shows each client's operations as a lane below the fault timeline."""
 
 from __future__ import annotations
 
@@ -23,8 +23,8 @@ from .kinds import PlayableScreen
 
 LABEL_WIDTH = 10
 SECONDS_PER_CELL = (0.25, 0.5, 1.0, 2.0, 5.0, 15.0, 60.0)
-MAX_OWN_ZOOM = 2  # beyond a second a cell, the lanes scroll
-AXIS_STEP = 20  # cells between two times
+MAX_OWN_ZOOM = 2  # Automatic zoom stops at 1s per cell, after which the lanes scroll.
+AXIS_STEP = 20  # Cells between axis labels.
 MIN_CHART_SCREEN_ROWS = 36
 
 
@@ -33,10 +33,10 @@ def _label(text: str) -> Line:
 
 
 def draw_lanes(view: View, check: CheckState, cell_s: float, columns: int) -> list[Line]:
-    """Return the times in seconds, as a violation names them, the faults, the lanes and the legend."""
+    """Draw the time axis, faults, client lanes and legend. Times are in seconds, as in violation reports."""
     cells = columns - LABEL_WIDTH
     end = check.ticks[-1].ended if check.ticks else check.began
-    if evidence := check.analysis.evidence:  # the lanes stand still before the contradiction leaves them
+    if evidence := check.analysis.evidence:  # Stop scrolling so that the violation stays visible.
         end = min(end, max(evidence[0].began + cells * cell_s * 2 / 3, max(op.ended for op in evidence) + 2 * cell_s))
     first = int(max(check.began, end - cells * cell_s) // cell_s) + 1
     began = first * cell_s
@@ -52,7 +52,7 @@ def draw_lanes(view: View, check: CheckState, cell_s: float, columns: int) -> li
 
 
 def _draw_faults(view: View, began: float, end: float, cell_s: float) -> Line:
-    """Return a band for the time in which any fault was in force, with the names of its injections."""
+    """Draw a band for each period with an active fault, labeled with its injections."""
     row = EMPTY_LINE
     depth = 0
     since = 0.0
@@ -73,7 +73,7 @@ def _draw_faults(view: View, began: float, end: float, cell_s: float) -> Line:
 
 
 def draw_evidence(evidence: tuple[Operation, ...], columns: int) -> list[Line]:
-    """Return each operation as a bar from beginning to end. Only their order counts, so the times are ranked."""
+    """Draw each operation as a bar from start to end. Only the order matters, so times are not to scale."""
     times = sorted({t for op in evidence for t in (op.began, op.ended)})
     texts = [_describe_operation(op) for op in evidence]
     step = max(1, min(8, (columns - LABEL_WIDTH - max(map(len, texts)) - 2) // len(times)))
@@ -108,14 +108,14 @@ def _describe_operation(op: Operation) -> str:
 
 
 class Lanes(Listing):
-    """The lanes, and under them the contradiction."""
+    """Shows the client lanes, followed by the evidence for any violation."""
 
     view: reactive[View] = reactive(BLANK_VIEW, repaint=False, init=False)
-    _chosen_zoom: int | None = None  # in `SECONDS_PER_CELL`
+    _chosen_zoom: int | None = None  # An index into `SECONDS_PER_CELL`.
 
     @property
     def zoom(self) -> int:
-        """The scale that the operator has chosen; until then the finest one that shows the whole check."""
+        """The zoom level chosen by the operator. Defaults to the finest level that shows the whole check."""
         check = self.view.cluster.consistency
         if self._chosen_zoom is not None:
             return self._chosen_zoom
@@ -124,7 +124,7 @@ class Lanes(Listing):
         return next((n for n in range(MAX_OWN_ZOOM) if SECONDS_PER_CELL[n] * cells >= length_s), MAX_OWN_ZOOM)
 
     def change_zoom(self, steps: int) -> None:
-        """Show more time in a cell, or less."""
+        """Zoom out by `steps` levels, or in if `steps` is negative."""
         self._chosen_zoom = min(max(self.zoom + steps, 0), len(SECONDS_PER_CELL) - 1)
         self.rebuild()
 
@@ -164,7 +164,7 @@ class Lanes(Listing):
 
 
 class ConsistencyScreen(PlayableScreen, inherit_bindings=False):
-    """The screen for `C`, once a check has begun."""
+    """The consistency check screen (`C`), available once a check has started."""
 
     CSS_PATH = find_style_sheets("consistency")
     MAIN_LIST = Lanes
@@ -183,7 +183,7 @@ class ConsistencyScreen(PlayableScreen, inherit_bindings=False):
         return (*self.list_playing_places(), Where.CHECK, Where.OVER, Where.SCREEN)
 
     def action_check(self) -> None:
-        """Go back while a check runs; after its end, offer the next one."""
+        """Close the screen if a check is running, or else offer to start a new one."""
         check = self.view.cluster.consistency
         if check is not None and check.is_running:
             self.close()

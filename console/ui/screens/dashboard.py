@@ -32,7 +32,7 @@ ONCE_MORE_S = 3.0
 
 
 def _list_what_keys_need(view: View) -> tuple[bool, ...]:
-    """Return whether there is a fault to revert, evidence to show, and something for a card."""
+    """Return whether there is a fault to revert, evidence to show, and content for a session summary."""
     return (
         bool(view.active) and view.playback is None,
         view.diagnosis is not None,
@@ -49,15 +49,15 @@ class Panes(ErrorBoundary):
 
     @property
     def layout(self) -> Layout:
-        """The console's own layout in place of those that style sheets can name."""
+        """The custom pane layout, which cannot be selected from a style sheet."""
         return self._arrangement
 
 
 class Dashboard(PlayableScreen, inherit_bindings=False):
-    """The main screen, which shows the whole cluster and starts every action."""
+    """The main screen, with the five panes and the event strip. Faults are injected and reverted from here."""
 
     HAS_STATUS = True
-    # Replay and demo come first: without a record or a chapter, their keys have another meaning.
+    # Demo and replay bindings come first. When they are inactive, their keys fall through to the later bindings.
     BINDINGS = [
         *build_bindings(Where.DEMO),
         *build_bindings(Where.REPLAY),
@@ -68,11 +68,11 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
 
     def __init__(self) -> None:
         super().__init__()
-        self.open_pane = 0  # the pane that is open in the accordion and had the focus last
+        self.open_pane = 0  # Index of the last focused pane, which the accordion layout expands.
         self.zoomed = False
-        self._abort_timer: Timer | None = None  # runs while a second `esc` would end the demo
+        self._abort_timer: Timer | None = None  # Runs while a second `esc` would end the demo.
 
-    # composing
+    # Composition
 
     def compose_body(self) -> ComposeResult:
         self.topology = Topology(id="topology")
@@ -94,7 +94,7 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
         self.focus_behind_overlay(self.pane)
 
     def on_resize(self) -> None:  # type: ignore[override]
-        self.call_after_refresh(self.refresh_chrome)  # the size decides whether `enter` opens a pane
+        self.call_after_refresh(self.refresh_chrome)  # The size determines whether `enter` expands a pane.
 
     def watch_view(self, old: View, new: View) -> None:
         super().watch_view(old, new)
@@ -104,7 +104,7 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
             self.call_after_refresh(self._open_sight)
 
     def _open_sight(self) -> None:
-        """Open the card, or give the focus to the pane that a chapter talks about, once no dialog is open."""
+        """Open the summary or focus the pane that the current chapter refers to. Focus waits for any open dialog."""
         focus = self.view.focus
         if focus is ChapterFocus.CARD and self.is_current:
             self.console.show_screen(focus)
@@ -112,7 +112,7 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
             self.focus_behind_overlay(pane)
 
     def action_next(self) -> None:
-        """Go on. A demo ends on its card, also if the key comes before the frame that would have opened it."""
+        """Advance the demo. Always end on the summary, even if the key arrives before the summary has opened."""
         session = self.console.session
         is_ending = session is not None and session.view().focus is ChapterFocus.CARD
         super().action_next()
@@ -120,24 +120,24 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
             self.console.show_screen(ChapterFocus.CARD)
 
     def refresh_layout(self) -> None:
-        """Lay the panes out again. A child asks for it, because only that makes its parent arrange again."""
+        """Recompute the pane layout. Textual rearranges a container only when one of its children requests it."""
         self.topology.refresh(layout=True)
 
-    # current pane and target
+    # Current pane and target
 
     @property
     def pane(self) -> Pane:
-        """The pane that has the focus, or had it last."""
+        """The focused or most recently focused pane."""
         return self.panes[self.open_pane]
 
     @property
     def folded(self) -> bool:
-        """True if the pane with the focus has only one line, so that it opens on the whole screen."""
+        """Whether the focused pane is collapsed to one line, in which case `enter` opens it in full screen."""
         return not self.zoomed and self.pane.collapsed
 
     @property
     def target(self) -> str:
-        """The component that is selected in the topology."""
+        """The component selected in the Topology pane."""
         return self.topology.cursor
 
     def list_places(self) -> tuple[Where, ...]:
@@ -152,9 +152,9 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
         return (*places, Where.DASHBOARD, Where.SCREEN, Where.LIST)
 
     def footer_keys(self) -> list[tuple[Key, bool]]:
-        """Return the keys that have something to act on.
+        """Return only the keys that currently apply.
 
-        In a drill the key for the next chapter buys a hint, and says so.
+        In a drill, the next-chapter key requests a hint and is labeled accordingly.
         """
         needs_by_action = dict(zip(("undo", "evidence", "card"), _list_what_keys_need(self.view), strict=True))
         if self.view.playback is not None:
@@ -174,10 +174,10 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
                 if self.zoomed or not has_size(self.size, COMPACT_SCREEN):
                     self.refresh_layout()
                     self.call_after_refresh(self.refresh_chrome)
-            if self.overlay is not None:  # a click beside a dialog closes it
+            if self.overlay is not None:  # Clicking outside a dialog closes it.
                 self.close_overlay()
 
-    # filter
+    # Filtering
 
     def get_filter(self) -> str:
         return self.pane.filter_text if self._filters_pane else self.query_one(Strip).filter_text
@@ -187,20 +187,20 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
         return isinstance(self.pane, (Topology, Faults))
 
     def set_filter(self, wanted: str) -> None:
-        """Filter the rows of Topology or Faults; with another pane in focus, filter the event strip."""
+        """Filter the Topology or Faults pane if it has focus, or else the event strip."""
         if isinstance(self.pane, (Topology, Faults)):
             self.pane.set_filter(wanted)
         else:
             self.query_one(Strip).set_filter(wanted)
 
     def go_back(self) -> None:
-        """Clear a filter, then end the zoom; the dashboard itself stays open."""
+        """Clear the filter if there is one, or else exit full screen. The dashboard never closes."""
         if self.get_filter():
             self.set_filter("")
         elif self.zoomed:
             self.action_zoom()
 
-    # messages of panes
+    # Pane messages
 
     @on(Listing.Chosen)
     async def _open_chosen(self, message: Listing.Chosen) -> None:
@@ -224,7 +224,7 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
     def _ignore_move(self, message: Listing.Moved) -> None:
         message.stop()
 
-    # actions
+    # Actions
 
     def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:
         if action == "retry":
@@ -236,7 +236,7 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
         return super().check_action(action, parameters)
 
     async def action_inject(self) -> None:
-        """Open the catalogue for the selected target."""
+        """Open the fault picker for the selected target."""
         from console.ui.overlays.inject import KindPicker
 
         if not self.console.connected:
@@ -247,7 +247,10 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
             self.console.show_notice("no targets yet: wait for stores and PD members to appear", "warn")
 
     def action_undo(self) -> None:
-        """Revert the only fault. Of several, revert the selected one once the operator can see which that is."""
+        """Revert the only active fault.
+
+        If there are several, show the Faults pane first, then revert the selected one.
+        """
         active = self.view.active
         if not active:
             self.console.show_notice("no active faults", "info")
@@ -275,7 +278,7 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
         self.console.show_notice(*save_card(self.console.view, self.console.screenshot_dir))
 
     def _show_pane(self, pane: Pane) -> None:
-        """Give a pane the focus, and the whole screen if its place has only one line."""
+        """Focus a pane, switching to full screen if the layout gives it only one line."""
         is_one_line = pane.collapsed and not self.zoomed and has_size(self.size, COMPACT_SCREEN)
         self.open_pane = self.panes.index(pane)
         self.set_focus(pane)
@@ -315,7 +318,7 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
         self.console.show_screen("regions")
 
     def zoom_stores(self) -> None:
-        """Show the table of Topology on the whole screen, with a store selected."""
+        """Show the Topology table in full screen, with a store selected."""
         if not self.topology.shows_table:
             self.topology.switch_form()
         self.set_focus(self.topology)
@@ -331,7 +334,7 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
         self.call_after_refresh(self.refresh_chrome)
 
     def action_abort(self) -> None:
-        """Cancel a diagnosis, clear a filter or end a zoom first; otherwise the second press ends the demo."""
+        """Handle `esc` in a demo: cancel a diagnosis, clear a filter or exit full screen. Two presses end the demo."""
         if self.console.operator.cancel_diagnosis():
             return
         if self.get_filter() or self.zoomed:
@@ -344,7 +347,7 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
             self.console.operator.abort_demo()
 
     def _forget_abort(self) -> None:
-        """Forget the first press of `esc`."""
+        """Reset the pending demo abort, so that two `esc` presses are needed again."""
         if self._abort_timer is not None:
             self._abort_timer.stop()
         self._abort_timer = None

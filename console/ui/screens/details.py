@@ -1,4 +1,4 @@
-"""The screen for one component: its state by each vantage point, `docker inspect`, and the end of its log."""
+"""The component details screen: its state by source, `docker inspect` data, and the tail of its log."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ VANTAGE_COLUMNS = (
 
 
 class VantageReport(Struct, frozen=True):
-    """The state of a component according to one vantage point, since when, and further details."""
+    """A component's state as reported by one source, with its age and details."""
 
     vantage: str
     state: Span
@@ -54,7 +54,7 @@ class VantageReport(Struct, frozen=True):
 
 
 def list_vantage_reports(view: View, component: str) -> list[VantageReport]:
-    """Return the report of every vantage point that knows the component."""
+    """Return a report from each source that has data on the component."""
     cluster = view.cluster
     now = view.now
     out: list[VantageReport] = []
@@ -93,7 +93,7 @@ def list_vantage_reports(view: View, component: str) -> list[VantageReport]:
 
 
 def build_vantage_rows(view: View, component: str, columns: int) -> list[Line]:
-    """Return the reports as a table; further details are wrapped at the right."""
+    """Return the source reports as a table, with the details wrapped on the right."""
     reports = list_vantage_reports(view, component)
     if not reports:
         return [line(("no data for this component", "dim"))]
@@ -109,7 +109,7 @@ def build_vantage_rows(view: View, component: str, columns: int) -> list[Line]:
 
 
 def build_usage_rows(usage: tuple[UsageSeries, ...], columns: int) -> list[Line]:
-    """Return one line for each measure with its present value and its history, in two columns where there is room."""
+    """Return each usage metric's current value and sparkline, in two columns if there is space."""
     cells = [
         line(
             *pad(line((u.name, "head")), 10),
@@ -148,7 +148,7 @@ def _describe_instance(instance: Instance) -> str:
 
 
 class Facts(Board):
-    """The vantage points and the `docker inspect` data of the component; this part does not scroll."""
+    """The non-scrolling panel with the component's source reports and `docker inspect` data."""
 
     view: reactive[View] = reactive(BLANK_VIEW, repaint=False, init=False)
 
@@ -161,7 +161,6 @@ class Facts(Board):
         self.rebuild()
 
     def build_lines(self, columns: int) -> list[Line]:
-        """Return all lines for this width."""
         rows = build_vantage_rows(self.view, self.component, columns)
         if self.details is not None and self.details.usage:
             rows += [EMPTY_LINE, *build_usage_rows(self.details.usage, columns)]
@@ -190,12 +189,12 @@ class Facts(Board):
 
 
 class LogTail(LogListing):
-    """The end of a log, which can be followed, paused, filtered, marked and copied."""
+    """The tail of a log. Supports following, pausing, filtering, selecting and copying."""
 
     BINDINGS = build_bindings(Where.DETAILS)
 
     class ReloadRequested(Notice):
-        """The operator asked for new data with `r`."""
+        """Posted when the operator presses `r` to reload."""
 
     def __init__(self, component: str) -> None:
         super().__init__(id="log")
@@ -229,7 +228,7 @@ class LogTail(LogListing):
 
 
 def _colour_lead(text: str) -> Line:
-    """Return the time, the level and the place in the source code with which a line of TiKV, PD or TiDB begins."""
+    """Return the styled prefix of a TiKV, PD or TiDB log line: timestamp, level and source location."""
     match = _LEAD_PATTERN.match(text)
     if match is None:
         return EMPTY_LINE
@@ -245,7 +244,7 @@ def _choose_log_style(text: str) -> str:
 
 
 class DetailsScreen(ConsoleScreen):
-    """The screen for `enter` on a component. It loads new data every two seconds while the log is followed."""
+    """The component details screen (`enter`). Reloads every two seconds while the log is being followed."""
 
     CSS_PATH = find_style_sheets("details")
     MAIN_LIST = LogTail
@@ -272,7 +271,7 @@ class DetailsScreen(ConsoleScreen):
             self.load_details()
 
     def load_details(self) -> None:
-        """Load new data from the session."""
+        """Reload the details from the session in the background."""
         self.run_worker(self._fetch_details(), name="details", group="details", exclusive=True)
 
     async def _fetch_details(self) -> None:

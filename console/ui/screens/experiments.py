@@ -1,4 +1,4 @@
-"""The screens for experiments: the library with the plan of the selected one, and a run above the throughput."""
+"""The experiment screens: the library with the selected experiment's plan, and the progress of a run."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ EXPERIMENT_COLUMNS = (
 
 
 class RunScreen(ConsoleScreen):
-    """The whole screen for the experiment that runs, and for its result."""
+    """Shows a running experiment and its result, above the throughput chart."""
 
     CSS_PATH = find_style_sheets("run")
     BINDINGS = build_bindings(Where.RUN)
@@ -102,14 +102,14 @@ def _build_cells(entry: ExperimentEntry, run: ExperimentRun | None) -> dict[str,
 
 
 class ExperimentList(Listing):
-    """The experiments, sorted by name."""
+    """Lists the experiments by name."""
 
     BINDINGS = build_bindings(Where.EXPERIMENTS)
     view: reactive[View] = reactive(BLANK_VIEW, repaint=False, init=False)
 
     def __init__(self) -> None:
         super().__init__(id="experiments")
-        self.shown_count = 0  # number of rows that match the filter
+        self.shown_count = 0  # Number of rows that match the filter.
         self.entries: tuple[ExperimentEntry, ...] = ()
 
     def watch_view(self) -> None:
@@ -137,7 +137,7 @@ class ExperimentList(Listing):
 
 
 class ExperimentsScreen(ConsoleScreen):
-    """The screen for `e`."""
+    """The experiment library screen (`e`)."""
 
     CSS_PATH = find_style_sheets("experiments")
     BINDINGS = build_bindings(Where.PAIR)
@@ -161,7 +161,7 @@ class ExperimentsScreen(ConsoleScreen):
         self.call_after_refresh(self._open_present_run)
 
     def _open_present_run(self) -> None:
-        """Open the run that is in progress, or whose rollback waits for a confirmation."""
+        """Open the current run if it is in progress or its rollback is awaiting confirmation."""
         run = self.console.view.experiment
         listing = self.query_one(ExperimentList)
         if run is not None and listing.select_row(run.name) and (run.running or run.awaits_confirmation):
@@ -191,7 +191,7 @@ class ExperimentsScreen(ConsoleScreen):
             progress.show_experiment(entry, self.view.experiment, self.view.now, needs_confirmation=is_confirming)
 
     def _cancel_confirmation(self) -> None:
-        """Cancel the request for confirmation, because `enter` has another meaning after this."""
+        """Cancel the pending confirmation, so that the next `enter` does not start a run."""
         if self._confirming:
             self._confirming = ""
             self.console.clear_notice()
@@ -207,7 +207,7 @@ class ExperimentsScreen(ConsoleScreen):
 
     @on(Listing.Chosen)
     def _run_selected(self) -> None:
-        """Ask for confirmation at the first `enter`, and run the experiment at the second."""
+        """Ask for confirmation on the first `enter`, and run the experiment on the second."""
         entry = self._find_selected()
         live = self.console.live
         if entry is None or live is None:

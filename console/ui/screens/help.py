@@ -16,7 +16,7 @@ from .base import ConsoleScreen
 
 KEY_WIDTH = 14
 MIN_TWO_COLUMN_WIDTH = 100
-MIN_TASK_COLUMN_WIDTH = 60  # a narrower page has no room for the names of the tasks
+MIN_TASK_COLUMN_WIDTH = 60  # Narrower pages omit the task names.
 # The actions of each task, in display order. Keys that are specific to one screen come first, under its name.
 _ACTIONS_BY_TASK = {
     "Navigate": ("down", "unfold", "choose", "next-pane", "other-list", "zoom", "table", "filter", "back"),
@@ -33,13 +33,13 @@ _SHARED_PLACES = (
 
 
 class HelpKeys(NamedTuple):
-    """The keys that the help screen offers."""
+    """The keys listed on the help screen, given the user's keymap and the session type."""
 
     keymap: Mapping[str, str]
     is_replay: bool = False
 
     def list_bound(self, where: Where) -> list[Key]:
-        """Return the working keys of a place, with the user's keymap applied."""
+        """Return the usable keys of a scope, with the user's keymap applied."""
         return [apply_keymap(key, self.keymap) for key in list_keys(where) if key.keys and self.is_working(key)]
 
     def is_working(self, key: Key) -> bool:
@@ -48,7 +48,7 @@ class HelpKeys(NamedTuple):
 
 
 class _Entry(NamedTuple):
-    """One key on the page of common keys."""
+    """An entry on the common keys page."""
 
     task: str
     key: Key
@@ -57,7 +57,7 @@ class _Entry(NamedTuple):
 
 
 def build_section(title: str, entries: list[tuple[str, str, str]], columns: int) -> list[Line]:
-    """Return a heading with its lines; `entries` are (keys, help, style of the keys)."""
+    """Return a section heading and its lines. Each entry is (keys, help text, key style)."""
     out = [line((title, "accent"))]
     lead = max([KEY_WIDTH, *(len(k) + 2 for k, _, _ in entries)]) if columns > 60 else KEY_WIDTH
     for keys, text, style in entries:
@@ -82,7 +82,7 @@ def _list_command_help(keys: HelpKeys, columns: int) -> list[tuple[str, str, str
 
 
 def build_main_page(places: tuple[Where, ...], keys: HelpKeys, columns: int, rows: int) -> list[Line]:
-    """Return the common keys of these places, grouped by task. The least important ones are dropped until they fit."""
+    """Return the common keys for these scopes, grouped by task. Low-priority keys are dropped until the page fits."""
     entries = _list_common_entries(places, keys)
     spaced_lines = _draw_tasks(entries, columns, gap=[EMPTY_LINE])
     if len(spaced_lines) <= rows:
@@ -93,10 +93,10 @@ def build_main_page(places: tuple[Where, ...], keys: HelpKeys, columns: int, row
 
 
 def _list_common_entries(places: tuple[Where, ...], keys: HelpKeys) -> list[_Entry]:
-    """Return the kill switch, the selection keys, and then the footer keys by their weight."""
+    """Return the kill switch, the selection keys, and then the footer keys by priority."""
     kill_keys = [key for key in keys.list_bound(Where.APP) if key.id == "kill"]
     keys_by_text: dict[str, Key] = {}
-    for where in places:  # The most specific place owns a key.
+    for where in places:  # The most specific scope wins.
         for key in keys.list_bound(where):
             if key.show and key.id != "help":
                 keys_by_text.setdefault(key.first_key, key)
@@ -114,7 +114,7 @@ def _find_task(key: Key) -> str:
 
 
 def _draw_tasks(entries: Sequence[_Entry], columns: int, gap: Sequence[Line]) -> list[Line]:
-    """Return a row for each entry, with the name of its task beside the first one."""
+    """Return a row per entry, with the task name beside the first entry of each task."""
     actions = list(_TASK_BY_ACTION)
 
     def rank(entry: _Entry) -> tuple[int, str]:
@@ -138,7 +138,7 @@ def _draw_tasks(entries: Sequence[_Entry], columns: int, gap: Sequence[Line]) ->
 
 
 class HelpList(Listing):
-    """The text of the help screen."""
+    """Shows either the common keys or all keys."""
 
     def __init__(self, places: tuple[Where, ...], keys: HelpKeys) -> None:
         super().__init__(id="help")
@@ -182,7 +182,7 @@ def arrange_in_columns(blocks: list[list[Line]], half: int) -> list[Line]:
 
 
 class HelpScreen(ConsoleScreen):
-    """The screen for `?`."""
+    """The help screen (`?`)."""
 
     BINDINGS = build_bindings(Where.HELP)
     MAIN_LIST = HelpList

@@ -1,6 +1,6 @@
-"""The screen for incidents: one line for each incident of this session, and the tickets of earlier ones.
+"""The incidents screen, which lists this session's incidents and the tickets from earlier sessions.
 
-Below the list are the findings of the selected incident and the history of its ticket.
+The selected incident's findings and ticket history are shown below the list.
 """
 
 from __future__ import annotations
@@ -58,7 +58,6 @@ NO_TICKET = "no ticket: withdrawn and info-level incidents do not create one"
 
 
 def build_ticket_cells(ticket: Ticket) -> dict[str, Cell]:
-    """Return the cells of one ticket."""
     return {
         "state": _STATE_CELLS[ticket.state],
         "id": (ticket.id, "t"),
@@ -73,7 +72,7 @@ def build_ticket_cells(ticket: Ticket) -> dict[str, Cell]:
 
 
 def build_summary_cell(ticket: Ticket | None) -> Cell:
-    """Return a ticket as one cell, for the row of its incident."""
+    """Summarize a ticket in one cell for its incident's row."""
     if ticket is None:
         return ("—", "dim")
     repetitions = f" {ticket.count}×" if ticket.count > 1 else ""
@@ -83,7 +82,7 @@ def build_summary_cell(ticket: Ticket | None) -> Cell:
 
 
 def build_ticket_lines(ticket: Ticket, entries: Sequence[TicketEntry], columns: int, *, evidence: bool) -> list[Line]:
-    """Return a ticket's diagnosis, related objects and history; with `evidence` also its evidence."""
+    """Return a ticket's diagnosis, related objects and history, and optionally its evidence."""
     rows = [*_build_labelled_lines("evidence", "\n".join(ticket.evidence), columns)] if evidence else []
     rows += _build_labelled_lines("diagnosis", ticket.narrative, columns)
     rows += _build_labelled_lines("injected", ticket.injection, columns)
@@ -105,7 +104,7 @@ def _build_labelled_lines(label: str, text: str, columns: int) -> list[Line]:
 
 
 def _build_hanging_lines(head: Line, text: str, columns: int) -> list[Line]:
-    """Return a text beside its label, wrapped with a hanging indent."""
+    """Wrap text beside a label, with a hanging indent."""
     parts = wrap(text, max(10, columns - measure_width(head)))
     return [
         line(*(head if n == 0 else pad(EMPTY_LINE, measure_width(head))), (part, "t")) for n, part in enumerate(parts)
@@ -113,7 +112,7 @@ def _build_hanging_lines(head: Line, text: str, columns: int) -> list[Line]:
 
 
 class Findings(Listing):
-    """The findings of all vantage points for one incident, and its ticket."""
+    """Shows an incident's findings from all sources, and its ticket."""
 
     def __init__(self) -> None:
         super().__init__(id="findings")
@@ -123,7 +122,7 @@ class Findings(Listing):
         self._cluster = Cluster()
 
     def show_incidents(self, incidents: tuple[Incident, ...], ticket: Ticket | None, cluster: Cluster) -> None:
-        """Show the findings of one incident, or of all withdrawn ones, and the ticket with its last known history."""
+        """Show the findings of one incident or of all withdrawn ones, and the ticket with its cached history."""
         if ticket is None or self.ticket is None or ticket.id != self.ticket.id:
             self.entries = ()
         self.incidents = incidents
@@ -176,7 +175,7 @@ def _build_finding(finding: Finding, vantage: str, columns: int) -> list[Line]:
 
 
 class NotePrompt(Prompt):
-    """The input line for the note."""
+    """Prompts for a note to add to a ticket."""
 
     def __init__(self, ticket: str) -> None:
         super().__init__()
@@ -224,9 +223,9 @@ def build_incident_cells(
     ticket: Ticket | None = None,
     record: FaultRecord | None = None,
 ) -> dict[str, Cell]:
-    """Return the cells of one incident.
+    """Return the table cells for an incident.
 
-    Detection times count from the injection if `record` has one, as on the dashboard, and otherwise from the onset.
+    Detection times are measured from the injection if `record` has one, as on the dashboard, or else from the onset.
     """
     is_open = incident.ended is None
     began = incident.began
@@ -251,7 +250,7 @@ def build_incident_cells(
 
 
 def build_flicker_cells(flickers: Sequence[Incident]) -> dict[str, Cell]:
-    """Return the cells of one row for all withdrawn incidents."""
+    """Return the cells of a single row that summarizes all withdrawn incidents."""
     components = ", ".join(sorted({i.component for i in flickers}))
     return {
         "state": ("· ended", "faint"),
@@ -264,7 +263,7 @@ def build_flicker_cells(flickers: Sequence[Incident]) -> dict[str, Cell]:
 
 
 class IncidentList(Listing):
-    """The incidents, newest first, and under them the tickets without an incident of this session."""
+    """Lists this session's incidents, newest first, followed by tickets from earlier sessions."""
 
     BINDINGS = build_bindings(Where.INCIDENTS)
     view: reactive[View] = reactive(BLANK_VIEW, repaint=False, init=False)
@@ -277,21 +276,21 @@ class IncidentList(Listing):
 
     def __init__(self) -> None:
         super().__init__(id="incidents")
-        self.tickets_loaded = False  # whether the session has returned its tickets
+        self.tickets_loaded = False  # Whether the first ticket request has completed.
         self.tickets: tuple[Ticket, ...] = ()
-        self.problem = ""  # the reason why there are no tickets
+        self.problem = ""  # Why the tickets could not be loaded.
 
     def watch_view(self) -> None:
         self.rebuild()
 
     @property
     def earlier_tickets(self) -> tuple[Ticket, ...]:
-        """The tickets without an incident of this session."""
+        """The tickets that have no incident in this session."""
         present = {i.id for i in self.view.incidents}
         return tuple(t for t in self.tickets if present.isdisjoint(t.incidents))
 
     def find_ticket(self, key: str) -> Ticket | None:
-        """Return the ticket of a row; the key is that of an incident or of a ticket."""
+        """Return the ticket for a row key, which is an incident ID or a ticket ID."""
         return next((t for t in self.tickets if key == t.id or key in t.incidents), None)
 
     def build_footer(self) -> Line:
@@ -355,7 +354,7 @@ class IncidentList(Listing):
         self._request_act(TicketAct.POSTMORTEM)
 
     async def action_note_ticket(self) -> None:
-        """Open the input line directly, so that it is there before the next key arrives."""
+        """Open the note prompt directly, so that it is ready before the next key arrives."""
         ticket = self.find_ticket(self.cursor)
         if ticket is not None and isinstance(self.screen, ConsoleScreen):
             await self.screen.open_overlay(NotePrompt(ticket.id))
@@ -367,7 +366,7 @@ class IncidentList(Listing):
 
 
 class IncidentsScreen(LoadedScreen):
-    """The screen for `i`. It loads tickets when it opens, after a change of a ticket, and every two seconds."""
+    """The incidents screen (`i`). Loads tickets on opening, after a ticket changes, and every two seconds."""
 
     CSS_PATH = find_style_sheets("incidents")
     BINDINGS = build_bindings(Where.PAIR)
@@ -442,7 +441,7 @@ class IncidentsScreen(LoadedScreen):
         message.stop()
         if self.query_one(IncidentList).tickets_loaded:
             await self._act_on_ticket(message)
-        else:  # a key that comes before the first answer is meant for the same ticket
+        else:  # The key arrived before the tickets were loaded.
             self.run_worker(self._load_and_act(message), name="early act", group="early act")
 
     async def _load_and_act(self, message: IncidentList.ActRequested) -> None:
@@ -450,7 +449,7 @@ class IncidentsScreen(LoadedScreen):
         await self._act_on_ticket(message)
 
     async def _act_on_ticket(self, message: IncidentList.ActRequested) -> None:
-        """Open the input line for a note, or pass the request to the app; a row without a ticket gets a message."""
+        """Prompt for a note, or forward the request to the app. Show a notice if the row has no ticket."""
         listing = self.query_one(IncidentList)
         ticket = listing.find_ticket(listing.cursor)
         if ticket is None:

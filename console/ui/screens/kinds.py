@@ -1,4 +1,4 @@
-"""Two kinds of screens: those that load their data again and again, and those with the keys of replay and demo."""
+"""Base classes for screens that reload their data periodically and for screens with replay and demo controls."""
 
 from __future__ import annotations
 
@@ -14,19 +14,19 @@ _TRANSPORT_ACTIONS = frozenset({"play", "step", "slower", "faster", "to_start", 
 
 
 class LoadedScreen(ConsoleScreen):
-    """A screen that loads its data repeatedly."""
+    """A screen that reloads its data periodically. Subclasses implement `_load_data` and `_show_problem`."""
 
-    RELOAD_PERIOD_S: ClassVar[float] = 2.0  # seconds between two requests while it is current
+    RELOAD_PERIOD_S: ClassVar[float] = 2.0  # Reloads happen only while the screen is active.
 
     def set_up(self) -> None:
         super().set_up()
-        self.call_after_refresh(self.start_loading)  # a list has a selected row only once it has been drawn
+        self.call_after_refresh(self.start_loading)  # A list has no selected row until it has been drawn.
         self.set_interval(self.RELOAD_PERIOD_S, self.start_loading)
 
     def start_loading(self) -> None:
-        """Load the data again; this cancels a request that is still open."""
+        """Reload the data, canceling any pending request."""
         if self.is_current:
-            # Pass the function, not a coroutine: one that is cancelled before it starts would never be awaited.
+            # Pass the function, because a coroutine that is canceled before it starts would never be awaited.
             self.run_worker(self._load_or_explain, name="load", group="load", exclusive=True)  # type: ignore[arg-type]
 
     async def _load_or_explain(self) -> None:
@@ -36,19 +36,19 @@ class LoadedScreen(ConsoleScreen):
             self._show_problem(str(error))
 
     async def _load_data(self) -> None:
-        """Load the data from the session and show them. Raises UnavailableError."""
+        """Load and display data from the session. Raises UnavailableError if it cannot be loaded."""
         raise NotImplementedError
 
     def _show_problem(self, problem: str) -> None:
-        """Show in place of the data why there are none."""
+        """Show an error message in place of the data."""
         raise NotImplementedError
 
 
 class PlayableScreen(ConsoleScreen):
-    """A screen with the actions of `Where.REPLAY` and `Where.DEMO`; a subclass binds their keys."""
+    """A screen that implements the `Where.REPLAY` and `Where.DEMO` actions. Subclasses bind the keys."""
 
     def list_playing_places(self) -> tuple[Where, ...]:
-        """Return the places of demo and replay, where one is playing."""
+        """Return the demo and replay key scopes that are currently active."""
         places = []
         if self.view.chapter is not None:
             places.append(Where.DEMO)
@@ -60,7 +60,7 @@ class PlayableScreen(ConsoleScreen):
         if action in _TRANSPORT_ACTIONS:
             return self.console.transport is not None
         if action == "abort" and Where.OVER in self.list_places():
-            return False  # `esc` goes back to the dashboard in a demo too
+            return False  # On a secondary screen, `esc` returns to the dashboard even in a demo.
         if action == "advance":
             return self._is_guided_demo and self.overlay is None
         if action in ("next", "previous", "abort"):

@@ -1,4 +1,4 @@
-"""The screen for key figures: each beside its target over a period, with its trend."""
+"""The KPI screen, which shows each KPI with its target and trend over a time window."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from console.util.formatting import pluralize
 
 from .kinds import LoadedScreen
 
-WINDOW_DAYS = (1, 7, 30, 90)  # days
+WINDOW_DAYS = (1, 7, 30, 90)
 KPI_COLUMNS = (
     Column("result", "", width=7, keep=100),
     Column("name", "KPI", width=28, keep=100),
@@ -41,7 +41,7 @@ def _build_cells(kpi: Kpi) -> dict[str, Cell]:
 
 
 class KpiList(Listing):
-    """The figures, one line each."""
+    """Lists the KPIs, one per line."""
 
     def __init__(self) -> None:
         super().__init__(id="kpis")
@@ -79,7 +79,7 @@ class KpiList(Listing):
 
 
 class KpisScreen(LoadedScreen):
-    """The screen for `K`."""
+    """The KPI screen (`K`)."""
 
     RELOAD_PERIOD_S = 30.0
     CSS_PATH = find_style_sheets("audit")
@@ -91,7 +91,7 @@ class KpisScreen(LoadedScreen):
         yield KpiList()
 
     def action_window(self, step: int) -> None:
-        """Choose a longer or a shorter period."""
+        """Switch to a longer or shorter time window."""
         listing = self.query_one(KpiList)
         index = max(0, min(len(WINDOW_DAYS) - 1, WINDOW_DAYS.index(listing.days) + step))
         listing.days = WINDOW_DAYS[index]

@@ -1,4 +1,4 @@
-"""The screen for regions: who leads and who follows on each store, above the throughput or the selected region."""
+"""The regions screen: each region's leader and followers by store, above the throughput chart or region details."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ MIN_CHART_SCREEN_ROWS = 30
 
 
 class RegionsScreen(PlayableScreen, inherit_bindings=False):
-    """The screen for `r`. PD is asked for its regions only while this is the current screen."""
+    """The regions screen (`r`). PD is polled for regions only while this screen is active."""
 
     CSS_PATH = find_style_sheets("regions")
     BINDINGS = [
@@ -53,7 +53,7 @@ class RegionsScreen(PlayableScreen, inherit_bindings=False):
 
     def watch_view(self, old: View, new: View) -> None:
         super().watch_view(old, new)
-        self._set_watching(self.is_current)  # the session may be newer than the screen
+        self._set_watching(self.is_current)  # The session may have connected after the screen opened.
         self.call_after_refresh(self._show_selected)
         if old.active != new.active:
             self.refresh_chrome()
@@ -90,12 +90,12 @@ class RegionsScreen(PlayableScreen, inherit_bindings=False):
         self._show_text(not self._text.display)
 
     def footer_keys(self) -> list[tuple[Key, bool]]:
-        """Return the keys that have something to act on."""
+        """Return the footer keys, hiding the revert key if there is nothing to revert."""
         has_fault = bool(build_revert_hint(self.view))
         return [(key, works) for key, works in super().footer_keys() if has_fault or key.id != "undo"]
 
     def action_undo(self) -> None:
-        """Revert the only fault. Of several, the operator chooses one on the dashboard."""
+        """Revert the only active fault. If there are several, return to the dashboard so the operator can choose."""
         if len(shown_injections := list_shown_injections(self.view)) == 1:
             self.post_message(RevertRequested(shown_injections[0][0].id))
         elif shown_injections:
@@ -105,7 +105,7 @@ class RegionsScreen(PlayableScreen, inherit_bindings=False):
             self.console.show_notice("no active faults", "info")
 
     def go_back(self) -> None:
-        """Close the text about a region first, then go back as on every screen."""
+        """Close the region details if they are open, or else go back as usual."""
         if self._text.display:
             self._show_text(is_shown=False)
         else:

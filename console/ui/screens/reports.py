@@ -1,4 +1,4 @@
-"""The screen for reports: every run on this machine, and below it the selected report or a comparison of two runs."""
+"""The reports screen, which lists local runs above the selected report or a comparison of two runs."""
 
 from __future__ import annotations
 
@@ -41,14 +41,14 @@ _STYLE_BY_ROLLBACK = {"COMPLETE": "ok", "PARTIAL": "warn", "FAILED": "bad"}
 
 
 def build_comparison(comparison: Comparison, columns: int) -> list[Line]:
-    """Return the whole comparison."""
+    """Render a comparison of two runs: the verdict, throughput plots and a table of metrics."""
     verdict = [line((text, "t")) for text in wrap(comparison.verdict, columns) if text]
     rows = sorted(comparison.rows, key=lambda row: row.is_detail)
     return [*verdict, *_draw_plots(comparison, columns), EMPTY_LINE, *_build_table(rows, columns)]
 
 
 def _draw_plots(comparison: Comparison, columns: int) -> list[Line]:
-    """Return one row for each run. The blocks are shares of the highest value of both; a dot is a missing value."""
+    """Draw one throughput sparkline per run, on a shared scale. A dot marks a missing value."""
     measured_values = [v for series in comparison.series for v in series if v is not None]
     top = max(measured_values, default=0.0)
     room = max(10, columns - 9)
@@ -66,7 +66,7 @@ def _choose_block(value: float | None, top: float) -> str:
 
 
 def shrink_series(series: Sequence[float | None], room: int) -> list[float | None]:
-    """Shrink a series to at most `room` values. The lowest value of each part stays, so that no dip is lost."""
+    """Downsample a series to at most `room` values. Each bucket keeps its minimum so that dips stay visible."""
     if len(series) <= room:
         return list(series)
     edges = [n * len(series) // room for n in range(room + 1)]
@@ -121,16 +121,16 @@ def _build_cells(entry: ReportEntry, marked: bool) -> dict[str, Cell]:
 
 
 class ReportList(Listing):
-    """The runs, newest first."""
+    """Lists the runs, newest first."""
 
     BINDINGS = build_bindings(Where.REPORTS)
 
     class MarkRequested(Notice):
-        """The operator marked a run with `m`."""
+        """Posted when the operator marks a run with `m`."""
 
     def __init__(self) -> None:
         super().__init__(id="reports")
-        self.shown_count = 0  # number of rows that match the filter
+        self.shown_count = 0  # Number of rows that match the filter.
         self.entries: tuple[ReportEntry, ...] = ()
         self.marked: tuple[str, ...] = ()
         self.problem = ""
@@ -166,7 +166,7 @@ class ReportList(Listing):
 
 
 class ReportText(Listing):
-    """The text of a report, or a comparison of two runs."""
+    """Shows a report or a comparison of two runs."""
 
     def __init__(self) -> None:
         super().__init__(id="reading")
@@ -175,7 +175,7 @@ class ReportText(Listing):
         self.subject = ""
 
     def show_report(self, subject: str, lines: tuple[str, ...], comparison: Comparison | None) -> None:
-        """Show a report or a comparison, from its beginning if it is another one."""
+        """Show a report or comparison, scrolling to the top if the subject has changed."""
         if (subject, lines, comparison) == (self.subject, self.lines, self.comparison):
             return
         self.first_row = 0 if subject != self.subject else self.first_row
@@ -185,7 +185,7 @@ class ReportText(Listing):
         self.rebuild()
 
     def build_heading(self) -> Line:
-        if (comparison := self.comparison) is not None:  # in the order of its columns, not in that of the marks
+        if (comparison := self.comparison) is not None:  # Name the runs in column order, not marking order.
             return line(("Comparison", "title"), (f" {comparison.first.id} and {comparison.second.id}", "dim"))
         return line(("Report", "title"), (f" {self.subject}" if self.subject else "", "dim"))
 
@@ -196,7 +196,7 @@ class ReportText(Listing):
 
 
 class ReportsScreen(LoadedScreen):
-    """The screen for `R`. It loads the runs when it opens, when another run is selected, and every two seconds."""
+    """The reports screen (`R`). Loads runs on opening, when the selection changes, and every two seconds."""
 
     CSS_PATH = find_style_sheets("reports")
     BINDINGS = build_bindings(Where.PAIR)
@@ -226,7 +226,7 @@ class ReportsScreen(LoadedScreen):
         subject = " and ".join(listing.marked)
         if len(listing.marked) == 2:
             if reading.comparison is not None and reading.subject == subject:
-                return  # finished runs never change
+                return  # Finished runs never change.
             try:
                 reading.show_report(subject, (), await reports.compare(*listing.marked))
             except UnavailableError as error:
@@ -254,12 +254,12 @@ class ReportsScreen(LoadedScreen):
 
     @on(Listing.Chosen)
     def _focus_report(self) -> None:
-        """Move the focus to the text of the report, so that the keys scroll it."""
+        """Focus the report text so that it can be scrolled."""
         self.query_one(ReportText).focus()
 
     @on(ReportList.MarkRequested)
     def _toggle_mark(self, message: ReportList.MarkRequested) -> None:
-        """Mark a run, or remove its mark. At most two are marked: a third replaces the older one."""
+        """Toggle a run's mark. At most two runs can be marked, so a third replaces the older one."""
         message.stop()
         listing = self.query_one(ReportList)
         run = message.text
@@ -270,7 +270,7 @@ class ReportsScreen(LoadedScreen):
             self.start_loading()
 
     def go_back(self) -> None:
-        """Go back from the text to the list, from a comparison to the report, then as on every screen."""
+        """Return focus to the list, or else clear the marks, or else go back as usual."""
         listing = self.query_one(ReportList)
         if self.query_one(ReportText).has_focus:
             listing.focus()

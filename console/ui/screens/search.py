@@ -1,4 +1,4 @@
-"""The screen for search results: a list, newest first, and the text of the selected one; enter opens its own screen."""
+"""The search screen, which lists results newest first, above the text of the selected result."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ _SCREEN_BY_SOURCE = {FoundIn.TICKET: "incidents", FoundIn.HISTORY: "incidents", 
 def _build_cells(found: SearchResult) -> dict[str, Cell]:
     return {
         "where": (found.where.label, "info"),
-        # For a run, show only the last part of its id: the time that the id begins with has its own column.
+        # Show only the suffix of a run ID. Its timestamp prefix has a separate column.
         "name": (found.name.rpartition("-")[2] if found.where is FoundIn.REPORT else found.name, "strong"),
         "at": (format_utc_minute(found.at_wall) if found.at_wall else "", "dim"),
         "title": (found.title, "t"),
@@ -39,7 +39,7 @@ def _build_cells(found: SearchResult) -> dict[str, Cell]:
 
 
 class FoundList(Listing):
-    """The results, one line each."""
+    """Lists the search results, one per line."""
 
     BINDINGS = build_bindings(Where.SEARCH)
 
@@ -75,7 +75,7 @@ class FoundList(Listing):
 
 
 class FoundText(Listing):
-    """The complete text of the selected result."""
+    """Shows the full text of the selected result."""
 
     def __init__(self) -> None:
         super().__init__(id="found-text")
@@ -83,7 +83,7 @@ class FoundText(Listing):
         self.lines: tuple[str, ...] = ()
 
     def show_result(self, result: SearchResult | None, lines: tuple[str, ...]) -> None:
-        """Show a result, from its beginning if it is another one."""
+        """Show a result, scrolling to the top if it differs from the current one."""
         if result != self.result:
             self.first_row = 0
         self.result = result
@@ -100,7 +100,7 @@ class FoundText(Listing):
 
 
 class SearchScreen(ConsoleScreen):
-    """The screen for `:search WORDS`."""
+    """The search screen (`:search WORDS`)."""
 
     CSS_PATH = find_style_sheets("search")
     BINDINGS = build_bindings(Where.PAIR)
@@ -117,7 +117,7 @@ class SearchScreen(ConsoleScreen):
 
     def set_up(self) -> None:
         super().set_up()
-        self.call_after_refresh(self._start_search)  # a list has a selected row only once it has been drawn
+        self.call_after_refresh(self._start_search)  # A list has no selected row until it has been drawn.
 
     def _start_search(self) -> None:
         self.run_worker(self._run_search(), name="search", group="search")
@@ -148,7 +148,7 @@ class SearchScreen(ConsoleScreen):
 
     @on(Listing.Chosen)
     def _open_chosen(self) -> None:
-        """Open the screen to which the result belongs, or move the focus to its text."""
+        """Open the screen that the result belongs to. If there is none, focus the result text."""
         result = self.query_one(FoundList).selected
         if result is not None and result.where in _SCREEN_BY_SOURCE:
             self.console.show_screen(_SCREEN_BY_SOURCE[result.where], result.name)
@@ -158,7 +158,7 @@ class SearchScreen(ConsoleScreen):
             self.query_one(FoundText).focus()
 
     def go_back(self) -> None:
-        """Go back from the text to the list, then as on every screen."""
+        """Return focus from the result text to the list, or else go back as usual."""
         if self.query_one(FoundText).has_focus:
             self.query_one(FoundList).focus()
         else:

@@ -1,4 +1,4 @@
-"""The screen for services that the console uses: whether each answers, and since when."""
+"""The services screen, which shows whether each integration is up or down, and for how long."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def _build_cells(service: ServiceStatus) -> dict[str, Cell]:
 
 
 class ServiceList(Listing):
-    """The services, in a fixed order."""
+    """Lists the services in a fixed order."""
 
     BINDINGS = build_bindings(Where.SERVICES)
 
@@ -75,7 +75,7 @@ class ServiceList(Listing):
 
 
 class ServicesScreen(LoadedScreen):
-    """The screen for `o`. It checks the services when it opens and every fifteen seconds."""
+    """The services screen (`o`). Checks the services on opening and every 15 seconds."""
 
     RELOAD_PERIOD_S = 15.0
     MAIN_LIST = ServiceList

@@ -1,4 +1,4 @@
-"""The screen for the whole event timeline, with a filter; it follows new events until you scroll."""
+"""The full event timeline screen. It can be filtered, and follows new events until you scroll."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from .base import ConsoleScreen
 
 
 class EventList(LogListing):
-    """All events, newest last."""
+    """Lists all events, oldest first."""
 
     BINDINGS = build_bindings(Where.EVENTS)
     view: reactive[View] = reactive(BLANK_VIEW, repaint=False, init=False)
@@ -45,7 +45,7 @@ class EventList(LogListing):
 
 
 class TimelineScreen(ConsoleScreen):
-    """The screen for `t`."""
+    """The timeline screen (`t`)."""
 
     MAIN_LIST = EventList
     PLACES = (Where.EVENTS, Where.OVER, Where.SCREEN)

@@ -1,1 +1,1 @@
-"""Terminal I/O. Only this package uses private APIs of Textual, whose version is pinned."""
+"""Terminal I/O. This is the only package that uses Textual's private APIs, so the Textual version is pinned."""

@@ -1,4 +1,4 @@
-"""The base class of the app for its output: only changed cells are written, and none that the terminal cannot take."""
+"""The app's terminal output layer, which writes only changed cells and skips frames when the terminal is slow."""
 
 from __future__ import annotations
 
@@ -27,19 +27,19 @@ if TYPE_CHECKING:
     from ..widgets.board import Board
     from .driver import TerminalDriver
 
-MAX_WAITING_FRAMES = 2  # frames in the queue; a longer queue would only show outdated frames
-RETRY_DELAY_S = 0.1  # time until a skipped frame is tried again
-RESIZE_SETTLE_S = 0.15  # time after the last resize; Textual may still write frames of the old size before
+MAX_WAITING_FRAMES = 2  # A longer queue would only show outdated frames.
+RETRY_DELAY_S = 0.1  # Delay before a skipped frame is retried.
+RESIZE_SETTLE_S = 0.15  # After a resize, Textual may write frames of the old size for this long.
 
 
 class TerminalLink:
-    """The state of the link; the app checks it before it draws."""
+    """Tracks output backpressure. The app checks it before drawing a frame."""
 
     def __init__(self) -> None:
-        self.redraw_due = False  # a frame was skipped, so the screen has to be drawn again
+        self.redraw_due = False  # A frame was skipped, so the screen must be redrawn.
 
     def is_free(self, waiting: int) -> bool:
-        """Return whether the terminal can take another frame, given the number of frames in its queue."""
+        """Return whether the terminal can accept another frame, given the number of frames already queued."""
         if waiting < MAX_WAITING_FRAMES:
             return True
         self.redraw_due = True
@@ -47,12 +47,12 @@ class TerminalLink:
 
 
 def is_gnu_screen(environ: Mapping[str, str]) -> bool:
-    """Return whether the terminal is GNU screen. It passes on COLORTERM, and garbles colours of 24 bits."""
+    """Return whether the terminal is GNU screen, which passes COLORTERM through but garbles 24-bit colors."""
     return bool(environ.get("STY")) or (environ.get("TERM", "").startswith("screen") and not environ.get("TMUX"))
 
 
 class TerminalApp(App[int], inherit_bindings=False):
-    """An app that writes to its terminal only the cells that changed."""
+    """A Textual app that writes only changed cells to the terminal and survives errors in its handlers."""
 
     def __init__(self, *, ansi_color: bool | None = None) -> None:
         super().__init__(ansi_color=ansi_color)
@@ -63,20 +63,20 @@ class TerminalApp(App[int], inherit_bindings=False):
         self._has_started = False
 
     def get_driver_class(self) -> type[Driver]:
-        """Return Textual's driver with the console's own handling of input."""
-        if constants.DRIVER is not None:  # Textual's own tools set a driver
+        """Return the console's terminal driver, which has custom input handling."""
+        if constants.DRIVER is not None:  # Textual's tools set their own driver.
             return super().get_driver_class()
         from .driver import TerminalDriver
 
         return TerminalDriver
 
     def limit_colours(self, environ: Mapping[str, str]) -> None:
-        """Use no more colours than the terminal shows."""
+        """Fall back to 256 colors under GNU screen."""
         if self.console._color_system is ColorSystem.TRUECOLOR and is_gnu_screen(environ):
             self.console._color_system = ColorSystem.EIGHT_BIT
 
     def _display(self, screen: Screen[object], renderable: RenderableType | None) -> None:
-        """Write to the terminal as Textual does, but only the cells that have changed."""
+        """Write a frame like Textual does, but only the cells that have changed."""
         if not self._is_link_free():
             super()._display(screen, None)
         elif isinstance(renderable, LayoutUpdate | ChopsUpdate) and not (self.is_headless or self._batch_count):
@@ -89,10 +89,10 @@ class TerminalApp(App[int], inherit_bindings=False):
         super()._display(screen, update if update.sequences else None)
 
     def refresh_rows(self, widget: Board, rows: Sequence[Region]) -> None:
-        """Draw these parts of a widget again, each one row high, together with those of other widgets.
+        """Schedule a redraw of single-row regions of a widget, batched with those of other widgets.
 
-        Textual would pass three messages, wait for a timer and render every widget between the first change and the
-        last. A widget that nothing covers needs none of that, and is written straight to the terminal.
+        Textual's refresh passes three messages, waits for a timer and renders every widget between the first and last
+        change. An uncovered widget skips all of that and is written directly to the terminal.
         """
         if self.is_headless:
             widget.refresh(*rows)
@@ -120,7 +120,7 @@ class TerminalApp(App[int], inherit_bindings=False):
             self._write_pieces(screen, pieces)
 
     def _is_link_free(self) -> bool:
-        """Return whether the terminal takes another frame. A queue of frames would stop the event loop."""
+        """Return whether the terminal can accept another frame. A backlog of frames would block the event loop."""
         is_redraw_due = self._link.redraw_due
         free = self._link.is_free(getattr(self._driver, "waiting", 0))
         if not free and not is_redraw_due:
@@ -128,14 +128,14 @@ class TerminalApp(App[int], inherit_bindings=False):
         return free
 
     def _draw_skipped(self) -> None:
-        """Draw a skipped frame, once the terminal takes it."""
+        """Redraw after a skipped frame, if the terminal has caught up."""
         self._link.redraw_due = False
         if self._is_link_free():
             self.screen.refresh()
 
     @property
     def is_exiting(self) -> bool:
-        """True once the app has begun to exit, and removes its screens."""
+        """True once the app has started exiting and removing its screens."""
         return self._exit or not self.is_running
 
     @property
@@ -145,11 +145,11 @@ class TerminalApp(App[int], inherit_bindings=False):
         return not is_pending and all(pump._message_queue.empty() for pump in (self, *self._registry))
 
     def render_pieces(self) -> Iterable[Piece]:
-        """Render the whole current screen, without writing it."""
+        """Render the whole current screen without writing it to the terminal."""
         return list_pieces(cast(LayoutUpdate, self.screen._compositor.render_update(full=True)))
 
     def write_sequence(self, sequence: str) -> None:
-        """Write a control sequence to the terminal at once."""
+        """Write a control sequence to the terminal immediately."""
         if self._driver is not None:
             self._driver.write(sequence)
             self._driver.flush()
@@ -170,20 +170,20 @@ class TerminalApp(App[int], inherit_bindings=False):
         self.handle_error(error)
 
     def handle_error(self, error: Exception) -> None:
-        """Report an error and go on. Only an error that keeps the app from running ends it."""
+        """Report an error and continue. An error is fatal only if the app is not up and running."""
         if not (self._has_started and self.is_running):
             super()._handle_exception(error)
             return
-        self._exception = self._exception or error  # Textual's `run_test` raises it at its end
+        self._exception = self._exception or error  # Textual's `run_test` re-raises this when it ends.
         cause = error.error if isinstance(error, WorkerFailed) else error
         self.report_error(cause, active_message_pump.get(self))
 
     def report_error(self, error: BaseException, source: MessagePump) -> None:
-        """Handle an error of a widget, a timer or a worker, after which the app goes on."""
+        """Handle a non-fatal error from a widget, timer or worker."""
         raise NotImplementedError
 
     def note_crash(self) -> None:
-        """Handle the exception that ends the app, in place of Textual's traceback."""
+        """Handle a fatal exception. This replaces Textual's traceback output."""
         raise NotImplementedError
 
     def _fatal_error(self) -> None:
@@ -191,20 +191,23 @@ class TerminalApp(App[int], inherit_bindings=False):
         self._close_messages_no_wait()
 
     def action_suspend_process(self) -> None:
-        """Suspend the whole process group (as of `make run`): the shell waits until every process in it stops."""
+        """Suspend the whole process group.
+
+        Under `make run`, for example, the shell waits for all its processes to stop.
+        """
         if self._driver is not None and self._driver.can_suspend:
             self._suspend_signal()
             cast("TerminalDriver", self._driver).suspend_process_group()
 
     def action_redraw(self) -> None:
-        """Write the whole screen again, because another program may have written to the terminal."""
+        """Redraw the whole screen, in case another program has written to the terminal."""
         self._image.forget_cells()
         self.refresh(layout=True)
 
     def on_resize(self) -> None:
-        """Write everything again once the size has settled.
+        """Redraw the whole screen once the size has settled.
 
-        Each terminal rearranges its cells in its own way, and output for the old width wraps.
+        Terminals reflow their content in different ways, and output for the old width wraps.
         """
         self._image.forget_cells()
         if self._resized is not None:
@@ -213,13 +216,13 @@ class TerminalApp(App[int], inherit_bindings=False):
 
 
 def lay_out_now(screen: Screen[Any]) -> None:
-    """Give the widgets of a screen their sizes without waiting for the next frame."""
+    """Lay out a screen's widgets immediately instead of waiting for the next frame."""
     screen._refresh_layout()
 
 
 def _find_uncovered_corner(screen: Screen[object], widget: Widget) -> Offset | None:
-    """Return the upper left corner of a widget if all of the widget is visible on this screen."""
-    visible = screen._compositor.visible_widgets  # from front to back
+    """Return the top left corner of a widget if it is fully visible on this screen, otherwise None."""
+    visible = screen._compositor.visible_widgets  # Ordered front to back.
     if widget not in visible:
         return None
     region, clip = visible[widget]

@@ -1,8 +1,7 @@
-"""Textual's terminal driver with safe input: no input ends the console, keeps it busy or delays the kill switch.
+"""A terminal driver with hardened input handling. No input can crash the console, stall it or delay the kill switch.
 
-Textual's own input thread ends with the first byte that is not UTF-8, and queues input without a limit. Here the kill
-switch is taken out first, and pastes are cut to a limit, freed of control characters and always ended, in a time that
-is proportional to the length of the input.
+Textual's input thread dies on invalid UTF-8 and queues input without limit. This driver detects the kill switch before
+parsing. It also truncates pastes, strips their control characters and always terminates them, all in linear time.
 """
 
 from __future__ import annotations
@@ -31,59 +30,59 @@ from textual.widget import Widget
 
 from .plain_characters import make_plain
 
-# Ctrl+r as terminals send it: the control character, Kitty's protocol (not its release) and xterm's modifyOtherKeys.
+# Encodings of ctrl+r: the control character, the Kitty protocol (excluding key release) and xterm's modifyOtherKeys.
 _KILL_SEQUENCES = re.compile(
     rb"\x12|\x1b\[(?:114|82)(?::\d{0,9}){0,2};(\d{1,3})(?::[12])?(?:;[\d:]{0,40})?u|\x1b\[27;(\d{1,3});114~"
 )
-_CTRL_BIT = 4  # a terminal sends the bits of the modifiers, plus one
-_OTHER_MODIFIER_BITS = 2 | 8 | 16 | 32  # with alt, super, hyper or meta it is another key
+_CTRL_BIT = 4  # Terminals send the modifier bitmask plus one.
+_OTHER_MODIFIER_BITS = 2 | 8 | 16 | 32  # With alt, super, hyper or meta, it is a different key.
 PASTE_START = "\x1b[200~"
 PASTE_END = "\x1b[201~"
-MAX_PASTED = 4000  # characters; longer than any line that the console asks for
-MAX_SILENT_LOOKS = 10  # reads without input, after which a paste without an end is ended
-MAX_TYPED_BYTES = 16  # bytes in one read; a longer read is part of a paste
+MAX_PASTED = 4000  # Characters. Longer than any input that the console needs.
+MAX_SILENT_LOOKS = 10  # An unterminated paste is ended after this many idle polls.
+MAX_TYPED_BYTES = 16  # A read with more bytes is treated as part of a paste.
 _UNSAFE_IN_PASTE = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f]")
-_UNFINISHED_SEQUENCE = re.compile(r"\x1b(?:[\[O][0-?]{0,40}+)?\Z")  # an escape sequence whose end has not arrived yet
+_UNFINISHED_SEQUENCE = re.compile(r"\x1b(?:[\[O][0-?]{0,40}+)?\Z")  # An incomplete escape sequence.
 LOG = logging.getLogger(__name__)
-KEY_DEADLINE_S = 5.0  # for handling one key, after which the next one follows anyway
-MAX_COMMANDS_AHEAD = 100  # nobody types further ahead: later keys count only as the text of an input line
-INPUT_CHECK_PERIOD_S = 0.1  # Textual's own period, by which its parser recognises a lone escape
+KEY_DEADLINE_S = 5.0  # If handling a key takes longer, the next key is delivered anyway.
+MAX_COMMANDS_AHEAD = 100  # Keys queued beyond this are delivered only to text inputs, never as commands.
+INPUT_CHECK_PERIOD_S = 0.1  # Textual's default period, which its parser uses to recognize a lone escape.
 ESCAPE_TIMEOUT_S = 0.02
-PARSER_IDLE_LOOKS = 10  # periods without input, after which the parser has nothing pending
-MAX_CHUNKS = 16  # reads of the terminal, about 4 kB each
-MAX_WAITING_EVENTS = 500  # a long line that a terminal pastes as single keys
-# A larger size is not that of a real terminal.
+PARSER_IDLE_LOOKS = 10  # After this many idle periods, the parser has nothing pending.
+MAX_CHUNKS = 16  # Queued terminal reads, about 4 kB each.
+MAX_WAITING_EVENTS = 500  # Enough for a long line that is pasted as individual keys.
+# Larger sizes are not plausible for a real terminal.
 MAX_COLUMNS = 1000
 MAX_ROWS = 500
 
 
 class Keystrokes:
-    """A filter for terminal input.
+    """Filters raw terminal input before it is parsed.
 
-    It calls `kill` at once for every ctrl+r, even inside an unfinished paste, and returns only whole sequences and
-    whole pastes, so that any piece of its output may be dropped.
+    Calls `kill` immediately for every ctrl+r, even inside an unfinished paste. The output contains only complete escape
+    sequences and complete pastes, so any chunk of it can be dropped safely.
     """
 
     def __init__(self, kill: Callable[[], None]) -> None:
         self._kill = kill
         self._decode = getincrementaldecoder("utf-8")("ignore").decode
-        self._unfinished = ""  # the beginning of an escape sequence
+        self._unfinished = ""  # The start of an incomplete escape sequence.
         self._paste: list[str] | None = None
         self._paste_room = 0
         self._silent_looks = 0
 
     @property
     def waiting(self) -> bool:
-        """True if silence must be reported soon: an escape without a continuation is a key."""
+        """Whether `note_silence` must be called soon, because an escape with no continuation is the Esc key."""
         return bool(self._unfinished) and self._paste is None
 
     @property
     def pasting(self) -> bool:
-        """True while the end of a paste is missing."""
+        """Whether a paste has started but not ended."""
         return self._paste is not None
 
     def read_input(self, sent: bytes) -> str:
-        """Return the text that the key parser has to read for this input."""
+        """Filter raw input and return the text to pass to the key parser."""
         self._silent_looks = self._silent_looks if len(sent) <= MAX_TYPED_BYTES else 0
         text = self._unfinished + self._decode(_KILL_SEQUENCES.sub(self._handle_kill_sequence, sent))
         self._unfinished = ""
@@ -94,7 +93,7 @@ class Keystrokes:
         return "".join(out)
 
     def note_silence(self) -> str:
-        """Handle a moment without input: return the unfinished sequence, or the paste once its end is overdue."""
+        """Handle an input timeout. Return the incomplete sequence, or the paste if its terminator is overdue."""
         self._silent_looks += 1
         if self._paste is None:
             unfinished_sequence = self._unfinished
@@ -110,7 +109,7 @@ class Keystrokes:
         return b""
 
     def _split_typed(self, text: str) -> tuple[str, str]:
-        """Split the text where a paste begins. A sequence without its end is kept for the next read."""
+        """Split the text at the start of a paste. An incomplete sequence is buffered for the next read."""
         typed_text, paste_start, rest = text.partition(PASTE_START)
         if paste_start:
             self._paste = []
@@ -122,7 +121,7 @@ class Keystrokes:
         return typed_text, rest
 
     def _split_pasted(self, paste: list[str], text: str) -> tuple[str, str]:
-        """Add text to a paste without control characters. Returns the paste if it is complete, and the rest."""
+        """Append sanitized text to a paste. Return the paste if it is complete, and the remaining input."""
         body, paste_end, rest = text.partition(PASTE_END)
         if not paste_end:
             partial_end = next((n for n in range(len(PASTE_END) - 1, 0, -1) if body.endswith(PASTE_END[:n])), 0)
@@ -142,19 +141,19 @@ class Keystrokes:
 
 
 class KeyQueue:
-    """The queue of keys and pastes that wait for an app, which gets them one at a time.
+    """Delivers keys and pastes to the app one at a time.
 
-    Textual chooses the receiver of a key on arrival. Keys arrive together over a slow link, and the letters for a
-    dialog would then be commands for the screen under it.
+    Textual picks a key's receiver when the key arrives. Over a slow link, keys arrive in bursts, so letters meant for a
+    dialog would run as commands on the screen behind it.
     """
 
     def __init__(self, app: App[Any]) -> None:
         self._app = app
-        self._turn = asyncio.Lock()  # serves its waiters in order
+        self._turn = asyncio.Lock()  # asyncio locks are FIFO.
         self._waiting = 0
 
     async def deliver(self, key: Message) -> None:
-        """Post a key once the keys before it are handled, and return when it is handled too."""
+        """Post a key after all earlier keys have been handled, and wait until it has been handled too."""
         is_far_ahead = self._waiting >= MAX_COMMANDS_AHEAD
         self._waiting += 1
         async with self._turn:
@@ -170,15 +169,15 @@ class KeyQueue:
         await self._app._post_message(key)
         try:
             async with asyncio.timeout(KEY_DEADLINE_S):
-                await _wait_for_queue(self._app)  # the app passes the key on
-                await self._follow_messages()  # the key rises to its binding
-                while await self._follow_messages():  # the action may post messages that move the focus
+                await _wait_for_queue(self._app)  # The app forwards the key.
+                await self._follow_messages()  # The key bubbles up to its binding.
+                while await self._follow_messages():  # The action may post messages that move the focus.
                     pass
         except TimeoutError:
             LOG.warning("key not handled within %ss", KEY_DEADLINE_S)
 
     async def _follow_messages(self) -> bool:
-        """Wait until all messages have risen from the focus to the app. Returns whether the focus has moved."""
+        """Wait for all messages to bubble up from the focused widget to the app. Return whether the focus moved."""
         receivers = self._list_receivers()
         for receiver in receivers:
             await _wait_for_queue(receiver)
@@ -191,7 +190,7 @@ class KeyQueue:
 
 
 async def _wait_for_queue(receiver: MessagePump) -> None:
-    """Wait until a receiver has handled the messages that it has now, or is removed."""
+    """Wait until a receiver has handled its currently queued messages or has been removed."""
     handled_future: asyncio.Future[None] = asyncio.get_running_loop().create_future()
     task = receiver._task
     if task is not None and receiver.call_later(handled_future.set_result, None):
@@ -199,38 +198,38 @@ async def _wait_for_queue(receiver: MessagePump) -> None:
 
 
 class InputApp(Protocol):
-    """An app that hears of input before Textual passes it on."""
+    """The app hooks that the driver calls before Textual dispatches input."""
 
     def defer_for_key(self) -> None:
-        """Let a key that has arrived go before other work."""
+        """Give a pending key press priority over other work."""
 
     def pull_kill_switch(self) -> None:
-        """Revert everything; called from another thread than the app's."""
+        """Revert all faults. Called from the input thread."""
 
 
 class WakingEvent(Event):
-    """An event that also wakes a thread that waits for descriptors: `descriptor` is readable while it is set."""
+    """A threading event that can be used with `select`. Its `descriptor` is readable while the event is set."""
 
     def __init__(self) -> None:
         super().__init__()
         self.descriptor, self._write_end = os.pipe()
 
     def set(self) -> None:
-        """Set the event, and write one byte if it was not set."""
+        """Set the event and make the descriptor readable."""
         was_set = self.is_set()
-        super().set()  # first, because the thread that wakes up checks it
+        super().set()  # Set the flag first, because the woken thread checks it.
         if not was_set:
             os.write(self._write_end, b"!")
 
     def clear(self) -> None:
-        """Clear the event, and read its byte."""
+        """Clear the event and drain the descriptor."""
         if self.is_set():
             os.read(self.descriptor, 1)
         super().clear()
 
 
 class TerminalDriver(LinuxDriver):
-    """The driver for an app with a kill switch."""
+    """A Linux terminal driver that detects the kill switch directly in the input thread."""
 
     def __init__(self, *arguments: Any, **options: Any) -> None:
         super().__init__(*arguments, **options)
@@ -240,7 +239,7 @@ class TerminalDriver(LinuxDriver):
         self._frame_parts: list[str] | None = None
 
     def write(self, data: str) -> None:
-        """Write the parts of one frame in one piece, because each piece wakes the thread that writes."""
+        """Buffer the parts of a frame and write them together, because each write wakes the writer thread."""
         if data == SYNC_START:
             self._frame_parts = [data]
             return
@@ -253,28 +252,27 @@ class TerminalDriver(LinuxDriver):
         super().write(make_plain(data) if getattr(self._app, "is_ascii", False) else data)
 
     def suspend_process_group(self) -> None:
-        """Release the terminal and then stop the process group.
+        """Release the terminal, then stop the process group. Returns when the group is resumed.
 
-        The order matters: a shell that has its terminal back lets no other process write to it. Returns when the group
-        is resumed.
+        The order matters, because other processes cannot write to the terminal once the shell has taken it back.
         """
         self.suspend_application_mode()
         self._must_signal_resume = True
         handler = signal.signal(signal.SIGTSTP, signal.SIG_DFL)
         os.kill(0, signal.SIGTSTP)
         signal.signal(signal.SIGTSTP, handler)
-        if self._must_signal_resume:  # nothing was stopped: without a waiting shell the signal is lost
+        if self._must_signal_resume:  # The signal was ignored because no shell is waiting.
             os.kill(os.getpid(), signal.SIGCONT)
 
     @property
     def waiting(self) -> int:
-        """The number of output pieces that the terminal has not taken yet."""
+        """The number of writes still queued for the terminal."""
         return 0 if self._writer_thread is None else self._writer_thread._queue.qsize()
 
     def run_input_thread(self) -> None:
-        """Read until the console ends or the terminal is closed.
+        """Read input until the console exits or the terminal is closed.
 
-        Another thread parses the input; it may lag behind, and input that exceeds its queue is dropped.
+        A separate thread parses the input. If it falls behind and its queue fills up, further input is dropped.
         """
         input_queue: Queue[str | None] = Queue(MAX_CHUNKS)
         parser_thread = Thread(target=self._parse_input, args=(input_queue,), name="keys", daemon=True)
@@ -302,7 +300,7 @@ class TerminalDriver(LinuxDriver):
                     try:
                         data = os.read(self.fileno, 65536)
                     except OSError:
-                        return  # `run_app` notices that the terminal is closed
+                        return  # `run_app` detects the closed terminal.
                     if not data:
                         return
                     text = keys.read_input(data)
@@ -327,7 +325,7 @@ class TerminalDriver(LinuxDriver):
             parser = self._feed_parser(parser, text)
 
     def _feed_parser(self, parser: XTermParser, text: str) -> XTermParser:
-        """Feed the parser. If it fails (for instance at a key number beyond all characters), it is replaced."""
+        """Feed the parser and return it, or a new parser if it failed, for example on an out-of-range key code."""
         try:
             for event in (*(parser.feed(text) if text else ()), *parser.tick()):
                 self.process_message(event)
@@ -341,7 +339,7 @@ class TerminalDriver(LinuxDriver):
         return parser
 
     def process_message(self, message: Message) -> None:
-        """Drop messages that the app does not need: impossible sizes, and the focus of the terminal window."""
+        """Drop implausible resize events and terminal window focus events."""
         if isinstance(message, (events.AppFocus, events.AppBlur)):
             return
         if isinstance(message, events.Resize) and not (
@@ -351,7 +349,7 @@ class TerminalDriver(LinuxDriver):
         super().process_message(message)
 
     def send_message(self, message: Message) -> None:
-        """Pass an event to the app; keys, pastes and mouse moves that exceed the queue are dropped."""
+        """Send an event to the app. Key, paste and mouse events are dropped if the queue is full."""
         if not isinstance(message, events.InputEvent | events.Paste):
             super().send_message(message)
         elif self._app.message_queue_size < MAX_WAITING_EVENTS and self._event_slots.acquire(blocking=False):

@@ -1,4 +1,4 @@
-"""The base class of all widgets and screens: an error in one of them is reported to the app, and the widget goes on."""
+"""The base class for widgets and screens, which reports their errors to the app instead of crashing."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ from textual.widget import Widget
 
 
 class ErrorBoundary(Widget):
-    """A widget that outlives an error in its handlers. Textual would end the widget, and the app with it."""
+    """A widget that survives errors in its handlers. By default, Textual would stop the widget and exit the app."""
 
     @property
     def is_removed(self) -> bool:
-        """True once the removal of the widget has begun. Textual's `is_mounted` stays true after it."""
+        """True once the widget is being removed. Textual's `is_mounted` stays True after removal."""
         return self._pruning or self._closing or self._closed
 
     async def _dispatch_message(self, message: Message) -> None:
@@ -26,7 +26,10 @@ class ErrorBoundary(Widget):
             self.app._handle_exception(error)
 
     def watch(self, obj: DOMNode, attribute_name: str, callback: Callable[..., Any], init: bool = True) -> None:
-        """Follow an attribute of another node, as `data_bind` does. An error here hinders no other follower."""
+        """Watch another node's attribute, as `data_bind` does.
+
+        An error in the callback does not affect other watchers.
+        """
 
         @functools.wraps(callback)
         def call_if_present(*values: object) -> Any:

@@ -1,7 +1,7 @@
-"""A copy of the terminal's cells, so that only the cells that changed are written.
+"""Keeps a copy of the terminal contents so that only changed cells are written.
 
-Textual writes whole runs of a line from the left edge of the widget, each with its complete style. Over SSH and in
-recordings that would be most of the data.
+Textual writes whole line segments from a widget's left edge, each with its full style. Over SSH and in recordings, that
+overhead would be most of the output.
 """
 
 from __future__ import annotations
@@ -18,12 +18,12 @@ from rich.style import Style
 from textual._compositor import ChopsUpdate, CompositorUpdate, LayoutUpdate
 from textual.strip import Strip
 
-# Up to so many unchanged cells between two changed ones are written again, which is shorter than a cursor jump.
+# Gaps of up to this many unchanged cells are rewritten, because that takes fewer bytes than moving the cursor.
 MAX_REWRITTEN_CELLS = 4
 
 
 class Pen(NamedTuple):
-    """The style of a cell as SGR parameters (ECMA-48, 8.3.117). The pen of a blank may have no foreground colour."""
+    """A cell style as SGR parameters (ECMA-48, 8.3.117). For a blank cell, the foreground may be empty."""
 
     attributes: str = ""
     foreground: str = "39"
@@ -31,31 +31,31 @@ class Pen(NamedTuple):
 
     @property
     def is_visible_on_blanks(self) -> bool:
-        """True if a blank in this style shows more than its background: a line, or swapped colours."""
+        """Whether the style affects a blank cell beyond its background, as underline and reverse video do."""
         return not _INVISIBLE_ON_BLANKS.issuperset(self.attributes.split(";"))
 
 
-_INVISIBLE_ON_BLANKS = frozenset(("", "1", "2", "3"))  # bold, dim, italic
+_INVISIBLE_ON_BLANKS = frozenset(("", "1", "2", "3"))  # Bold, dim and italic.
 PLAIN_PEN = Pen()
-Piece = tuple[int, int, Iterable[Segment]]  # row, first column and content
-Cell = tuple[str, Pen]  # the text of a cell; empty if the text of an earlier cell covers it
-_UNKNOWN_CELL: Cell = ("\0", PLAIN_PEN)  # differs from every cell: the terminal's content is not known there
+Piece = tuple[int, int, Iterable[Segment]]  # (row, first column, content)
+Cell = tuple[str, Pen]  # The text is empty if an earlier cell's text covers this cell.
+_UNKNOWN_CELL: Cell = ("\0", PLAIN_PEN)  # Unknown terminal content. Never equals a real cell.
 
 
 class TerminalImage:
-    """The cells that were last written, and the style that the terminal has set."""
+    """Tracks the cells last written to the terminal and the terminal's current style."""
 
     def __init__(self) -> None:
         self._rows: dict[int, list[Cell]] = {}
         self._pen: Pen | None = None
 
     def forget_cells(self) -> None:
-        """Forget all cells after a resize, output of another program, or a cleared screen."""
+        """Invalidate all cells, for example after a resize, a screen clear or output from another program."""
         self._rows.clear()
         self._pen = None
 
     def build_update(self, pieces: Iterable[Piece], colours: ColorSystem) -> str:
-        """Return the text that makes the terminal show these pieces."""
+        """Return the escape sequences and text needed to display these pieces, and record them as written."""
         out: list[str] = []
         for y, x, segments in pieces:
             new: list[Cell] = []
@@ -83,22 +83,22 @@ class TerminalImage:
 
 
 class CellUpdate(CompositorUpdate):
-    """Pieces of a frame, reduced to the cells that they change."""
+    """A frame update that contains only the changed cells."""
 
     def __init__(self, pieces: Iterable[Piece], image: TerminalImage, colours: ColorSystem) -> None:
         self.sequences = image.build_update(pieces, colours)
 
     def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
-        """Yield nothing: Textual calls `render_segments` instead."""
+        """Yield nothing, because Textual calls `render_segments` instead."""
         yield from ()
 
     def render_segments(self, console: Console) -> str:  # noqa: ARG002  (Textual's signature)
-        """Return the sequences for the terminal."""
+        """Return the escape sequences to write to the terminal."""
         return self.sequences
 
 
 def list_pieces(update: LayoutUpdate | ChopsUpdate) -> Iterator[Piece]:
-    """Yield every piece of one of Textual's updates."""
+    """Yield the pieces of a Textual compositor update."""
     if isinstance(update, LayoutUpdate):
         for y, strips in enumerate(update.strips, update.region.y):
             x = update.region.x
@@ -120,17 +120,17 @@ def _split_cells(text: str, style: Style | None, colours: ColorSystem) -> tuple[
 
 
 def _split_text(text: str) -> tuple[str, ...]:
-    """Split a text into cells. A text with characters that take two cells, or none, stays in one piece."""
+    """Split text into cells. Text that contains wide or zero-width characters is kept as a single piece."""
     if all(cell_len(character) == 1 for character in set(text)):
         return tuple(text)
     return (text, *[""] * (cell_len(text) - 1))
 
 
 def _find_differences(old: list[Cell], new: list[Cell]) -> Iterator[tuple[int, int]]:
-    """Yield the start and the end (exclusive) of each stretch of cells to write."""
+    """Yield the (start, exclusive end) of each run of cells to write."""
     start = end = -1
     for x, (a, b) in enumerate(zip(old, new, strict=True)):
-        if a == b or not b[0]:  # a covered cell is written with the text that covers it
+        if a == b or not b[0]:  # A covered cell is written as part of the text that covers it.
             continue
         if start >= 0 and x - end > MAX_REWRITTEN_CELLS:
             yield start, end
@@ -143,14 +143,14 @@ def _find_differences(old: list[Cell], new: list[Cell]) -> Iterator[tuple[int, i
 
 
 def _can_draw(held: Pen | None, wanted: Pen) -> bool:
-    """Return whether the current pen can draw a cell that wants this pen."""
+    """Return whether a cell with the `wanted` pen can be drawn without changing the current pen."""
     if held is None or wanted.foreground:
         return held == wanted
     return held.background == wanted.background and not held.is_visible_on_blanks
 
 
 def _build_pen_change(old: Pen | None, new: Pen) -> str:
-    """Return the sequence that changes the pen. Attributes can only be removed all at once."""
+    """Return the SGR sequence that switches pens. Changing attributes requires a full reset."""
     if old is None or old.attributes != new.attributes:
         return f"\x1b[{';'.join(('0', *filter(None, (new.attributes,)), new.foreground, new.background))}m"
     colours = ((old.foreground, new.foreground), (old.background, new.background))
@@ -159,13 +159,13 @@ def _build_pen_change(old: Pen | None, new: Pen) -> str:
 
 @lru_cache(maxsize=1024)
 def _build_pens(style: Style, colours: ColorSystem) -> tuple[Pen, Pen]:
-    """Return the pens of a style for text and for blanks."""
+    """Return a style's pens for text and for blank cells."""
     attributes = []
     ink = PLAIN_PEN.foreground
     ground = PLAIN_PEN.background
     codes = iter(Strip.render_ansi(style, colours).split(";"))
     for code in codes:
-        if code in ("38", "48"):  # 2;red;green;blue, or 5;number
+        if code in ("38", "48"):  # Followed by `2;red;green;blue` or `5;index`.
             kind = next(codes)
             colour = ";".join((code, kind, *(next(codes) for _ in range(3 if kind == "2" else 1))))
             ink, ground = (colour, ground) if code == "38" else (ink, colour)

@@ -1,4 +1,4 @@
-"""The screen in ASCII, for a terminal or a font without lines and blocks."""
+"""ASCII fallback for terminals and fonts that lack box-drawing and block characters."""
 
 from __future__ import annotations
 
@@ -36,15 +36,15 @@ _OTHER_PATTERN = re.compile(r"[^\x00-\x7f]")
 
 
 def make_plain(text: str) -> str:
-    """Return the text in ASCII, with every character in as many cells as before."""
+    """Convert text to ASCII, preserving the cell width of each character."""
     return _OTHER_PATTERN.sub(lambda match: "?" * cell_len(match[0]), text.translate(_TRANSLATION))
 
 
 def needs_ascii(environ: Mapping[str, str], encoding: str | None) -> bool:
-    """Return whether the terminal is known to lack the screen's characters.
+    """Return whether the terminal is known to be unable to display the UI's characters.
 
-    tmux and GNU screen go by the locale. In the locale C, Python writes UTF-8 all the same: it turns its UTF-8 mode on,
-    and sets LC_CTYPE unless LC_ALL is set.
+    tmux and GNU screen rely on the locale. The encoding alone is not enough, because in the C locale Python enables
+    UTF-8 mode and sets LC_CTYPE unless LC_ALL is set.
     """
     is_multiplexed = bool(environ.get("TMUX") or environ.get("STY")) or environ.get("TERM", "").startswith(
         _MULTIPLEXERS
@@ -57,7 +57,7 @@ def needs_ascii(environ: Mapping[str, str], encoding: str | None) -> bool:
 
 
 def can_draw(encoding: str | None) -> bool:
-    """Return whether an encoding has the lines and blocks that the screen is drawn with."""
+    """Return whether an encoding supports the box-drawing and block characters used by the UI."""
     try:
         "".join(_GLYPHS_BY_PLAIN.values()).encode(encoding or "ascii")
     except (UnicodeEncodeError, LookupError):

@@ -1,1 +1,1 @@
-"""Widgets that draw text and know nothing about the cluster."""
+"""Reusable widgets and drawing helpers: lists, logs, charts, bars and the header."""

@@ -1,4 +1,4 @@
-"""The bars of a screen: disarmed, an unsent alert, the check, a demo's caption, a replay's position, the footer."""
+"""The footer and the status bars for disarming, unsent alerts, the consistency check, demo captions and replays."""
 
 from __future__ import annotations
 
@@ -34,8 +34,7 @@ MAX_CAPTION_ROWS = 3
 
 
 def compose_footer(keys: Sequence[tuple[Key, bool]], columns: int) -> Line:
-    """Return the keys with the highest weights that fit, in the order of the table; disabled keys are struck
-    through."""
+    """Return the highest-priority keys that fit, in key table order. Disabled keys are struck through."""
     cost = {id(k): count_cells(k.first_key) + count_cells(k.label) + 4 for k, _ in keys}
     kept_keys = sorted(keys, key=lambda k: -k[0].show)
     while kept_keys and sum(cost[id(k)] for k, _ in kept_keys) > columns:
@@ -50,7 +49,7 @@ def compose_footer(keys: Sequence[tuple[Key, bool]], columns: int) -> Line:
 
 
 class Footer(Board):
-    """The last line of every screen."""
+    """The bottom line of every screen, which shows key hints or a notice."""
 
     def __init__(self, *, id: str | None = None) -> None:  # noqa: A002
         super().__init__(id=id)
@@ -60,21 +59,22 @@ class Footer(Board):
 
     @property
     def notice(self) -> str:
-        """The message that is shown instead of the keys, if any."""
+        """The notice shown instead of the keys, or an empty string."""
         return self._notice[0]
 
     def show_keys(self, keys: Sequence[tuple[Key, bool]], dialog: Line = EMPTY_LINE) -> None:
-        """Show these keys; False marks a disabled one.
+        """Show key hints.
 
         Args:
-            dialog: The keys of the open dialog.
+            keys: Pairs of (key, enabled).
+            dialog: The key hints of the open dialog.
         """
         self._keys = tuple(keys)
         self._dialog = dialog
         self.rebuild()
 
     def show_notice(self, text: str, tone: str = "info") -> None:
-        """Show a message instead of the keys; an empty text shows the keys again."""
+        """Show a notice instead of the keys. An empty string restores the keys."""
         if (text, tone) != self._notice:
             self._notice = (text, tone)
             self.rebuild()
@@ -93,11 +93,11 @@ class Footer(Board):
 
 _DISARMED_HEAD = " DISARMED  "
 _DISARMED_TAIL = "  A re-arm "
-DISARMED_BAR_WIDTH = len(_DISARMED_HEAD + _DISARMED_TAIL)  # without the reason
+DISARMED_BAR_WIDTH = len(_DISARMED_HEAD + _DISARMED_TAIL)  # Excluding the reason.
 
 
 def build_disarmed_bar(reason: str, columns: int) -> list[Line]:
-    """Return a bar over the whole width with the reason why nothing can be injected."""
+    """Return a full-width bar that says why the console is disarmed."""
     tail = line((_DISARMED_TAIL, "alarm"))
     head = line((_DISARMED_HEAD, "alarm"))
     room = columns - measure_width(tail)
@@ -105,14 +105,14 @@ def build_disarmed_bar(reason: str, columns: int) -> list[Line]:
 
 
 def build_unsent_bar(message: str, columns: int) -> list[Line]:
-    """Return a bar over the whole width with the critical alert that reached nobody."""
+    """Return a full-width bar for a critical alert that could not be delivered."""
     head = line((" ALERT NOT SENT  ", "alarm"))
     details = message.removeprefix("alert not sent for ")
     return [pad((*head, *fit_words(details, columns - measure_width(head) - 1, "alarm")), columns, "alarm")]
 
 
 def build_check_bar(check: CheckState, columns: int) -> list[Line]:
-    """Return the counts of the consistency check, its longest time without a write, and the sentence of a violation."""
+    """Return a bar with the consistency check's counts, its longest write gap and any violation message."""
     analysis = check.analysis
     tone = {Verdict.VALID: "ok", Verdict.VIOLATED: "bad"}.get(analysis.verdict, "warn" if check.history else "info")
     phase = "" if check.phase is CheckPhase.RECORDING else check.phase.label.upper()
@@ -138,7 +138,7 @@ def build_check_bar(check: CheckState, columns: int) -> list[Line]:
 
 
 def build_chapter_bar(chapter: Chapter, columns: int) -> list[Line]:
-    """Return the chapter, as `3/7 Fault`, with its caption: beside it in up to two lines, otherwise under it."""
+    """Return the chapter title, such as `3/7 Fault`, with the caption beside it if two lines suffice, or else below."""
     tail = _build_chapter_hint(chapter, columns)
     head = line((f" {chapter.number}/{chapter.total} {chapter.title} ", "chip-act"), " ")
     beside = wrap(chapter.caption, columns - measure_width(head) - measure_width(tail) - 4)
@@ -155,7 +155,7 @@ def build_chapter_bar(chapter: Chapter, columns: int) -> list[Line]:
 
 
 def _build_chapter_hint(chapter: Chapter, columns: int) -> Line:
-    """Return what Space does now, such as `Space: next`; empty if it does nothing."""
+    """Return a hint for the Space key, such as `Space: next`, or an empty line if Space does nothing."""
     if not chapter.waiting:
         if chapter.until is None:
             return EMPTY_LINE
@@ -172,7 +172,7 @@ def _build_chapter_hint(chapter: Chapter, columns: int) -> Line:
 
 
 def build_playback_bar(playback: Playback, columns: int) -> list[Line]:
-    """Return the position in a record, its marks and its speed."""
+    """Return the replay progress bar, with its event markers and playback speed."""
     duration_s = max(playback.duration, 0.001)
     head = line(
         (" ▸ " if playback.playing else " ‖ ", "accent"), (format_clock_tenths(playback.position), "strong"), " "
@@ -194,7 +194,7 @@ def build_playback_bar(playback: Playback, columns: int) -> list[Line]:
 
 
 def _build_playback_status(playback: Playback) -> Line:
-    """Return how much of the record is analysed; once it is complete, the mark that was passed last."""
+    """Return the replay's loading progress. Once it is fully loaded, return the most recently passed marker."""
     if playback.evaluated is not None and playback.evaluated < playback.duration:
         return line((f" loaded {int(100 * playback.evaluated / playback.duration):2}%", "info"))
     passed = [label for t, label in playback.marks if t <= playback.position]
@@ -204,7 +204,7 @@ def _build_playback_status(playback: Playback) -> Line:
 
 
 def build_bars(view: View, columns: int, *, has_status: bool = False) -> list[Line]:
-    """Return all bars of a view, top first. With `has_status`, the body of the screen tells of check and disarming."""
+    """Return all bars for a view, top first. `has_status` omits the consistency check and disarmed bars."""
     out: list[Line] = []
     if view.disarmed and not has_status:
         out += build_disarmed_bar(view.disarmed, columns)
@@ -214,7 +214,7 @@ def build_bars(view: View, columns: int, *, has_status: bool = False) -> list[Li
         out += build_check_bar(view.cluster.consistency, columns)
     if view.chapter is not None:
         caption = build_chapter_bar(view.chapter, columns)
-        rows = 2 if columns >= WIDE_SCREEN[0] else 3  # enough for a message, so that the panes keep their places
+        rows = 2 if columns >= WIDE_SCREEN[0] else 3  # Reserve rows so that the panes do not shift.
         out += [*caption, *[EMPTY_LINE] * (rows - len(caption))]
     if view.playback is not None:
         out += build_playback_bar(view.playback, columns)
@@ -222,7 +222,7 @@ def build_bars(view: View, columns: int, *, has_status: bool = False) -> list[Li
 
 
 class Bars(Board):
-    """The widget for all bars; it is as high as its content, and hidden if it has none."""
+    """Displays all status bars. Its height fits the content, and it is hidden when empty."""
 
     view: reactive[View] = reactive(BLANK_VIEW, repaint=False, init=False)
 

@@ -1,4 +1,4 @@
-"""The base class of widgets that show lines of styled text; only the cells that changed are drawn again."""
+"""The base class for widgets that display styled lines and redraw only the cells that changed."""
 
 from __future__ import annotations
 
@@ -14,14 +14,14 @@ from console.ui.styled_text import EMPTY_LINE, STYLE_NAMES, TEXT_STYLE, Line, Sp
 from console.ui.terminal.error_boundary import ErrorBoundary
 from console.ui.terminal.image import Piece
 
-# The background of the selected row covers neither the frame nor text with its own background.
+# The selected row's highlight is not applied to borders or to text that has its own background.
 _STYLES_WITHOUT_CURSOR = frozenset(
     n for n in STYLE_NAMES if n.split("-")[0] in ("frame", "chip", "badge", "kill", "field", "alarm")
 )
 
 
 def find_changed_cells(old: Line, new: Line) -> tuple[int, int] | None:
-    """Return the start and the end (exclusive) of the cells in which two lines of equal width differ, or None."""
+    """Return the (start, exclusive end) of the cell range in which two lines differ, or None if they are equal."""
     if old == new:
         return None
     total = measure_width(new)
@@ -33,7 +33,7 @@ def find_changed_cells(old: Line, new: Line) -> tuple[int, int] | None:
 
 
 def _count_common_cells(old: Sequence[Span], new: Sequence[Span]) -> int:
-    """Return the cells of the spans that both lines begin with."""
+    """Return the width of the leading spans that both lines share."""
     common_count = 0
     for a, b in zip(old, new, strict=False):
         if a != b:
@@ -43,14 +43,18 @@ def _count_common_cells(old: Sequence[Span], new: Sequence[Span]) -> int:
 
 
 class RowWriter(Protocol):
-    """The app, as a board uses it."""
+    """The app interface that a `Board` uses to redraw."""
 
     def refresh_rows(self, widget: Board, rows: Sequence[Region]) -> None:
-        """Draw these parts of a board again."""
+        """Redraw these regions of a board."""
 
 
 class Board(ErrorBoundary):
-    """A widget that shows the lines last given to `paint`."""
+    """A widget that displays styled lines.
+
+    Subclasses implement `rebuild` to compute their lines and pass them to `paint`, which redraws only the cells that
+    changed. `rebuild` is called automatically when the size or focus changes.
+    """
 
     ALLOW_SELECT = False
 
@@ -59,15 +63,18 @@ class Board(ErrorBoundary):
         self._rows: list[Line] = []
         self._highlight: int | None = None
         self._style_cache: dict[tuple[str, bool], Style] = {}
-        self._strips: dict[int, Strip] = {}  # the rows as they were last rendered
+        self._strips: dict[int, Strip] = {}  # Cache of rendered rows.
 
     @property
     def rows_shown(self) -> tuple[Line, ...]:
-        """The lines that are on the widget."""
+        """The lines currently displayed."""
         return tuple(self._rows)
 
     def paint(self, rows: Sequence[Line], highlight: int | None = None) -> None:
-        """Show these lines, cut and padded to the size; `highlight` is the index of the selected row."""
+        """Display these lines, truncated and padded to the widget size.
+
+        `highlight` is the index of the selected row.
+        """
         columns, height = self.size
         new = [pad(row, columns) for row in rows[:height]]
         new.extend([pad(EMPTY_LINE, columns)] * (height - len(new)))
@@ -87,7 +94,7 @@ class Board(ErrorBoundary):
         self._draw_regions(dirty)
 
     def replace_spans(self, top: int, index: int, lines: Sequence[Line]) -> None:
-        """Put lines over as many spans of the same widths, from span `index` of row `top` downwards."""
+        """Replace spans in place, starting at span `index` in each row from `top` down. The widths must not change."""
         rows = [*self._rows]
         dirty = []
         for y, spans in enumerate(lines, top):
@@ -106,7 +113,7 @@ class Board(ErrorBoundary):
             cast("RowWriter", self.app).refresh_rows(self, dirty)
 
     def refresh(self, *regions: Region, repaint: bool = True, layout: bool = False, recompose: bool = False) -> Self:
-        """Render these regions again for the next frame, or the whole widget."""
+        """Invalidate these regions, or the whole widget, for the next frame."""
         if not regions:
             self._strips.clear()
         self._forget_strips(regions)
@@ -118,27 +125,26 @@ class Board(ErrorBoundary):
                 self._strips.pop(y, None)
 
     def rebuild(self) -> None:
-        """Build the lines again and paint them; subclasses implement this."""
+        """Recompute the lines and paint them. Implemented by subclasses."""
 
     def on_resize(self) -> None:
-        """Build the lines for a new size."""
         self.rebuild()
 
     def watch_has_focus(self, has_focus: bool) -> None:
-        """Draw frame and selected row for a changed focus."""
+        """Redraw the border and selected row when the focus changes."""
         super().watch_has_focus(has_focus)
         self._style_cache.clear()
         self.rebuild()
 
     def notify_style_update(self) -> None:
-        """Forget the cached styles, because colours may have changed."""
+        """Clear the cached styles, because colors may have changed."""
         self._style_cache.clear()
         self._strips.clear()
         super().notify_style_update()
 
     @property
     def shows_focus(self) -> bool:
-        """True if the widget is drawn as the one that receives the keys."""
+        """Whether to draw the widget as focused."""
         return self.has_focus
 
     def _get_line_style(self, name: str, lit: bool) -> Style:
@@ -152,21 +158,20 @@ class Board(ErrorBoundary):
         return style
 
     def _filter_style(self, style: Style) -> Style:
-        """Return a style as the app's filters leave it, for instance without colours."""
+        """Apply the app's line filters, such as the monochrome filter, to a style."""
         segments = [Segment(" ", style)]
         for line_filter in self.get_line_filters():
             segments = line_filter.apply(segments, self.background_colors[1])
         return segments[0].style or Style.null()
 
     def _get_text_style(self, name: str) -> Style:
-        """Return a text style. The app holds them all: otherwise Textual would match each with all rules per board."""
+        """Look up a text style on the app, so that Textual matches CSS rules once instead of once per board."""
         return self.app.get_component_styles(f"{TEXT_STYLE}{name}").partial_rich_style
 
     def render_lines(self, crop: Region) -> list[Strip]:
-        """Return the rows of a region.
+        """Render the rows of a region.
 
-        Textual's own method would also look for borders, padding and links in each frame, which a board does not
-        have.
+        This bypasses Textual's per-frame handling of borders, padding and links, which a board does not use.
         """
         return [self._get_strip(y).crop(*crop.column_span) for y in crop.line_range]
 
@@ -177,14 +182,14 @@ class Board(ErrorBoundary):
         return strip
 
     def render_line(self, y: int) -> Strip:
-        """Return one row in Textual's form."""
+        """Render one row as a Textual strip."""
         if y >= len(self._rows):
             return Strip.blank(self.size.width, self._get_line_style("t", lit=False))
-        width = self.size.width  # after a new layout, Textual asks for rows before the board has built them anew
+        width = self.size.width  # After a resize, Textual requests rows before they have been rebuilt.
         return Strip(self._build_segments(y, pad(self._rows[y], width)), width)
 
     def render_piece(self, region: Region) -> Piece:
-        """Return the spans that a region of one row touches, and where they begin."""
+        """Render the spans that overlap a single-row region, with their start position."""
         spans = list[Span]()
         start = 0
         end = 0

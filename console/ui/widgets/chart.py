@@ -1,4 +1,4 @@
-"""Draw throughput and latency as line charts. Throughput is scaled to its baseline, and losses are filled."""
+"""Draws throughput and latency line charts. Throughput is scaled to its baseline, and drops are shaded."""
 
 from __future__ import annotations
 
@@ -19,25 +19,25 @@ from .chart_periods import draw_band, label_areas, map_fills
 from .time_axis import Marks, TimeAxis, draw_ticks, scroll_time_axis
 
 BLOCK_GLYPHS = " ▁▂▃▄▅▆▇█"
-FLOOR_CELL: Span = ("▁", "curve")  # a value that rounds to the zero line
-MIN_MARK_ROW_ROWS = 6  # a lower chart has no row for the marks, and draws them in its headroom
-BASELINE_HEIGHT_SHARE = 0.8  # the rest is headroom
-AXIS_WIDTH = 6  # cells of the scale at the left, including its line
+FLOOR_CELL: Span = ("▁", "curve")  # Drawn for a value that rounds to zero.
+MIN_MARK_ROW_ROWS = 6  # Shorter charts draw the markers in the headroom instead of a separate row.
+BASELINE_HEIGHT_SHARE = 0.8  # The rest of the height is headroom.
+AXIS_WIDTH = 6  # Width of the y-axis labels and line.
 SPARKLINE_STEP_S = 2
-POINT_LIFETIME_S = 12.0  # a point is drawn until the next one, but no longer than this
-# The glyphs of the curve, by the sides of a cell that they connect: left, right, up and down.
+POINT_LIFETIME_S = 12.0  # A point is extended until the next one, for at most this long.
+# Curve glyphs, keyed by the cell sides that they connect: left, right, up and down.
 _GLYPH_BY_SIDES = {
     "lr": "─", "ud": "│", "ld": "╮", "rd": "╭", "lu": "╯", "ru": "╰", "d": "╷", "lud": "┤", "rud": "├", "lru": "┴",
 }  # fmt: skip
 IntervalMeasure = Callable[[Interval], float | None]
-Points = Sequence[tuple[float, float]]  # time and value, oldest first
-Levels = Sequence[int | None]  # rows above the zero line for each column; None where data is missing
+Points = Sequence[tuple[float, float]]  # (time, value) pairs, oldest first.
+Levels = Sequence[int | None]  # Each column's height in rows, or None if data is missing.
 
 
 def draw_sparkline(values: Sequence[float | None]) -> str:
-    """Draw one cell for each value between the lowest and the highest.
+    """Draw one cell per value, scaled between the minimum and maximum.
 
-    A missing value is a gap; equal values are a line.
+    Missing values are drawn as gaps, and a constant series as a flat line.
     """
     known_values = [v for v in values if v is not None]
     if not known_values:
@@ -54,7 +54,7 @@ def draw_sparkline(values: Sequence[float | None]) -> str:
 
 
 def draw_throughput_line(shown: Measurement, periods: Sequence[ImpactPeriod], now: float, columns: int) -> Line:
-    """Draw the latest throughput in one row, from zero to the baseline. A loss has its period's fill."""
+    """Draw recent throughput as a sparkline from zero to the baseline. Drops use the fill of their impact period."""
     axis = scroll_time_axis(shown.samples, (), now, columns, columns * SPARKLINE_STEP_S)
     values = fill_columns(shown.samples, axis)
     top = _choose_reference(shown, values)
@@ -93,7 +93,7 @@ def fill_columns(
         if ended_at <= axis.began:
             break
         began = ended_at - interval.seconds
-        if n and began - intervals[n - 1].t < interval.seconds:  # a report that comes a little late leaves no gap
+        if n and began - intervals[n - 1].t < interval.seconds:  # Do not leave a gap for a slightly late report.
             began = intervals[n - 1].t
         value = measure(interval)
         if value is None:
@@ -107,14 +107,14 @@ def fill_columns(
 
 
 def is_catching_up(ops: float, baseline_ops: float | None) -> bool:
-    """Return whether a rate is as far above the usual one as a loss is below it."""
+    """Return whether a rate exceeds the baseline by the same factor that would count as degraded below it."""
     return baseline_ops is not None and 0 < baseline_ops < DEGRADED_SHARE * ops
 
 
 def draw_chart(
     shown: Measurement, periods: Sequence[ImpactPeriod], marks: Marks, axis: TimeAxis, rows: int
 ) -> list[Line]:
-    """Draw `rows` lines: one row of marks, the curve with the periods of impact, and the time axis."""
+    """Draw a throughput chart in `rows` lines: event markers, the curve with impact periods, and the time axis."""
     has_mark_row = rows >= MIN_MARK_ROW_ROWS
     height = rows - (2 if has_mark_row else 1)
     if height < 1:
@@ -137,7 +137,7 @@ def draw_chart(
 
 
 def draw_latencies(intervals: Sequence[Interval], points: Points, axis: TimeAxis, rows: int) -> list[Line]:
-    """Draw the mean latency as a curve, and the points as a heavy line over it."""
+    """Draw the mean latency as a curve, with `points` overlaid as a heavy line."""
     height = rows - 1
     values = fill_columns(intervals, axis, read_mean_ms)
     point_values = _hold_points(points, axis, intervals[-1].t)
@@ -151,19 +151,19 @@ def draw_latencies(intervals: Sequence[Interval], points: Points, axis: TimeAxis
 
 
 def _choose_reference(shown: Measurement, values: Sequence[float | None]) -> float:
-    """Return the rate that sets the scale: the baseline, or the highest rate while there is none."""
+    """Return the rate that sets the scale: the baseline, or the peak rate if there is no baseline yet."""
     highest = max((value for value in values if value is not None), default=0.0)
     return round_to_two_digits(shown.baseline_ops or highest) or 1.0
 
 
 def _round_up_scale(value: float) -> float:
-    """Return the next of 1, 2, 5, 10, 20 and so on, so that the scale seldom changes."""
+    """Round up to 1, 2, 5, 10, 20 and so on, so that the scale rarely changes."""
     base = 10.0 ** math.floor(math.log10(max(1.0, value)))
     return next(step * base for step in (1, 2, 5, 10) if step * base >= value)
 
 
 def _hold_points(points: Points, axis: TimeAxis, until: float) -> list[float | None]:
-    """Return a value for each column: that of the latest point, as long as it is valid."""
+    """Return each column's most recent point value, or None if that point has expired."""
     values: list[float | None] = [None] * axis.columns
     for t, value in points:
         for column in range(max(0, axis.find_column(t)), axis.find_column(min(until, t + POINT_LIFETIME_S)) + 1):
@@ -177,9 +177,9 @@ def _find_levels(values: Sequence[float | None], value_per_row: float, height: i
 
 
 def _draw_curve(levels: Levels, height: int) -> list[list[Span]]:
-    """Return the cells of a line, top row first.
+    """Return the cells of a curve, top row first.
 
-    A step is drawn in the higher of its two columns, which leaves the full width of a dip to its fill.
+    A step is drawn in the higher of its two columns, which leaves the full width of a dip for shading.
     """
     canvas = [[BLANK_CELL] * len(levels) for _ in range(height)]
     for column, (before, level, after) in enumerate(zip((None, *levels), levels, (*levels[1:], None), strict=False)):
@@ -199,11 +199,11 @@ def _draw_curve(levels: Levels, height: int) -> list[list[Span]]:
 def _draw_curve_with_fills(
     values: Sequence[float | None], levels: Levels, fills: Mapping[int, Span], baseline_level: int, height: int
 ) -> list[list[Span]]:
-    """Return the cells of the curve, with the given columns filled between it and the baseline."""
+    """Return the cells of a curve, shading the given columns between the curve and the baseline."""
     shown_levels = list(levels)
     for column in fills:
         if (level := levels[column]) is not None:
-            shown_levels[column] = min(level, baseline_level - 1)  # rounding must not hide a small loss
+            shown_levels[column] = min(level, baseline_level - 1)  # Rounding must not hide a small drop.
     canvas = _draw_curve(shown_levels, height)
     for column, fill in fills.items():
         for row in canvas[height - baseline_level :]:
@@ -215,13 +215,13 @@ def _draw_curve_with_fills(
 
 
 def _overlay_row(row: Sequence[Span], mark_row: Sequence[Span]) -> list[Span]:
-    """Return a row with the marks over it, and a blank cell on each side of them."""
+    """Overlay the markers on a row, with one blank cell on each side."""
     covered = {column + offset for column, cell in enumerate(mark_row) if cell != BLANK_CELL for offset in (-1, 0, 1)}
     return [mark_row[column] if column in covered else cell for column, cell in enumerate(row)]
 
 
 def _add_axes(canvas: Sequence[Sequence[Span]], scale: Mapping[int, str], ticks: Sequence[Span]) -> list[Line]:
-    """Return the rows with the scale, given as labels by level, at their left and the time axis below them."""
+    """Add the y-axis on the left and the time axis below. `scale` maps row levels to labels."""
     lines = list[Line]()
     for level, row in zip(range(len(canvas), 0, -1), canvas, strict=True):
         label = scale.get(level, "")

@@ -1,4 +1,4 @@
-"""Annotate a chart with events. Each has a glyph at its time, and a label that touches only that glyph."""
+"""Draws event markers on a chart. Each marker is a glyph at the event's time, with a label next to it."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from console.ui.styled_text import Span
 from .time_axis import Marks, TimeAxis
 
 BLANK_CELL: Span = (" ", "t")
-# Simultaneous marks are drawn in this order.
+# Simultaneous markers are drawn in this order.
 _CELL_BY_MARK: dict[str, Span] = {
     ChartMark.FAULT: ("◆", "act"),
     ChartMark.DETECTED: ("▲", "warn"),
@@ -18,19 +18,19 @@ _CELL_BY_MARK: dict[str, Span] = {
 }
 _SHORT_LABEL_BY_MARK: dict[str, str] = {ChartMark.CLUSTER_RECOVERED: "cluster up"}
 _RANK_BY_MARK = {mark: rank for rank, mark in enumerate(_CELL_BY_MARK)}
-MAX_SHIFT_COLUMNS = len(_CELL_BY_MARK) - 1  # enough for all marks of one fault to stand side by side
-LABEL_MARGIN_COLUMNS = 2  # to everything but the label's own glyph, which is one column away
+MAX_SHIFT_COLUMNS = len(_CELL_BY_MARK) - 1  # Enough to fit all markers of one fault side by side.
+LABEL_MARGIN_COLUMNS = 2  # Minimum distance from other content. A label is one column from its own glyph.
 
 
 def draw_mark(mark: str) -> Span:
-    """Return the glyph of a mark, in its style."""
+    """Return the styled glyph for a marker."""
     return _CELL_BY_MARK.get(ChartMark.FAULT if mark.isdecimal() else mark, ("·", "info"))
 
 
 def draw_marks(marks: Marks, axis: TimeAxis) -> list[Span]:
-    """Return a row with the glyphs, and a label beside each.
+    """Return a row of marker glyphs and their labels.
 
-    A label without room is omitted, because anywhere else it would point to the wrong time.
+    A label that does not fit beside its glyph is omitted, because it would suggest the wrong time anywhere else.
     """
     row = [BLANK_CELL] * axis.columns
     placed_marks = _place_marks(marks, axis)
@@ -48,7 +48,7 @@ def draw_marks(marks: Marks, axis: TimeAxis) -> list[Span]:
 
 
 def _try_label(row: list[Span], column: int, label: Span, start: int) -> bool:
-    """Write a label that starts or ends in the column of its mark, and return whether there was room."""
+    """Write a label that starts or ends at its marker's column. Return False if it does not fit."""
     text, style = label
     stop = start + len(text)
     if start < 0 or stop > len(row):
@@ -60,13 +60,13 @@ def _try_label(row: list[Span], column: int, label: Span, start: int) -> bool:
     is_anchor_free = row[column] in (BLANK_CELL, (text[column - start], style))
     if not is_anchor_free or any(cell != BLANK_CELL for cell in needed_cells):
         return False
-    # Unlike a blank cell, a styled space is not free for another label.
+    # Styled spaces, unlike blank cells, are not available to other labels.
     row[start:stop] = [(character, style) for character in text]
     return True
 
 
 def _place_marks(marks: Marks, axis: TimeAxis) -> list[tuple[int, str]]:
-    """Return the column of each visible mark, in time order. Marks that share a column stand side by side."""
+    """Return (column, marker) for each visible marker, in time order. Colliding markers are shifted sideways."""
     visible_marks = [(t, mark) for t, mark in marks if axis.began <= t <= axis.ended]
     visible_marks.sort(key=lambda each: (each[0], _RANK_BY_MARK.get(each[1], 0)))
     columns = list[int]()
@@ -76,7 +76,7 @@ def _place_marks(marks: Marks, axis: TimeAxis) -> list[tuple[int, str]]:
         if column - axis.find_column(t) <= MAX_SHIFT_COLUMNS:
             columns.append(column)
             kept_marks.append((t, mark))
-    # Marks that were pushed over the right edge push their predecessors back.
+    # If markers were shifted past the right edge, shift them and their predecessors back.
     placed_marks = list[tuple[int, str]]()
     limit = axis.columns - 1
     for column, (t, mark) in zip(reversed(columns), reversed(kept_marks), strict=True):

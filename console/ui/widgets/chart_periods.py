@@ -1,4 +1,4 @@
-"""Draws the periods of client impact on a chart: one fill and at most one label for each."""
+"""Draws client impact periods on a chart, each with a fill and at most one label."""
 
 from __future__ import annotations
 
@@ -11,23 +11,24 @@ from console.ui.styled_text import Span
 
 from .time_axis import TimeAxis
 
-Canvas = Sequence[list[Span]]  # rows of cells, top row first
+Canvas = Sequence[list[Span]]  # Rows of cells, top row first.
 
 
 class PeriodStyle(NamedTuple):
-    """How one type of period is drawn."""
+    """The fill and label style for a type of impact period."""
 
     fill: Span
     label_style: str
 
 
-# These fill the area between the curve and the baseline.
+# These impact types shade the area between the curve and the baseline.
 AREA_STYLES = {
     ImpactType.STALLED: PeriodStyle(("▒", "area-zero"), "chip-bad"),
     ImpactType.DEGRADED: PeriodStyle(("░", "warn"), "chip-warn"),
     ImpactType.NO_TRAFFIC: PeriodStyle(("░", "dim"), "chip-warn"),
 }
-# These do not show in the curve, so they form a band on the time axis. A later type is drawn over an earlier one.
+# These impact types do not affect the curve, so they are drawn as a band on the time axis. Later types are drawn on
+# top.
 BAND_STYLES = {
     ImpactType.HIGH_LATENCY: PeriodStyle(("━", "warn"), "chip-warn"),
     ImpactType.BLOCKED: PeriodStyle(("▀", "bad"), "chip-bad"),
@@ -38,21 +39,21 @@ _LABEL_STYLES = ("chip-bad", "chip-warn")
 
 
 def find_columns(period: ImpactPeriod, axis: TimeAxis) -> range:
-    """Return the visible columns of a period. The shortest period has one."""
+    """Return the visible columns of a period. Even a very short period gets one column."""
     first = axis.find_column(period.began + axis.step_s / 2)
     last = max(first, axis.find_column(period.ended - axis.step_s / 2))
     return range(max(0, first), last + 1)
 
 
 def map_fills(periods: Iterable[ImpactPeriod], axis: TimeAxis) -> dict[int, Span]:
-    """Return the fill of each column in which throughput was lost. Where two periods meet, a stall wins."""
+    """Return the fill for each column with a throughput drop. A stall takes precedence where periods overlap."""
     losses = [period for period in periods if period.type in AREA_STYLES]
     losses.sort(key=lambda period: period.type is ImpactType.STALLED)
     return {column: AREA_STYLES[period.type].fill for period in losses for column in find_columns(period, axis)}
 
 
 def label_areas(canvas: Canvas, periods: Sequence[ImpactPeriod], axis: TimeAxis) -> None:
-    """Label the filled areas. Where room is short, stalls and later periods keep their labels."""
+    """Label the shaded areas. If space is tight, stalls and later periods take priority."""
     losses = [period for period in reversed(periods) if period.type in AREA_STYLES]
     for period in sorted(losses, key=lambda period: period.type is not ImpactType.STALLED):
         _place_label(canvas, period, find_columns(period, axis), AREA_STYLES[period.type])
@@ -71,7 +72,7 @@ def draw_band(axis_row: Sequence[Span], periods: Sequence[ImpactPeriod], axis: T
 
 
 def _remove_cut_ticks(row: list[Span], axis_row: Sequence[Span]) -> list[Span]:
-    """Remove what is left of each clock time that the band covers in part."""
+    """Remove the remains of tick labels that the band partially covers."""
     for start in (column for column, (glyph, _) in enumerate(axis_row) if glyph == "┴"):
         stop = start
         while stop < len(axis_row) and axis_row[stop][1] == axis_row[start][1]:
@@ -82,7 +83,7 @@ def _remove_cut_ticks(row: list[Span], axis_row: Sequence[Span]) -> list[Span]:
 
 
 def _place_label(canvas: Canvas, period: ImpactPeriod, columns: range, style: PeriodStyle) -> None:
-    """Write a label inside its period, or else beside it. It never covers another label or period."""
+    """Write a label inside its period, or else beside it, without covering another label or period."""
     if not columns or not canvas:
         return
     depth = max(sum(row[column] == style.fill for row in canvas) for column in columns)
@@ -96,7 +97,7 @@ def _place_label(canvas: Canvas, period: ImpactPeriod, columns: range, style: Pe
 
 
 def _list_placements(period: ImpactPeriod, columns: range) -> list[tuple[str, int]]:
-    """Return the possible texts of a label with their first columns, best first."""
+    """Return candidate (text, start column) placements for a label, best first."""
     label = label_period(period)
     short_label = label
     for words, short_words in _SHORT_WORDS.items():

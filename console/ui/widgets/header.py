@@ -1,4 +1,4 @@
-"""The header: one line with the state of cluster and console, and the kill switch always at its right end."""
+"""The one-line header, which shows the cluster and console state and always ends with the kill switch."""
 
 from __future__ import annotations
 
@@ -42,38 +42,39 @@ from .board import Board
 
 _MODE_STYLE = {Mode.LIVE: "chip-info", Mode.SIMULATED: "badge", Mode.REPLAY: "chip-info"}
 _MODE_BRIEF = {Mode.SIMULATED: "SIM"}
-# The minimum columns, and the text.
+# Pairs of (minimum header width, label).
 _KILL_LABELS = ((140, " KILL SWITCH: ctrl+r reverts all "), (60, " ctrl+r revert all "), (10, " ctrl+r "), (0, " ^R "))
-MIN_WIDE_COLUMNS = 100  # columns; in a narrower header the gaps are smaller
-MIN_STEADY_COLUMNS = 80  # a narrower header cannot keep room for what it does not show
+MIN_WIDE_COLUMNS = 100  # Narrower headers use smaller gaps.
+MIN_STEADY_COLUMNS = 80  # Narrower headers cannot reserve space for hidden fields.
 STATE_ROOM = len(" CLIENTS STALLED FOR 10s ")
 WORD_ROOM = len(" FAULT ACTIVE ")
 LOAD_ROOM = len("8.8k ops/s")
 MAX_PROJECT_WIDTH = 18
-MAX_REASON_WIDTH = 30  # cells for a reason; the timeline has the whole sentence
+MAX_REASON_WIDTH = 30  # The timeline shows the full reason.
 
 
 class PartForm(NamedTuple):
-    """One form of a part of the header. Where room is short, the form with the lowest weight is dropped first."""
+    """One variant of a header field. If space is tight, the variant with the lowest weight is dropped first."""
 
     weight: int
     text: Line
-    room: int | None = None  # the cells kept for a text that changes, so that its neighbors stay; None: its width
-    is_right: bool = False  # it stands beside the kill switch
-    # Only for the state, which gets all free cells: the wordings to try, longest first. `text` is the last resort.
+    room: int | None = None  # Width to reserve so that neighbors do not shift. Defaults to the text width.
+    is_right: bool = False  # Whether the field is right-aligned, next to the kill switch.
+    # Alternative texts, longest first, with `text` as the fallback. Used only for the cluster state, which takes all
+    # the free space.
     wordings: tuple[Line, ...] = ()
 
 
-Part = tuple[PartForm, ...]  # the forms of one part, the longest first; after the last one the part is left out
+Part = tuple[PartForm, ...]  # A field's variants, longest first. If none fits, the field is omitted.
 
 
 def build_header_parts(
     view: View, connected: bool, failed: bool, quiet: int, read_only: bool, clock: str = ""
 ) -> list[Part]:
-    """Return the parts of the header in their order.
+    """Return the header fields in display order.
 
     Args:
-        clock: Shown in place of the time of the view.
+        clock: If set, shown instead of the view's time.
     """
     word, style = choose_console_word(view, failed)
     injected_line = line((f"{len(view.begun)}/{view.limit}", "strong"), (" injected", "dim"))
@@ -107,9 +108,9 @@ def _build_mode(view: View) -> Part:
 
 
 def _list_state_wordings(view: View, quiet: int) -> tuple[Line, ...]:
-    """Return the state of the cluster with a note, in ever shorter wordings.
+    """Return alternative texts for the cluster state and its note, longest first.
 
-    While somebody is to find the fault, the state is only what clients and data suffer.
+    While diagnoses are hidden from participants, only client and data impact is shown.
     """
     state = build_cluster_status(view).state
     is_hidden = bool(view.starting) or (view.is_opinion_hidden and state.impact < Impact.SLOWED)
@@ -124,25 +125,25 @@ def _list_state_wordings(view: View, quiet: int) -> tuple[Line, ...]:
     short_chip = line((f" {short_words} ", style))
     notes = alerts or [line((clean_text(detail), "t")) for detail in state.details]
     with_notes = [line(*each, " ", *note) for each in (chip, short_chip) for note in notes]
-    # Without new data the state may be outdated, so that warning outranks it.
+    # Without new data, the state may be outdated, so the warning takes priority.
     return (*with_notes, alerts[0]) if quiet else (*with_notes, chip, short_chip)
 
 
 def _build_detection(view: View) -> Part:
-    """Return that the engine's reports do not count as evidence, where that is so: detection then takes longer."""
+    """Return the blind mode indicator. In blind mode, engine reports are not evidence, so detection takes longer."""
     return (PartForm(15, line(("blind diagnosis", "dim"))), PartForm(79, line(("blind", "dim")))) if view.blind else ()
 
 
-_TIME_UNIT = re.compile(r"(?<=\d) ?(?:MS|S|MIN|M|H)(?![A-Z])")  # stays lowercase in an uppercase label
+_TIME_UNIT = re.compile(r"(?<=\d) ?(?:MS|S|MIN|M|H)(?![A-Z])")  # Stays lowercase in an uppercase label.
 _ONE_DIGIT_DURATION = re.compile(r"(?<= )\ds\b")
 _ABBREVIATIONS = (("TRANSACTIONS", "TXNS"), ("STATE UNKNOWN", "UNKNOWN"), (" FOR ", " "))
-_UNITS = {LoadState.SERVED: "req/s", LoadState.IDLE: "req/s", LoadState.SQL: "QPS"}  # short enough for `LOAD_ROOM`
+_UNITS = {LoadState.SERVED: "req/s", LoadState.IDLE: "req/s", LoadState.SQL: "QPS"}  # Must fit in `LOAD_ROOM`.
 
 
 def _build_load(view: View) -> Line:
-    """Return the workload as a word or a number.
+    """Return the workload's rate or a status label.
 
-    The servers' counters lag behind a stall, so their number is left out then.
+    Server-side counters lag behind a stall, so their rate is hidden during client impact.
     """
     status = build_cluster_status(view)
     last = find_last_interval(view)
@@ -172,22 +173,22 @@ def _build_load(view: View) -> Line:
 
 
 def compose_header(all_parts: list[Part], kill: str, columns: int) -> Line:
-    """Return as many parts as fit beside the kill switch, which always stays.
+    """Lay out as many fields as fit beside the kill switch, which is always shown.
 
-    From `MIN_STEADY_COLUMNS` on, only the width decides which parts are shown and where. The state adapts its wording
-    to the cells that are left.
+    At `MIN_STEADY_COLUMNS` or wider, the fields and their positions depend only on the width. The cluster state uses
+    the longest text that fits the remaining space.
     """
     chip = next(words for least, words in _KILL_LABELS if columns >= least)
     gap = 2 if columns >= MIN_WIDE_COLUMNS else 1
     chip_start = columns - count_cells(chip)
-    room = chip_start - (gap - 1)  # the chip's own padding is one cell of the gap
+    room = chip_start - (gap - 1)  # The chip's padding provides one cell of the gap.
     is_steady = columns >= MIN_STEADY_COLUMNS
     measure = _measure_kept_room if is_steady else _measure_text
     forms = [part[0] for part in _drop_lightest(all_parts, room, lambda form: measure(form, gap))]
     right = _join_forms([_align_right(form) if is_steady else form for form in forms if form.is_right], gap)
-    right = tuple(dropwhile(lambda span: span[0].isspace(), right))  # the state may use an empty field beside it
+    right = tuple(dropwhile(lambda span: span[0].isspace(), right))  # The state may extend into an empty field.
     left = _join_forms([form for form in forms if not form.is_right and not form.wordings], gap)
-    margin = (" ", "t")  # in place of the first gap
+    margin = (" ", "t")  # Replaces the first gap.
     left = (margin, *left[1:], (" " * gap, "t")) if left else (margin,)
     free = room - measure_width(left) - measure_width(right) - 1
     state = next((_choose_wording(form, free) for form in forms if form.wordings), ())
@@ -196,7 +197,7 @@ def compose_header(all_parts: list[Part], kill: str, columns: int) -> Line:
 
 
 def _choose_wording(form: PartForm, cells: int) -> Line:
-    """Return the longest wording that fits. A one-digit duration counts as two, so the wording stays at 10s."""
+    """Return the longest text that fits. A one-digit duration counts as two digits, so the text is stable at 10s."""
     for wording in form.wordings:
         if count_cells(_ONE_DIGIT_DURATION.sub("00s", get_plain_text(wording))) <= cells:
             return wording
@@ -213,7 +214,7 @@ def _measure_kept_room(form: PartForm, gap: int) -> int:
 
 
 def _drop_lightest(parts: list[Part], room: int, measure: Callable[[PartForm], int]) -> list[Part]:
-    """Return the parts that fit, each from the first of its forms that is left."""
+    """Drop the lowest-weight variants until the fields fit. Each returned field starts with the variant to show."""
     kept_parts = list(parts)
     while len(kept_parts) > 1 and sum(measure(forms[0]) for forms in kept_parts) > room:
         lightest = min(
@@ -228,32 +229,32 @@ def _align_right(form: PartForm) -> PartForm:
 
 
 def _join_forms(forms: list[PartForm], gap: int) -> Line:
-    """Return the texts of some forms, each after a gap."""
+    """Join the texts of the fields, each preceded by a gap."""
     return tuple(span for form in forms if form.text for span in ((" " * gap, "t"), *form.text))
 
 
 class Header(Board):
-    """The header line."""
+    """The header line shown at the top of every screen."""
 
     view: reactive[View] = reactive(BLANK_VIEW, repaint=False, init=False)
-    quiet: reactive[int] = reactive(0, repaint=False, init=False)  # seconds without observations, 0 if there are some
+    quiet: reactive[int] = reactive(0, repaint=False, init=False)  # Seconds without observations, or 0.
 
     class KillPressed(Message):
-        """The operator clicked on the kill switch."""
+        """Posted when the operator clicks the kill switch."""
 
     def __init__(self, *, id: str | None = None) -> None:  # noqa: A002
         super().__init__(id=id)
         self.connected = False
         self.failed = False
         self.read_only = False
-        self._clock = ""  # a later time than that of the view, if there is one
+        self._clock = ""  # Set when the clock has advanced past the view's time.
 
     def watch_view(self) -> None:
         self._clock = ""
         self.rebuild()
 
     def show_clock(self, now: float) -> None:
-        """Advance the clock alone: at a later time, the sources of the view would count as silent."""
+        """Advance only the clock. Advancing the view's time would make its sources appear silent."""
         before = self._clock or format_clock(self.view.now)
         self._clock = format_clock(now)
         if self._rows and (before, "dim") in self._rows[0] and len(before) == len(self._clock):

@@ -1,4 +1,4 @@
-"""Draw a figure in digits of three rows, which an audience can read from the back."""
+"""Draws numbers in three-row digits that an audience can read from a distance."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from functools import lru_cache
 from console.ui.styled_text import Line
 
 DIGIT_ROWS = 3
-# the three rows of each character, five half-block pixels high
+# The three rows of each character. Characters are five half blocks tall.
 _DIGIT_SHAPES = {
     "0": ("█▀█", "█ █", "▀▀▀"),
     "1": ("▀█ ", " █ ", "▀▀▀"),
@@ -26,7 +26,7 @@ _DIGIT_SHAPES = {
 
 @lru_cache(maxsize=32)
 def draw_large_digits(text: str, style: str) -> tuple[Line, Line, Line]:
-    """Return three lines that show the text in large digits; characters without a shape are left out."""
+    """Return three lines that show the text in large digits. Unsupported characters are skipped."""
     shapes = [_DIGIT_SHAPES[ch] for ch in text if ch in _DIGIT_SHAPES]
     rows = (" ".join(shape[n] for shape in shapes) for n in range(3))
     top, middle, bottom = (((row, style),) for row in rows)

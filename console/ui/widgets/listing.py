@@ -1,4 +1,4 @@
-"""The base class of lists: framed rows that scroll, with a selected row; a list can follow its end."""
+"""The base class for scrollable, bordered lists with row selection and optional auto-scrolling."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def draw_frame(
     foot: Line = EMPTY_LINE,
     thumb: range = range(0),
 ) -> list[Line]:
-    """Draw a frame of `size` (columns, rows) around lines; `thumb` are the rows of the scroll thumb."""
+    """Draw a border of `size` (columns, rows) around the body. `thumb` is the row range of the scrollbar thumb."""
     columns, height = size
     wall: Span = (frame.vertical, style)
     out = [_draw_edge(title, right, columns, (frame.top_left, frame.horizontal, frame.top_right), style)]
@@ -42,7 +42,7 @@ def draw_frame(
 
 
 def find_thumb_rows(first: int, shown: int, total: int) -> range:
-    """Return the rows of the scroll thumb; empty if everything is visible."""
+    """Return the row range of the scrollbar thumb, which is empty if all rows are visible."""
     if total <= shown or shown < 2:
         return range(0)
     length = max(1, shown * shown // total)
@@ -52,7 +52,7 @@ def find_thumb_rows(first: int, shown: int, total: int) -> range:
 
 @lru_cache(maxsize=64)
 def _draw_edge(left: Line, right: Line, columns: int, glyphs: tuple[str, str, str], style: str) -> Line:
-    """Draw a horizontal border with a title at the left, and whole spans at the right as far as there is room."""
+    """Draw a horizontal border with a title on the left and as many whole spans as fit on the right."""
     start, fill, end = glyphs
     room = columns - 4
     left = pad(left, room - 3) if measure_width(left) > room - 3 else left
@@ -68,7 +68,7 @@ def _draw_edge(left: Line, right: Line, columns: int, glyphs: tuple[str, str, st
 
 
 def _fit_spans(spans: Line, room: int) -> Line:
-    """Return the leading spans that fit whole."""
+    """Return the leading spans that fit without truncation."""
     out: list[Span] = []
     for item in spans:
         if measure_width((*out, item)) > room:
@@ -83,9 +83,9 @@ def dim_line(spans: Line) -> Line:
 
 
 class Row(Struct, frozen=True):
-    """One line of a list. A row with a `key` can be selected.
+    """One line of a list. Rows with a `key` can be selected.
 
-    `draw` makes the line when the row becomes visible: of a thousand stores, only those on screen are drawn.
+    If `draw` is set, it builds the line lazily, so a list of a thousand stores renders only the visible rows.
     """
 
     line: Line = EMPTY_LINE
@@ -94,61 +94,62 @@ class Row(Struct, frozen=True):
 
     @property
     def drawn(self) -> Line:
-        """The line as it is shown."""
+        """The line to display."""
         return self.line if self.draw is None else self.draw()
 
 
 def is_match(filter_text: str, text: str) -> bool:
-    """Return whether a text matches a filter; `!word` matches texts that do not contain the word."""
+    """Return whether text contains the filter, ignoring case. A leading `!` negates the filter."""
     if filter_text.startswith("!"):
         return filter_text[1:].lower() not in text.lower()
     return filter_text.lower() in text.lower()
 
 
 def filter_rows(rows: Iterable[Row], filter_text: str) -> list[Row]:
-    """Return the rows that match a filter, and all rows that cannot be selected."""
+    """Return the rows that match a filter. Non-selectable rows are always kept."""
     return [r for r in rows if not filter_text or not r.key or is_match(filter_text, get_plain_text(r.drawn))]
 
 
 class _DrawnState(NamedTuple):
-    """Everything that determines how a list looks."""
+    """Everything that affects a list's appearance. Used to skip redundant redraws."""
 
     shown: list[Line]
     size: tuple[int, int]
     border: tuple[Line, Line, Line]
     first: int
-    cursor_index: int | None  # index of the selected row
+    cursor_index: int | None  # Index of the selected row.
     rows: int
     lit: bool
     theme: str
 
     @property
     def cursor_row(self) -> int | None:
-        """The position of the selected row, counted from the upper border; None if it is not visible."""
+        """The selected row's offset from the top border, or None if it is not visible."""
         if self.cursor_index is None or not self.first <= self.cursor_index < self.first + self.size[1] - 2:
             return None
         return self.cursor_index - self.first + 1
 
 
 class Listing(Board, can_focus=True):
-    """Rows in a frame.
+    """A scrollable list of rows inside a border. Most panes, dialogs and screens are built on it.
 
-    Subclasses implement `build_rows`, and optionally `build_heading`, `build_status` and `build_footer`.
+    Subclasses implement `build_rows`, and optionally `build_heading`, `build_status` and `build_footer`. Call `rebuild`
+    when the data changes. The selected row's key is in `cursor`, and the list posts `Moved` and `Chosen` messages.
     """
 
     BINDINGS = build_bindings(Where.LIST)
-    follows_end = False  # whether the list follows its end from the beginning
+    follows_end = False  # Whether the list auto-scrolls to new rows, starting in follow mode.
 
     @dataclass(eq=False)
     class Chosen(Message):
-        """A row was chosen with enter or a double click."""
+        """Posted when a row is chosen with `enter` or a double click."""
 
         listing: Listing
         key: str
 
     @dataclass(eq=False)
     class Moved(Message):
-        """Another row was selected."""
+        """Posted when the selection changes."""
 
         listing: Listing
         key: str
@@ -156,64 +157,64 @@ class Listing(Board, can_focus=True):
     def __init__(self, *, id: str | None = None, classes: str | None = None) -> None:  # noqa: A002
         super().__init__(id=id, classes=classes)
         self.cursor = ""
-        self.first_row = 0  # index of the first row shown
+        self.first_row = 0  # Index of the first visible row.
         self.follow = self.follows_end
-        self.new_rows = 0  # rows added at the end while the list does not follow it
-        self.filter_text = ""  # the filter
+        self.new_rows = 0  # Rows appended while following is paused.
+        self.filter_text = ""
         self._all_rows: list[Row] = []
         self._drawn_state: tuple[list[Line], _DrawnState] | None = (
-            None  # the lines painted last, and the state they show
+            None  # The last painted lines and the state they represent.
         )
 
-    # for subclasses
+    # Subclass hooks
 
     def build_rows(self, columns: int) -> list[Row]:  # noqa: ARG002  (for subclasses)
-        """Return all rows, for a body of this width in cells."""
+        """Return all rows for a body that is `columns` cells wide."""
         return []
 
     def list_keys(self) -> list[str]:
-        """Return all that can be selected."""
+        """Return the keys of all selectable rows."""
         return [r.key for r in self._all_rows if r.key]
 
     def build_heading(self) -> Line:
-        """Return the title in the upper border."""
+        """Return the title for the top border."""
         return EMPTY_LINE
 
     def build_status(self) -> Line:
-        """Return the right end of the upper border."""
+        """Return the text for the right end of the top border."""
         return EMPTY_LINE
 
     def build_stale_note(self) -> Line:
-        """Return the age of the rows if they are stale. They are then dimmed, and the note replaces the status."""
+        """Return a staleness note, or an empty line. If set, the note replaces the status and the rows are dimmed."""
         return EMPTY_LINE
 
     def build_footer(self) -> Line:
-        """Return the right end of the lower border."""
+        """Return the text for the right end of the bottom border."""
         if not self.follows_end or self.follow:
             return EMPTY_LINE
         new = (f"+{self.new_rows} new ", "accent") if self.new_rows else ""
         return line(new, ("paused", "warn"), (" · end resumes", "dim"))
 
-    # drawing
+    # Drawing
 
     @property
     def body_height(self) -> int:
-        """The number of rows that fit inside the frame."""
+        """The number of rows that fit inside the border."""
         return max(0, self.size.height - 2)
 
     @property
     def body_width(self) -> int:
-        """The cells of a row inside the frame, without the free cell at each side."""
+        """The width available to a row, excluding the border and one cell of padding on each side."""
         return max(1, self.size.width - 4)
 
     @property
     def drawable(self) -> bool:
         """True if the widget is large enough to be drawn."""
-        size = self.size  # read once, because Textual looks it up in its layout each time
+        size = self.size  # Read once, because Textual looks it up in the layout on every access.
         return self.is_mounted and size.height >= 3 and size.width >= 12
 
     def rebuild(self) -> None:
-        """Build the rows again and draw them; selected row and scroll position stay."""
+        """Rebuild and redraw the rows, keeping the selection and scroll position."""
         if not self.drawable:
             return
         before = len(self._all_rows)
@@ -226,7 +227,7 @@ class Listing(Board, can_focus=True):
         self.redraw()
 
     def redraw(self) -> None:
-        """Draw the present rows."""
+        """Draw the current rows without rebuilding them."""
         if not self.drawable:
             return
         height = self.body_height
@@ -238,7 +239,7 @@ class Listing(Board, can_focus=True):
         before = None if self._drawn_state is None else self._drawn_state[1]
         other_room = before is not None and (before.rows, before.size[1]) != (len(self._all_rows), size[1])
         if at is not None and before is not None and before.cursor_row is not None and other_room and not self.follow:
-            self._scroll_to_row(at, [n for n, r in enumerate(self._all_rows) if r.key])  # keep the selected row visible
+            self._scroll_to_row(at, [n for n, r in enumerate(self._all_rows) if r.key])  # Keep the selection visible.
         shown_lines = [r.drawn for r in self._all_rows[self.first_row : self.first_row + height]]
         stale_note = self.build_stale_note()
         if stale_note:
@@ -255,7 +256,7 @@ class Listing(Board, can_focus=True):
             theme=self.app.theme,
         )
         if self._drawn_state is not None and self._drawn_state[0] is self._rows and before == state:
-            return  # the widget shows this already
+            return  # Nothing has changed.
         body = [
             (("▸", "accent") if self.first_row + y == at and self.shows_focus else (" ", "t"), *pad(row, columns))
             for y, row in enumerate(shown_lines)
@@ -275,14 +276,14 @@ class Listing(Board, can_focus=True):
         return next((n for n, r in enumerate(self._all_rows) if r.key == self.cursor), None)
 
     def set_filter(self, filter_text: str) -> None:
-        """Show only rows that match this filter; an empty text shows all."""
+        """Show only the rows that match the filter. An empty string shows all rows."""
         self.filter_text = filter_text
         self.rebuild()
 
-    # moving
+    # Navigation
 
     def move_cursor(self, rows: int) -> None:
-        """Select another row, or scroll if no row can be selected."""
+        """Move the selection by `rows`, or scroll if no row is selectable."""
         stops = [n for n, r in enumerate(self._all_rows) if r.key]
         at = self.cursor_index
         if at is None or not stops:
@@ -297,7 +298,7 @@ class Listing(Board, can_focus=True):
             self.post_message(self.Moved(self, self.cursor))
 
     def select_row(self, key: str) -> bool:
-        """Select a row and scroll it into sight. Returns False if there is no such row."""
+        """Select a row and scroll it into view. Return False if there is no such row."""
         if not key or not any(r.key == key for r in self._all_rows):
             return False
         self.cursor = key
@@ -305,7 +306,10 @@ class Listing(Board, can_focus=True):
         return True
 
     def _scroll_to_row(self, index: int, stops: list[int]) -> None:
-        """Scroll to the selected row; at the first or the last stop also to the rows beyond it, if they fit."""
+        """Scroll to the selected row.
+
+        For the first or last selectable row, also reveal the rows beyond it if they fit.
+        """
         if index == stops[0]:
             edge = 0
         elif index == stops[-1]:
@@ -316,18 +320,18 @@ class Listing(Board, can_focus=True):
             self._bring_into_sight(row)
 
     def _bring_into_sight(self, row: int) -> None:
-        """Scroll as little as needed to show a row."""
+        """Scroll the minimum distance needed to show a row."""
         if row < self.first_row:
             self.first_row = row
         elif row >= self.first_row + self.body_height:
             self.first_row = row - self.body_height + 1
 
     def redraw_for_cursor(self) -> None:
-        """Draw again after another row was selected; subclasses with content that depends on it rebuild."""
+        """Redraw after the selection changes. Override this to rebuild content that depends on the selection."""
         self.redraw()
 
     def scroll_rows(self, rows: int) -> None:
-        """Scroll. Going up ends following the end; reaching the end resumes it."""
+        """Scroll by `rows`. Scrolling up pauses following, and reaching the end resumes it."""
         last = max(0, len(self._all_rows) - self.body_height)
         self.first_row = max(0, min(last, self.first_row + rows))
         if self.follows_end:
@@ -335,7 +339,7 @@ class Listing(Board, can_focus=True):
         self.redraw()
 
     def set_follow(self, follow: bool) -> None:
-        """Follow the end of the list, or stay at the present position."""
+        """Turn auto-scrolling to the end on or off."""
         self.follow = follow
         if follow:
             self.new_rows = 0
@@ -367,7 +371,7 @@ class Listing(Board, can_focus=True):
         self.action_bottom()
 
     def action_hold(self) -> None:
-        """Pause following the end, or resume it."""
+        """Pause or resume following."""
         self.set_follow(not self.follow)
         self.redraw()
 

@@ -1,7 +1,7 @@
-"""The base class of logs: lists of wrapped texts whose lines can be marked, with keys or the mouse, and copied.
+"""The base class for log views, whose wrapped lines can be selected with the keyboard or mouse and copied.
 
-The marked part is Textual's own selection of the screen (`Screen.selections`), which a drag of the mouse sets as well.
-Its offsets count the rows of the whole list and the characters of a row.
+The selection is Textual's own `Screen.selections`, which mouse drags also set. In its offsets, y is the row index in
+the whole list and x is the character index in the row.
 """
 
 from __future__ import annotations
@@ -31,26 +31,26 @@ from console.ui.terminal.image import Piece
 
 from .listing import Listing, Row
 
-MAX_COLUMN = 1_000_000  # behind the end of every row
-TEXT_COLUMN = 2  # of a row on the widget, behind the frame and the mark of a selected row
+MAX_COLUMN = 1_000_000  # Past the end of any row.
+TEXT_COLUMN = 2  # The column where row text starts, after the border and the selection marker.
 
 
 class LogEntry(Struct, frozen=True):
-    """One entry of a log. Its text is wrapped beside the head, which only the first row has."""
+    """A log entry. `head` is shown on the first row, and the text wraps beside it with a hanging indent."""
 
     text: str
     style: str = "t"
     head: Line = EMPTY_LINE
-    lead: Line = EMPTY_LINE  # the beginning of the text, where that has styles of its own
+    lead: Line = EMPTY_LINE  # A prefix of `text` that has its own styles.
 
     @property
     def plain_text(self) -> str:
-        """The entry as it is copied."""
+        """The entry's text for copying."""
         return get_plain_text(self.head) + clean_text(self.text)
 
 
 class _RowOrigin(NamedTuple):
-    """The part of an entry that a row shows: it begins at this character, behind so many blank cells."""
+    """Maps a row to its entry index, its starting character in that entry, and its indentation."""
 
     entry: int
     begin: int
@@ -58,7 +58,7 @@ class _RowOrigin(NamedTuple):
 
 
 class LogListing(Listing):
-    """A log that follows its end. Subclasses implement `build_entries`, and `describe_empty` for a log without any."""
+    """An auto-scrolling log view. Subclasses implement `build_entries`, and `describe_empty` for the empty state."""
 
     ALLOW_SELECT = True
     follows_end = True
@@ -67,22 +67,22 @@ class LogListing(Listing):
         super().__init__(id=id)
         self._entries: list[LogEntry] = []
         self._origins: list[_RowOrigin] = []
-        self._anchor: int | None = None  # the entry at which marking with the keys began
-        self._moving_end = 0  # the entry that the keys move
-        self._resumes = False  # whether the list follows its end again once nothing is marked
+        self._anchor: int | None = None  # The entry where the keyboard selection started.
+        self._moving_end = 0  # The entry at the movable end of the keyboard selection.
+        self._resumes = False  # Whether to resume following when the selection is cleared.
 
     def build_entries(self) -> list[LogEntry]:
-        """Return all entries, the oldest first."""
+        """Return all entries, oldest first."""
         raise NotImplementedError
 
     def describe_empty(self, columns: int) -> list[Line]:  # noqa: ARG002  (for subclasses)
-        """Return what is shown instead of entries."""
+        """Return the lines to show when there are no entries."""
         return []
 
     def build_rows(self, columns: int) -> list[Row]:
         entries = self.build_entries()
         if self.text_selection is not None and entries[: len(self._entries)] != self._entries:
-            self.unmark()  # the rows below the mark are others now
+            self.unmark()  # The selected rows now hold different entries.
         self._entries = entries
         self._origins = []
         rows: list[Row] = []
@@ -99,10 +99,10 @@ class LogListing(Listing):
                 at += len(part)
         return rows or [Row(EMPTY_LINE), *(Row(text) for text in self.describe_empty(columns))]
 
-    # -- marking ----------------------------------------------------------------------------------------------------
+    # Text selection
 
     def action_mark(self) -> None:
-        """Mark the newest entry that is visible, or unmark everything."""
+        """Select the newest visible entry, or clear the selection if there is one."""
         if self.text_selection is not None:
             self.unmark()
         elif self._entries:
@@ -111,7 +111,7 @@ class LogListing(Listing):
             self._mark_entries()
 
     def _mark_entries(self) -> None:
-        """Mark whole entries, from where marking began to where the keys have moved."""
+        """Select all entries between the anchor and the movable end."""
         if self._anchor is None:
             return
         first, last = sorted((self._anchor, self._moving_end))
@@ -121,11 +121,11 @@ class LogListing(Listing):
         }
 
     def unmark(self) -> None:
-        """Forget the mark."""
+        """Clear the text selection."""
         self.screen.clear_selection()
 
     def move_cursor(self, rows: int) -> None:
-        """Move the end of the mark, or scroll if nothing is marked with the keys."""
+        """Extend the keyboard selection, or scroll if there is none."""
         if self._anchor is None:
             super().move_cursor(rows)
             return
@@ -137,12 +137,12 @@ class LogListing(Listing):
         self.redraw()
 
     def action_copy(self) -> None:
-        """Copy what is marked."""
+        """Copy the selected text."""
         if not cast(BaseApp, self.app).copy_marked():
             self.post_message(Notice("nothing selected: v selects the last line, ↑ and ↓ extend", "warn"))
 
     def get_selection(self, selection: Selection) -> tuple[str, str] | None:
-        """Return the marked text as it was logged, without the breaks of wrapping."""
+        """Return the selected text as it was logged, without the line breaks added by wrapping."""
         if not self._origins:
             return None
         start, end = selection
@@ -154,7 +154,7 @@ class LogListing(Listing):
         return "\n".join(texts), "\n"
 
     def _find_character(self, offset: Offset) -> tuple[int, int]:
-        """Return the entry at a place of the list, and the character in it."""
+        """Convert a list offset to (entry index, character index)."""
         row = max(0, min(len(self._origins) - 1, offset.y))
         origin = self._origins[row]
         length = len(get_plain_text(self._all_rows[row].line)) - origin.indent
@@ -163,7 +163,7 @@ class LogListing(Listing):
         return origin.entry, origin.begin + max(0, min(length, offset.x - origin.indent))
 
     def selection_updated(self, selection: Selection | None) -> None:
-        """Hold the rows still while something is marked."""
+        """Pause following while text is selected."""
         if selection is None:
             self._anchor = None
             if self._resumes:
@@ -176,14 +176,14 @@ class LogListing(Listing):
         self.refresh()
 
     def render_piece(self, region: Region) -> Piece:
-        """Return a region of one row together with its mark."""
+        """Render a single-row region, including the selection highlight."""
         return region.y, region.x, self.render_lines(region)[0]
 
     def render_line(self, y: int) -> Strip:
-        """Return one row with its place for the mouse, and with the marked part in the colours of a selected row."""
+        """Render a row with offsets for mouse selection, and highlight its selected part."""
         strip = super().render_line(y)
         row = self.first_row + y - 1
-        if y < 1:  # the frame stands for the beginning and the end of what is visible
+        if y < 1:  # The top and bottom borders map to the start and end of the visible text.
             return strip.apply_offsets(-MAX_COLUMN, row + 1)
         if y > self.body_height:
             return strip.apply_offsets(MAX_COLUMN, row - 1)

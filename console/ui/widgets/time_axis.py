@@ -12,10 +12,10 @@ from console.ui.formatting import format_clock
 from console.ui.styled_text import Span
 
 MIN_WINDOW_S = 60.0
-MIN_TICK_COLUMNS = 14  # from one tick to the next
+MIN_TICK_COLUMNS = 14  # Minimum distance between ticks.
 _ROUND_DURATIONS_S = (1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1800)
 _HOUR_S = 3600
-Marks = Sequence[tuple[float, str]]  # time, and a `ChartMark` or the number of a fault
+Marks = Sequence[tuple[float, str]]  # (time, `ChartMark` or fault number) pairs.
 
 
 class TimeAxis(Struct, frozen=True):
@@ -31,16 +31,19 @@ class TimeAxis(Struct, frozen=True):
         return (self.ended - self.began) / self.columns
 
     def find_column(self, t: float) -> int:
-        """Return the column of a time. A time after the range is in the last column; an earlier one is negative."""
+        """Return the column for a time.
+
+        Times after the range map to the last column, and earlier times are negative.
+        """
         return min(self.columns - 1, math.floor((t - self.began) / self.step_s))
 
 
 def scroll_time_axis(
     intervals: Sequence[Interval], marks: Marks, now: float, columns: int, min_window_s: float = MIN_WINDOW_S
 ) -> TimeAxis:
-    """Return a window of constant scale that fills from the start of the session, and then scrolls.
+    """Return a fixed-scale window that fills up from the start of the session and then scrolls.
 
-    It moves by whole columns, so the curve keeps its shape. It follows `now` once the intervals have stopped.
+    The window moves by whole columns, so the curve keeps its shape. If intervals stop arriving, it follows `now`.
     """
     last = intervals[-1]
     newest = max(last.t, now - 2 * last.seconds, *(t for t, _ in marks))
@@ -56,7 +59,7 @@ def fit_time_axis(intervals: Sequence[Interval], marks: Marks, columns: int) -> 
 
 
 def draw_ticks(axis: TimeAxis, values: Sequence[float | None]) -> list[Span]:
-    """Return the cells of the zero line, with the session clock at round times. It is dashed where data is missing."""
+    """Draw the time axis with session clock labels at round times. The line is dashed where data is missing."""
     row: list[Span] = [("╌" if value is None else "─", "faint") for value in values]
     period_s = _round_up_duration(MIN_TICK_COLUMNS * axis.step_s)
     for number in range(math.ceil(max(0.0, axis.began) / period_s), math.ceil(axis.ended / period_s)):
