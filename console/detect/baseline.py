@@ -1,4 +1,4 @@
-"""The one model of "unusual": a series is unusual while its latest values are far from the median of its past."""
+"""Anomaly detection for time series, which compares recent values with a rolling median."""
 
 from __future__ import annotations
 
@@ -7,16 +7,16 @@ from statistics import median
 
 from msgspec import Struct
 
-NEW_NORMAL_S = 600.0  # a level that has lasted for so long is how the cluster is run now
-REFRESHES_PER_WINDOW = 10  # the median of a long past hardly moves with one value
+NEW_NORMAL_S = 600.0  # an anomaly that lasts this long becomes the new baseline
+REFRESHES_PER_WINDOW = 10  # the median changes slowly, so it is not recomputed for every value
 
 
 class Tuning(Struct, frozen=True):
-    """The limits beyond which one series is unusual.
+    """The anomaly thresholds for one series.
 
-    A value deviates if it is `ratio` times the usual one (below 1: for a fall), and differs from it by `least`. The
-    series is unusual after `run` such values in a row, until most of the latest `run` values no longer deviate. The
-    usual value is the median of `window` earlier ones, and unknown before `warm_up` of them.
+    A value deviates if it exceeds `ratio` times the baseline and differs from it by at least `least`. A ratio below 1
+    detects drops instead. An anomaly starts after `run` consecutive deviations, and ends when most of the last `run`
+    values are normal. The baseline is the median of the last `window` values, and requires at least `warm_up` values.
     """
 
     ratio: float
@@ -24,11 +24,14 @@ class Tuning(Struct, frozen=True):
     run: int = 1
     warm_up: int = 3
     window: int = 24
-    adapts: bool = False  # a deviation becomes the usual level after `NEW_NORMAL_S`
+    adapts: bool = False  # accept an anomaly as the new baseline after `NEW_NORMAL_S`
 
 
 class Baseline:
-    """The past of one series. It learns nothing while the series is unusual, so `usual` is from before that."""
+    """Tracks the baseline of one series and detects anomalies.
+
+    Call `add_value` for each sample. Learning pauses during an anomaly, so `expected` keeps its earlier value.
+    """
 
     def __init__(self, tuning: Tuning) -> None:
         self._tuning = tuning
@@ -37,7 +40,7 @@ class Baseline:
         self._learned_count = 0
         self.expected: float | None = None
         self.is_unusual = False
-        self.since = 0.0  # time of the first value of the present state, unusual or not
+        self.since = 0.0  # time of the first value in the current state
 
     @property
     def values(self) -> list[float]:
@@ -56,18 +59,18 @@ class Baseline:
 
     @property
     def is_extreme(self) -> bool:
-        """Whether the latest values deviate by the ratio twice over, which a busy host does not explain."""
+        """Whether all recent values deviate by the ratio squared, which is more than a busy host can explain."""
         return all(self.deviates(value, self._tuning.ratio) for value in self.values)
 
     def deviates(self, value: float, factor: float = 1.0) -> bool:
-        """Return whether a value is far from the usual one; `factor` multiplies the ratio that it takes."""
+        """Return whether a value deviates from the baseline. `factor` scales the threshold ratio."""
         if self.expected is None or abs(value - self.expected) < self._tuning.least:
             return False
         limit = self.expected * self._tuning.ratio * factor
         return value > limit if self._tuning.ratio > 1 else value < limit
 
     def add_value(self, t: float, value: float, *, learn: bool = True) -> bool:
-        """Add the value of time `t`, and return whether the series is unusual now."""
+        """Add a sample and return whether the series is now anomalous."""
         self._recent.append((t, value))
         if self.is_unusual and self._tuning.adapts and t - self.since > NEW_NORMAL_S:
             self._past.clear()

@@ -1,4 +1,4 @@
-"""A cause while fusion builds it: the episodes that belong to it, and the three times that follow from them."""
+"""Fusion's mutable working state: episodes, the causes that group them, and each cause's start, end and recovery."""
 
 from __future__ import annotations
 
@@ -13,55 +13,55 @@ from console.util.structs import replace
 
 from .symptoms import MOMENT_S, SYMPTOMS, EvidenceStrength, Kind, Signal, SymptomRow
 
-MIN_CONFIRMED_S = 0.7  # each of two vantage points has to see its symptom for so long
-SHORT_S = 8.0  # an outage of at most this length may be one turn of a loop
-LOOP_GAP_S = 15.0  # between two turns
-MAX_TURNS = 8  # the latest episodes, in which a loop is looked for
-# A port stays closed while its process starts, which may take minutes: the aftermath begins when it answers.
+MIN_CONFIRMED_S = 0.7  # two sources must each see a symptom this long to confirm an incident
+SHORT_S = 8.0  # an outage this short may be one cycle of a recurring failure
+LOOP_GAP_S = 15.0  # maximum gap between two cycles
+MAX_TURNS = 8  # number of recent episodes searched for a recurrence
+# A port stays closed while its process starts, which can take minutes. The aftermath begins only once it responds.
 STARTING_SYMPTOMS = (Symptom.REFUSED, Symptom.CLOSED)
 
 
 @dataclass(eq=False)
 class Episode:
-    """One unbroken stretch of a finding."""
+    """One continuous period of a finding."""
 
     finding: Finding
-    role: Role | None  # of its component
-    is_rest: bool = False  # it is what was left of the finding when its cause ended
+    role: Role | None  # the component's role
+    is_rest: bool = False  # the remainder of a finding that outlasted its cause
     cause: Cause | None = None
-    is_own: bool = False  # the cause lasts as long as this episode; else it is an effect
+    is_own: bool = False  # True if it determines the cause's duration, False for an effect
     is_aftermath: bool = False
     domains: tuple[Domain, ...] = ()  # the zone and host of its component
 
     @property
     def row(self) -> SymptomRow:
-        """The row of its symptom."""
+        """The symptom's entry in `SYMPTOMS`."""
         return SYMPTOMS[self.finding.symptom]
 
     @property
     def strength(self) -> EvidenceStrength:
-        """The strength of its symptom, or that of a hint if the finding is weak."""
+        """The symptom's evidence strength, or HINT if the finding is weak."""
         return self.row.strength if self.finding.alone else EvidenceStrength.HINT
 
     @property
     def end(self) -> float:
-        """When it ended; infinite while it lasts."""
+        """The end time, or infinity while the episode is active."""
         return math.inf if self.finding.cleared is None else self.finding.cleared
 
     @property
     def is_withdrawn(self) -> bool:
-        """Whether its finding has turned out to be wrong."""
+        """Whether the finding was withdrawn as a false positive."""
         return self.end < self.finding.onset
 
     @property
     def is_short(self) -> bool:
-        """Whether it has ended, and so soon that it may be one turn of a loop."""
+        """Whether the episode ended quickly enough to be one cycle of a recurring failure."""
         return self.end - self.finding.onset <= SHORT_S
 
 
 @dataclass(eq=False)
 class Identity:
-    """The fields that an incident keeps when its findings are placed anew."""
+    """The incident fields that are preserved when episodes are reassigned."""
 
     id: str
     opened: float
@@ -72,28 +72,28 @@ class Identity:
 
 @dataclass(eq=False)
 class Cause:
-    """The episodes of one cause."""
+    """A group of related episodes, which is reported as one incident."""
 
-    root: Episode  # the one that no other cause explained
+    root: Episode  # the episode that no other cause explains
     identity: Identity | None = None
     episodes: list[Episode] = field(default_factory=list)
     components: set[str] = field(default_factory=set)
-    roles: set[Role | None] = field(default_factory=set)  # of its own episodes
+    roles: set[Role | None] = field(default_factory=set)  # roles of the `own` episodes
     kinds: Kind = field(default_factory=lambda: Kind(0))
-    until: float = -math.inf  # the end of its own episodes
+    until: float = -math.inf  # latest end of the `own` episodes
 
     @property
     def is_stated(self) -> bool:
-        """Whether it is a fact."""
+        """Whether the platform or PD reported the cause directly."""
         return self.root.strength is EvidenceStrength.FACT
 
     @property
     def own(self) -> list[Episode]:
-        """The episodes for which it lasts."""
+        """The episodes that determine the cause's duration, as opposed to its effects."""
         return [e for e in self.episodes if e.is_own]
 
     def add_episode(self, episode: Episode) -> None:
-        """Add an episode that fusion has placed here."""
+        """Add an episode, and update the cause's end time, kinds and components."""
         self.episodes.append(episode)
         episode.cause = self
         if episode.is_own:
@@ -104,7 +104,7 @@ class Cause:
                 self.components |= {episode.finding.component}
 
     def keep_episodes(self, kept_episodes: list[Episode], merged_until: float) -> None:
-        """Begin again with these episodes. Those that ended before `merged_until` are merged, so that they stay few."""
+        """Replace the episodes. Repeats that ended before `merged_until` are merged to bound their number."""
         self.episodes = []
         self.components = set()
         self.roles = set()
@@ -120,28 +120,28 @@ class Cause:
             self.add_episode(episode)
 
     def find_beginning(self) -> float:
-        """Return when it began.
+        """Return the estimated start time.
 
-        A fact has its own time. Otherwise the earliest exact onset counts, unless a signal that reports once a period
-        saw the cause clearly before that.
+        A fact provides its own time. Otherwise, use the earliest exact onset, unless a periodically sampled signal saw
+        the cause clearly earlier.
         """
         if self.is_stated:
             return self.root.finding.onset
-        is_logged = self.root.row.signal is Signal.CLIENT  # a client complains long after it has stalled
+        is_logged = self.root.row.signal is Signal.CLIENT  # clients log errors long after they stall
         strong = [episode for episode in self.episodes if episode.finding.alone]
         dating_episodes = [self.root, *(episode for episode in strong if is_logged or not episode.is_rest)]
         first = min(e.finding.onset for e in dating_episodes if e.is_own)
-        # A leader without a majority answers reads until its lease ends, so their stall may begin long after its cause.
+        # A leader without quorum serves reads until its lease expires, so reads can stall long after the cause.
         exact_ones = [e for e in dating_episodes if e.row.timing.is_exact and e.row.signal is not Signal.READS]
         exact = min((e.finding.onset for e in exact_ones), default=math.inf)
         return exact if exact - first <= SHORT_S else first
 
     def find_end(self) -> float:
-        """Return when the cause itself ended; infinite while it lasts."""
+        """Return when the cause ended, or infinity while it is active."""
         return max(e.end for e in self.own if e.strength is EvidenceStrength.FACT) if self.is_stated else self.until
 
     def is_between_turns(self, t: float) -> bool:
-        """Return whether it has come and gone, and may come again in a moment."""
+        """Return whether the cause is recurring and may return soon."""
         own_episodes = self.own if t - self.until < LOOP_GAP_S else []
         return any(
             a.is_short and sum(b.finding.key == a.finding.key for b in own_episodes) > 1
@@ -149,9 +149,9 @@ class Cause:
         )
 
     def find_recovery(self, t: float) -> float | None:
-        """Return when component and clients had recovered; None until that is certain.
+        """Return when the component and the clients recovered, or None until recovery is confirmed.
 
-        PD reports a recovery up to a heartbeat later. That delays the certainty, and does not move the time.
+        PD reports a recovery up to one heartbeat late. That delays the confirmation but does not change the time.
         """
         strong = [e for e in self.episodes if e.finding.alone]
         if t - self.until < MOMENT_S or self.is_between_turns(t) or any(e.finding.active for e in strong):
@@ -159,15 +159,17 @@ class Cause:
         return max([self.until, *(e.end for e in strong if e.row.timing.is_exact)])
 
     def is_certain(self, t: float) -> bool:
-        """Return whether its findings are enough for an incident: what one vantage point sees for a second or two may
-        come from the host itself."""
+        """Return whether the evidence confirms an incident.
+
+        A symptom that only one source sees for a second or two may be noise from the host.
+        """
         strong = (e for e in self.episodes if e.finding.alone and (e is self.root or not e.is_rest))
         durations = [(e, min(e.end, t) - e.finding.seen) for e in strong if not e.is_aftermath]
         is_firm = any(e.is_own and max(seconds, 0.0) >= e.row.timing.needs_s for e, seconds in durations)
         return is_firm or len({e.finding.vantage for e, seconds in durations if seconds >= MIN_CONFIRMED_S}) > 1
 
     def build_incident(self, identity: Identity, t: float) -> Incident:
-        """Return the incident as it is now, with one finding for each symptom."""
+        """Build the current incident, with one merged finding per symptom and component."""
         findings: dict[object, Finding] = {}
         for episode in sorted(self.episodes, key=lambda e: e.finding.onset):
             finding = episode.finding
@@ -192,7 +194,7 @@ class Cause:
 
 
 def _merge_episode(earlier_finding: Finding, episode: Episode) -> Finding:
-    """Return one finding for both: it began as the earlier one, and has the end and the figures of the later one."""
+    """Merge two occurrences of a finding, keeping the earlier onset and the later end and values."""
     later_finding = episode.finding
     if earlier_finding.is_left_over and not episode.is_rest and not episode.is_aftermath:
         return later_finding

@@ -1,4 +1,4 @@
-"""The ends of servers that no fault ordered, which reject an experiment and a consistency check."""
+"""Finds server exits that no injected fault explains. Any such crash fails an experiment or consistency check."""
 
 from __future__ import annotations
 
@@ -20,17 +20,17 @@ ALL_SERVERS = "*"
 
 
 class OrderedEnd(NamedTuple):
-    """A time in which a fault may end the process of a component."""
+    """A time window in which a fault is expected to terminate a component's process."""
 
     component: str
     since: float
     until: float
-    revert_began: float = math.inf  # no fault ends a process that was started after that
-    expected_crashes: tuple[str, ...] = ()  # if there are any, only an end with one of these messages is meant
+    revert_began: float = math.inf  # a process started after this time is not expected to exit
+    expected_crashes: tuple[str, ...] = ()  # if set, only crashes with one of these messages are expected
 
 
 def list_ordered_ends(injection: Injection, since: float, until: float = math.inf) -> list[OrderedEnd]:
-    """Return the ends that an injection orders between two times; none if it leaves processes running."""
+    """Return the exit windows for an injection, or an empty list if the fault leaves processes running."""
     fault = FAULTS.get(injection.kind)
     if fault is None:
         return []
@@ -52,13 +52,13 @@ def list_crashes(
     *,
     allows_kills: bool,
 ) -> tuple[Crash, ...]:
-    """Return the crashes from `since` on, oldest first.
+    """Return the unexpected crashes from `since` onward, oldest first.
 
-    A crash log shows a crash, unless a fault expects it, as of a store that gives up a hung disk. No fault orders a
-    signal such as SIGSEGV.
+    An exit with a crash log counts unless a fault expects that message, as with a hung disk. A signal such as SIGSEGV
+    is never expected.
 
     Args:
-        allows_kills: A SIGKILL of unknown origin is somebody's fault by hand, and no crash.
+        allows_kills: Treat a SIGKILL of unknown origin as a manually injected fault instead of a crash.
     """
     self_ends = [end for end in ordered_ends if end.expected_crashes]
     ordered_ends = [end for end in ordered_ends if not end.expected_crashes]

@@ -1,6 +1,6 @@
-"""Detection: fold, detectors and fusion turn observations into incidents.
+"""The detection pipeline, which turns observations into incidents through the fold, the detectors and fusion.
 
-In data-plane mode the observations of instances are reduced to whether they run, exited or restart.
+In data-plane mode, platform observations are reduced to whether each instance is running, exited or restarting.
 """
 
 from __future__ import annotations
@@ -42,33 +42,31 @@ _RUNNING_STATES = ("running", "paused")
 LOG = logging.getLogger(__name__)
 TICK_S = 0.25
 PROBE_KINDS = ("status", "ping", "direct")
-CALM_TICK_S = 0.5  # between two runs while there are no findings and no urgent observations
-# Without observations for this long no finding changes any more: the longest wait of a detector is three minutes.
+CALM_TICK_S = 0.5  # detector interval while there are no findings or urgent observations
+# After this long without observations, findings no longer change. The longest detector timeout is three minutes.
 MAX_DETECTOR_WAIT_S = 200.0
-# Delay between two runs for each process beyond MAX_UNTHROTTLED: in a large cluster urgent observations arrive in
-# bursts, and each run checks all processes.
+# Each process beyond MAX_UNTHROTTLED adds a delay between detector runs. In a large cluster, urgent observations arrive
+# in bursts and each run checks every process.
 MAX_UNTHROTTLED = 32
 DELAY_PER_PROCESS_S = 0.001
-EVALUATED_STORES_PER_S = 250  # in a larger cluster while it is calm; otherwise so many at each tick
-NO_NEWS_FACTOR = 7  # times as long while every probe is answered and no other news of a store arrives
-MAX_PAUSE_S = (
-    1.0  # a session always has observations in this time, because the console's own tick comes four times a second
-)
-# A record has no ticks. If it holds nothing at all for twice its longest pause so far, recording was interrupted: no
-# fault silences the engine, every member, every store and the clients at the same moment.
+EVALUATED_STORES_PER_S = 250  # in large clusters: per second while healthy, otherwise per tick
+NO_NEWS_FACTOR = 7  # extra slowdown while all probes succeed and no other store data arrives
+MAX_PAUSE_S = 1.0  # a longer gap means that the console stalled, because it emits four ticks per second
+# Recordings have no ticks, so a gap of twice the longest previous pause is treated as an interrupted recording. No
+# fault silences the engine, all servers and the clients at the same time.
 MIN_RECORD_GAP_S = 2.0
-MIN_RECORD_OBSERVATIONS = 50  # observations that are needed to know a record's usual pauses
+MIN_RECORD_OBSERVATIONS = 50  # needed to learn a recording's normal pauses
 
 
 def reduce_to_data_plane(obs: Observation) -> Observation | None:
-    """Return the observation as data-plane mode may see it, or None if nothing remains.
+    """Return the part of an observation that is visible in data-plane mode, or None if nothing is.
 
-    Docker observations keep running, exited with its code, and restarting. They lose command events, the paused flag,
-    limits, networks and statistics. The injector's observations (`lab`) are dropped in every mode.
+    Platform observations keep the running, exited and restarting states and the exit code. Command events, the paused
+    state, limits, networks and statistics are removed. `lab` observations are dropped in every mode.
     """
     if obs.src == LAB:
         return None
-    if obs.src not in PLATFORM_SOURCES or obs.kind in (CRASH_LOG_KIND, FORGOTTEN_KIND):  # neither tells of a command
+    if obs.src not in PLATFORM_SOURCES or obs.kind in (CRASH_LOG_KIND, FORGOTTEN_KIND):  # neither reveals a command
         return obs
     if obs.kind == "event":
         return _reduce_event(obs)
@@ -96,21 +94,22 @@ def _reduce_row(row: Mapping[str, Any]) -> dict[str, Any]:
     kept_fields = {k: row[k] for k in _KEPT_FIELDS if k in row}
     addresses = row.get("addresses")
     if isinstance(addresses, list):
-        # Addresses tell which store of PD it is. An IP address of its own ends with its network, and would show a cut.
-        # An advertised one comes from the command line, and stays.
+        # Addresses are needed to match instances to PD's stores. An assigned IP address disappears with its network and
+        # would reveal a partition, so keep only host names and IP addresses that do not change.
         lasting_ips = addresses if row.get("networks") == ["host"] else read_list(row.get("advertised_ips"))
         kept_fields["addresses"] = [a for a in addresses if a in lasting_ips or not is_ip_address(get_host(str(a)))]
     return {**kept_fields, "state": "running" if state in _RUNNING_STATES else state}
 
 
 class Detection:
-    """Detection over one stream of observations.
+    """Detects incidents in one stream of observations.
 
-    Detection is pure: time comes from the observations, and `advance` moves it through stretches without any.
+    Pass each observation to `feed`, then read `cluster` and `incidents`. Detection is deterministic, because time comes
+    only from observations. Call `advance` to move time forward when there are none.
 
     Args:
-        blind: Data-plane mode.
-        sparse: The stream may omit repeated answers (a flight record).
+        blind: Use data-plane mode.
+        sparse: The stream is a recording that may omit repeated responses.
     """
 
     def __init__(self, *, blind: bool = False, sparse: bool = False) -> None:
@@ -121,14 +120,14 @@ class Detection:
         self._ledger = Ledger()
         self._fusion = Fusion()
         self._last_run_t = self._last_full_run_t = 0.0
-        self._has_news = False  # whether an urgent observation has arrived since the last run
-        self._has_store_news = False  # whether a store may have changed since all detectors ran
-        self._answered: set[tuple[str, str]] = set()  # source and kind of the probes answered since the last run
+        self._has_news = False  # an urgent observation has arrived since the last run
+        self._has_store_news = False  # a store may have changed since the last full run
+        self._answered: set[tuple[str, str]] = set()  # (source, kind) of probe results since the last run
         self._last_observation_t = 0.0
-        self._count = 0  # of observations
-        self._longest_pause = 0.0  # between two observations, apart from gaps in the recording
+        self._count = 0  # observations processed
+        self._longest_pause = 0.0  # between observations, excluding recording gaps
         self._incidents: tuple[Incident, ...] = ()
-        self.failed_parts: set[str] = set()  # failed parts, by the name of the source that reports them
+        self.failed_parts: set[str] = set()  # source names under which internal failures are reported
 
     @property
     def incidents(self) -> tuple[Incident, ...]:
@@ -137,7 +136,7 @@ class Detection:
 
     @property
     def active_findings(self) -> tuple[Finding, ...]:
-        """The findings that are active."""
+        """The currently active findings."""
         return tuple(self._ledger.active.values())
 
     def feed(self, obs: Observation) -> bool:
@@ -152,17 +151,17 @@ class Detection:
         if visible_obs is None:
             return self._run_detectors() if obs.t - self._last_run_t >= self._choose_interval() else False
         if not self.cluster.sparse and 0 < self.cluster.t < obs.t - MAX_PAUSE_S:
-            # A gap in all sources means that the console was stalled, so the next answers are late.
+            # A gap in all sources means that the console stalled, so the next responses will appear late.
             gap = {"lag_ms": (obs.t - self.cluster.t) * 1000}
             self._fold_observation(Observation(obs.t, CONSOLE, "tick", gap))
-        # Detectors have to see each answer of a probe before the next one replaces it.
+        # Detectors must see each probe result before the next one replaces it.
         has_changed = (obs.src, obs.kind) in self._answered and self._run_detectors()
         if obs.kind in PROBE_KINDS:
             self._answered.add((obs.src, obs.kind))
         self._fold_observation(visible_obs)
         if obs.kind == FORGOTTEN_KIND and isinstance(obs.data, str):
             self._ledger.clear_component(obs.data)
-        if obs.kind in ("event", CRASH_LOG_KIND):  # a death is evaluated at once in a cluster of any size
+        if obs.kind in ("event", CRASH_LOG_KIND):  # evaluate exits immediately, even in large clusters
             self._last_full_run_t = -math.inf
         self._has_news = self._urgency.is_urgent(obs) or self._has_news
         self._has_store_news = self._has_store_news or _is_store_news(obs)
@@ -171,14 +170,14 @@ class Detection:
         return self._run_detectors() or has_changed
 
     def _choose_interval(self) -> float:
-        """Return the minimum time between two runs: short after urgent observations, long while all is well."""
+        """Return the minimum time between detector runs, which is shorter after urgent observations."""
         if not self._has_news:
             return TICK_S if self._ledger.active else CALM_TICK_S
         excess_count = len(self.cluster.stores) + len(self.cluster.members) - MAX_UNTHROTTLED
         return min(TICK_S, max(0.0, excess_count * DELAY_PER_PROCESS_S))
 
     def advance(self, t: float) -> bool:
-        """Let time pass to `t` without observations, in steps of one tick while findings may still change."""
+        """Advance time to `t` without observations, one tick at a time while findings can still change."""
         has_changed = False
         settled_at = self._last_observation_t + MAX_DETECTOR_WAIT_S
         while t - self.cluster.t > TICK_S:
@@ -195,7 +194,7 @@ class Detection:
     def _fold_observation(self, obs: Observation) -> None:
         try:
             self.cluster = fold(self.cluster, obs)
-        except Exception as error:  # an unexpected failure is reported, and the next observation is folded as usual
+        except Exception as error:  # report the failure and continue with the next observation
             if (name := f"fold of {obs.kind.partition('/')[0]}") not in self.failed_parts:
                 LOG.exception("%s failed; further failures are not logged", name)
                 self._report_failure(name, obs.t, error)
@@ -208,18 +207,18 @@ class Detection:
         self._report_failure(type(detector).__name__, self.cluster.t, error)
 
     def _report_failure(self, name: str, t: float, error: Exception) -> None:
-        """Report the failure as a lost source, so that screen, timeline and diagnosis show it."""
+        """Report an internal failure as a failed source, so that the UI, timeline and diagnosis show it."""
         self.failed_parts.add(name)
         reason = f"it failed and was disabled ({type(error).__name__}: {str(error)[:200]})"
         self.cluster = fold(self.cluster, Observation(t, CONSOLE, f"source/{name}", {"ok": False, "error": reason}))
 
     def _is_record_paused(self, t: float) -> bool:
-        """Return whether the record holds nothing for much longer than its usual pauses."""
+        """Return whether the recording has a gap much longer than its normal pauses."""
         pauses_known = self.cluster.sparse and self._count >= MIN_RECORD_OBSERVATIONS
         return pauses_known and t - self._last_observation_t > max(MIN_RECORD_GAP_S, 2 * self._longest_pause)
 
     def _choose_detectors(self) -> list[Detector]:
-        """Return the detectors of this run. In a large cluster, those that look at every store run less often."""
+        """Return the detectors to run now. In a large cluster, those that scan every store run less often."""
         calm_s = len(self.cluster.stores) / EVALUATED_STORES_PER_S
         if self._ledger.active:
             factor = TICK_S
@@ -254,7 +253,7 @@ class Detection:
 
 
 def _is_store_news(obs: Observation) -> bool:
-    """Return whether an observation tells more of a store than that it answers."""
+    """Return whether an observation carries more store data than a liveness result."""
     if obs.kind == "stores" and isinstance(obs.data, dict):
         return obs.data.get("body") != []
     return obs.kind.endswith("metrics") or (obs.src not in (YCSB, LOAD_TOOL) and is_urgent(obs))

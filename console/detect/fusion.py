@@ -1,13 +1,12 @@
-"""Fusion of findings into incidents: one incident per cause, however many vantage points see it.
+"""Correlates findings into incidents, with one incident per cause regardless of how many sources see it.
 
-Signals report late, and learn only afterwards when a symptom ended. So recent findings are placed anew with all that
-is known, facts first, by the rules of `fusion_rules.py`. An incident keeps its id through that, and older findings stay
-where they are.
+Signals arrive late, and a symptom's end is known only afterward. Recent episodes are therefore repeatedly reassigned to
+causes, facts first, using the rules in `fusion_rules.py`. Incidents keep their IDs, and older episodes are not moved.
 
-Example: at 10.0 s the clients stall, at 10.2 s the port of tikv1 refuses, and at 10.4 s the engine reports that tikv1
-exited at 9.9 s. The stall is first the root of a cause, which becomes the incident `i1`. Once the exit is known, it is
-placed first, because it is a fact, and is the root of a cause that explains the other two. That cause now holds the
-former root, so it takes over the id `i1`.
+For example, clients stall at 10.0s, tikv1 refuses connections at 10.2s, and at 10.4s the engine reports that tikv1
+exited at 9.9s. At first, the stall is the root of incident `i1`. The exit is a fact, so it is then assigned first and
+becomes the root of a cause that explains the other two. That cause contains the former root, so it inherits the ID
+`i1`.
 """
 
 from __future__ import annotations
@@ -29,22 +28,26 @@ from .fusion_rules import MatchRule, evaluate_episode
 from .ledger import FindingKey
 from .symptoms import MOMENT_S, ORDERLY_ENDS, EvidenceStrength
 
-REVIEW_S = 90.0  # longer than any rule looks back
-MAX_PAUSE_S = 0.25  # between two placements without a new finding
-EPISODES_PER_S = 2000  # that are placed at most, when much of a large cluster fails
-MAX_RIVALS = 8  # the newest causes, which an episode of another component is compared with
-ROLLING_PAUSE_S = 180.0  # from the return of one component to the stop of the next, in one rolling restart
+REVIEW_S = 90.0  # longer than any rule's lookback
+MAX_PAUSE_S = 0.25  # reassignment interval when there are no new findings
+EPISODES_PER_S = 2000  # rate limit on reassignment, for large failures in large clusters
+MAX_RIVALS = 8  # an episode is compared with this many recent causes on other components
+ROLLING_PAUSE_S = 180.0  # maximum gap between consecutive components in a rolling restart
 
 RoleOf = Callable[[str], Role]
 
 
 class Fusion:
-    """The incidents of a session. Deterministic: the same findings in the same order give the same incidents."""
+    """Maintains the incidents of a session.
+
+    Pass the ledger's changes to `update_incidents` after each detector run. The same findings in the same order always
+    produce the same incidents.
+    """
 
     def __init__(self) -> None:
         self.domains: Sequence[Domain] = ()  # the cluster's current zones and hosts
         self._incidents: dict[str, Incident] = {}
-        self._causes: list[Cause] = []  # those that may still change
+        self._causes: list[Cause] = []  # causes that can still change
         self._recent: list[Episode] = []
         self._active: dict[FindingKey, Episode] = {}
         self._count = 0
@@ -53,22 +56,22 @@ class Fusion:
 
     @property
     def incidents(self) -> tuple[Incident, ...]:
-        """All of the session, oldest first."""
+        """All incidents of the session, oldest first."""
         return tuple(self._incidents.values())
 
     def update_incidents(self, t: float, changed_findings: list[Finding], role: RoleOf = guess_role) -> bool:
-        """Take in the findings that changed until `t`, and return whether an incident changed.
+        """Process the findings that changed up to `t`, and return whether an incident changed.
 
-        After each step this holds:
+        Each step establishes an invariant:
 
         1. `_take_finding`: each active finding has exactly one open episode.
         2. `_place_episodes`: each recent episode belongs to one cause, or to none if it is too weak to be a root.
-        3. `_pass_on_identities`: each cause has an identity of its own, and causes are in the order of their onsets.
-        4. `_update_causes`: no episode outlasts the onset of its cause's successor, and each cause has its incident.
-        5. `_retire_old`: only episodes of the last `REVIEW_S` can still move to another cause.
+        3. `_pass_on_identities`: each cause has a unique identity, and causes are sorted by onset.
+        4. `_update_causes`: no episode outlasts the onset of its cause's successor, and each cause has an incident.
+        5. `_retire_old`: only episodes from the last `REVIEW_S` seconds can still move to another cause.
 
         Args:
-            role: The role of a component, as it is known now.
+            role: Returns a component's currently known role.
         """
         for finding in changed_findings:
             self._take_finding(finding, role)
@@ -85,7 +88,7 @@ class Fusion:
         return has_changed
 
     def _is_placing_due(self, t: float) -> bool:
-        """Return whether to place the episodes now: at once after news, unless that would take most of the time."""
+        """Return whether to reassign episodes now. Changes trigger this immediately, subject to a rate limit."""
         work_s = (len(self._recent) + len(self._causes)) / EPISODES_PER_S
         if not work_s:
             return False
@@ -107,7 +110,7 @@ class Fusion:
             self._active[finding.key] = episode
 
     def _place_episodes(self, t: float) -> None:
-        """Give each recent episode to the cause that explains it best, or let it found one."""
+        """Assign each recent episode to the cause that best explains it, or start a new cause."""
         recent = set(self._recent)
         self._recent = [episode for episode in self._recent if not episode.is_withdrawn]
         self._causes = [cause for cause in self._causes if cause.root not in recent]
@@ -132,9 +135,9 @@ class Fusion:
                 new_cause.add_episode(episode)
 
     def _pass_on_identities(self, old_causes: list[Cause], t: float) -> bool:
-        """Give each identity to the cause that now holds its root. Return whether two incidents have become one."""
+        """Transfer each identity to the cause that now contains its root. Return whether incidents merged."""
         has_merged = False
-        # A cause that is still founded by the same episode comes first, so that it keeps its own id in a merger.
+        # Causes with an unchanged root come first, so that they keep their ID in a merge.
         for old_cause in sorted(old_causes, key=_has_lost_root):
             successor = None if old_cause.root.is_withdrawn else old_cause.root.cause
             if successor is not None and successor.identity in (None, old_cause.identity):
@@ -149,14 +152,14 @@ class Fusion:
         return has_merged
 
     def _update_causes(self, t: float, role: RoleOf) -> bool:
-        """Bring times and incidents up to date, and return whether an incident changed."""
+        """Update each cause's times and incident, and return whether an incident changed."""
         has_changed = False
         successors = self._find_successors()
         for cause in self._causes:
             identity = cause.identity
             assert identity is not None
-            # The first cut parts the cause's own time from its aftermath. An episode that began only in the aftermath
-            # escapes that cut, so the second one ends it where the next cause begins.
+            # The first cut separates the cause from its aftermath. The second handles episodes that began in the
+            # aftermath, ending them where the next cause begins.
             self._cut_episodes(cause, min(cause.until, successors[cause]), t)
             self._cut_episodes(cause, successors[cause], t)
             identity.sure = identity.sure or cause.is_certain(t)
@@ -172,7 +175,7 @@ class Fusion:
         return has_changed
 
     def _find_successors(self) -> dict[Cause, float]:
-        """Return for each cause when the next cause on one of its components began; infinite if the two overlap."""
+        """Map each cause to the onset of the next cause on its components, or to infinity if they overlap."""
         next_onset_by_component: dict[str | None, float] = {}
         successors: dict[Cause, float] = {}
         for cause in reversed(self._causes):
@@ -183,7 +186,7 @@ class Fusion:
         return successors
 
     def _cut_episodes(self, cause: Cause, end: float, t: float) -> None:
-        """Cut the episodes that outlast a cause: their rest is placed anew, as aftermath or under another cause."""
+        """Split episodes that outlast a cause. The remainder is reassigned as aftermath or to another cause."""
         for episode in cause.episodes:
             finding = episode.finding
             if finding.onset < end < min(episode.end, t):
@@ -197,10 +200,10 @@ class Fusion:
                     self._active[finding.key] = remainder
 
     def _find_restarts_before(self, own_id: str, cause: Cause, role: RoleOf) -> tuple[str, ...]:
-        """Return the components of the rolling restart that this stop continues.
+        """Return the earlier components of the rolling restart that this stop continues, if any.
 
-        It continues one if the incident just before was an orderly stop of another component of the same role, which
-        had come back.
+        The previous incident must be a graceful stop of another component with the same role, which has since
+        restarted.
         """
         onset = cause.root.finding.onset
         earlier_incidents = (
@@ -217,36 +220,36 @@ class Fusion:
         return restarted_components if is_orderly and is_next else ()
 
     def _retire_old(self, t: float) -> None:
-        """Leave old episodes where they are, and forget the causes that nothing can join any more."""
+        """Stop reassigning old episodes, and drop causes that can no longer gain any."""
         oldest = t - REVIEW_S
         self._recent = [episode for episode in self._recent if _find_review_start(episode) >= oldest]
         self._causes = [cause for cause in self._causes if cause.until >= oldest - REVIEW_S]
 
 
 class _EpisodeRank(NamedTuple):
-    """The order in which episodes are placed. The first episode of a cause becomes its root."""
+    """The sort key for assigning episodes. The first episode of a cause becomes its root."""
 
     strength: EvidenceStrength
-    is_component_blip: bool  # a component's slowness that was over too soon to count comes even after the clients
-    has_no_component: bool  # the clients feel every cause, so they come after the components
+    is_component_blip: bool  # slowness too brief to confirm sorts after client symptoms
+    has_no_component: bool  # every cause affects clients, so cluster-wide symptoms sort later
     is_of_workload: bool
     is_ambiguous: bool  # a symptom with only one kind of cause comes first
     onset: float
 
 
 class _CauseRank(NamedTuple):
-    """The order in which causes are offered an episode."""
+    """The sort key for choosing among the causes that match an episode."""
 
-    is_later: bool  # a cause that had begun by then comes first
+    is_later: bool  # prefer causes that began before the episode
     ruling: MatchRule
-    is_elsewhere: bool  # on another component
-    is_apart: bool  # it cannot have begun together with the episode
-    is_of_pd: bool  # of two causes that began with the episode, a store's comes before PD's
-    distance_s: float  # between the two onsets
+    is_elsewhere: bool  # the cause is on another component
+    is_apart: bool  # the onsets are too far apart to be simultaneous
+    is_of_pd: bool  # among simultaneous causes, prefer a store over PD
+    distance_s: float  # time between the two onsets
 
 
 def _has_lost_root(cause: Cause) -> bool:
-    """Return whether the root of a cause now belongs to no cause, or to one that another episode has founded."""
+    """Return whether a cause's root is now unassigned, or belongs to a cause with a different root."""
     successor = cause.root.cause
     return successor is None or successor.root is not cause.root
 
@@ -261,7 +264,7 @@ def _rank_episode(episode: Episode) -> _EpisodeRank:
     finding = episode.finding
     timing = episode.row.timing
     is_blip = episode.strength is EvidenceStrength.SPREAD and episode.end - finding.seen < timing.needs_s
-    # An onset that is dated by a period has to be earlier by more than that period.
+    # A periodically sampled onset is imprecise, so it must be earlier by more than the period to sort first.
     onset = finding.onset if timing.is_exact else finding.onset + SHORT_S
     return _EpisodeRank(
         strength=episode.strength,
@@ -274,10 +277,10 @@ def _rank_episode(episode: Episode) -> _EpisodeRank:
 
 
 def _can_be_root(episode: Episode, t: float) -> bool:
-    """Return whether an episode may open an incident.
+    """Return whether an episode can open an incident.
 
-    Slowness may outlast a cause for reasons of its own, such as leaders that have not spread again. A stall has no
-    such reason, so it opens an incident once it has outlasted its cause by more than signals differ in their timing.
+    Slowness can outlast a cause harmlessly, for example until leaders are rebalanced. A stall cannot, so it opens an
+    incident once it outlasts its cause by more than the timing tolerance between signals.
     """
     finding = episode.finding
     if not episode.is_rest or episode.strength is not EvidenceStrength.SPREAD:
@@ -286,7 +289,7 @@ def _can_be_root(episode: Episode, t: float) -> bool:
 
 
 def _choose_cause(episode: Episode, causes: Iterable[Cause], t: float) -> tuple[MatchRule, Cause | None]:
-    """Return the cause that explains an episode best, with its ruling."""
+    """Return the match result and the cause that best explains an episode."""
     rulings = {cause: evaluate_episode(episode, cause, t) for cause in dict.fromkeys(causes)}
     candidates = [cause for cause, rule in rulings.items() if rule is not MatchRule.SPLIT]
     if not candidates:
@@ -299,7 +302,7 @@ def _rank_cause(cause: Cause, episode: Episode, rule: MatchRule) -> _CauseRank:
     root = cause.root
     later_s = root.finding.onset - episode.finding.onset
     is_apart = abs(later_s) > root.row.timing.slack_s
-    # A cause that is known only from client symptoms has no better claim to the next one than a known cause has.
+    # A cause known only from client symptoms must not outrank a cause with a known component.
     is_vague = not cause.components and root.strength is EvidenceStrength.SPREAD
     return _CauseRank(
         is_later=later_s > MOMENT_S and not episode.is_rest,

@@ -1,4 +1,4 @@
-"""The rules that say whether an episode belongs to a cause. The first rule with an opinion decides."""
+"""Rules that decide whether an episode belongs to a cause. The first rule that does not return None wins."""
 
 from __future__ import annotations
 
@@ -10,26 +10,26 @@ from console.model.vocabulary import FaultWord, Symptom, Trait, list_symptoms
 from .cause import LOOP_GAP_S, SHORT_S, STARTING_SYMPTOMS, Cause, Episode
 from .symptoms import MOMENT_S, ORDERLY_ENDS, EvidenceStrength, Kind, Signal, is_own_exit
 
-# An after-effect ends within this time, and sooner if it is new; one that lasts longer has another cause.
+# Aftereffects end within these times, for continuing and new symptoms. Longer ones have another cause.
 AFTERMATH_S = 25.0
 NEW_AFTERMATH_S = 12.0
-DOMAIN_SPREAD_S = 5.0  # between the onsets on the servers of one zone or host, which are observed separately
-DEATH_GAP_S = 60.0  # from a start to the next death, in one crash loop
-# These signals pause while their cause goes on: a client complains in bursts, and some requests get through a loss.
+DOMAIN_SPREAD_S = 5.0  # maximum onset difference between servers in one zone or host
+DEATH_GAP_S = 60.0  # maximum time from a start to the next exit in a crash loop
+# Gaps allowed while a cause continues. Clients log errors in bursts, and some requests survive packet loss.
 _PAUSE_S_BY_SIGNALS = {(Signal.CLIENT, Signal.CLIENT): SHORT_S, (Signal.TIMEOUT, Signal.TIMEOUT): MOMENT_S}
 
 
 class MatchRule(IntEnum):
-    """How an episode belongs to a cause. Among several causes it goes to the one with the first of these."""
+    """How an episode relates to a cause. If several causes match, the lowest value wins."""
 
-    OWN = auto()  # it is the cause itself
+    OWN = auto()  # direct evidence of the cause
     EFFECT = auto()
     AFTERMATH = auto()
-    SPLIT = auto()  # it has another cause
+    SPLIT = auto()  # belongs to another cause
 
 
 def join_same_moment(episode: Episode, cause: Cause, _t: float) -> MatchRule | None:
-    """Components of one role that fail in the same moment and in the same way have one cause."""
+    """Join components of one role that fail at the same time and in the same way."""
     finding = episode.finding
     first = cause.root.finding
     is_outage = episode.strength <= EvidenceStrength.SIGN and episode.row.shows is Kind.OUTAGE and not episode.is_rest
@@ -40,7 +40,7 @@ def join_same_moment(episode: Episode, cause: Cause, _t: float) -> MatchRule | N
 
 
 def join_same_domain(episode: Episode, cause: Cause, _t: float) -> MatchRule | None:
-    """Servers of any role in one zone or on one host that fail together and in the same way have one cause."""
+    """Join servers of any role in one zone or host that fail at the same time and in the same way."""
     finding = episode.finding
     root = cause.root
     if finding.component in cause.components or episode.is_rest or episode.strength > EvidenceStrength.SIGN:
@@ -52,7 +52,7 @@ def join_same_domain(episode: Episode, cause: Cause, _t: float) -> MatchRule | N
 
 
 def join_announced_death(episode: Episode, cause: Cause, _t: float) -> MatchRule | None:
-    """A death is one event with the request to stop, with the memory limit that killed, and with its other reports."""
+    """Join an exit with its stop request, the memory limit that caused it, or other reports of the same exit."""
     finding = episode.finding
     if not finding.symptom.has(Trait.PROCESS_END):
         return None
@@ -67,7 +67,7 @@ def join_announced_death(episode: Episode, cause: Cause, _t: float) -> MatchRule
 
 
 def join_crash_loop(episode: Episode, cause: Cause, _t: float) -> MatchRule | None:
-    """Repeated deaths are one crash loop, if the process was restarted at once or ended by itself again."""
+    """Join repeated exits into one crash loop if the process was restarted immediately or crashed again."""
     finding = episode.finding
     if finding.symptom is not Symptom.EXITED or finding.fault in ORDERLY_ENDS:
         return None
@@ -77,24 +77,24 @@ def join_crash_loop(episode: Episode, cause: Cause, _t: float) -> MatchRule | No
     if not deaths or deaths[-1].finding.fault in ORDERLY_ENDS or finding.onset - deaths[-1].end > DEATH_GAP_S:
         return None
     if (finding.fault is FaultWord.CRASH) != (deaths[-1].finding.fault is FaultWord.CRASH):
-        return None  # a kill and a crash have two causes
+        return None  # a kill and a crash are separate causes
     is_automatic = deaths[-1].is_short or any(e.finding.symptom is Symptom.RESTARTING for e in deaths)
     return MatchRule.OWN if is_automatic or is_own_exit(finding) else None
 
 
 def split_stronger(episode: Episode, cause: Cause, _t: float) -> MatchRule | None:
-    """Every other fact opens an incident of its own, as does a symptom that says more than the cause's root."""
+    """Split off facts that were not joined above, and symptoms that are stronger evidence than the cause's root."""
     is_stronger = episode.strength is EvidenceStrength.FACT or episode.strength < cause.root.strength
     return MatchRule.SPLIT if is_stronger else None
 
 
 def split_unrelated(episode: Episode, cause: Cause, _t: float) -> MatchRule | None:
-    """A cause explains only symptoms that its kind can bring about, and only where it reaches."""
+    """Split off symptoms that this kind of cause cannot produce, or that are on components it cannot affect."""
     row = episode.row
     name = episode.finding.component
     if name in cause.components:
         is_reached = True
-    elif name is None or not cause.components:  # clients feel every cause, and a load concerns every store
+    elif name is None or not cause.components:  # any cause can affect clients, and load affects all stores
         is_reached = (
             name is None or episode.strength >= EvidenceStrength.SPREAD or cause.root.strength is EvidenceStrength.LOAD
         )
@@ -108,7 +108,7 @@ def split_unrelated(episode: Episode, cause: Cause, _t: float) -> MatchRule | No
 
 
 def split_earlier(episode: Episode, cause: Cause, _t: float) -> MatchRule | None:
-    """An effect does not come before its cause. What is left of the cause before goes on with the next one."""
+    """Split off episodes that precede the cause. Remainders from a previous cause can carry over."""
     finding = episode.finding
     first = cause.root
     early_s = first.finding.onset - finding.onset
@@ -119,7 +119,7 @@ def split_earlier(episode: Episode, cause: Cause, _t: float) -> MatchRule | None
         finding.symptom in (*STARTING_SYMPTOMS, Symptom.CLIENT_REFUSED) and episode.end > first.finding.onset
     )
     was_seen_before = finding.seen < first.finding.onset - (slack_s if finding.alone else 0.0) and not is_same_outage
-    # A short episode may be a first turn of an inferred cause. A long one that ends as this cause begins had another.
+    # A short episode may be the first cycle of an inferred cause. A long one that ends now had another cause.
     if first.row.timing.is_exact:
         gap_s = MOMENT_S
     elif episode.is_short:
@@ -133,7 +133,7 @@ def split_earlier(episode: Episode, cause: Cause, _t: float) -> MatchRule | None
 
 
 def join_lasting(episode: Episode, cause: Cause, _t: float) -> MatchRule | None:
-    """A symptom that begins while a cause lasts is its effect, or another sign of it."""
+    """Join a symptom that begins while the cause is active, as an effect or as direct evidence."""
     if episode.finding.onset >= cause.until:
         return None
     finding = episode.finding
@@ -144,7 +144,7 @@ def join_lasting(episode: Episode, cause: Cause, _t: float) -> MatchRule | None:
 
 
 def join_next_turn(episode: Episode, cause: Cause, _t: float) -> MatchRule | None:
-    """An inferred cause that shows briefly, and soon again, comes and goes: a flapping link, a queue that fills."""
+    """Join the next cycle of an intermittent inferred cause, such as a flapping link or a queue that keeps filling."""
     finding = episode.finding
     if not _is_sign_of(episode, cause):
         return None
@@ -158,7 +158,7 @@ def join_next_turn(episode: Episode, cause: Cause, _t: float) -> MatchRule | Non
 
 
 def join_aftermath(episode: Episode, cause: Cause, t: float) -> MatchRule | None:
-    """A symptom that begins soon after a cause has ended is its after-effect, if it ends soon too."""
+    """Join a brief symptom that begins shortly after the cause has ended, as aftermath."""
     latest = cause.until + episode.row.timing.late_s
     is_brief = min(episode.end, t) <= latest + (AFTERMATH_S if episode.is_rest else NEW_AFTERMATH_S)
     return MatchRule.AFTERMATH if episode.finding.onset <= latest and is_brief else None
@@ -179,7 +179,7 @@ FUSION_RULES: tuple[Callable[[Episode, Cause, float], MatchRule | None], ...] = 
 
 
 def evaluate_episode(episode: Episode, cause: Cause, t: float) -> MatchRule:
-    """Return how an episode belongs to a cause at time `t`."""
+    """Apply the fusion rules in order, and return how an episode relates to a cause at time `t`."""
     return next((matched_rule for rule in FUSION_RULES if (matched_rule := rule(episode, cause, t))), MatchRule.SPLIT)
 
 
@@ -188,7 +188,7 @@ def _list_strong(cause: Cause) -> list[Episode]:
 
 
 def _is_sign_of(episode: Episode, cause: Cause) -> bool:
-    """Return whether an episode shows an inferred cause itself, as well as the root does."""
+    """Return whether an episode is direct evidence of an inferred cause, comparable to its root."""
     if cause.is_stated or episode.is_rest or episode.strength is EvidenceStrength.HINT:
         return False
     first = cause.root

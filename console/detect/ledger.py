@@ -1,4 +1,4 @@
-"""The ledger of active findings, and the interface of the detectors that write it."""
+"""The ledger of active findings, and the interface for the detectors that write to it."""
 
 from __future__ import annotations
 
@@ -16,36 +16,36 @@ from .noise import Noise, NoiseReason
 from .symptoms import MOMENT_S, SYMPTOMS, EvidenceStrength, Signal, describe_finding
 
 FindingKey = tuple[Vantage, Symptom, str | None]
-WITHDRAWN = -math.inf  # the end of a finding that turned out to be wrong
-FIGURE_PERIOD_S = 1.0  # between two updates of a finding's figures
-DEPARTURE_S = 10.0  # from a store's leaving until an idle console has read PD's list
+WITHDRAWN = -math.inf  # end time that marks a finding as a false positive
+FIGURE_PERIOD_S = 1.0  # minimum time between updates of a finding's values
+DEPARTURE_S = 10.0  # time for an idle console to notice that PD removed a store
 
 
 class Detector(Protocol):
-    """A detector checks the folded cluster after observations, and reports or clears findings. No clock, no I/O."""
+    """Inspects the cluster snapshot and reports or clears findings. Detectors do no I/O and never read a clock."""
 
     raises: ClassVar[tuple[Symptom, ...]]  # all symptoms that it may report
-    reads: ClassVar[tuple[Symptom, ...]] = ()  # those of other detectors that it looks at, which run before it
+    reads: ClassVar[tuple[Symptom, ...]] = ()  # symptoms that it uses from detectors that run earlier
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
         """Report and clear findings; called after every relevant observation and on every tick."""
 
 
 class Samples:
-    """Tells a detector which samples it has not evaluated yet."""
+    """Tracks which samples a detector has already evaluated."""
 
     def __init__(self) -> None:
         self._evaluated_at: dict[object, float] = {}
 
     def take(self, key: object, at: float) -> bool:
-        """Return whether the sample of time `at` is new for this key, and note that it is evaluated."""
+        """Return whether the sample at time `at` is new for this key, and mark it as evaluated."""
         is_new = at > self._evaluated_at.get(key, -math.inf)
         if is_new:
             self._evaluated_at[key] = at
         return is_new
 
     def take_scrapes(self, cluster: Cluster) -> list[tuple[str, StoreMetrics]]:
-        """Return each store whose metrics are new, with those metrics, and note that they are evaluated."""
+        """Return (store name, metrics) for each new scrape, and mark them as evaluated."""
         scrapes = [(name, store.metrics) for name, store in cluster.stores.items() if store.metrics]
         return [(name, metrics) for name, metrics in scrapes if self.take(name, metrics.at)]
 
@@ -70,13 +70,13 @@ class Ledger:
         self._changed_findings: list[Finding] = []
 
     def begin_tick(self, cluster: Cluster) -> None:
-        """Evaluate the noise of this moment, before the detectors run."""
+        """Update the time and the noise assessment before the detectors run."""
         self._t = cluster.t
         self.noise = Noise(cluster, self.active.values(), self.noise)
         self._noun = cluster.traits.noun
         if cluster.departed != self._departed_components:
             self._departed_components = cluster.departed
-            # The end of a store that has left may have been seen a moment before PD's list.
+            # A removed store's exit may have been detected just before PD's list showed the removal.
             for finding in [f for f in self.active.values() if f.component in self._departed_components]:
                 is_its_end = cluster.t - finding.onset <= DEPARTURE_S
                 self._end_finding(finding, WITHDRAWN if is_its_end else cluster.t)
@@ -95,15 +95,14 @@ class Ledger:
         alone: bool = True,
         is_extreme: bool = False,
     ) -> None:
-        """Add a finding, or update the details of an active one, which keeps its onset.
-
-        `alone` False: too weak for an incident. Nothing is reported by a signal that is void.
+        """Add a finding, or update an active one while keeping its onset. Unreliable signals are ignored.
 
         Args:
-            signal: If it is not the symptom's usual one.
-            is_extreme: Strong enough for one even on a busy host.
+            signal: Overrides the symptom's default signal.
+            alone: Whether the finding is strong enough to open an incident.
+            is_extreme: Whether it can open an incident even on a busy host.
         """
-        if component in self._departed_components:  # Whatever becomes of it is no problem of the cluster.
+        if component in self._departed_components:  # A removed store no longer affects the cluster.
             return
         row = SYMPTOMS[symptom]
         signal = signal or row.signal
@@ -117,7 +116,7 @@ class Ledger:
         is_news = (
             key not in self.active or has_grown_strong or (other, fault) != (known_finding.other, known_finding.fault)
         )
-        if has_grown_strong:  # what was weak for more than a moment may have been noise
+        if has_grown_strong:  # a long weak phase may have been noise
             seen_at = known_finding.seen if self._t - known_finding.seen <= MOMENT_S else self._t
             known_finding = replace(known_finding, onset=max(known_finding.onset, min(onset, self._t)), seen=seen_at)
         if is_news or (value != known_finding.value and self._t - self._updated_at[key] >= FIGURE_PERIOD_S):
@@ -135,7 +134,7 @@ class Ledger:
                 self._highest[key] = max(value, self._highest.get(key, value))
 
     def report_series(self, symptom: Symptom, component: str | None, series: Baseline, *, alone: bool = True) -> None:
-        """Report a finding while a series is unusual, and clear it afterwards."""
+        """Report a finding while a series is anomalous, and clear it otherwise."""
         if series.is_unusual:
             level = series.level
             baseline = series.expected
@@ -152,17 +151,17 @@ class Ledger:
             self._end_finding(finding, t if t == WITHDRAWN else max(t, finding.onset))
 
     def clear_all(self, symptoms: Container[Symptom], but: Container[str | None] = ()) -> None:
-        """End now every finding of these symptoms, except those of the components in `but`."""
+        """Clear all findings with these symptoms, except on the components in `but`."""
         for finding in [f for f in self.active.values() if f.symptom in symptoms and f.component not in but]:
             self._end_finding(finding, self._t)
 
     def clear_component(self, component: str) -> None:
-        """End now every finding of a component."""
+        """Clear all findings on a component."""
         for finding in [f for f in self.active.values() if f.component == component]:
             self._end_finding(finding, self._t)
 
     def find(self, symptom: Symptom, component: str | None, signal: Signal | None = None) -> Finding | None:
-        """Return an active finding."""
+        """Return the active finding for a symptom and component, if any."""
         return self.active.get(((signal or SYMPTOMS[symptom].signal).vantage, symptom, component))
 
     def take_changes(self) -> list[Finding]:
@@ -172,7 +171,7 @@ class Ledger:
         return has_changed
 
     def _end_finding(self, finding: Finding, t: float) -> None:
-        """End a finding. A figure that rose becomes its highest one: the last is that of the way back."""
+        """End a finding, keeping its peak value, because the last value reflects the recovery."""
         del self.active[finding.key], self._updated_at[finding.key]
         self._note_change(replace(finding, cleared=t, value=self._highest.pop(finding.key, finding.value)))
 

@@ -1,4 +1,4 @@
-"""The one evaluation of noise: how far a signal of a component can be trusted at this moment, and why."""
+"""Determines whether a signal is currently reliable for a component, and if not, why."""
 
 from __future__ import annotations
 
@@ -18,13 +18,13 @@ from .symptoms import MOMENT_S, SYMPTOMS, EvidenceStrength, Kind, Signal
 
 RECENT_MISS_S = 4.0
 MIN_PROBED = 3
-MAX_MISSING_SHARE = 0.6  # if more of the probed processes miss answers, none of them is the cause
-RETRYING_S = 10.0  # after a stall, clients repeat requests until they have found the new leaders
-CATCH_UP_S = 30.0  # after an outage, a store receives from its peers the data that it missed
+MAX_MISSING_SHARE = 0.6  # if a larger fraction of processes time out, none of them is the cause
+RETRYING_S = 10.0  # after a stall, clients retry until they find the new leaders
+CATCH_UP_S = 30.0  # after an outage, a store receives the data that it missed
 
 
 class NoiseReason(Enum):
-    """The reasons not to trust a signal. A busy host leaves it extreme findings; every other reason leaves none."""
+    """Why a signal is unreliable. BUSY_HOST still allows extreme findings, and the other reasons allow none."""
 
     CONSOLE_DELAYED = "the console is CPU-starved"
     ALL_SILENT = "most processes are timing out, which suggests a host or network problem"
@@ -41,11 +41,11 @@ _OF_NETWORK = (Signal.DELAY, Signal.LINKS)
 
 
 class Noise:
-    """The doubts of one tick.
+    """The reliability of each signal during one tick.
 
     Args:
-        active: The findings that last.
-        old_noise: The tick before this one.
+        active: The active findings.
+        old_noise: The assessment from the previous tick.
     """
 
     def __init__(self, cluster: Cluster, active: Collection[Finding], old_noise: Noise | None = None) -> None:
@@ -62,17 +62,17 @@ class Noise:
             self._stalled_at = cluster.t
         if is_out or is_stalled:
             self._out_at = cluster.t
-        # A process that is stated to be out, or whose packets are lost, has a better reason for silence than a scrape.
+        # A pause or packet loss explains a timeout better than a slow scrape does.
         self._suspects = {f.component for f in strong if f.symptom in (Symptom.PAUSED, Symptom.RESENDS)}
         self._unlinked_at = {f.component: f.seen for f in strong if f.symptom is Symptom.PEERS_LOST}
         self._is_busy = is_host_busy(cluster) or any(f.symptom is Symptom.ALL_LATE for f in active)
 
     def find_noise_reason(self, signal: Signal, component: str | None = None) -> NoiseReason | None:
-        """Return the gravest reason not to trust a signal of a component; None if there is none."""
+        """Return the most serious reason to distrust a component's signal, or None."""
         return next(self._list_noise_reasons(signal, component or ""), None)
 
     def is_void(self, signal: Signal, component: str | None = None) -> bool:
-        """Return whether the signal says nothing at all now, so that a detector must not learn from it either."""
+        """Return whether a signal is currently meaningless. Detectors must not update baselines from it either."""
         return self.find_noise_reason(signal, component) not in (None, NoiseReason.BUSY_HOST)
 
     def _list_noise_reasons(self, signal: Signal, name: str) -> Iterator[NoiseReason]:
@@ -92,7 +92,7 @@ class Noise:
             yield NoiseReason.RETRIES
         if signal is Signal.TRAFFIC and cluster.t - self._out_at < CATCH_UP_S:
             yield NoiseReason.RETRIES
-        # Where the kernel measures no path, delays are the only signal of the network, and have to do.
+        # Without TCP path statistics, delays are the only network signal, so they must still be used.
         if self._is_busy and (signal in _SLOWED_BY_HOST or (signal in _OF_NETWORK and self._has_path(name))):
             yield NoiseReason.BUSY_HOST
 

@@ -1,4 +1,4 @@
-"""The table of symptoms: who sees each, what it says about its cause, how well it is dated, and its words."""
+"""The symptom table, which defines each symptom's signal, evidence strength, timing and message."""
 
 from __future__ import annotations
 
@@ -16,21 +16,21 @@ from console.util.structs import replace
 
 
 class EvidenceStrength(IntEnum):
-    """The strength of a symptom as evidence of its cause. Fusion places findings in this order."""
+    """How strongly a symptom indicates its cause. Fusion assigns findings in this order."""
 
-    FACT = auto()  # a platform or PD states the cause
-    LOAD = auto()  # more requests, which concern every store
-    SIGN = auto()  # the cause shows itself, and for as long as it lasts
-    ECHO = auto()  # it follows a cause on its component, and opens an incident only where there is none
-    SPREAD = auto()  # the same, and it also follows causes on other components of the same role
-    HINT = auto()  # evidence for a name; it never opens an incident
+    FACT = auto()  # the platform or PD reports the cause directly
+    LOAD = auto()  # increased load, which affects every store
+    SIGN = auto()  # direct evidence that lasts as long as the cause
+    ECHO = auto()  # effect of a cause on the same component; opens an incident only if there is none
+    SPREAD = auto()  # like ECHO, but can also result from other components of the same role
+    HINT = auto()  # helps the diagnosis, but never opens an incident
 
 
 class Kind(Flag):
-    """The kinds of causes, as far as their symptoms differ."""
+    """The categories of causes that symptoms can distinguish."""
 
-    OUTAGE = auto()  # the component serves nobody
-    PATH = auto()  # its packets are late or lost
+    OUTAGE = auto()  # the component is unavailable
+    PATH = auto()  # packets are delayed or lost
     PEER_LINK = auto()
     PD_LINK = auto()
     CLIENT_LINK = auto()
@@ -38,34 +38,34 @@ class Kind(Flag):
     MEMORY = auto()
     DISK = auto()
     LOAD = auto()
-    SETTING = auto()  # of PD
+    SETTING = auto()  # a PD setting
 
 
 class Signal(Enum):
-    """The instruments of the vantage points. Each is present, and can be trusted, as a whole (`noise.py`)."""
+    """The types of data that sources provide. `noise.py` assesses reliability per signal."""
 
-    STATE = auto()  # whether instances run, which data-plane mode sees too
-    ENGINE = auto()  # their flags, limits and statistics
-    TRAFFIC = auto()  # the bytes that stores receive
-    PORT = auto()  # connections that are refused or closed
-    TIMEOUT = auto()  # requests without an answer
-    DELAY = auto()  # the time that answers take
-    PATH = auto()  # this machine's kernel statistics of the network path
-    METRICS = auto()  # what a store states about itself
-    WAITS = auto()  # how long a store waits, by its own measures
-    LINKS = auto()  # how long its tests of the other stores take
-    REQUESTS = auto()  # the requests that stores count
-    MEMBERS = auto()  # the answers of PD's members, and their view of each other
-    PD = auto()  # what PD's leader says about stores and settings
+    STATE = auto()  # instance state, also visible in data-plane mode
+    ENGINE = auto()  # instance flags, limits and statistics
+    TRAFFIC = auto()  # bytes received by stores
+    PORT = auto()  # refused or closed connections
+    TIMEOUT = auto()  # probe timeouts
+    DELAY = auto()  # probe response times
+    PATH = auto()  # TCP statistics from the console's host
+    METRICS = auto()  # store metrics
+    WAITS = auto()  # wait times from store metrics
+    LINKS = auto()  # store-to-store probe durations
+    REQUESTS = auto()  # store request counters
+    MEMBERS = auto()  # PD member responses and health reports
+    PD = auto()  # store states and settings from the PD leader
     HEARTBEATS = auto()
-    SCORES = auto()  # how slow the stores rate their disks
-    CLIENT = auto()  # its log, and whether it gets anything done
-    PACE = auto()  # its throughput and latency
-    READS = auto()  # whether the console's own reads are served
+    SCORES = auto()  # disk slow scores
+    CLIENT = auto()  # client logs and stalls
+    PACE = auto()  # client throughput and latency
+    READS = auto()  # read probe results
 
     @property
     def vantage(self) -> Vantage:
-        """The vantage point that the instrument belongs to."""
+        """The source that provides this signal."""
         return _VANTAGE_BY_SIGNAL.get(self, Vantage.PROBE)
 
 
@@ -77,54 +77,55 @@ _VANTAGE_BY_SIGNAL = {
 
 
 class Timing(Struct, frozen=True):
-    """How closely a symptom keeps to its cause, in seconds.
+    """How closely a symptom's timing follows its cause, in seconds.
 
-    `is_exact` is False for a signal that reports once a period, whose times yield to those of an exact one.
+    `is_exact` is False for periodically sampled signals. Exact times take precedence over sampled ones.
     """
 
-    slack_s: float  # the two may begin so far apart
-    late_s: float = 0.0  # the symptom may still begin so long after the cause has ended
-    needs_s: float = 3.5  # without a second vantage point it has to last so long to be sure
+    slack_s: float  # maximum difference between the two onsets
+    late_s: float = 0.0  # the symptom can begin this long after the cause ends
+    needs_s: float = 3.5  # duration required to confirm an incident without a second source
     is_exact: bool = True
-    unseen_s: float = 0.0  # its cause may have been there for so long before its signal looked
+    unseen_s: float = 0.0  # how long the cause can exist before the signal is sampled
 
 
-MOMENT_S = 3.0  # two signals of one event report it within this time
+MOMENT_S = 3.0  # two signals report the same event within this time
 _AS_STATED = Timing(MOMENT_S, needs_s=0.0)
 _BY_REFUSAL = Timing(15.0, MOMENT_S, needs_s=1.0)
 _BY_ANSWERS = Timing(10.0, 1.0)
-_BY_COUNT = Timing(10.0, 1.0, needs_s=0.0)  # a kernel's count needs no confirmation
+_BY_COUNT = Timing(10.0, 1.0, needs_s=0.0)  # kernel counters need no confirmation
 _BY_SAMPLE = Timing(15.0, MOMENT_S, is_exact=False)
-_TWO_SCRAPES = replace(_BY_SAMPLE, needs_s=8.0)  # any process of the host can make a store wait for one
-_BY_STANDSTILL = replace(_BY_SAMPLE, needs_s=0.0)  # its detector has waited already
+_TWO_SCRAPES = replace(_BY_SAMPLE, needs_s=8.0)  # any process on the host can distort a single scrape
+_BY_STANDSTILL = replace(_BY_SAMPLE, needs_s=0.0)  # the detector has already waited
 _DRAWN_OUT = replace(_TWO_SCRAPES, late_s=15.0)
-_CATCHING_UP = replace(_TWO_SCRAPES, late_s=45.0)  # a store that was away gets its leaders back
-_AFTER_RETRIES = replace(_BY_SAMPLE, slack_s=25.0)  # a load is told from the clients' retries only once those are over
+_CATCHING_UP = replace(_TWO_SCRAPES, late_s=45.0)  # a recovered store is getting its leaders back
+_AFTER_RETRIES = replace(_BY_SAMPLE, slack_s=25.0)  # extra load is detectable only after client retries end
 _BY_GAUGE = Timing(30.0, 15.0, is_exact=False)  # a store reads its quota every ten seconds
 _BY_ELECTION = Timing(15.0, 15.0, needs_s=0.0)
 _BY_COMPLAINT = Timing(15.0, MOMENT_S)
 _AS_FELT = Timing(MOMENT_S, MOMENT_S)
 _BY_TREND = Timing(10.0, MOMENT_S, needs_s=15.0, is_exact=False)
-_BY_THE_MINUTE = Timing(70.0, is_exact=False, unseen_s=60.0)  # a store looks at its disk once a minute
+_BY_THE_MINUTE = Timing(70.0, is_exact=False, unseen_s=60.0)  # a store checks its disk space once a minute
 
 _NO_KIND = Kind(0)
-_PROCESS_KINDS = Kind.OUTAGE | Kind.PATH | Kind.CPU | Kind.MEMORY  # these affect all that a process does
+_PROCESS_KINDS = Kind.OUTAGE | Kind.PATH | Kind.CPU | Kind.MEMORY  # these affect everything a process does
 _WORK_KINDS = _PROCESS_KINDS | Kind.DISK | Kind.LOAD
 _RAFT_KINDS = _PROCESS_KINDS | Kind.DISK | Kind.PEER_LINK
 _HARM_KINDS = ~Kind.SETTING
 
 
 class SymptomRow(Struct, frozen=True):
-    """What the table knows about one symptom.
+    """The properties of one symptom.
 
-    `words` is a template: `[is|was]` gives both tenses, and `{it}`, `{its}` and `{container}` name the component.
+    In `template`, `[is|was]` gives the present and past tense, and `{it}`, `{its}` and `{container}` refer to the
+    component.
     """
 
     strength: EvidenceStrength
     signal: Signal
     timing: Timing
-    shows: Kind  # the kind of cause that it points to
-    follows: Kind  # further kinds that can bring it about
+    shows: Kind  # the kind of cause that the symptom indicates
+    follows: Kind  # other kinds that can produce it
     template: str
 
 
@@ -294,7 +295,7 @@ SYMPTOMS: Mapping[Symptom, SymptomRow] = {
     Symptom.ALL_BUSY: _hint(Signal.REQUESTS, Kind.LOAD, "the extra load [goes|went] to all stores with leaders"),
     Symptom.ONE_BUSY: _hint(Signal.REQUESTS, Kind.LOAD, "nearly all additional load [goes|went] to {other}"),
     Symptom.CARRIES_ALL: _hint(Signal.CLIENT, _HARM_KINDS, "{other} was serving nearly all client traffic"),
-    # A client notices a connection that broke long ago only when leaders move there, so this is no sign of a cause.
+    # A client notices a long-broken connection only when leaders move to that store, so this is only a hint.
     Symptom.CLIENT_NO_CONNECTION: _complaint("[has|had] no usable connection to {it}", EvidenceStrength.HINT),
     Symptom.CLIENT_BUSY: _complaint("[gets|got] ServerIsBusy from {it}", EvidenceStrength.HINT),
     Symptom.CLIENT_PD_ERROR: _complaint("[gets|got] errors from {it}", EvidenceStrength.HINT),
@@ -302,33 +303,33 @@ SYMPTOMS: Mapping[Symptom, SymptomRow] = {
 # fmt: on
 ORDERLY_ENDS = (FaultWord.STOP, FaultWord.RESTART, FaultWord.PLANNED)
 EXIT_CODE_OF_KILL = 137
-EXIT_CODES_OF_STOP = (0, 129, 130, 143)  # also SIGHUP, SIGINT and SIGTERM before the server handles them
+EXIT_CODES_OF_STOP = (0, 129, 130, 143)  # includes SIGHUP, SIGINT and SIGTERM before handlers are set up
 _EXIT_CODES_OF_SIGNALS = range(SIGNAL_BASE + 1, SIGNAL_BASE + 65)
 _TENSES_PATTERN = re.compile(r"\[([^|]*)\|([^]]*)\]")
 
 
 def is_own_exit(finding: Finding) -> bool:
-    """Return whether a process left an exit code of its own, so that nobody killed or stopped it."""
+    """Return whether a process exited with a failure code, rather than being killed or stopped."""
     return finding.symptom is Symptom.EXITED and is_failure_code(finding.value)
 
 
 def is_failure_code(code: float | None) -> bool:
-    """Return whether an exit code is an error of the program, or a signal by which the system ends a faulty one."""
+    """Return whether an exit code indicates a program error or a crash signal such as SIGSEGV."""
     return code in CRASH_SIGNALS or (code not in (None, *EXIT_CODES_OF_STOP) and code not in _EXIT_CODES_OF_SIGNALS)
 
 
 def format_figure(value: float | None) -> str:
-    """Return a figure as one reads it aloud: whole from ten on, below that with two digits."""
+    """Format a value as an integer if it is 10 or more, and otherwise with two significant digits."""
     if value is None:
         return ""
     return f"{value:,.0f}" if abs(value) >= 10 else f"{value:.2g}"
 
 
 def describe_finding(finding: Finding, *, is_past: bool, by_pronoun: bool = False, noun: str = "container") -> str:
-    """Return what a finding shows, as a clause.
+    """Describe a finding as a clause.
 
     Args:
-        by_pronoun: Its component has just been named.
+        by_pronoun: Refer to the component as "it", because it was just named.
     """
     name = finding.component
     it, its, instance = ("it", "its", f"its {noun}") if by_pronoun else (f"{name}", f"{name}'s", f"{noun} {name}")

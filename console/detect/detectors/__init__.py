@@ -1,4 +1,4 @@
-"""The table of detectors: a new one needs a line here, its symptoms in `symptoms.py`, and a test."""
+"""The detector registry. To add a detector, list it here, define its symptoms in `symptoms.py`, and add a test."""
 
 from console.detect.ledger import Detector
 
@@ -26,7 +26,7 @@ DETECTORS: tuple[type[Detector], ...] = (
     *(ThroughputDetector, ClientLatencyDetector, ClientLogDetector, HotStoreDetector, ForeignLoadDetector),
     *(OwnReadsDetector, SnapshotDetector, SlowHoldDetector, ViolationDetector),
 )
-# These do not look at every store, so they run at every tick in a cluster of any size.
+# These detectors do not scan every store, so they run on every tick regardless of cluster size.
 PROMPT_DETECTORS = (
     PdMemberDetector,
     PdLeaderDetector,

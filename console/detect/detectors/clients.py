@@ -1,4 +1,4 @@
-"""Detectors over the clients: their throughput, their latency, their silence, and what their log complains about."""
+"""Client-side detectors for throughput, latency, missing output, log errors and consistency violations."""
 
 from __future__ import annotations
 
@@ -21,18 +21,18 @@ from console.model.observation import name_engine_source
 from console.model.vocabulary import SYMPTOM_BY_COMPLAINT, ClientErrorKind, FaultWord, Symptom
 from console.tikv.names import find_role
 
-MAX_STALLED_SHARE = 0.02  # for the symptom; the signatures of slow links expect a trickle to be FALLEN
+MAX_STALLED_SHARE = 0.02  # of the baseline; slow-link signatures expect a trickle to count as FALLEN
 THROUGHPUT_TUNING = Tuning(ratio=0.55, run=5, warm_up=8, window=120, adapts=True)
-MIN_OWN_AVERAGE = 0.9  # a client with a target works faster after an outage, and then at its average again
-# The fastest of a run counts, because a short stall of the host spares one interval.
+MIN_OWN_AVERAGE = 0.9  # a rate-limited client catches up after an outage, then returns to its average
+# Every interval in a run must be slow, because a brief host stall leaves at least one interval unaffected.
 LATENCY_TUNING = Tuning(
     ratio=HIGH_LATENCY_RATIO, least=HIGH_LATENCY_MARGIN_MS, run=6, warm_up=20, window=120, adapts=True
 )
-MIN_OPS_PER_S = 10  # the mean latency of fewer says little
+MIN_OPS_PER_S = 10  # below this rate, the mean latency is unreliable
 
 
 class _IntervalDetector(Detector):
-    """A detector of one series of the client's intervals, which begins anew with every run of the client."""
+    """Base class for detectors that track one workload metric. The baseline resets when the client restarts."""
 
     tuning: Tuning
 
@@ -42,7 +42,7 @@ class _IntervalDetector(Detector):
         self._series = Baseline(self.tuning)
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
-        """Evaluate the intervals that are new."""
+        """Evaluate the workload intervals added since the last call."""
         load = cluster.workload
         is_off = is_load_off(cluster) and not (load.by_check or load.by_application)
         if load.counters.restarts != self._run or load.finished or is_off:
@@ -59,9 +59,9 @@ class _IntervalDetector(Detector):
 
 
 class ThroughputDetector(_IntervalDetector):
-    """Detector of stalled or fallen throughput.
+    """Detects stalled or reduced throughput.
 
-    To the stores a client that ends is like one that is stuck, so their counters give only hints.
+    Server-side counters cannot distinguish a finished client from a stalled one, so they provide only hints.
     """
 
     raises = (Symptom.STALLED, Symptom.FALLEN)
@@ -70,7 +70,7 @@ class ThroughputDetector(_IntervalDetector):
     def _evaluate_interval(self, now: Interval, load: Workload, ledger: Ledger) -> None:
         series = self._series
         is_standalone = not load.by_stores
-        # The client's own total tells what it did before the session.
+        # The client's cumulative average provides a baseline from before the session.
         average = (load.counters.count or 0) / max(1.0, load.counters.takes_s) if load.counted_by == "client" else 0.0
         baseline = series.expected or average
         low = list(takewhile(lambda i: i.ops < STALL_SHARE * baseline, reversed(load.intervals)))
@@ -82,7 +82,7 @@ class ThroughputDetector(_IntervalDetector):
         elif not low:
             ledger.clear(Symptom.STALLED, None, now.t - now.seconds / 2)
         series.add_value(now.t - now.seconds / 2, now.ops, learn=not stalled_count)
-        if load.by_application:  # the console sets the rate of its probes, and lowers it while one is open
+        if load.by_application:  # the console controls the probe rate, and lowers it while a probe is pending
             return
         is_at_average = 0 < MIN_OWN_AVERAGE * average <= series.level <= average / MIN_OWN_AVERAGE
         if series.is_unusual and is_at_average:
@@ -93,7 +93,7 @@ class ThroughputDetector(_IntervalDetector):
 
 
 class ClientLatencyDetector(_IntervalDetector):
-    """Detector of slower operations: at a fixed rate each may take ten times as long while the throughput holds."""
+    """Detects high client latency, which can increase tenfold at a fixed rate without affecting throughput."""
 
     raises = (Symptom.CLIENT_SLOW,)
     tuning = LATENCY_TUNING
@@ -105,7 +105,7 @@ class ClientLatencyDetector(_IntervalDetector):
 
 
 def is_load_off(cluster: Cluster) -> bool:
-    """Return whether the instance of the load has ended."""
+    """Return whether the load generator is stopped."""
     if cluster.load_tool is not None:
         return not cluster.load_tool.is_on
     return any(
@@ -114,7 +114,7 @@ def is_load_off(cluster: Cluster) -> bool:
 
 
 def _estimate_onset(first_interval: Interval, baseline: float) -> float:
-    """Return when the throughput broke off within the first low interval, assuming the usual rate until then."""
+    """Estimate when throughput dropped within the first low interval, assuming the baseline rate until then."""
     return max(
         0.0, first_interval.t - first_interval.seconds + min(first_interval.seconds, first_interval.count / baseline)
     )
@@ -127,9 +127,9 @@ def find_newer_intervals(load: Workload, t: float) -> list[Interval]:
 
 MAX_QUIET_INTERVALS = 3.5
 COMPLAINT_LASTS_S = 4.0
-KEEPALIVE_S = 13.0  # of silence before a client gives up on a connection: it pings after 10 s, and waits for 3 s
-OLD_LINES_S = 0.5  # a session begins with the end of the log, whose lines may be of any age
-# For an incident; of the others one.
+KEEPALIVE_S = 13.0  # time for a client to drop a silent connection: a ping after 10s, plus a 3s timeout
+OLD_LINES_S = 0.5  # a session starts by reading the log tail, whose lines may be of any age
+# The number of errors required to open an incident. The default is one.
 _MIN_COUNT_BY_COMPLAINT = {
     ClientErrorKind.NO_SUCH_HOST: 2,
     ClientErrorKind.DEADLINE: 4,
@@ -137,22 +137,24 @@ _MIN_COUNT_BY_COMPLAINT = {
 
 
 class ClientLogDetector(Detector):
-    """Detector of a client that prints nothing, which is not zero throughput, and of errors in its log that name a
-    component (docs/facts/tikv.md 0.5: the fastest signal)."""
+    """Detects missing client output, and client log errors that name a component.
+
+    Missing output is not the same as zero throughput. Log errors are the fastest signal (docs/facts/tikv.md 0.5).
+    """
 
     raises = (Symptom.NO_LINES, *SYMPTOM_BY_COMPLAINT.values())
 
     def __init__(self) -> None:
         self._first_line: float | None = None
-        self._complaints: set[tuple[str, ClientErrorKind]] = set()  # that have a finding
+        self._complaints: set[tuple[str, ClientErrorKind]] = set()  # errors that have an active finding
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
-        """Evaluate the age of the last line, and each complaint."""
+        """Check the age of the last output line, and report recent client errors."""
         load = cluster.workload
         if (
             load.last_summary is not None
             and load.counted_by == "client"
-            and cluster.load_tool is None  # its supervisor reports why it is silent
+            and cluster.load_tool is None  # a load tool's supervisor reports its failures
             and len(load.intervals) >= THROUGHPUT_TUNING.warm_up
         ):
             _evaluate_silence(load.last_summary, cluster, ledger)
@@ -181,7 +183,7 @@ def _evaluate_silence(last_summary: float, cluster: Cluster, ledger: Ledger) -> 
     if cluster.t - last <= MAX_QUIET_INTERVALS * period_s or load.finished or is_starting or is_load_off(cluster):
         ledger.clear(Symptom.NO_LINES, name, last)
         return
-    # The lines come through the engine of the client's host, which may be the one that is silent.
+    # Client output arrives through the container engine on its host, so the engine may be what has failed.
     source = cluster.sources.get("ycsb")
     engine = cluster.sources.get(name_engine_source(instance.host)) if instance and instance.host else None
     is_heard = (source is None or source.ok) and (engine is None or (engine.last_ok or 0.0) >= last + 2 * period_s)
@@ -190,15 +192,15 @@ def _evaluate_silence(last_summary: float, cluster: Cluster, ledger: Ledger) -> 
 
 
 class ViolationDetector(Detector):
-    """Detector of a violation that the consistency check has found. Nothing mends one; it ends with the check."""
+    """Reports a violation found by the consistency check. The finding clears only when the check ends."""
 
     raises = (Symptom.VIOLATION,)
 
     def __init__(self) -> None:
-        self._reported_check = ""  # the check
+        self._reported_check = ""  # run ID of the last reported check
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
-        """Report the violation of each check once, also if only its last read has found it."""
+        """Report each check's violation once, even if it was found only by the final read."""
         check = cluster.consistency
         if check is not None and check.violated_at is not None and check.run != self._reported_check:
             self._reported_check = check.run

@@ -1,4 +1,4 @@
-"""Detector of hung disks: a server that answers, and gets nothing onto its disk (docs/facts/tikv.md 3.5)."""
+"""Detects hung disks, where a server responds but completes no writes (docs/facts/tikv.md 3.5)."""
 
 from __future__ import annotations
 
@@ -10,23 +10,21 @@ from console.model.vocabulary import Symptom
 
 from .metrics import FRESH_SCRAPE_S
 
-MAX_SCRAPE_GAP_S = 8.0  # two scrapes that are further apart may have a pause of the whole process between them
+MAX_SCRAPE_GAP_S = 8.0  # a longer gap between scrapes could hide a pause of the whole process
 MIN_RISING_SCORE = 2  # a healthy store has a slow score of 1
-MIN_BEHIND_S = 8.0  # PD's leader writes every 3 s, and a member that is cut off gives up its leader within 6 s
+MIN_BEHIND_S = 8.0  # the PD leader writes every 3s, and a partitioned member drops its leader within 6s
 
 
 class HungDiskDetector(Detector):
-    """Detector over the stores' counts of finished writes, and the progress of each PD member in etcd's log."""
+    """Detects hung disks from the stores' write counters and each PD member's etcd log progress."""
 
     raises = (Symptom.DISK_HANGS,)
 
     def __init__(self) -> None:
         self._samples = Samples()
-        self._still_since: dict[str, float] = {}  # by store: the last scrape that counted a write
+        self._still_since: dict[str, float] = {}  # by store: time of the last scrape that counted a write
         self._scores: dict[str, float] = {}  # by store: the slow score of the last scrape
-        self._lagging_members: dict[
-            str, tuple[int | None, float]
-        ] = {}  # by member: the entry at which it lags, and since when
+        self._lagging_members: dict[str, tuple[int | None, float]] = {}  # by member: (stuck log index, since when)
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
         """Evaluate every store with a new scrape, and every member."""
@@ -42,13 +40,13 @@ class HungDiskDetector(Detector):
         score = metrics.values.get("slow_score", 0.0)
         is_score_rising = score >= max(MIN_RISING_SCORE, self._scores.get(name, 0.0))
         self._scores[name] = score
-        # Only from 8.5.7 on does a store test its disk every second. One that is cut off appends nothing either.
+        # Stores probe their disk every second only in 8.5.7 and later. Appends alone also stop in a partition.
         if metrics.rates.get("append_n") != 0 or metrics.rates.get("probe_n") != 0:
             self._clear_store(name, metrics.at - metrics.seconds / 2, ledger)
             return
         has_run = name in self._still_since or _has_run_between(metrics, cluster.get_port_probe(name))
         since = self._still_since.setdefault(name, metrics.at - min(metrics.seconds, FRESH_SCRAPE_S))
-        # Those tests can be turned off, so an idle store would look the same.
+        # Disk probes can be disabled, so rule out a store that is merely idle.
         is_cluster_writing = any(s.metrics.rates.get("append_n") for s in cluster.stores.values() if s.metrics)
         if has_run and (is_score_rising or is_cluster_writing):
             ledger.report(Symptom.DISK_HANGS, name, since, is_extreme=True)
@@ -75,13 +73,13 @@ class HungDiskDetector(Detector):
 
 
 def _has_run_between(metrics: StoreMetrics, probe: Probe) -> bool:
-    """Return whether a store ran between its last two scrapes: they are close, or it answered all the while."""
+    """Return whether a store kept running between its last two scrapes, rather than being paused."""
     has_answered = probe.reach is Reach.OK and probe.since <= metrics.at - metrics.seconds
     return has_answered or metrics.seconds <= MAX_SCRAPE_GAP_S
 
 
 def _is_observed(name: str, cluster: Cluster) -> bool:
-    """Return whether a store still runs and serves its metrics."""
+    """Return whether a store is running and has recent metrics."""
     instance = cluster.instances.get(name)
     if instance is not None and instance.state != "running":
         return False

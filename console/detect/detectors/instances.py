@@ -1,4 +1,4 @@
-"""Detectors of what the platform states about instances: ends, pauses, lost networks, lowered limits, throttling."""
+"""Detects instance problems reported by the platform: exits, pauses, lost networks, lowered limits and throttling."""
 
 from __future__ import annotations
 
@@ -16,34 +16,34 @@ from console.model.health.component_health import MAX_EVENT_DELAY_S, is_leftover
 from console.model.incident import Finding
 from console.model.vocabulary import FaultWord, Symptom
 
-RESTART_S = 6.0  # where a platform states no commands, an orderly exit and a start within this time are a restart
-MAX_STOPPING_S = 65.0  # from SIGTERM to the exit: a real store hands over its leaders first, for up to 25 s
-PD_FIRST_ANSWER_S = 5.0  # after the start of the session; by then PD has listed its stores, or it does not answer
+RESTART_S = 6.0  # without command events, a graceful exit followed by a start this soon is a restart
+MAX_STOPPING_S = 65.0  # from SIGTERM to exit; a store first transfers its leaders, for up to 25s
+PD_FIRST_ANSWER_S = 5.0  # session time by which a responsive PD has listed its stores
 _DOWN_STATES = ("exited", "dead", "removed", "created")
 _EXITED_TEXT = "exited"
 _REMOVED_TEXT = "was removed"
-_PLAIN_ENDS = (_EXITED_TEXT, _REMOVED_TEXT)  # the words for an end without a code or a reason
+_PLAIN_ENDS = (_EXITED_TEXT, _REMOVED_TEXT)  # descriptions of an exit with no code or reason
 _WATCHED_ROLES = (*SERVER_ROLES, Role.LOAD)
 _EXIT_CODES_OF_ENDED_LOAD = (None, *EXIT_CODES_OF_STOP, 2)  # it was removed, or go-ycsb got SIGINT
-_EXIT_CODE_OF_FAILED_START = 128  # of a container runtime; no program has run
-_EXIT_CODE_OF_INTERRUPTED_PD = 1  # PD shuts down with it after every signal but SIGTERM
-_STOP_SIGNALS = ("1", "HUP", "2", "INT", "15", "TERM")  # every server shuts down on them
+_EXIT_CODE_OF_FAILED_START = 128  # set by the container runtime when the program never ran
+_EXIT_CODE_OF_INTERRUPTED_PD = 1  # PD's exit code after any shutdown signal except SIGTERM
+_STOP_SIGNALS = ("1", "HUP", "2", "INT", "15", "TERM")  # all servers shut down gracefully on these
 
 
 class InstanceDetector(Detector):
-    """Detector over the states of instances, and the commands that changed them."""
+    """Detects exits, restarts, pauses and partitions from instance states and platform events."""
 
     raises = (Symptom.EXITED, Symptom.STOPPING, Symptom.RESTARTING, Symptom.OOM, Symptom.PAUSED, Symptom.NO_NETWORK)
     reads = (Symptom.MEMORY_LIMITED,)
 
     def __init__(self) -> None:
         self._ran: set[str] = set()
-        self._deaths: dict[str, int] = {}  # by the engine's events
-        self._healthy_instances: dict[str, Instance] = {}  # as they were when they last had no finding
+        self._deaths: dict[str, int] = {}  # exit counts from engine events
+        self._healthy_instances: dict[str, Instance] = {}  # last known state without findings
         self._last_event: EngineEvent | None = None
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
-        """Evaluate every watched instance, unless it was well and has not changed."""
+        """Evaluate the monitored instances, skipping healthy ones that have not changed."""
         if cluster.events and cluster.events[-1] is not self._last_event:
             self._last_event = cluster.events[-1]
             self._healthy_instances = {}
@@ -59,7 +59,7 @@ class InstanceDetector(Detector):
     def _evaluate_instance(self, c: Instance, cluster: Cluster, ledger: Ledger) -> None:
         name = c.service
         events = [e for e in cluster.events if e.service == c.service]
-        # Between two runs of a crash loop the instance is restarting: it has not returned yet.
+        # In a crash loop, an instance in the `restarting` state is still down.
         is_down = c.state in _DOWN_STATES or (c.state == "restarting" and (c.died > 0 or bool(c.reason)))
         if not is_down:
             self._ran.add(name)
@@ -114,7 +114,7 @@ class InstanceDetector(Detector):
         code, reason = _read_exit_status(c, known_finding)
         back_at = None if is_down else max(c.since, died_at)
         fault = _name_exit(c, events, code, died_at, back_at=back_at, ledger=ledger)
-        # It ended before the session, so no event tells of it.
+        # The process exited before the session, so there is no event for it.
         if fault is FaultWord.KILL and reason == EndReason.SHUT_DOWN:
             fault = FaultWord.STOP
         is_log_awaited = fault is FaultWord.CRASH and _may_be_interrupted_pd(c, events, code, died_at, cluster.t)
@@ -127,12 +127,12 @@ class InstanceDetector(Detector):
         if code in CRASH_SIGNALS:
             detail += f" ({CRASH_SIGNALS[code]})"
         ledger.report(Symptom.EXITED, name, died_at, value=code, other=detail, fault=fault)
-        # That it was a restart, or that the instance is a new one, is told only after the start.
+        # Events that identify a restart or a replacement arrive only after the start, so wait for them.
         if back_at is not None and cluster.t - back_at >= MAX_EVENT_DELAY_S and not is_log_awaited:
             ledger.clear(Symptom.EXITED, name, back_at)
 
     def _is_end_harmless(self, c: Instance, cluster: Cluster) -> bool:
-        """Return whether an instance that does not run is a load that is off, or an old one that PD does not know."""
+        """Return whether a stopped instance is harmless: a stopped workload, or a leftover that PD does not list."""
         if c.role is Role.LOAD:
             return c.service not in self._ran or c.exit_code in _EXIT_CODES_OF_ENDED_LOAD
         is_unheard = cluster.t < PD_FIRST_ANSWER_S and not any(s.pd is not None for s in cluster.stores.values())
@@ -141,7 +141,7 @@ class InstanceDetector(Detector):
 
 
 def _read_exit_status(c: Instance, known_finding: Finding | None) -> tuple[float | None, str]:
-    """Return the exit code of a process, or None and the reason that stands in its place. The first one stays."""
+    """Return the exit code, or None and a reason if there is no code. The first known status is kept."""
     if known_finding and known_finding.value is not None:
         return known_finding.value, ""
     reason = known_finding.other if known_finding and known_finding.other not in _PLAIN_ENDS else c.reason
@@ -153,9 +153,9 @@ def _read_exit_status(c: Instance, known_finding: Finding | None) -> tuple[float
 def _may_be_interrupted_pd(
     c: Instance, events: list[EngineEvent], code: float | None, died_at: float, t: float
 ) -> bool:
-    """Return whether the log that tells PD's shutdown from its crash may still be unread.
+    """Return whether to wait for the log that distinguishes a PD shutdown from a crash.
 
-    The repeated ends of a crash loop need no log.
+    Repeated exits indicate a crash loop, so the log is not needed.
     """
     if (c.role, code) != (Role.PD, _EXIT_CODE_OF_INTERRUPTED_PD) or t - died_at >= MOMENT_S:
         return False
@@ -173,10 +173,10 @@ def _find_stop_request(events: list[EngineEvent]) -> float:
 def _name_exit(
     c: Instance, events: list[EngineEvent], code: float | None, died_at: float, back_at: float | None, ledger: Ledger
 ) -> FaultWord:
-    """Return the name of a death, by the commands around it and its exit code."""
+    """Classify an exit by its exit code and the surrounding platform events."""
     started_at = _find_latest([e for e in events if e.t < died_at], "start")
     run = [e for e in events if e.t > max(started_at, died_at - MAX_STOPPING_S)]
-    # A kill on Kubernetes lets the server shut down too, so its log explains only an exit code of its own.
+    # On Kubernetes, a kill also lets the server log a shutdown, so use the log only to explain a failure code.
     has_logged_shutdown = is_failure_code(code) and c.shut_down_at is not None and c.shut_down_at >= died_at
     was_asked = _find_stop_request(run) > -math.inf or has_logged_shutdown
     was_signalled = any(e.action == "kill" for e in run)
@@ -196,13 +196,13 @@ def _name_exit(
 
 
 class CrashDetector(Detector):
-    """Detector over crash logs. They are read after the end, by when a supervisor may have started the server again."""
+    """Reports crashes from crash logs. A supervisor may already have restarted the server when its log is read."""
 
     raises = (Symptom.CRASHED,)
 
     def __init__(self) -> None:
         self._samples = Samples()
-        self._open_crashes: dict[str, Crash] = {}  # by component: the crash from which it has not returned yet
+        self._open_crashes: dict[str, Crash] = {}  # crashes with no restart yet, by component
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
         """Report each new crash, and clear it with the next start of its server."""
@@ -229,7 +229,7 @@ class CrashDetector(Detector):
 
 
 def _find_return(crash: Crash, cluster: Cluster) -> float | None:
-    """Return when a server ran again after its crash; None if it has not."""
+    """Return when a server restarted after its crash, or None if it has not."""
     for event in cluster.events:
         if event.service == crash.component and event.action == "start" and event.t >= crash.t:
             return event.t
@@ -237,27 +237,27 @@ def _find_return(crash: Crash, cluster: Cluster) -> float | None:
     return instance.since if instance.state in ("running", "paused") else None
 
 
-THROTTLING_WINDOW = 4  # samples: throttling comes in bursts
+THROTTLING_WINDOW = 4  # in samples, because throttling is bursty
 MIN_THROTTLED_SAMPLES = 2
-MIN_THROTTLED_SHARE = 0.3  # of the time in which the process ran or wanted to
-MIN_THROTTLED_PERCENT = 2.0  # of the time; an idle process is throttled for longer than it runs, and does not suffer
+MIN_THROTTLED_SHARE = 0.3  # fraction of the time that the process was runnable
+MIN_THROTTLED_PERCENT = 2.0  # of wall time; ignores idle processes, where throttling is harmless
 DEFAULT_CPU_PERIOD_US = 100_000
-MAX_UPDATE_AGE_S = 10.0  # an instance is listed and sampled at least so often
+MAX_UPDATE_AGE_S = 10.0  # instances are listed and sampled at least this often
 
 
 class LimitDetector(Detector):
-    """Detector over the limits of instances, and over the engine's count of the time that a CPU limit takes away."""
+    """Detects lowered CPU and memory limits, and CPU throttling."""
 
     raises = (Symptom.CPU_LIMITED, Symptom.MEMORY_LIMITED, Symptom.THROTTLED)
 
     def __init__(self) -> None:
         self._samples = Samples()
-        self._baseline: dict[tuple[str, str, Symptom], float] = {}  # by component and instance id
+        self._baseline: dict[tuple[str, str, Symptom], float] = {}  # by component, instance ID and symptom
         self._evaluated_limits: dict[str, Mapping[str, int]] = {}
         self._stats: dict[str, deque[InstanceStats]] = defaultdict(lambda: deque(maxlen=THROTTLING_WINDOW))
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
-        """Evaluate the limits and the samples that are new."""
+        """Evaluate changed limits and new usage samples."""
         for name, c in cluster.instances.items():
             if c.role not in _WATCHED_ROLES:
                 continue
@@ -271,7 +271,7 @@ class LimitDetector(Detector):
                 self._evaluate_throttling(name, cluster, ledger)
 
     def _evaluate_limits(self, c: Instance, cluster: Cluster, ledger: Ledger) -> None:
-        """Report a limit that is lower than before. One that harms nobody becomes the usual one in time."""
+        """Report a lowered limit. A limit that causes no throttling eventually becomes the new baseline."""
         limits = c.limits
         t = _find_update(c.service, cluster, cluster.t)
         quota = limits.get("CpuQuota", 0) / (limits.get("CpuPeriod") or DEFAULT_CPU_PERIOD_US)
@@ -312,6 +312,6 @@ class LimitDetector(Detector):
 
 
 def _find_update(name: str, cluster: Cluster, t: float) -> float:
-    """Return the time of the command that changed an instance's limits shortly before `t`; `t` if there was none."""
+    """Return the time of a limit update shortly before `t`, or `t` if there was none."""
     updates = (e.t for e in reversed(cluster.events) if e.service == name and e.action == "update")
     return next((updated_at for updated_at in updates if 0 <= t - updated_at < MAX_UPDATE_AGE_S), t)

@@ -1,4 +1,4 @@
-"""Detectors of where the load goes: other clients beside the watched one, and a store that serves nearly everything."""
+"""Detects load from unmonitored clients, and stores that serve nearly all traffic."""
 
 from __future__ import annotations
 
@@ -20,23 +20,23 @@ from console.model.vocabulary import Symptom
 from .clients import find_newer_intervals
 from .metrics import FRESH_SCRAPE_S, find_middle
 
-# TiKV publishes its counters in bursts, and instances are sampled at different moments: an excess has to last.
+# TiKV updates its counters in bursts and instances are sampled at different times, so an excess must persist.
 REQUESTS_PER_OP = Tuning(ratio=1.5, run=2, adapts=True)
 BYTES_PER_BYTE = Tuning(ratio=1.6, run=3, window=40, adapts=True)
-MIN_TOTAL_GROWTH = 1.15  # when the client is quiet, only the stores' own traffic remains
+MIN_TOTAL_GROWTH = 1.15  # required because a quiet client leaves only the stores' internal traffic
 MIN_INCREASE = 20.0
-SHARE_ROUNDS = 4  # PD moves leaders, so only the latest rounds tell the usual share of a store
-MAX_COLD_SHARE = 0.3  # of the additional load that the other stores would get from a general one
-MAX_SHARE = 0.85  # a store with more serves nearly all clients, and gets nearly all of any load
+SHARE_ROUNDS = 4  # PD moves leaders, so only recent rounds show a store's normal share
+MAX_COLD_SHARE = 0.3  # maximum fraction of their expected extra load that the other stores may get
+MAX_SHARE = 0.85  # a store above this share gets nearly all of any load
 
 
 class _Round(Struct, frozen=True):
     """One sample of every store."""
 
-    t: float  # the likeliest time of a change that this round shows first
+    t: float  # estimated time of a change first seen in this round
     ended: float
-    own: float  # the load that the watched client offers
-    served: Mapping[str, float]  # what each store gets
+    own: float  # load from the monitored client
+    served: Mapping[str, float]  # load received by each store
 
     @property
     def total(self) -> float:
@@ -44,14 +44,14 @@ class _Round(Struct, frozen=True):
 
 
 class _Meter:
-    """One measure of the load: stores get a fixed amount for each unit that the watched client offers."""
+    """Tracks the ratio of store load to client load, which is constant unless another client is active."""
 
     def __init__(self, signal: Signal, tuning: Tuning) -> None:
         self.signal = signal
         self.evaluated_at = -1.0
         self._ratios = Baseline(tuning)
         self._baseline: deque[_Round] = deque(maxlen=SHARE_ROUNDS)
-        self._votes: Counter[str] = Counter()  # the rounds of an excess by their hot store; "" for none
+        self._votes: Counter[str] = Counter()  # excess rounds by hot store; "" if there was none
 
     def evaluate_round(self, now: _Round, ledger: Ledger) -> None:
         self.evaluated_at = now.ended
@@ -76,7 +76,7 @@ class _Meter:
             self._votes.clear()
 
     def report_spread(self, ledger: Ledger) -> None:
-        """Say where the additional load goes, unless one store served everything before."""
+        """Report whether the extra load goes to one store or all, unless one store already served everything."""
         excess = ledger.find(Symptom.FOREIGN_LOAD, None, self.signal)
         if excess is None or max(self._find_shares().values(), default=1.0) > MAX_SHARE:
             for symptom in (Symptom.ONE_BUSY, Symptom.ALL_BUSY):
@@ -93,7 +93,7 @@ class _Meter:
         return {n: median(r.served.get(n, 0.0) / r.total for r in self._baseline) for n in names}
 
     def _find_hot_store(self, now: _Round) -> str:
-        """Return the store that gets nearly all additional load, far beyond its usual share; else ""."""
+        """Return the store that receives a disproportionate share of the extra load, or an empty string."""
         shares = self._find_shares()
         own_ops = now.own * median(r.total / max(r.own, 1.0) for r in self._baseline) if shares else 0.0
         added_ops = {name: max(0.0, rate - shares.get(name, 0.0) * own_ops) for name, rate in now.served.items()}
@@ -103,7 +103,7 @@ class _Meter:
 
 
 class ForeignLoadDetector(Detector):
-    """Detector of load from other clients, by the stores' counts of requests and by the engine's counts of bytes."""
+    """Detects load from other clients, using store request counters and network byte counters."""
 
     raises = (Symptom.FOREIGN_LOAD, Symptom.ALL_BUSY, Symptom.ONE_BUSY)
 
@@ -112,9 +112,9 @@ class ForeignLoadDetector(Detector):
         self._meters: tuple[_Meter, ...] = ()
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
-        """Evaluate each measure once every store has been sampled again."""
+        """Evaluate each meter once all stores have a new sample."""
         check = cluster.consistency
-        # The consistency check adds a load of its own, which is steady only while it records.
+        # The consistency check adds load, which is steady only in its recording phase.
         is_unsteady = check is not None and check.phase in (CheckPhase.STARTING, CheckPhase.FINISHING)
         run = cluster.workload.counters.restarts, check and (check.run, check.phase), is_unsteady and cluster.t
         if run != self._run:
@@ -126,12 +126,12 @@ class ForeignLoadDetector(Detector):
                 meter.evaluate_round(now, ledger)
             elif cluster.t - meter.evaluated_at > 2 * FRESH_SCRAPE_S:
                 ledger.clear(Symptom.FOREIGN_LOAD, None, meter.evaluated_at, meter.signal)
-        # Bytes do not tell it: every store that keeps a copy gets those of a write.
+        # Byte counters cannot locate a hot spot, because writes are replicated to other stores.
         self._meters[0].report_spread(ledger)
 
 
 def _read_requests(cluster: Cluster, after_time: float) -> _Round | None:
-    """Return the newest scrapes if all are later than `after_time` and the client has reported on their time."""
+    """Return the stores' request rates, if all scrapes are after `after_time` and client reports cover them."""
     scrapes = {}
     for name, store in cluster.stores.items():
         if store.metrics is not None and cluster.t - store.metrics.at <= 2 * FRESH_SCRAPE_S:
@@ -142,7 +142,7 @@ def _read_requests(cluster: Cluster, after_time: float) -> _Round | None:
         return None
     began = min(m.at - m.seconds for m in scrapes.values())
     ended_at = max(m.at for m in scrapes.values())
-    intervals = find_newer_intervals(cluster.workload, began - MOMENT_S)  # a scrape counts requests a little late
+    intervals = find_newer_intervals(cluster.workload, began - MOMENT_S)  # scrapes count requests slightly late
     seconds = sum(i.seconds for i in intervals)
     if seconds <= 0 or intervals[-1].t < ended_at - 1.0:
         return None
@@ -153,7 +153,7 @@ def _read_requests(cluster: Cluster, after_time: float) -> _Round | None:
 
 
 def _rate_own_requests(cluster: Cluster, store: str) -> float:
-    """Return the requests a second that the consistency check sent to a store between its last two scrapes."""
+    """Return the consistency check's request rate to a store between its last two scrapes."""
     metrics = cluster.stores[store].metrics
     ticks = cluster.consistency.ticks if cluster.consistency else ()
     if metrics is None or not metrics.seconds:
@@ -163,26 +163,26 @@ def _rate_own_requests(cluster: Cluster, store: str) -> float:
 
 
 def _read_bytes(cluster: Cluster, after_time: float) -> _Round | None:
-    """Return what the stores receive, if the client has a sample that is later than `after_time`."""
+    """Return the stores' inbound byte rates, if the client has a sample after `after_time`."""
     client = next((c.stats for c in cluster.instances.values() if c.role is Role.LOAD and c.stats), None)
     if client is None or client.at <= after_time or not client.tx_rate:
         return None
     if cluster.consistency is not None and cluster.consistency.is_running:
-        return None  # the bytes of its requests are not counted apart
+        return None  # the check's bytes cannot be separated from the rest
     received_rates = {
         n: c.stats.rx_rate or 0.0 for n, c in cluster.instances.items() if c.role is Role.STORE and c.stats
     }
     return _Round(client.at - 1.0, client.at, client.tx_rate, received_rates) if received_rates else None
 
 
-MIN_SENT_RATE = 20_000.0  # bytes a second of all stores; heartbeats and raft alone send less
-SENT_TUNING = Tuning(ratio=0.0)  # only the usual rate is of interest
+MIN_SENT_RATE = 20_000.0  # total bytes/s of all stores; heartbeats and Raft alone stay below this
+SENT_TUNING = Tuning(ratio=0.0)  # only the baseline is used
 
 
 class HotStoreDetector(Detector):
-    """Detector of a store that was serving nearly all client traffic they slowed down: the cause is then on that store.
+    """Identifies a store that was serving nearly all traffic when clients slowed down, which makes it the likely cause.
 
-    docs/facts/tikv.md 0.3: all keys of a small benchmark are in one region, whose leader serves every request.
+    In a small benchmark, all keys are in one region, whose leader serves every request (docs/facts/tikv.md 0.3).
     """
 
     raises = (Symptom.CARRIES_ALL,)
@@ -194,7 +194,7 @@ class HotStoreDetector(Detector):
         self._sampled_at = 0.0
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
-        """Learn the shares of sent bytes, else of leaders, while all is well; report the store while clients suffer."""
+        """Learn each store's share of traffic or leaders while healthy, and report the hot store during impact."""
         read_finding = next(filter(None, (ledger.find(symptom, None) for symptom in self.reads)), None)
         if read_finding is None:
             ledger.clear(Symptom.CARRIES_ALL, None, cluster.t)

@@ -1,7 +1,7 @@
-"""Detector over the stores' own figures: how long they wait for disk, followers and CPU, their cores, and full disks.
+"""Detects slow disks, slow commits, CPU waits, reduced CPU quotas and full disks from store metrics.
 
-It uses rates between two scrapes. docs/facts/tikv.md 3.2 splits the write path: a slow append is the store's own disk;
-a slow commit with a normal append is its followers or the network; waits alone are CPU.
+The detector uses rates between two scrapes. A slow append points to the store's disk. A slow commit with a normal
+append points to followers or the network. Waits alone point to the CPU (docs/facts/tikv.md 3.2).
 """
 
 from __future__ import annotations
@@ -13,21 +13,21 @@ from console.detect.ledger import Detector, Ledger, Samples
 from console.model.cluster import Cluster, StoreMetrics
 from console.model.vocabulary import Symptom
 
-FRESH_SCRAPE_S = 16.0  # a store is scraped every five seconds, less often by an idle console
-# A real store in order waits up to 6 ms for a thread on a busy host, and a starved one 14 ms and more.
+FRESH_SCRAPE_S = 16.0  # stores are scraped every 5s, or less often while the console is idle
+# On a busy host, a healthy store waits up to 6ms for a thread. A CPU-starved store waits 14ms or more.
 WAIT_TUNING = Tuning(ratio=3.2, least=8.0)
 CORES_TUNING = Tuning(ratio=0.6, adapts=True)
-MIN_COUNTED = 2.0  # events a second
-FEW_FACTOR = 7.0  # the mean of fewer events has to deviate so much more, as when a disk hangs
-MIN_HOST_S = 10.0  # all stores wait for so long before their host is named
+MIN_COUNTED = 2.0  # events/s
+FEW_FACTOR = 7.0  # stricter threshold for means based on fewer events, as with a hung disk
+MIN_HOST_S = 10.0  # all stores must be slow this long before the host is blamed
 _MEASURE_BY_WAIT = {Symptom.DISK_WAITS: "append", Symptom.COMMIT_WAITS: "commit", Symptom.CPU_WAITS: "wait"}
 
 
 class MetricsDetector(Detector):
-    """Detector over the metrics at the stores' status ports.
+    """Detects anomalies in the metrics scraped from the stores' status ports.
 
-    Stores that all slow down together wait for the host that they share. Only a store that is slower than the others by
-    itself has a finding of its own.
+    If all stores slow down together, the shared host is blamed. A store gets a finding only if it is slower than the
+    others.
     """
 
     raises = (*_MEASURE_BY_WAIT, Symptom.HOST_WAITS, Symptom.FEWER_CORES, Symptom.DISK_FULL)
@@ -36,7 +36,7 @@ class MetricsDetector(Detector):
         self._samples = Samples()
         self._waits: dict[tuple[Symptom, str], Baseline] = defaultdict(lambda: Baseline(WAIT_TUNING))
         self._cores: dict[str, Baseline] = defaultdict(lambda: Baseline(CORES_TUNING))
-        # By symptom and store: the time of the scrape, and the wait as a multiple of the usual one.
+        # By symptom and store: the scrape time, and the wait as a multiple of the baseline.
         self._slowdowns: dict[Symptom, dict[str, tuple[float, float]]] = defaultdict(dict)
         self._host_slow_since: float | None = None
 
@@ -63,7 +63,7 @@ class MetricsDetector(Detector):
         self._slowdowns[symptom].pop(name, None)
         ms = calculate_mean_ms(m, f"{measure}_s", f"{measure}_n")
         if ms is None:
-            if symptom is not Symptom.DISK_WAITS:  # only leaders count these; a disk that counts nothing may hang
+            if symptom is not Symptom.DISK_WAITS:  # only leaders count these; no disk samples may mean a hang
                 ledger.clear(symptom, name, t)
             return
         common = min(self._list_slowdowns(symptom, m.at), default=1.0)
@@ -91,7 +91,7 @@ class MetricsDetector(Detector):
 
 
 def find_middle(m: StoreMetrics) -> float:
-    """Return the likeliest time of a change that a scrape shows first: it covers the time since the one before."""
+    """Estimate when a change first seen in this scrape occurred: the midpoint since the previous scrape."""
     return m.at - min(m.seconds, FRESH_SCRAPE_S) / 2
 
 

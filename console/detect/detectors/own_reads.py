@@ -1,4 +1,4 @@
-"""Detectors over the console's own reads: regions that do not serve, and a slow store."""
+"""Detects unavailable regions and slow stores from the read probes."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from .clients import LATENCY_TUNING
 
 
 class OwnReadsDetector(Detector):
-    """Evaluates each round of the reading client."""
+    """Evaluates each round of read probes."""
 
     raises = (Symptom.UNSERVED, Symptom.READS_SLOW)
 
@@ -25,7 +25,7 @@ class OwnReadsDetector(Detector):
         self._stalled_store: str | None = None
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
-        """Evaluate the latest round, if it is new. Without rounds nothing is known, so the findings end."""
+        """Evaluate the latest round if it is new. If the probes have stopped, clear the findings."""
         latest = cluster.reads.find_present_round(cluster.t)
         if latest is None:
             if not ledger.noise.is_void(Signal.READS):
@@ -37,7 +37,7 @@ class OwnReadsDetector(Detector):
             self._evaluate_waits(latest, names, ledger)
 
     def _evaluate_stall(self, latest_round: ReadRound, names: dict[int, str], ledger: Ledger) -> None:
-        """Report a stall for the store that led most of its regions. The finding stays there while they come back."""
+        """Attribute a stall to the store that led most of the stalled regions, until the stall ends."""
         if not latest_round.is_stall:
             ledger.clear(Symptom.UNSERVED, self._stalled_store, latest_round.t - latest_round.seconds / 2)
             self._stalled_store = None
@@ -56,9 +56,9 @@ class OwnReadsDetector(Detector):
         ledger.report(Symptom.UNSERVED, name, onset, value=most_stalled, other=str(latest_round.regions))
 
     def _evaluate_waits(self, latest_round: ReadRound, names: dict[int, str], ledger: Ledger) -> None:
-        """Evaluate the fastest read of each store: one that waited for an election says nothing about the new leader.
+        """Evaluate each store's fastest read, because slower ones may have waited for an election.
 
-        A single read a second follows every hiccup of the host, so slow reads support an incident, but open none.
+        One read per second is sensitive to host noise, so slow reads can support an incident but never open one.
         """
         fastest_ms: dict[str, float] = {}
         for read in latest_round.served:
@@ -70,7 +70,7 @@ class OwnReadsDetector(Detector):
                 ledger.report_series(Symptom.READS_SLOW, name, self._waits[name], alone=False)
         for name, series in self._waits.items():
             if series.is_unusual and latest_round.t - series.latest_at > LATENCY_TUNING.run * latest_round.seconds:
-                ledger.clear(Symptom.READS_SLOW, name, series.latest_at)  # the store leads no sampled region any more
+                ledger.clear(Symptom.READS_SLOW, name, series.latest_at)  # the store no longer leads a sampled region
 
 
 def _map_store_names(cluster: Cluster) -> dict[int, str]:

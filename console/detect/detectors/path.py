@@ -1,6 +1,6 @@
-"""Detectors over the network path alone: resent packets, round trips, and a ceiling on the bytes that leave.
+"""Detects network problems from TCP retransmissions, round-trip times and capped outbound traffic.
 
-None depends on the speed of the process or the load of its host (docs/facts/diagnosis.md 3.6).
+These signals do not depend on process speed or host load (docs/facts/diagnosis.md 3.6).
 """
 
 from __future__ import annotations
@@ -19,9 +19,9 @@ from console.model.vocabulary import Symptom
 
 PATH_LENGTH = Tuning(ratio=5.0, least=1.5, run=3, warm_up=10, window=120)
 RESEND_WINDOW_S = 12.0
-MIN_RESENT = 3  # a healthy path resends no segment
-# Added latency is the same each time (measured at 50 ms: 46 to 54, except for one in twenty); a queue is sometimes full
-# and sometimes not (under a cap: eight in nineteen differ).
+MIN_RESENT = 3  # a healthy path has no retransmissions
+# Added latency is nearly constant: at 50ms, 19 of 20 samples were 46-54ms. Queueing delay varies: under a bandwidth
+# cap, 8 of 19 samples deviated.
 QUEUE_DEVIATION = 0.25
 MIN_DEVIATING = 2
 MIN_DEVIATING_SHARE = 0.3
@@ -31,12 +31,12 @@ MIN_DEVIATING_SHARE = 0.3
 class _Path:
     length: Baseline = field(default_factory=lambda: Baseline(PATH_LENGTH))
     resent: int = 0
-    resends: deque[float] = field(default_factory=deque)  # the time of each segment
-    long_lengths: list[float] = field(default_factory=list)  # since the path grew, each counted once
+    resends: deque[float] = field(default_factory=deque)  # time of each retransmission
+    long_lengths: list[float] = field(default_factory=list)  # distinct samples since the round-trip time rose
 
 
 class PathDetector(Detector):
-    """Detector over the console's connections to each process's own address, if the system counts their packets."""
+    """Detects packet loss, latency and queueing on direct probe connections, if the OS provides TCP statistics."""
 
     raises = (Symptom.RESENDS, Symptom.FAR, Symptom.QUEUED)
     reads = (Symptom.CAPPED,)
@@ -46,7 +46,7 @@ class PathDetector(Detector):
         self._paths: dict[str, _Path] = defaultdict(_Path)
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
-        """Evaluate the new answers on every path."""
+        """Evaluate the new direct probe result of each server."""
         for name in (*cluster.stores, *cluster.members):
             probe = cluster.get_probe(name, "direct")
             if probe.path_ms is not None and self._samples.take(name, probe.at):
@@ -69,7 +69,7 @@ def _evaluate_losses(name: str, path: _Path, probe: Probe, ledger: Ledger) -> No
 def _evaluate_length(name: str, path: _Path, t: float, ms: float, ledger: Ledger) -> None:
     is_far = path.length.add_value(t, ms)
     if not is_far and ledger.find(Symptom.QUEUED, name) and ledger.find(Symptom.CAPPED, name):
-        return  # the queue of a cap is empty now and then
+        return  # the queue behind a bandwidth cap is occasionally empty
     ledger.report_series(Symptom.FAR, name, path.length)
     if path.length.deviates(ms):
         path.long_lengths = path.long_lengths[-PATH_LENGTH.window :] + ([] if ms in path.long_lengths[-1:] else [ms])
@@ -82,26 +82,26 @@ def _evaluate_length(name: str, path: _Path, t: float, ms: float, ledger: Ledger
 
 
 def _is_queue(lengths: Sequence[float]) -> bool:
-    """Return whether the lengths of a path differ too much for a constant delay."""
+    """Return whether the round-trip times vary too much to be a constant delay."""
     middle = median(lengths)
     deviating_count = sum(abs(x - middle) > QUEUE_DEVIATION * middle for x in lengths)
     return len(lengths) > MIN_DEVIATING and deviating_count >= max(MIN_DEVIATING, MIN_DEVIATING_SHARE * len(lengths))
 
 
-# A token bucket lets out the same number of bytes every second: within 6 %, and within 17 % where a busy machine
-# samples unevenly. Under latency the rates are 70 % apart. A lowered load may be as constant, so this is only a hint.
+# A token bucket produces a constant byte rate, within 6%, or 17% when a busy host samples unevenly. Under latency,
+# rates vary by 70%. A reduced load can be just as constant, so this is only a hint.
 CEILING_TUNING = Tuning(ratio=0.7, window=60, adapts=True)
 FLAT_SAMPLES = 4
 FLAT_SPREAD = 0.03
-EXTREME_SPREAD = 0.17  # a ceiling far below the usual one may be less even
-# The words for a rate within each of the two spreads. Packet loss may leave a rate within the wider one too.
+EXTREME_SPREAD = 0.17  # allowed variation for a rate far below the baseline
+# Labels for a rate within each of the two spreads. Packet loss can also produce a rate within the wider one.
 CONSTANT = "constant"
 NEARLY_CONSTANT = "nearly constant"
-MIN_RATE = 4000.0  # bytes a second; heartbeats alone are below it, and as regular
+MIN_RATE = 4000.0  # bytes/s; heartbeat traffic is also constant, but stays below this
 
 
 class EgressDetector(Detector):
-    """Detector of a bandwidth cap, by the engine's count of sent bytes: their highest rate is low, and constant."""
+    """Detects a bandwidth cap from an outbound byte rate that is low and constant."""
 
     raises = (Symptom.CAPPED,)
     reads = (Symptom.SILENT,)
@@ -111,11 +111,11 @@ class EgressDetector(Detector):
         self._rates: dict[tuple[str, bool], deque[tuple[float, float]]] = defaultdict(
             lambda: deque(maxlen=FLAT_SAMPLES)
         )
-        # A follower of PD sends much less than a leader, and evenly: each part has a baseline of its own.
+        # A PD follower sends much less than the leader, at a steady rate, so each role has a separate baseline.
         self._ceilings: dict[tuple[str, bool], Baseline] = defaultdict(lambda: Baseline(CEILING_TUNING))
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
-        """Evaluate the samples that are new."""
+        """Evaluate the new usage sample of each server."""
         for name, c in cluster.instances.items():
             stats = c.stats
             if c.role in SERVER_ROLES and stats and stats.tx_rate and self._samples.take(name, stats.at):
@@ -125,7 +125,7 @@ class EgressDetector(Detector):
 
 
 def _evaluate_rates(name: str, samples: list[tuple[float, float]], ceiling: Baseline, ledger: Ledger) -> None:
-    # A process that is frozen or cut off sends next to nothing, so two samples in a silence are enough.
+    # A paused or partitioned process sends almost nothing, so two samples are enough while it is unresponsive.
     silence = ledger.find(Symptom.SILENT, name)
     cap = ledger.find(Symptom.CAPPED, name)
     t = samples[-1][0]
@@ -136,7 +136,7 @@ def _evaluate_rates(name: str, samples: list[tuple[float, float]], ceiling: Base
     if not ceiling.add_value(t, high):
         ledger.clear(Symptom.CAPPED, name, t)
     elif cap is not None and (1 - EXTREME_SPREAD) * high / 1000 > (cap.value or 0.0):
-        ledger.clear(Symptom.CAPPED, name, WITHDRAWN if cap.seen >= samples[0][0] else t)  # even by chance, or lifted
+        ledger.clear(Symptom.CAPPED, name, WITHDRAWN if cap.seen >= samples[0][0] else t)  # coincidence, or cap lifted
     elif low >= max(MIN_RATE, (1 - (EXTREME_SPREAD if ceiling.is_extreme else FLAT_SPREAD)) * high):
         evenness = CONSTANT if low >= (1 - FLAT_SPREAD) * high else NEARLY_CONSTANT
         ledger.report(Symptom.CAPPED, name, evaluated_samples[0][0], value=high / 1000, other=evenness)

@@ -1,4 +1,4 @@
-"""Detector of what PD was told: to schedule nothing, to spare a store, to evict or shuffle, to place too many."""
+"""Detects harmful PD settings: stopped scheduling, store limits, evictions, test schedulers and impossible rules."""
 
 from __future__ import annotations
 
@@ -14,15 +14,15 @@ from console.tikv.names import WHOLE_PD
 from console.util.finite_number import parse_int, read_finite
 
 SCHEDULE_LIMITS = ("leader-schedule-limit", "region-schedule-limit", "replica-schedule-limit")
-# PD's default is 15 peers a minute. Operators raise the rate for a while and set it back, which is no fault.
-MAX_CRAWL_RATE = 5.0  # peers a minute
-MAX_CRAWL_SHARE = 0.2  # of the highest rate seen
-# The scheduler's operator as PD v8.5.5 describes it.
+# PD's default is 15 peers/min. Operators often raise the rate temporarily, and restoring it is not a fault.
+MAX_CRAWL_RATE = 5.0  # peers/min
+MAX_CRAWL_SHARE = 0.2  # fraction of the highest rate seen
+# Matches the scheduler's operator description in PD v8.5.5.
 _EVICTION_PATTERN = re.compile(r"^evict-leader-scheduler \{evict leader: from store (\d+)\b")
 
 
 class PdConfigDetector(Detector):
-    """Detector over PD's configuration, schedulers and placement rules."""
+    """Detects faults in PD's configuration, schedulers and placement rules."""
 
     raises = (
         *(Symptom.SCHEDULING_STOPPED, Symptom.STORE_LIMITED, Symptom.EVICTED, Symptom.UNPLACED),
@@ -30,16 +30,16 @@ class PdConfigDetector(Detector):
     )
 
     def __init__(self) -> None:
-        self._highest_rates: dict[tuple[int, str], float] = {}  # by store id, and add-peer or remove-peer
-        self._fewest_leaders: dict[int, int] = {}  # of the stores that PD's operators evict
-        self._was_placeable = False  # a lab that never had enough stores has no fault
+        self._highest_rates: dict[tuple[int, str], float] = {}  # by (store ID, add-peer or remove-peer)
+        self._fewest_leaders: dict[int, int] = {}  # lowest leader count of each store being evicted
+        self._was_placeable = False  # a lab that never had enough stores is not faulty
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
-        """Evaluate each part of the configuration that PD has told."""
-        # Temporary limits apply for a while, whatever the schedule says.
+        """Evaluate each configuration section that PD has reported."""
+        # Temporary limits override the schedule config.
         schedule = {**_read_part(cluster.config, "schedule"), **_read_part(cluster.config, "temporary")}
         is_halted = str(schedule.get("halt-scheduling")).lower() == "true"
-        # One limit of zero may be how the cluster is run; with all three PD moves nothing.
+        # One limit of zero may be intentional. With all three at zero, PD moves nothing.
         if is_halted or all(read_finite(schedule.get(name)) == 0 for name in SCHEDULE_LIMITS):
             detail = "halt-scheduling was set" if is_halted else "three schedule limits were set to zero"
             ledger.report(
@@ -78,9 +78,9 @@ class PdConfigDetector(Detector):
         ledger.clear(Symptom.STORE_LIMITED, name, t)
 
     def _list_evicted(self, cluster: Cluster) -> Collection[Any]:
-        """Return the ids of the evicted stores: PD's own list, or in a record without it those that its operators name.
+        """Return the IDs of evicted stores from PD's list, or infer them from operators if a recording lacks it.
 
-        Operators last for a second, but the scheduler stays until leaders return.
+        Operators last only about a second, so an inferred eviction continues until leaders return.
         """
         if "evicting" in cluster.config:
             listed_ids = _read_part(cluster.config, "evicting").get("stores")
@@ -95,8 +95,11 @@ class PdConfigDetector(Detector):
         return self._fewest_leaders
 
     def _evaluate_placement(self, cluster: Cluster, ledger: Ledger) -> None:
-        """Compare the rules themselves with the stores: PD counts a region that lacks a peer only with its next report
-        that changes something (v8.5.5). Down stores count, as a fault has taken their replicas, and not a rule."""
+        """Compare the required replica count with the number of stores.
+
+        PD v8.5.5 counts a region as missing a peer only after a heartbeat that changes something, so its count is not
+        used. Down stores are included, because their replicas were lost to a fault rather than a rule.
+        """
         replicas = _read_part(cluster.config, "rules").get("replicas")
         if not isinstance(replicas, int):
             return
@@ -109,21 +112,21 @@ class PdConfigDetector(Detector):
             ledger.report(Symptom.UNPLACED, WHOLE_PD, cluster.t, value=replicas, baseline=stores, fault=fault)
 
 
-SETTLED_S = 20.0  # a revert releases its store within this time
+SETTLED_S = 20.0  # a revert ends a slow-store eviction within this time
 _HOLD_SYMPTOMS = (Symptom.HELD_AS_SLOW, Symptom.LEADERS_LEFT)
 
 
 class SlowHoldDetector(Detector):
-    """Detector of a store that PD keeps without leaders after it was slow. While the cause lasts, that is an effect."""
+    """Detects a slow-store eviction that outlasts its cause. While the cause is active, the eviction is an effect."""
 
     raises = (Symptom.HELD_AS_SLOW,)
 
     def __init__(self) -> None:
-        self._inferred_store_ids: set[int] = set()  # ids of the held stores, where PD does not name them
+        self._inferred_store_ids: set[int] = set()  # evicted store IDs, if PD does not report them
         self._other_symptom_at: dict[str | None, float] = {}
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
-        """Report the held stores that have had no other problem for a while."""
+        """Report evicted stores that have had no other symptom for `SETTLED_S`."""
         if "slow" not in cluster.config:
             return
         self._other_symptom_at.update((name, cluster.t) for _, s, name in ledger.active if s not in _HOLD_SYMPTOMS)
@@ -142,7 +145,7 @@ class SlowHoldDetector(Detector):
                 ledger.report(Symptom.HELD_AS_SLOW, name, cluster.t, other=detail, fault=FaultWord.EVICTION)
 
     def _infer_held(self, cluster: Cluster) -> Collection[Any]:
-        """Return the stores that have led nothing since they looked held."""
+        """Return the stores that have had no leaders since they first appeared to be evicted as slow."""
         idle = [s.pd for s in cluster.stores.values() if s.pd and s.pd.leaders == 0 and not s.pd.engine]
         self._inferred_store_ids = {
             pd.id for pd in idle if pd.id in self._inferred_store_ids or may_be_held(pd.slow_score, pd.leaders)

@@ -1,4 +1,4 @@
-"""Detectors over PD's members: refusal, silence, their view of each other, and a leader that is lost or changes."""
+"""Detects PD member failures and PD leader loss, transfer or instability."""
 
 from __future__ import annotations
 
@@ -12,21 +12,21 @@ from console.model.vocabulary import Symptom
 from console.tikv.names import WHOLE_PD
 from console.util.formatting import join_words
 
-LEADER_LOST_S = 1.5  # without an answer that needs the leader; a transfer takes less
+LEADER_LOST_S = 1.5  # time without a response from the leader; a transfer takes less
 UNHEALTHY_S = 1.0
-_MEMBER_ENDPOINTS = ("stores", "members", "health", "leader", "etcd")  # the others are asked at the leader alone
-_LEADER_ENDPOINTS = ("stores", "members")  # answered by the leader, even if another member was asked
-# A member answers with this message while it shuts down in order, and while it starts; a killed one cannot.
+_MEMBER_ENDPOINTS = ("stores", "members", "health", "leader", "etcd")  # the rest are polled only on the leader
+_LEADER_ENDPOINTS = ("stores", "members")  # served by the leader, whichever member gets the request
+# A member returns this message during startup and graceful shutdown. A killed member cannot.
 _CLOSING_MESSAGE = "server not started"
 
 
 class PdMemberDetector(Detector):
-    """Detector over the answers of PD's members."""
+    """Detects PD members that refuse connections, time out, shut down or are reported as unhealthy."""
 
     raises = (Symptom.REFUSED, Symptom.SILENT, Symptom.CLOSING, Symptom.UNHEALTHY)
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
-        """Evaluate each member."""
+        """Evaluate the probes and health reports of each PD member."""
         for name, member in cluster.members.items():
             member_probes = [p for k, p in cluster.get_probes(name).items() if k in _MEMBER_ENDPOINTS]
             if refusal_times := [_find_down_since(p) for p in member_probes if p.reach is Reach.REFUSED]:
@@ -42,16 +42,16 @@ class PdMemberDetector(Detector):
 
 
 def _evaluate_silence(m: Member, cluster: Cluster, ledger: Ledger) -> None:
-    """Evaluate the silence of a member while another one answers the same request: the leader is not the cause."""
+    """Report a member that times out while another serves the same request, which rules out the leader."""
     probe = cluster.get_probe(m.name, "stores")
     since = _find_down_since(probe)
     ping = cluster.get_port_probe(m.name)
     if probe.reach.answered:
         ledger.clear(Symptom.SILENT, m.name, probe.at, Signal.MEMBERS)
-    # A member that answers its ping is alive: the leader, to which it forwards the request, is silent.
+    # A member that responds to pings is alive. The timeout comes from the leader that it forwards requests to.
     if probe.reach not in (Reach.SILENT, Reach.UNREACHABLE) or (ping.reach.answered and ping.at > since):
         return
-    # A sparse record holds a continuing silence once, and an old good answer in it may hide a pending one.
+    # A sparse recording stores a continuing timeout only once, and an old success may hide a pending request.
     other_probes = (cluster.get_probe(name, "stores") for name in cluster.members if name != m.name)
     fine = [o.since for o in other_probes if o.reach is Reach.OK and (not cluster.sparse or o.at > since)]
     is_long = fine and (cluster.t if cluster.sparse else probe.at) - max(since, min(fine)) >= MOMENT_S
@@ -75,26 +75,26 @@ def _find_down_since(probe: Probe) -> float:
     return probe.down_since if probe.down_since is not None else probe.at
 
 
-SETTLED_S = 4.0  # a member that was frozen claims its old leadership for up to 3 s
-MAX_TRANSFER_S = 180.0  # leadership that goes back within this time ends its transfer; later it is another one
-MIN_CHANGES = 4  # a restart of three members in turn changes the leader up to three times
+SETTLED_S = 4.0  # a resumed member claims its old leadership for up to 3s
+MAX_TRANSFER_S = 180.0  # leadership that returns within this time is part of the same transfer
+MIN_CHANGES = 4  # a rolling restart of three members changes the leader up to three times
 CHANGES_WINDOW_S = 300.0  # changes of the leader are counted in this window
-CALM_S = 120.0  # after so long without a change, the leader is stable again
+CALM_S = 120.0  # the leader counts as stable after this long without a change
 
 
 class PdLeaderDetector(Detector):
-    """Detector of a PD leader that does not answer, is replaced, or keeps changing (docs/facts/tikv.md 2.6)."""
+    """Detects a PD leader that is unresponsive, is replaced, or keeps changing (docs/facts/tikv.md 2.6)."""
 
     raises = (Symptom.LEADER_LOST, Symptom.LEADER_GONE, Symptom.LEADER_MOVED, Symptom.LEADER_UNSTABLE)
 
     def __init__(self) -> None:
-        self._leader: str | None = None  # the last one that has settled
+        self._leader: str | None = None  # the last stable leader
         self._failed_at: dict[str | None, float] = {}  # by member: when it last had a strong finding
-        self._transfers: deque[tuple[float, str, str]] = deque(maxlen=3 * MIN_CHANGES)  # when, from and to whom
+        self._transfers: deque[tuple[float, str, str]] = deque(maxlen=3 * MIN_CHANGES)  # (time, from, to)
         self._way_back: tuple[str, str] | None = None
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
-        """Evaluate whether the leader answers, and its changes."""
+        """Check for leader loss and leader changes."""
         _evaluate_leader_loss(cluster, ledger)
         failed = (f for f in ledger.active.values() if f.alone and f.component in cluster.members)
         self._failed_at.update((f.component, cluster.t) for f in failed)
@@ -131,7 +131,7 @@ class PdLeaderDetector(Detector):
             leaders = join_words([leader_name for _, _, leader_name in recent[-MIN_CHANGES:]])
             ledger.report(Symptom.LEADER_UNSTABLE, WHOLE_PD, t, value=len(recent), other=leaders)
         else:
-            is_election = old_leader in failed and len(failed) > 1  # after a lost majority any member may win
+            is_election = old_leader in failed and len(failed) > 1  # after quorum loss, any member may win
             ledger.report(Symptom.LEADER_MOVED, old_leader, t, other=new_leader, alone=not is_election)
             ledger.clear(Symptom.LEADER_MOVED, old_leader, t)
 

@@ -1,4 +1,4 @@
-"""Detectors over PD's view of stores: late heartbeats, Disconnected, no space, leaders that leave, pending peers."""
+"""Detects store problems that PD reports: late heartbeats, disconnection, full disks, leader loss and pending peers."""
 
 from __future__ import annotations
 
@@ -15,22 +15,22 @@ from console.model.vocabulary import Symptom
 from console.util.formatting import join_words
 
 HEARTBEAT_PERIOD_S = 10.0  # docs/facts/tikv.md 2.2
-LATE_HEARTBEAT_S = 12.5  # the period, the transport and the slack of a busy machine
-MIN_KNOWN_SHARE = 0.9  # of the leaders known before
-LEAVING_S = 20.0  # if no leader has left for this long, the remaining ones stay
+LATE_HEARTBEAT_S = 12.5  # the interval, plus a margin for delivery and host load
+MIN_KNOWN_SHARE = 0.9  # fraction of the previous total leader count
+LEAVING_S = 20.0  # a pause this long ends a series of leader departures
 MAX_NAMED_SUCCESSORS = 3
 
 
 class PdStoreDetector(Detector):
-    """Detector over PD's list of stores."""
+    """Detects store problems from PD's store list."""
 
     raises = (Symptom.HEARTBEAT_LATE, Symptom.DISCONNECTED, Symptom.NO_SPACE, Symptom.LEADERS_LEFT)
 
     def __init__(self) -> None:
-        self._leaders: Mapping[str, int] = {}  # by store, in the last answer
+        self._leaders: Mapping[str, int] = {}  # leader counts from the previous response
         self._leader_departures: dict[
             str, tuple[float, Mapping[str, int]]
-        ] = {}  # when one last left, and all counts before that
+        ] = {}  # by store: (time of the last departure, counts before the first)
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
         """Evaluate heartbeat ages, states, space and leader counts."""
@@ -54,13 +54,13 @@ class PdStoreDetector(Detector):
 
     def _evaluate_leaders(self, leaders: Mapping[str, int], t: float, ledger: Ledger) -> None:
         if sum(leaders.values()) < MIN_KNOWN_SHARE * sum(self._leaders.get(name, 0) for name in leaders):
-            return  # no other store has taken them: a new PD leader is still learning who leads which region
+            return  # no store gained the leaders, so a new PD leader is still rebuilding its counts
         for name, count in leaders.items():
             if count:
                 ledger.clear(Symptom.LEADERS_LEFT, name, t)
             if count >= self._leaders.get(name, 0):
                 continue
-            # Leaders may leave over several answers, so they are counted from before the first one left.
+            # Leaders can leave over several polls, so compare with the counts from before the first one left.
             left_at, before = self._leader_departures.get(name, (-LEAVING_S, {}))
             is_same_cause = t - left_at < LEAVING_S and left_at >= _find_failure_onset(name, ledger)
             before = before if is_same_cause else self._leaders
@@ -73,21 +73,21 @@ class PdStoreDetector(Detector):
 
 
 def _find_failure_onset(name: str, ledger: Ledger) -> float:
-    """Return when a store went down or lost its peers, or minus infinity. Earlier leaders left for another reason."""
+    """Return when a store went down or lost its peers, or minus infinity. Earlier leader moves are unrelated."""
     findings = (f for f in ledger.active.values() if f.component == name and f.alone)
     onsets = (f.onset for f in findings if SYMPTOMS[f.symptom].shows in (Kind.OUTAGE, Kind.PEER_LINK))
     return min(onsets, default=-math.inf)
 
 
 def _evaluate_heartbeats(name: str, pd: PdStore, is_late: bool, are_all_late: bool, ledger: Ledger) -> None:
-    # The store may have failed, or come back, at any time between two heartbeats.
+    # The store may have failed or recovered at any time between two heartbeats.
     onset = pd.state_since if pd.beat_at is None else pd.beat_at + HEARTBEAT_PERIOD_S / 2
     if not is_late:
         ledger.clear(Symptom.HEARTBEAT_LATE, name, pd.at)
     elif not are_all_late:
         is_extreme = pd.at - (pd.beat_at or 0.0) > MAX_BUSY_HEARTBEAT_AGE_S
         ledger.report(Symptom.HEARTBEAT_LATE, name, onset, is_extreme=is_extreme)
-    # If PD misses a store whose heartbeat was on time, PD's clock has jumped, and the next heartbeat decides.
+    # If PD reports a store as down despite a timely heartbeat, PD's clock has jumped. Wait for the next heartbeat.
     is_clock_jump = pd.beat_at is not None and not is_late and pd.at - pd.state_since < LATE_HEARTBEAT_S
     if pd.state not in ("Disconnected", "Down"):
         ledger.clear(Symptom.DISCONNECTED, name, pd.at)
@@ -95,12 +95,12 @@ def _evaluate_heartbeats(name: str, pd: PdStore, is_late: bool, are_all_late: bo
         ledger.report(Symptom.DISCONNECTED, name, onset, other=pd.state or "", is_extreme=True)
 
 
-SAME_CAUSE_WINDOW_S = 12.0  # an election, and the new leader's first report of the peers it cannot reach
-MIN_PENDING_S = 5.0  # until PD's next count; a peer that only lags is not pending any more by then
+SAME_CAUSE_WINDOW_S = 12.0  # time for an election and the new leader's first pending-peer report
+MIN_PENDING_S = 5.0  # until PD's next count, by which time a lagging peer has caught up
 
 
 class PdPeersDetector(Detector):
-    """Detector of a store that is cut off from its peers, but not from PD: leaders leave it, and peers are pending."""
+    """Detects a store that is partitioned from its peers but not from PD, using leader losses and pending peers."""
 
     raises = (Symptom.PEERS_PENDING,)
 
@@ -110,7 +110,7 @@ class PdPeersDetector(Detector):
         self._pending_since: float | None = None
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
-        """Follow leaders and pending peers."""
+        """Correlate leader losses with pending peers."""
         if ledger.noise.is_void(Signal.PD):
             return
         # PD's own transfers are in its list of operators; elections are not.
@@ -125,7 +125,7 @@ class PdPeersDetector(Detector):
             ledger.clear_all(self.raises)
             return
         since = self._pending_since = self._pending_since or cluster.t
-        # A store that is cut off still claims its leaders, so others seem to lose theirs too: one cause, one finding.
+        # A partitioned store still claims its leaders, so others appear to lose theirs. Report only one finding.
         if self._last_loser is not None and not any(symptom in self.raises for _, symptom, _ in ledger.active):
             name, lost_at = self._last_loser
             if abs(since - lost_at) <= SAME_CAUSE_WINDOW_S and cluster.t - since >= MIN_PENDING_S:

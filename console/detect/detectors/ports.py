@@ -1,4 +1,4 @@
-"""Detectors over the console's probes of each process: refusal, silence, a closed connection, patchy answers."""
+"""Detects refused, closed, timed-out and intermittent connections from the port probes."""
 
 from __future__ import annotations
 
@@ -14,27 +14,28 @@ from console.model.observation import Reach
 from console.model.vocabulary import Symptom
 
 MIN_SILENCE_S = 1.0
-MIN_SILENCE_ROUND_TRIPS = 25  # of the target's usual ones, if that is longer; a moment is enough on any host
-EVENT_SOURCE = "docker events"  # a source that ends at the same moment as the engine
-DIRECT_PROBE_GRACE_S = 1.5  # within this time a process is probed at its own address too
+MIN_SILENCE_ROUND_TRIPS = 25  # in baseline round trips; the threshold is capped at `MOMENT_S`
+EVENT_SOURCE = "docker events"  # this source fails as soon as the engine does
+DIRECT_PROBE_GRACE_S = 1.5  # a direct probe follows within this time
 _PUBLISHED_SYMPTOMS = (Symptom.REFUSED, Symptom.SILENT, Symptom.UNREACHABLE, Symptom.CLOSED)
-# A frozen process accepts at its own address too; one that is cut off does not (docs/facts/diagnosis.md 3.2).
+# At its instance address, a paused process accepts connections but a partitioned one does not (docs/facts/diagnosis.md
+# 3.2).
 _SYMPTOM_BY_DIRECT_REACH = {Reach.SILENT: Symptom.HANGS, Reach.UNREACHABLE: Symptom.OUT_OF_REACH}
 
 
 class PortDetector(Detector):
-    """Detector over the console's requests to the health ports of all servers."""
+    """Detects servers whose health port refuses connections, closes them or times out."""
 
     raises = (*_PUBLISHED_SYMPTOMS, *_SYMPTOM_BY_DIRECT_REACH.values())
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
-        """Evaluate every probed process by its own consecutive misses."""
+        """Evaluate each server's consecutive probe failures."""
         for name, probe in list_published_probes(cluster):
             direct = cluster.get_probe(name, "direct")
             symptom = _find_symptom(name, probe, cluster)
             if symptom is not None and not _is_engine_down(direct, probe, cluster):
                 onset = probe.down_since if probe.down_since is not None else cluster.t
-                if symptom in (Symptom.REFUSED, Symptom.CLOSED):  # a silence before it may have had another cause
+                if symptom in (Symptom.REFUSED, Symptom.CLOSED):  # an earlier timeout may have another cause
                     onset = max(onset, probe.at - DIRECT_PROBE_GRACE_S)
                 ledger.report(symptom, name, onset)
             if not ledger.active:
@@ -58,14 +59,14 @@ def _find_symptom(name: str, probe: Probe, cluster: Cluster) -> Symptom | None:
     needed_s = max(MIN_SILENCE_S, MIN_SILENCE_ROUND_TRIPS * (probe.baseline_rtt_ms or 0.0) / 1000)
     if probe.at - probe.down_since < min(needed_s, MOMENT_S):
         return None
-    # The console's own bridge to a pod accepts the connection, whatever the pod does.
+    # The console's local proxy to a pod accepts connections regardless of the pod's state.
     return Symptom.SILENT if probe.reach is Reach.SILENT and not cluster.traits.is_proxied else Symptom.UNREACHABLE
 
 
 def _is_engine_down(direct: Probe, probe: Probe, cluster: Cluster) -> bool:
-    """Return whether the engine has closed a published port, while the process behind it still answers.
+    """Return whether a published port is closed because the engine is down, while the process still responds.
 
-    While the engine itself is silent, a closed port means nothing until the process was probed at its own address.
+    While the engine is unresponsive, a closed port is inconclusive until the process has been probed directly.
     """
     if direct.last_ok is None or probe.down_since is None:
         return False
@@ -76,26 +77,27 @@ def _is_engine_down(direct: Probe, probe: Probe, cluster: Cluster) -> bool:
 
 PATCHY_WINDOW_S = 10.0
 PATCHY_CALM_S = 6.0
-MIN_OUTCOMES = 4  # requests without an answer, and as many with one
-MIN_CHANGES = 5  # between the two
+MIN_OUTCOMES = 4  # minimum number of both failures and successes
+MIN_CHANGES = 5  # minimum transitions between failure and success
 
 
 class IntermittentDetector(Detector):
-    """Detector of a process that answers some requests and not others.
+    """Detects a process that responds to some requests but not others.
 
-    A silent one misses every request, and a flapping link alternates between whole seconds with and without answers.
+    By contrast, an unresponsive process fails every request, and a flapping link fails for seconds at a time.
     """
 
     raises = (Symptom.PATCHY,)
 
     def __init__(self) -> None:
         self._samples = Samples()
-        # Time and success of the latest requests, by address: two addresses together would look patchy in any silence.
+        # Recent (time, success) results. Addresses are tracked separately, because mixing them would make an outage
+        # look intermittent.
         self._outcomes: dict[tuple[str, bool], deque[tuple[float, bool]]] = defaultdict(deque)
         self._missed_at: dict[str, float] = {}
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
-        """Evaluate the new outcomes of every process."""
+        """Evaluate the new probe results of each server."""
         for name, published_probe in list_published_probes(cluster):
             for is_direct, probe in ((False, published_probe), (True, cluster.get_probe(name, "direct"))):
                 if probe.at and self._samples.take((name, is_direct), probe.at):

@@ -1,7 +1,7 @@
-"""Detector of a process that alone answers its probe more slowly than before: always by the same time, or often.
+"""Detects a process whose probe responses are constantly or frequently slower than its baseline.
 
-On a busy host all processes are late at the same moments, so each is compared with the others too: in how often its
-answers are late, and in how long they wait.
+A busy host slows all processes at the same time, so each process is also compared with the others, by both the
+frequency and the size of its delays.
 """
 
 from __future__ import annotations
@@ -19,22 +19,22 @@ from console.model.cluster import MISSES_UNTIL_LOST, Cluster, Probe
 from console.model.observation import Reach
 from console.model.vocabulary import Symptom
 
-# Even on a noisy host one of twelve answers is fast; if all packets are delayed, none is.
+# Even on a noisy host, one in twelve responses is fast. If all packets are delayed, none is.
 ROUND_TRIP = Tuning(ratio=2.0, least=12.0, run=12, warm_up=30, window=480)
 RECENT_S = 10.0
 MIN_LATE = 6
-MIN_LATE_SHARE = 0.2  # of the recent answers
-MIN_LATE_EXCESS = 2.5  # times the share of any other process
-MAX_EVEN_SPREAD = 0.3  # of the median, down to the fastest answer; a busy host spreads only the slower half
-MAX_CPU_WAIT_MS = 115.0  # a throttled process answers in the next CPU period of 100 ms at the latest
-TIMEOUT_MS = 500.0  # a single time-out counts as an answer that is so late; several in a row are a silence
+MIN_LATE_SHARE = 0.2  # fraction of recent responses
+MIN_LATE_EXCESS = 2.5  # required multiple of any other process's slow fraction
+MAX_EVEN_SPREAD = 0.3  # (median - fastest) / median; a busy host affects only the slower half
+MAX_CPU_WAIT_MS = 115.0  # a throttled process responds within the next 100ms CPU period
+TIMEOUT_MS = 500.0  # latency assigned to an isolated timeout; consecutive timeouts are an outage
 
 
 @dataclass
 class _Target:
     series: Baseline = field(default_factory=lambda: Baseline(ROUND_TRIP))
-    recent: deque[tuple[float, float]] = field(default_factory=deque)  # time and ms of the recent answers
-    late: deque[tuple[float, float]] = field(default_factory=deque)  # time and ms of the late ones among them
+    recent: deque[tuple[float, float]] = field(default_factory=deque)  # (time, ms) of recent responses
+    late: deque[tuple[float, float]] = field(default_factory=deque)  # the slow subset of `recent`
     late_at: float = 0.0
 
     @property
@@ -46,7 +46,7 @@ class _Target:
         return self.recent[-1][0]
 
     def calculate_wait_ms(self, share: float) -> float:
-        """Return by how much the slowest `share` of the recent answers typically exceed a fast one."""
+        """Return the median excess latency of the slowest `share` of recent responses."""
         delays = sorted((ms for _, ms in self.recent), reverse=True)
         fast_ms = min(delays[-1], self.series.expected or delays[-1])
         return median(delays[: max(1, round(share * len(delays)))]) - fast_ms
@@ -64,7 +64,7 @@ class _Target:
 
 
 class RoundTripDetector(Detector):
-    """Detector over the round trips of the console's probes, if the stream holds them."""
+    """Detects slow servers from probe round-trip times, if the observations include them."""
 
     raises = (Symptom.DELAYED, Symptom.SLOW, Symptom.LONG_TAIL, Symptom.ALL_LATE)
 
@@ -73,7 +73,7 @@ class RoundTripDetector(Detector):
         self._targets: dict[str, _Target] = defaultdict(_Target)
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
-        """Evaluate every process with a new answer, and their host."""
+        """Evaluate each process with a new response, then check for host-wide slowness."""
         answered_probes = []
         for name, probe in list_published_probes(cluster):
             if self._samples.take(name, probe.at) and (ms := _read_delay(name, probe, ledger)) is not None:
@@ -85,7 +85,7 @@ class RoundTripDetector(Detector):
         fresh = [
             target for target in self._targets.values() if target.recent and cluster.t - target.answered_at < RECENT_S
         ]
-        if not fresh:  # The console was suspended after these answers.
+        if not fresh:  # The console was suspended after these responses.
             return
         shares = sorted((target.late_share for target in fresh), reverse=True)
         for name in answered_probes:
@@ -109,7 +109,7 @@ def _read_delay(name: str, probe: Probe, ledger: Ledger) -> float | None:
 
 
 def _evaluate_delay(name: str, target: _Target, common_share: float, cluster: Cluster, ledger: Ledger) -> None:
-    """Report that every answer is late by the same time. Where the kernel measures the path, that is only a hint."""
+    """Report a constant delay. This is only a hint if TCP path statistics are available."""
     series = target.series
     if not series.is_unusual or not series.deviates(series.values[-1]):
         ledger.clear(Symptom.DELAYED, name, target.answered_at)
@@ -117,27 +117,27 @@ def _evaluate_delay(name: str, target: _Target, common_share: float, cluster: Cl
         onset = max([series.since, *(t for t, ms in target.late if ms * ROUND_TRIP.ratio < series.level)])
         is_standalone = cluster.get_probe(name, "direct").path_ms is None
         ledger.report(Symptom.DELAYED, name, onset, value=series.level, baseline=series.expected, alone=is_standalone)
-    if ledger.find(Symptom.DELAYED, name):  # these late answers are explained
+    if ledger.find(Symptom.DELAYED, name):  # the constant delay explains these slow responses
         target.late.clear()
 
 
 def _evaluate_lateness(
     name: str, target: _Target, highest_share: float, fresh_targets: Iterable[_Target], ledger: Ledger
 ) -> None:
-    """Report that many answers are late.
+    """Report a process with frequent slow responses.
 
     Args:
-        highest_share: Of any other process.
-        fresh_targets: All processes that have answered recently.
+        highest_share: The highest fraction of slow responses among the other processes.
+        fresh_targets: All processes that have responded recently.
     """
     delays = sorted(ms for _, ms in target.late)
     if len(delays) >= MIN_LATE and target.late_share >= max(MIN_LATE_SHARE, MIN_LATE_EXCESS * highest_share):
-        onset = target.late[1][0]  # a single answer may be late at any time
+        onset = target.late[1][0]  # the first slow response may be noise
         is_standalone = _is_slower_than_others(target, fresh_targets)
         ledger.report(
             Symptom.SLOW, name, onset, value=median(delays), baseline=target.series.expected, alone=is_standalone
         )
-        if delays[-2] > MAX_CPU_WAIT_MS:  # lost packets wait ever longer
+        if delays[-2] > MAX_CPU_WAIT_MS:  # retransmission backoff produces longer delays
             ledger.report(Symptom.LONG_TAIL, name, onset, value=delays[-1])
     elif target.late_share <= max(highest_share, MIN_LATE_SHARE / MIN_LATE_EXCESS):
         for symptom in (Symptom.SLOW, Symptom.LONG_TAIL):
@@ -145,10 +145,10 @@ def _evaluate_lateness(
 
 
 def _is_slower_than_others(target: _Target, fresh_targets: Iterable[_Target]) -> bool:
-    """Return whether the late answers of a process wait unusually long beside the slowest ones of the others.
+    """Return whether a process's slow responses are much slower than those of the other processes.
 
-    A count of late answers is not enough. Each process has its own limit for them, and on a busy host chance decides
-    which of the equally slow answers exceed theirs.
+    Counting slow responses is not enough. Each process has its own threshold, so on a busy host, equally slow responses
+    exceed some thresholds and not others.
     """
     share = target.late_share
     waits_ms = [other_target.calculate_wait_ms(share) for other_target in fresh_targets if other_target is not target]

@@ -1,8 +1,8 @@
-"""Detector of slow disks and slow links by TiKV's slow scores, which PD shows for every store.
+"""Detects slow disks and slow links from the TiKV slow scores that PD reports.
 
-A score doubles within seconds while a store's tests are late, and takes minutes to fall afterwards
-(docs/facts/tikv.md 2.5). So it dates a beginning and never tells the present: where the store's own figures do, a score
-is only a hint.
+A score doubles within seconds while a store's health checks are slow, but takes minutes to fall (docs/facts/tikv.md
+2.5). It therefore shows when a problem began, not whether it continues. If store metrics are available, the score is
+only a hint.
 """
 
 from __future__ import annotations
@@ -20,12 +20,12 @@ from .store_links import Link, find_common_store
 
 MIN_SCORE = 8  # a healthy store has a score of 1
 MAX_SCORE = 100
-RECENT_RISE_S = 25.0  # two heartbeats; a score that has not risen for longer comes from an earlier slowness
-MIN_APPENDS = 5.0  # a second; a store that appends so often without waiting has a healthy disk
+RECENT_RISE_S = 25.0  # two heartbeats; a score with no rise in this time reflects past slowness
+MIN_APPENDS = 5.0  # appends/s; this rate at normal latency shows that the disk is healthy
 
 
 class SlowScoreDetector(Detector):
-    """Detector over the scores of the stores' disks, and those that they give their links to each other."""
+    """Detects rising disk and network slow scores."""
 
     raises = (Symptom.SLOW_SCORE, Symptom.NETWORK_SCORE)
     reads = (Symptom.DISK_WAITS,)
@@ -34,12 +34,12 @@ class SlowScoreDetector(Detector):
         self._samples = Samples()
         self._scores: dict[
             tuple[str, int | None], tuple[int, float]
-        ] = {}  # by store and peer: the score, its last rise
-        self._healthy_at: dict[str, float] = {}  # when the score of a disk was last low
-        self._slow_links: dict[str, set[Link]] = {}  # by the store that scores them
+        ] = {}  # by (store, peer): (score, time of the last rise)
+        self._healthy_at: dict[str, float] = {}  # when each disk's score was last low
+        self._slow_links: dict[str, set[Link]] = {}  # by reporting store
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
-        """Evaluate the scores that have just risen. If those of all disks rise, their host is slow and no disk is."""
+        """Evaluate recently risen scores. If all disk scores rise, the host is slow rather than any one disk."""
         if ledger.noise.is_void(Signal.PD):
             return
         pd_stores = {n: s.pd for n, s in cluster.stores.items() if s.pd is not None}
@@ -54,7 +54,7 @@ class SlowScoreDetector(Detector):
         for name, pd in fresh:
             is_first = name not in self._slow_links
             scores = {peer: score for peer, score in pd.network_scores.items() if names.get(peer, name) != name}
-            if not is_first:  # PD lists no score for a link that is healthy
+            if not is_first:  # PD omits the scores of healthy links
                 for peer in scores:
                     self._scores.setdefault((name, peer), (1, -math.inf))
             slow = (p for p, score in scores.items() if self._has_risen((name, p), score, pd.at) and score >= MIN_SCORE)
@@ -66,7 +66,7 @@ class SlowScoreDetector(Detector):
         ledger.clear_all((Symptom.NETWORK_SCORE,), but=frozenset[str]().union(*links))
 
     def _has_risen(self, key: tuple[str, int | None], score: int, reported_at: float) -> bool:
-        """Note a score, and return whether it rose within two heartbeats. The first one of a session may be old."""
+        """Record a score and return whether it rose within two heartbeats. The first score seen never counts."""
         before, rose_at = self._scores.get(key, (score, -math.inf))
         self._scores[key] = score, reported_at if score > before else rose_at
         return reported_at - self._scores[key][1] <= RECENT_RISE_S
@@ -80,7 +80,7 @@ class SlowScoreDetector(Detector):
         writes = store.metrics is not None and is_scraped and store.metrics.rates.get("append_n", 0.0) >= MIN_APPENDS
         is_healthy = score < MIN_SCORE or (writes and not _has_slow_writes(store, cluster, ledger))
         if not is_healthy and (is_rising or (score >= MAX_SCORE and ledger.find(Symptom.SLOW_SCORE, name))):
-            # A score that is high already rises with every hiccup. A store that is not probed is on another host.
+            # An already high score rises on any brief delay. An unprobed store is on another host.
             is_standalone = not is_scraped or pd.at - self._healthy_at.get(name, -math.inf) <= RECENT_RISE_S
             onset = pd.at - HEARTBEAT_PERIOD_S
             ledger.report(
@@ -96,7 +96,10 @@ class SlowScoreDetector(Detector):
 
 
 def _has_slow_writes(store: Store, cluster: Cluster, ledger: Ledger) -> bool:
-    """Return whether a store writes slower than it did, or than all others: it may have been slow from the start."""
+    """Return whether a store's writes are slower than its baseline, or than those of all other stores.
+
+    The second check covers a store that was already slow when the session began.
+    """
     waits = {n: calculate_mean_ms(s.metrics, "append_s", "append_n") for n, s in cluster.stores.items() if s.metrics}
     own_wait = waits.pop(store.name, None) or 0.0
     longest_other_wait = max(filter(None, waits.values()), default=math.inf)

@@ -1,4 +1,4 @@
-"""Detector of a store that was away for so long that it catches up by snapshots (docs/facts/tikv.md 3.6)."""
+"""Detects a store that was down so long that it needs snapshots to catch up (docs/facts/tikv.md 3.6)."""
 
 from __future__ import annotations
 
@@ -10,20 +10,20 @@ from console.model.vocabulary import FaultWord, Symptom, Trait, list_symptoms
 
 from .metrics import FRESH_SCRAPE_S, find_middle
 
-RETURN_S = 30.0  # after its return; later snapshots are those of PD's balancing
+RETURN_S = 30.0  # snapshots later than this after recovery are attributed to rebalancing
 
 
 class SnapshotDetector(Detector):
-    """Detector over the snapshots that a store applies soon after an absence."""
+    """Detects snapshots that a store applies shortly after an outage."""
 
     raises = (Symptom.SNAPSHOTS_NEEDED,)
     reads = list_symptoms(Trait.MISSES_RAFT_LOG)
 
     def __init__(self) -> None:
         self._samples = Samples()
-        self._unreachable_at: dict[str | None, float] = {}  # by component: when it was last absent
-        self._last_metrics: dict[str, StoreMetrics] = {}  # by store: its scrape before
-        self._applied_counts: dict[str, float] = {}  # by store: the snapshots of the finding that lasts
+        self._unreachable_at: dict[str | None, float] = {}  # by component: when it was last unreachable
+        self._last_metrics: dict[str, StoreMetrics] = {}  # by store: the previous scrape
+        self._applied_counts: dict[str, float] = {}  # by store: snapshot count of the active finding
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
         """Evaluate every store with a new scrape."""

@@ -1,7 +1,7 @@
-"""Detector over the stores' reports on their links: to each other, and to PD.
+"""Detects store-to-store and store-to-PD link problems from store metrics.
 
-Stores test their links to each other ten times a second. Depending on its version, TiKV counts every test, so that
-missing ones show a lost link, or only the late ones, so that a row of them shows problem (docs/facts/tikv.md 2.5).
+Stores probe each other ten times per second. Some TiKV versions count every probe, so missing probes indicate a lost
+link. Others count only slow probes, so a high count indicates a problem (docs/facts/tikv.md 2.5).
 """
 
 from __future__ import annotations
@@ -18,16 +18,16 @@ from .metrics import FRESH_SCRAPE_S, calculate_mean_ms, find_middle
 
 TEST_RATE = Tuning(ratio=0.5)
 TEST_DURATION = Tuning(ratio=3.0, least=5.0)
-# Where only late tests are counted: a busy host causes less than one in two seconds, a bad link five to ten a second.
+# For versions that count only slow probes: a busy host causes under 0.5/s, and a bad link 5-10/s.
 MIN_LATE_RATE = 2.0
 MIN_LATE_MS = 100.0
-LOST_LINK_MS = 1500.0  # measured: 2 to 3.4 s for a link that is cut, up to 1.3 s under a loss of 30 %
+LOST_LINK_MS = 1500.0  # measured: 2-3.4s in a partition, and up to 1.3s with 30% packet loss
 
 Link = frozenset[str]
 
 
 class StoreLinksDetector(Detector):
-    """Detector over the links that the stores' own metrics report."""
+    """Detects lost or slow peer links, and failed requests to PD."""
 
     raises = (Symptom.PEERS_LOST, Symptom.PEERS_SLOW, Symptom.PD_LOST)
 
@@ -35,7 +35,7 @@ class StoreLinksDetector(Detector):
         self._samples = Samples()
         self._rates: dict[tuple[str, str], Baseline] = defaultdict(lambda: Baseline(TEST_RATE))
         self._durations: dict[tuple[str, str], Baseline] = defaultdict(lambda: Baseline(TEST_DURATION))
-        self._reports: dict[str, tuple[float, dict[str, Symptom]]] = {}  # by store: when, and its bad links by peer
+        self._reports: dict[str, tuple[float, dict[str, Symptom]]] = {}  # by store: (time, bad links by peer)
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
         """Evaluate every store with a new scrape."""
@@ -59,12 +59,12 @@ class StoreLinksDetector(Detector):
         return {peer: symptom for peer, symptom in evaluated_links if symptom is not None}
 
     def _evaluate_link(self, name: str, peer: str, m: StoreMetrics) -> Symptom | None:
-        """Return what is wrong with one link, by the tests a second and their mean duration."""
+        """Return a link's symptom, if any, based on its probe rate and mean probe duration."""
         rate = m.rates[f"net_n/{peer}"]
         ms = calculate_mean_ms(m, f"net_s/{peer}", f"net_n/{peer}")
         rates = self._rates[name, peer]
         durations = self._durations[name, peer]
-        # A starved host makes several tests a second late, so only tests that were in time show that all are counted.
+        # An overloaded host also produces several slow probes per second, so only fast ones prove that all are counted.
         counts_all = (rates.expected or 0.0) >= 1 and (durations.expected or 0.0) < MIN_LATE_MS
         if not counts_all and ms is not None and rate >= MIN_LATE_RATE and ms >= MIN_LATE_MS:
             return Symptom.PEERS_LOST if ms >= LOST_LINK_MS else Symptom.PEERS_SLOW
@@ -77,7 +77,7 @@ class StoreLinksDetector(Detector):
         return Symptom.PEERS_SLOW if is_slow else None
 
     def _evaluate_links(self, symptom: Symptom, t: float, cluster: Cluster, ledger: Ledger) -> None:
-        """Report the store that all bad links have in common, if two stores say so."""
+        """Report the store that all bad links have in common, if at least two stores report them."""
         fresh = {
             name: links
             for name, (reported_at, links) in self._reports.items()
@@ -95,6 +95,6 @@ class StoreLinksDetector(Detector):
 
 
 def find_common_store(links: set[Link], stores: Collection[str]) -> str | None:
-    """Return the store in every bad link, if it has at least two of them (or the only one that it can have)."""
+    """Return the store common to all bad links. Requires two bad links, or one in a two-store cluster."""
     common = frozenset.intersection(*links) if links else frozenset()
     return min(common) if len(common) == 1 and len(links) >= min(2, len(stores) - 1) else None
