@@ -1,4 +1,6 @@
-"""The simulated cluster: `physics` is pure and seeded, `wire` serves it over the real protocols, `server` runs both.
+"""The simulated TiKV cluster.
 
-Only `evaluate`, `session` and `cli` may import this package; the others see only its wires.
+`physics` is a deterministic, seeded model without I/O. `wire` exposes that model over the real protocols, and `server`
+runs both. Only `evaluate`, `session` and `cli` may import this package. All other code reaches the simulator through
+its sockets.
 """

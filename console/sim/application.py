@@ -1,4 +1,4 @@
-"""The applications of the simulator. An order is one transaction: a timestamp from PD, then a write to a region."""
+"""Simulated applications. Each order is one transaction: get a timestamp from PD, then write to a region."""
 
 from __future__ import annotations
 
@@ -15,22 +15,22 @@ from console.sim.virtual_client import Outcome, OutcomeHandler, VirtualClient
 CALL_TIMEOUT_S = 1.0
 NO_TIMEOUT_S = 86_400.0
 ORDER_KEY = b"shop/order"
-# Runs a function in the thread of the world, at its present time.
+# Runs a function in the simulator thread, at the current simulated time.
 WorldCall = Callable[[Callable[[World], None]], Awaitable[None]]
 
 
 class _Shop:
-    """One process. It remembers the servers that answered last, and tries the next ones after a failure."""
+    """An application process that prefers the last servers that responded and fails over to the others."""
 
     def __init__(self, world: World, kind: SimulatedKind) -> None:
         self._world = world
         self._client = VirtualClient(world, name="application")
         self._pd_timeout_s = NO_TIMEOUT_S if kind is SimulatedKind.STUCK else CALL_TIMEOUT_S
-        self._members = sorted(world.pd.members)  # the one to ask comes first
+        self._members = sorted(world.pd.members)  # in order of preference
         self._store = 0
 
     def place_order(self, on_end: Callable[[str], None]) -> None:
-        """Begin an order. `on_end` gets why it failed, or an empty text."""
+        """Start an order. `on_end` receives an error message, or an empty string on success."""
         self._request_timestamp(list(self._members), on_end)
 
     def _request_timestamp(self, members: list[str], on_end: Callable[[str], None]) -> None:
@@ -68,7 +68,7 @@ class _Shop:
 
 
 class SimulatedApplication:
-    """Implements `Application`. It prints nothing, and never ends by itself."""
+    """A simulated `Application` that produces no output and never exits on its own."""
 
     can_restart = True
     end = ""
@@ -99,7 +99,7 @@ class SimulatedApplication:
         errors = asyncio.Queue[str](1)
 
         def report_end(error: str) -> None:
-            with contextlib.suppress(RuntimeError):  # the session has ended meanwhile
+            with contextlib.suppress(RuntimeError):  # the event loop is already closed
                 loop.call_soon_threadsafe(errors.put_nowait, error)
 
         await self._call(partial(self._place_order, report_end))

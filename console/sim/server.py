@@ -1,7 +1,7 @@
-"""The simulated cluster as a server: one background thread with its own event loop, real sockets and real time.
+"""Serves the simulated cluster over real sockets in real time, from a background thread with its own event loop.
 
 server = SimServer(seed=7, speed=1.0)
-where = server.start()          # SimAddresses
+addresses = server.start()
 server.call(lambda world: world.now)
 server.close()
 """
@@ -45,14 +45,14 @@ from .wire.kubernetes.server import KubeServer, format_kubeconfig
 
 T = TypeVar("T")
 Handler = Callable[[web.BaseRequest], Coroutine[Any, Any, web.StreamResponse]]
-# Errors inside belong to the logging of the calling program; they must never reach the terminal by themselves.
+# Leave log handling to the calling program, so that simulator errors never print directly to the terminal.
 LOG = logging.getLogger("console.sim")
 LOG.addHandler(logging.NullHandler())
 START_DEADLINE_S = 20.0
 CLOSE_DEADLINE_S = 5.0
 CALL_DEADLINE_S = 10.0
 PD_PORT = 2379
-MAX_OWN_ADDRESSES = 240  # of one /24 on the loopback
+MAX_OWN_ADDRESSES = 240  # the addresses must fit into one loopback /24
 MAX_FOLDER_LENGTH = 86
 KUBECONFIG_NAME = "kubeconfig"
 
@@ -66,13 +66,13 @@ class SimAddresses(Struct, frozen=True):
     pd: dict[str, str]
     status: dict[str, str]
     anthropic: str
-    # Service -> the container's own loopback address, which has the real port numbers too; empty if the system has no
-    # 127/8 (macOS).
+    # Service name -> the container's dedicated loopback address, which uses the real port numbers. Empty if the system
+    # does not route all of 127/8 (macOS).
     direct: dict[str, str] = field(default_factory=dict)
-    kubeconfig: str = ""  # the file that leads to the simulated API server, if there is one
+    kubeconfig: str = ""  # path to the kubeconfig for the simulated API server, if enabled
 
     def format_client_lines(self) -> list[str]:
-        """Format the addresses that the usual clients (`docker`, `pd-ctl`) need as `NAME=VALUE`."""
+        """Format the `NAME=VALUE` settings for standard clients such as `docker` and `pd-ctl`."""
         if self.kubeconfig:
             return [f"KUBECONFIG={self.kubeconfig}"]
         engines = self.docker_host.split()
@@ -91,20 +91,21 @@ class SimAddresses(Struct, frozen=True):
 
 
 class SimServer:
-    """Runs a simulated cluster until it is closed. It cannot be restarted; `start` and `close` work from any thread.
+    """Runs a simulated cluster and serves its Docker, PD, TiKV and model APIs.
+
+    Use it as a context manager, or call `start` and `close` from any thread. Use `call` to access the world safely
+    while it runs. A closed server cannot be restarted.
 
     Args:
         speed: Simulated seconds per real second.
-        warmup: Simulated seconds that pass before anything is served, so that there is a past.
-        epoch: Unix time of the first served moment; now by default. Set it for records that do not depend on the clock.
-        model: The Anthropic endpoint, if not the usual one.
-        engine: The version of the simulated engine, a name of `ENGINE_PROFILES`.
-        hosts: The number of machines with an engine each, among which the containers are spread.
-        kube: The containers are pods, which are started again when they end. A simulated API server with Chaos Mesh
-            is served beside the engine.
-        tls: The context of the ports of PD and the stores.
-        **cluster: Fields of `ClusterSpec`. Unless they are given, each store has four regions, and the subnet is one
-            that is free on this machine.
+        warmup: Simulated seconds to run before serving, so that the cluster has a history.
+        epoch: The Unix time at which serving starts. Defaults to now. Set it for reproducible recordings.
+        model: A replacement for the default mock Anthropic endpoint.
+        engine: The engine version to imitate, as a key of `ENGINE_PROFILES`.
+        hosts: The number of hosts to spread the containers across. Each has its own engine.
+        kube: Treat the containers as pods that restart on exit, and also serve a Kubernetes API with Chaos Mesh.
+        tls: The TLS context for the PD and store ports.
+        **cluster: `ClusterSpec` fields. The defaults are four regions per store and a free local subnet.
     """
 
     def __init__(
@@ -148,12 +149,12 @@ class SimServer:
         self._is_closed = False
         self._thread = threading.Thread(target=self._run_thread, name="simulator", daemon=True)
 
-    # -- for the caller ----------------------------------------------------------------------------------------------
+    # -- public API --------------------------------------------------------------------------------------------------
 
     def start(self) -> SimAddresses:
-        """Begin to serve, and return when every port listens.
+        """Start serving, and return the addresses once every port is listening.
 
-        Raises OSError or RuntimeError if that is not possible.
+        Raises `OSError` or `RuntimeError` if startup fails.
         """
         atexit.register(self.close)
         self._thread.start()
@@ -164,9 +165,9 @@ class SimServer:
             raise RuntimeError("the simulator timed out during startup") from None
 
     def call(self, fn: Callable[[World], T]) -> T:
-        """Run `fn(world)` in the simulator's thread, at the world's present time, and return its result.
+        """Run `fn(world)` in the simulator thread at the current simulated time, and return its result.
 
-        Raises whatever `fn` raises, and RuntimeError if the simulator is not running.
+        Exceptions from `fn` propagate. Raises `RuntimeError` if the simulator is not running.
         """
         loop = self._loop
         clock = self._clock
@@ -179,7 +180,7 @@ class SimServer:
                 clock.sync()
                 result = fn(clock.world)
                 clock.wake()
-            except BaseException as error:  # noqa: BLE001 - handed to the caller as it is
+            except BaseException as error:  # noqa: BLE001 - re-raised in the calling thread
                 future.set_exception(error)
             else:
                 future.set_result(result)
@@ -188,9 +189,9 @@ class SimServer:
         return future.result(CALL_DEADLINE_S)
 
     def close(self) -> None:
-        """Stop serving.
+        """Stop serving, close all sockets and remove the temporary directory.
 
-        Every socket and the folder are removed when it returns. Idempotent; it takes seconds at the most.
+        This is idempotent and takes at most a few seconds.
         """
         if self._is_closed:
             return
@@ -213,10 +214,10 @@ class SimServer:
 
     @property
     def addresses(self) -> SimAddresses:
-        """The addresses of the server; raises if it did not start."""
+        """The server's addresses. Raises an exception if startup failed."""
         return self._ready_future.result(START_DEADLINE_S)
 
-    # -- in the thread -----------------------------------------------------------------------------------------------
+    # -- simulator thread --------------------------------------------------------------------------------------------
 
     def _run_thread(self) -> None:
         try:
@@ -239,7 +240,7 @@ class SimServer:
         self._stop = asyncio.Event()
         world = self._world = World(self._spec)
         world.advance(self._warmup)
-        if self._began is not None:  # the building took time: from here on the world's wall clock shows the real time
+        if self._began is not None:  # skip the time spent building, so the simulated clock matches real time
             world.advance(self._warmup + time.time() - self._began)
         clock = self._clock = SimClock(world, self._speed)
         ports = Ports(world, clock, direct=bool(self._subnet), tls=self._tls)
@@ -287,15 +288,15 @@ class SimServer:
                     await server.shutdown(timeout=0.05)
 
     def _make_folder(self) -> None:
-        """Make the folder of the engines' sockets, which only this user can enter."""
+        """Create a private temporary directory for the engine sockets."""
         _remove_leftovers()
         self._folder = tempfile.mkdtemp(prefix="chaos-sim-")
-        if len(self._folder) > MAX_FOLDER_LENGTH:  # a socket's path has 103 bytes at most on macOS
+        if len(self._folder) > MAX_FOLDER_LENGTH:  # macOS limits socket paths to 103 bytes
             os.rmdir(self._folder)
             self._folder = tempfile.mkdtemp(prefix="chaos-sim-", dir="/tmp")
 
     async def _serve_docker(self, api: DockerApi, host: str, servers: list[web.Server]) -> tuple[str, asyncio.Server]:
-        """Serve the socket of an engine. Returns its address, with the name of its host if there are several."""
+        """Serve an engine on a Unix socket. Returns its address, prefixed by `host=` if set, and the server."""
         path = os.path.join(self._folder, f"{host or 'docker'}.sock")
         sock = socket.socket(socket.AF_UNIX)
         before = os.umask(0o177)
@@ -304,7 +305,7 @@ class SimServer:
         finally:
             os.umask(before)
         sock.listen()
-        os.rename(f"{path}~", path)  # another simulator removes a socket of this name on which nobody listens
+        os.rename(f"{path}~", path)  # only once listening, or another simulator could remove it as stale
         os.chmod(path, 0o600)
         server = web.Server(api.handle, keepalive_timeout=75.0, access_log=None, logger=LOG, handler_cancellation=True)
         servers.append(server)
@@ -312,7 +313,7 @@ class SimServer:
         return f"{host}=unix://{path}" if host else f"unix://{path}", unix
 
     def _serve_kube(self, world: World, clock: SimClock, servers: list[web.Server], doors: list[PortListener]) -> str:
-        """Serve a Kubernetes API. Returns the path of the kubeconfig that leads there."""
+        """Serve the Kubernetes API, and return the path of its kubeconfig."""
         self.kube = KubeServer(world, clock)
         url = self._serve_http(self.kube.handle, servers, doors)
         path = Path(self._folder) / KUBECONFIG_NAME
@@ -344,20 +345,20 @@ class SimServer:
 
 
 def _spread_containers(world: World, hosts: Sequence[str]) -> None:
-    """Put the containers on the hosts in turn, each service's first one on the first host."""
+    """Assign containers to hosts round-robin, by the number at the end of the service name."""
     for container in world.engine.containers.values():
         number = re.search(r"\d+$", container.service)
         container.host = hosts[int(number[0]) % len(hosts) if number else 0]
 
 
 def _remove_leftovers() -> None:
-    """Remove what killed simulators left in the temporary folder: sockets of ours on which no process listens."""
+    """Remove the stale sockets and temporary directories left behind by killed simulators."""
     for path in Path(tempfile.gettempdir()).glob("chaos-sim-*/docker.sock"):
         with contextlib.suppress(OSError):
             folder = path.parent.lstat()
             place = path.lstat()
             if not (stat.S_ISDIR(folder.st_mode) and stat.S_ISSOCK(place.st_mode)):
-                continue  # a link that somebody created there leads to files that are not ours
+                continue  # never follow a symlink, which could point to someone else's files
             if {folder.st_uid, place.st_uid} != {os.getuid()}:
                 continue
             with socket.socket(socket.AF_UNIX) as asking:

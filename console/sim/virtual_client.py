@@ -1,7 +1,7 @@
-"""Requests to the simulated cluster without sockets, in its own time: each ends as it would over a socket.
+"""Sends requests to the simulated cluster in simulated time, without sockets but with the same outcomes.
 
-A request is a coroutine that waits on the world's timeline. It draws no random numbers of the physics, so requests do
-not change the world.
+Each request is a coroutine driven by the world's timeline. Requests use their own random stream, so they do not affect
+the simulation.
 """
 
 from __future__ import annotations
@@ -29,21 +29,21 @@ from console.sim.wire.tikv.server import StatusPort
 from .physics.store.numbers import STATUS_PORT, STORE_PORT
 
 POLL_PERIOD_S = 0.05
-ROUND_TRIP_S = 0.0008  # a round trip through the published port, connect and answer (docs/facts/diagnosis.md 3.2)
+ROUND_TRIP_S = 0.0008  # connect and response through a published port (docs/facts/diagnosis.md 3.2)
 ROUND_TRIP_SIGMA = 0.35
-# On a shared machine a request is late now and then, for no reason of the cluster's.
+# On a shared host, requests are occasionally delayed for reasons unrelated to the cluster.
 HICCUP_SHARE = 4e-4
 HICCUP_S = 0.03
-WAKEUPS_PER_HALF_TRIP = 2  # processes that need a CPU, one after the other, on each half of a round trip
+WAKEUPS_PER_HALF_TRIP = 2  # processes that must be scheduled in sequence in each direction
 SYN_RETRY_S = 1.0
-PATH_MS = 0.05  # from kernel to kernel over the engine's bridge
-MAX_RESENT = 2  # of one request, before its deadline
-MAX_QUEUE_S = 0.175  # the longest round trip under the cap of tests/records/tikv_session_quiet_host
-FULL_SHARE = 0.9  # of a cap; from there on its queue fills
+PATH_MS = 0.05  # kernel-to-kernel latency over the engine's bridge
+MAX_RESENT = 2  # maximum retransmissions per request
+MAX_QUEUE_S = 0.175  # longest round trip under the bandwidth cap in tests/records/tikv_session_quiet_host
+FULL_SHARE = 0.9  # packets start to queue above this fraction of a bandwidth cap
 
 
 class _TimelineWait:
-    """An awaitable: the coroutine continues after so many seconds of the world."""
+    """An awaitable that resumes the coroutine after `seconds` of simulated time."""
 
     def __init__(self, seconds: float) -> None:
         self.seconds = seconds
@@ -53,21 +53,21 @@ class _TimelineWait:
 
 
 class WorldClock(SimClock):
-    """A clock without real time: it sleeps on the world's timeline, and the world is always up to date."""
+    """A `SimClock` that sleeps on the world's timeline instead of in real time."""
 
     def __init__(self, world: World) -> None:
         self.world = world
         self.speed = 1.0
 
     def sync(self) -> float:
-        """Return the world's time, without a change."""
+        """Return the current simulated time without advancing it."""
         return self.world.now
 
     def wake(self) -> None:
-        """Do nothing: no task sleeps past an event."""
+        """Do nothing, because there is no background task to wake."""
 
     async def sleep(self, seconds: float) -> None:
-        """Wait on the world's timeline."""
+        """Sleep for `seconds` of simulated time."""
         await _TimelineWait(max(0.0, seconds))
 
 
@@ -76,7 +76,7 @@ OutcomeHandler = Callable[[Outcome], None]
 
 
 class TimedRequest:
-    """A request under way. `on_end` receives its response, or the error of its phase at the deadline."""
+    """An in-flight request. `on_end` receives the response, or a connect or read timeout at the deadline."""
 
     def __init__(
         self, world: World, work: Coroutine[Any, Any, Outcome], deadline_s: float, on_end: OutcomeHandler
@@ -112,10 +112,7 @@ class TimedRequest:
 
 
 class _FakeTransport:
-    """The transport of a request whose client never disconnects.
-
-    A caller that gives up closes the coroutine instead.
-    """
+    """A transport that never closes. Callers cancel a request by closing its coroutine instead."""
 
     @staticmethod
     def is_closing() -> bool:
@@ -130,11 +127,11 @@ _FAKE_REQUEST = cast(web.BaseRequest, _FakeRequest())
 
 
 class VirtualClient:
-    """Sends requests to PD members and stores.
+    """Sends requests to PD members and stores, and passes each outcome to a callback.
 
     Args:
-        published: Through the engine's proxy, else to their own addresses.
-        name: Of its own stream of random numbers.
+        published: If true, connect through the published ports. Otherwise use the container addresses.
+        name: The name of the client's random stream.
     """
 
     def __init__(self, world: World, published: bool = True, name: str = "asker") -> None:
@@ -173,7 +170,7 @@ class VirtualClient:
         )
 
     def send_raw(self, node: StoreNode, request: RawRequest, deadline_s: float, on_end: OutcomeHandler) -> None:
-        """Send a request to a store's raw API. Its outcome has the status 200 if it was served."""
+        """Send a RawKV request to a store. The outcome has status 200 on success, or 503 on a region error."""
         port = self._stores.setdefault(node.name, StatusPort(self.world, self.clock, node))
         port.chance = self.chance
 
@@ -189,7 +186,7 @@ class VirtualClient:
         )
 
     def request_timestamp(self, member: PdMember, deadline_s: float, on_end: OutcomeHandler) -> None:
-        """Ask a PD member for a timestamp. The outcome has the status 200 if it gave one, and 503 if it refused."""
+        """Request a timestamp from a PD member. The outcome has status 200 on success, or 503 if refused."""
 
         async def answer() -> WireResponse:
             return WireResponse(503 if self.world.pd.timestamps.allocate(member) is None else 200, b"")
@@ -227,14 +224,14 @@ class VirtualClient:
         draw_cpu_delay: Callable[[], float],
         set_phase: Callable[[str], None],
     ) -> Outcome:
-        """Connect, send the request and receive the response; each step depends on the state of the port."""
+        """Simulate the connect, request and response, checking the port state at each step."""
         await self.clock.sleep(self._draw_round_trip() / 2)
         state = self._get_port_state(container, port)
         if state is PortState.REFUSED:
             return {"error": "ConnectError", "msg": "Connection refused"}
         if state is PortState.RESET:
             return _build_hang_up()
-        while state is PortState.HOLE:  # the SYN is lost, and the next one is sent a second later
+        while state is PortState.HOLE:  # the SYN was dropped and is retransmitted after 1s
             await self.clock.sleep(SYN_RETRY_S)
             state = self._get_port_state(container, port)
         set_phase("ReadTimeout")
@@ -248,7 +245,7 @@ class VirtualClient:
         return {"status": response.status, "body": response.body}
 
     async def _wait_until_open(self, container: SimContainer, port: int) -> bool:
-        """Wait while the process does not read; return False if the connection was closed instead."""
+        """Wait until the process is reading, or return False if the connection closes first."""
         while (gate := self._get_port_state(container, port)) is not PortState.OPEN:
             if gate in (PortState.REFUSED, PortState.RESET):
                 return False
@@ -259,7 +256,7 @@ class VirtualClient:
         return find_port_state(self.world, container, port, self.published)[0]
 
     def _measure_path(self, container: SimContainer, port: int) -> Outcome:
-        """Return the figures that the kernel reports for the connection (`console/observe/direct_probe.py`)."""
+        """Return the kernel's TCP statistics for the connection, as in `console/observe/direct_probe.py`."""
         path = self.world.fabric.find_path(None, container, port)
         resent = 0
         while path.up and resent < MAX_RESENT and self.chance.random() < path.loss:
@@ -269,7 +266,7 @@ class VirtualClient:
         return {"resent": resent, "path_ms": round(PATH_MS * shaken + delay_s * 1000, 3)}
 
     def _draw_queue_wait(self, container: SimContainer, path: NetworkPath) -> float:
-        """Draw the seconds that a packet waits behind the responses of a store which has reached its bandwidth cap."""
+        """Draw a packet's queuing delay in seconds for a store that has reached its bandwidth cap."""
         if path.rate_in == math.inf:
             return 0.0
         served_ops = (

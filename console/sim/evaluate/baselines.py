@@ -1,4 +1,4 @@
-"""Simple methods of detection on the same flights, as a comparison: ours must be much better than these."""
+"""Naive detection methods that serve as baselines for the console's own detection and diagnosis."""
 
 from __future__ import annotations
 
@@ -26,32 +26,29 @@ PAST_SAMPLES = 60
 
 
 class BaselineGuess(Struct, frozen=True):
-    """The alarm of a baseline: when it came after the act (None: never), and the fault and component that it named."""
+    """A baseline's first alarm. `alarm_s` is the time since injection, or None if no alarm was raised."""
 
     alarm_s: float | None
     fault: str
     component: str
-    earlier_alarms: int = 0  # the alarms before the act
+    earlier_alarms: int = 0  # alarms raised before the injection
 
 
 class SimpleMethod(Protocol):
-    """A simple method over the same stream.
-
-    `mark_fault_start` tells it when the act began, only to separate earlier alarms.
-    """
+    """A baseline detector that consumes the same observations as the console."""
 
     def feed(self, obs: Observation, cluster: Cluster) -> None:
-        """Take one observation, and the cluster that was folded with it."""
+        """Process one observation. `cluster` already includes it."""
 
     def mark_fault_start(self, t: float) -> None:
-        """Note that the act begins now."""
+        """Record the injection time, which is used only to count earlier alarms separately."""
 
     def get_guess(self) -> BaselineGuess:
-        """Return the result of the flight."""
+        """Return the first alarm after the injection."""
 
 
 class _FirstAlarm:
-    """The common part: the first alarm after the act is the result, and those before it are counted."""
+    """Base class that keeps the first alarm after the injection and counts earlier ones."""
 
     def __init__(self, seed: int) -> None:
         self.seed = seed
@@ -76,10 +73,10 @@ class _FirstAlarm:
 
 
 class FirstFailedProbe(_FirstAlarm):
-    """Names the component that first fails to answer."""
+    """Blames the first component that fails a probe."""
 
     def feed(self, obs: Observation, cluster: Cluster) -> None:
-        """Raise an alarm for a probe without an answer."""
+        """Raise an alarm if a probe got no response."""
         del cluster
         if obs.kind in ("status", "ping"):
             reach = HttpResponse.parse(obs.data).reach
@@ -88,14 +85,14 @@ class FirstFailedProbe(_FirstAlarm):
 
 
 class PdOnly(_FirstAlarm):
-    """Repeats PD's dashboard: Disconnected and unhealthy."""
+    """Reports only what PD reports: disconnected or down stores, and unhealthy members."""
 
     def __init__(self, seed: int) -> None:
         super().__init__(seed)
         self._reported_components: set[str] = set()
 
     def feed(self, obs: Observation, cluster: Cluster) -> None:
-        """Raise an alarm for every bad state that PD reports."""
+        """Raise an alarm for each component that PD newly reports as unhealthy."""
         bad = {n for n, s in cluster.stores.items() if s.pd is not None and s.pd.state in ("Disconnected", "Down")}
         bad |= {n for m in cluster.members.values() for n, ok in m.health.items() if not ok}
         for name in sorted(bad - self._reported_components):
@@ -104,7 +101,7 @@ class PdOnly(_FirstAlarm):
 
 
 class LargestZ(_FirstAlarm):
-    """Names the series that differs most from its own past: throughput, round trips or leaders."""
+    """Blames the series (throughput, round-trip time or leader count) that deviates most from its history."""
 
     def __init__(self, seed: int) -> None:
         super().__init__(seed)
@@ -112,7 +109,7 @@ class LargestZ(_FirstAlarm):
         self._sampled_at = -1.0
 
     def feed(self, obs: Observation, cluster: Cluster) -> None:
-        """Calculate one z-score per second and series."""
+        """Calculate a robust z-score for each series once per second, and raise an alarm on an outlier."""
         if obs.t - self._sampled_at < 1.0:
             return
         self._sampled_at = obs.t
@@ -141,10 +138,10 @@ def _collect_series(cluster: Cluster) -> dict[str, float]:
 
 
 class RandomGuess(_FirstAlarm):
-    """Draws a fault and a component at random."""
+    """Guesses a fault and a component at random."""
 
     def feed(self, obs: Observation, cluster: Cluster) -> None:
-        """Raise one alarm, for a component of the cluster."""
+        """Raise a single alarm with a random guess after the injection."""
         if self._fault_t is not None and self._first_alarm is None:
             chance = Random(f"chance/{self.seed}")
             names = sorted([*cluster.stores, *cluster.members, "ycsb"])

@@ -1,4 +1,4 @@
-"""The observations of the engine's sources over a simulated world: events, containers, statistics, the client's log."""
+"""Simulates the Docker observation sources: events, container lists, stats and the workload log."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ LONG_STALL_SHARE = 0.35
 
 
 class ObserverStalls:
-    """The times when the observer does not run. They are drawn in advance, so that a question does not change them."""
+    """Periods in which the observer is stalled. They are drawn in advance, so queries do not affect them."""
 
     def __init__(self, chance: Random, on: bool) -> None:
         self._chance = chance
@@ -46,11 +46,11 @@ class ObserverStalls:
         self._stall_end = self._stall_start + self._chance.uniform(*span)
 
     def add_stall(self, start: float, seconds: float) -> None:
-        """Add a stall at a known time, as part of a scenario."""
+        """Force a stall at a fixed time, for use in a scenario."""
         self._forced_stall = (start, start + seconds)
 
     def get_time_left(self, t: float) -> float:
-        """Return the seconds until the observer runs again; 0 while it runs."""
+        """Return the seconds until the current stall ends, or 0 if the observer is not stalled."""
         if self._forced_stall and self._forced_stall[0] <= t < self._forced_stall[1]:
             return self._forced_stall[1] - t
         if not self._is_enabled:
@@ -62,17 +62,17 @@ class ObserverStalls:
 
 Emit = Callable[[str, str, Any], None]
 LIST_DELAY_S = 0.1
-RECORDER_LIST_DELAY_S = 0.9  # tests/records/: the containers are listed so long after an event
-EVENT_DELAY_S = (0.002, 0.02)  # from the engine to the observer
+RECORDER_LIST_DELAY_S = 0.9  # delay from an event to the container list in tests/records/
+EVENT_DELAY_S = (0.002, 0.02)  # delivery delay from the engine to the observer
 LINE_DELAY_S = (0.003, 0.03)
 _SIMULATED_ENDPOINT = EngineEndpoint("unix:///var/run/docker.sock", "simulated")
 
 
 class EngineView:
-    """The simulated sources of the engine.
+    """Emits the observations that the Docker sources would produce for a simulated world.
 
     Args:
-        full: As in a session; else as in the recorder.
+        full: If true, emit everything that a session observes. Otherwise emit the recorder's reduced set.
     """
 
     def __init__(self, world: World, emit: Emit, stalls: ObserverStalls, probes: Pace, *, full: bool) -> None:
@@ -88,7 +88,7 @@ class EngineView:
         self._probes = probes
 
     def start(self) -> None:
-        """Observe events, containers, statistics and log lines from now on."""
+        """Start observing events, containers, stats and log lines."""
         self.world.engine.bus.listeners.append(self._handle_event)
         self.world.load.container.log.listeners.append(self._delay_line)
         self._list_repeatedly()
@@ -134,7 +134,7 @@ class EngineView:
             self.world.kernel.call_later(self._probes.get_period(Poll.INSTANCES), self._list_repeatedly)
 
     def _read_facts(self) -> list[InstanceFacts]:
-        """Return the facts of all containers, which are read again only after a change of the world."""
+        """Return the facts of all containers, cached until the world changes."""
         version = self.world.kernel.version
         if self._rows[0] != version:
             self._rows = (version, read_container_facts(self.world))
@@ -166,7 +166,7 @@ class EngineView:
             self._emit(obs.src, obs.kind, obs.data)
 
     def _call_later(self, delay: float, action: Callable[[], None]) -> None:
-        """Run `action` after `delay`, but not while the observer is stalled."""
+        """Run `action` after `delay` plus the remainder of any observer stall."""
         stall_s = self._stalls.get_time_left(self.world.now - self._began)
         if delay + stall_s <= 0:
             action()
@@ -175,13 +175,12 @@ class EngineView:
 
 
 def _list_project_containers(world: World) -> list[SimContainer]:
-    """List the containers of the world's Compose project."""
     project = world.spec.project
     return [c for c in world.engine.containers.values() if c.labels.get("com.docker.compose.project") == project]
 
 
 def read_container_facts(world: World) -> list[InstanceFacts]:
-    """Return the facts of the project's containers as they are now."""
+    """Return the current facts of the Compose project's containers."""
     return [parse_container(build_inspection(world, c), _SIMULATED_ENDPOINT) for c in _list_project_containers(world)]
 
 

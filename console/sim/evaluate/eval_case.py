@@ -1,4 +1,4 @@
-"""The cases of an evaluation: a scenario or a control with a severity, a load and a seed, and the suites of them."""
+"""Evaluation cases and suites. A case is a scenario or a control, combined with a severity, a load and a seed."""
 
 from __future__ import annotations
 
@@ -13,22 +13,18 @@ from console.util.structs import replace
 
 from .simulated_observer import Style
 
-# A host that is short of CPU time, and the differences between clusters, are drawn again for each flight, so that
-# nothing is tuned to one of them.
+# Host CPU contention and cluster parameters are randomized per run to prevent overfitting to one setup.
 STRAIN_RANGE = (0.3, 1.0)
-BUSY_EVERY_NTH = 3  # one in so many scenarios of a quick suite also runs on a busy host
+BUSY_EVERY_NTH = 3  # in a quick suite, every Nth scenario also runs on a busy host
 TARGET_BY_LOAD: Mapping[str, int | None] = {"idle": 600, "target": 3000, "full": None}
 SEVERITY_BY_NAME = {"mild": 0.5, "full": 1.0}
 MIN_CONTROL_SHARE = 0.4
-# Controls that are not scenarios: nothing, a fault without an effect, load that comes and goes.
+# Controls without a scenario: no action, a sham fault, and a temporary load increase.
 CONTROL_ACTS = (("nothing", "all-stores"), ("sham", "store"), ("load-step", "load"), ("sham", "pd-leader"))
 
 
 class EvalCase(Struct, frozen=True):
-    """A flight to run.
-
-    `faults` empty: there is nothing to find.
-    """
+    """The parameters of one simulated run. An empty `faults` means that no fault should be diagnosed."""
 
     name: str
     act: str
@@ -42,18 +38,18 @@ class EvalCase(Struct, frozen=True):
     data_plane: tuple[str, ...] = ()
     component: str = "none"
     elsewhere: tuple[str, ...] = ()
-    control: bool = False  # no alarm may be raised, whether anything is found or not
+    control: bool = False  # if true, any alarm counts as a false alarm
     family: str = "other"
     style: Style = "session"
     busy: bool = False
 
     @property
     def title(self) -> str:
-        """The case in one line."""
+        """A one-line description of the case."""
         return f"{self.name} {self.severity} {self.load}{' busy' if self.busy else ''} seed {self.seed}"
 
     def build_spec(self) -> ClusterSpec:
-        """Return the cluster of the flight."""
+        """Build the cluster spec for this case. Busy cases get randomized parameters."""
         baseline = ClusterSpec(
             seed=self.seed, stores=self.stores, regions=4 * self.stores, target=TARGET_BY_LOAD[self.load]
         )
@@ -72,7 +68,7 @@ class EvalCase(Struct, frozen=True):
 
 
 def build_case(scenario: Scenario, severity: str, load: str, seed: int, style: Style = "session") -> EvalCase:
-    """Build the case of a scenario whose check can be automated."""
+    """Build a case from a scenario that can be checked automatically."""
     stage = scenario.stage
     answer = scenario.answer
     faults = tuple(f for f in answer.faults if f != "none")
@@ -96,7 +92,7 @@ def build_case(scenario: Scenario, severity: str, load: str, seed: int, style: S
 
 
 def build_control(number: int, seed: int, style: Style = "session") -> EvalCase:
-    """Build the n-th control of a seed."""
+    """Build the control case with the given number for a seed."""
     chance = Random(f"control/{seed}/{number}")
     act, target = CONTROL_ACTS[number % len(CONTROL_ACTS)]
     return EvalCase(
@@ -119,10 +115,10 @@ def build_suite(
     quick: bool = False,
     style: Style = "session",
 ) -> list[EvalCase]:
-    """Build scenario x severity x load x seed, and so many controls that they are at least 40 % of all.
+    """Build a case for every scenario, severity, load and seed, plus enough controls to make up 40% of the suite.
 
     Args:
-        quick: One severity and one load of each scenario, which change with the seed.
+        quick: Use only one severity and load per scenario, selected by the seed.
     """
     cases: list[EvalCase] = []
     checkable = [s for s in catalogue if not s.not_checkable]

@@ -1,7 +1,7 @@
-"""The result of an evaluation as Markdown, and its floors.
+"""Renders evaluation results as Markdown and checks them against thresholds.
 
-Each floor of `make eval-quick` stands just below the figure of seed 1, with room for one more mistake: the evaluation
-is deterministic, so a build fails by a change of the code and never by chance.
+The `make eval-quick` thresholds are just below the results for seed 1, with room for one more mistake. The evaluation
+is deterministic, so only a code change can make it fail.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from .figures import (
 )
 
 FLOOR_BY_MEASURE = {"both_top1": 0.96, "component_top1": 0.96, "recall": 0.96, "precision": 0.96}
-BUSY_FLOOR_BY_MEASURE = {"both_top1": 0.70, "recall": 0.75, "precision": 0.88}  # of ten faults
+BUSY_FLOOR_BY_MEASURE = {"both_top1": 0.70, "recall": 0.75, "precision": 0.88}  # based on only ten faults
 CEILING_BY_MEASURE = {"brier": 0.04}
 MAX_DETECTION_S = {"crash": 0.5, "silence": 2.0, "pd-leader": 2.0, "grey": 5.0}  # medians, simulated seconds
 SEQUENCE_FLOOR_BY_MEASURE = {"stated_right": 1.0, "felt_named": 0.95}
@@ -26,7 +26,7 @@ SEQUENCE_CEILING_BY_MEASURE = {"without_cause": 0, "renamed": 0}
 
 
 def list_violations(result: EvalResult) -> list[str]:
-    """Return one sentence for every figure on the wrong side of its limit."""
+    """Return a message for each metric that violates its threshold."""
     out: list[str] = []
     for mode, numbers in result["modes"].items():
         out += _check_limits(mode, numbers, FLOOR_BY_MEASURE, CEILING_BY_MEASURE)
@@ -52,14 +52,14 @@ def _check_limits(
             yield f"{title}: {name} is {numbers[name]:g}, above {ceiling:g}"
 
 
-# From the issue and the product: the aims, on seeds that were never used while tuning.
+# Target values, to be measured on seeds that were never used for tuning.
 AIMS_S = {"crash": 0.5, "silence": 2.0, "grey": 10.0, "pd-leader": 2.0}
 AIM_TOP1 = 0.95
 AIM_BRIER = 0.05
 
 
 def render_markdown(result: EvalResult, took_s: float | None = None) -> str:
-    """Render the page: summary, results against the aims, times, calibration, confusions and mistakes."""
+    """Render the report: summary, results against targets, detection times, calibration, confusions and mistakes."""
     lines = ["# Evaluation", "", *_format_header(result, took_s), ""]
     for mode, numbers in result["modes"].items():
         lines += [
@@ -133,7 +133,7 @@ def _format_headline(n: ModeFigures) -> list[str]:
 
 
 def format_left_out(count_by_reason: Mapping[str, int]) -> str:
-    """Return how many injected faults a score does not count, and why."""
+    """Format the number of injected faults excluded from a score, with the reasons."""
     reasons = [f"{count}: {reason}" for reason, count in count_by_reason.items() if count]
     return f"{sum(count_by_reason.values())} ({'; '.join(reasons)})" if reasons else "none"
 

@@ -1,4 +1,4 @@
-"""The figures of an evaluation, as `eval --json` prints them. A share is None if nothing was there to count."""
+"""The schema of the `eval --json` output. Ratios are None if there are no samples."""
 
 from __future__ import annotations
 
@@ -7,65 +7,65 @@ from typing import Any, NotRequired, TypedDict
 
 
 class TimeFigures(TypedDict):
-    """The distribution of some times, in seconds."""
+    """Summary statistics for a set of durations, in seconds."""
 
     n: int
-    median: float | None  # None without values, or if that place is a missed detection
+    median: float | None  # None if there are no values or the median is a missed detection
     p95: float | None
     missed: int  # faults that were never detected
 
 
 class VantageFigures(TimeFigures):
-    """The times after which one vantage point alone detected the faults."""
+    """Detection times for a single observation source."""
 
-    saw: float | None  # the share of the faults that it detected at all
+    saw: float | None  # fraction of faults that this source detected
 
 
 class Calibration(TypedDict):
-    """Platt's line through the log odds of the confidences."""
+    """Platt scaling parameters, fitted to the log odds of the confidences."""
 
     slope: float
     intercept: float
-    brier: float  # of the corrected answers, cross-validated
+    brier: float  # cross-validated Brier score after scaling
 
 
-# One range of confidences: `said` is their mean, and `right` the share of correct answers. `from` is a keyword, so a
-# class cannot declare it.
+# One confidence bin: `said` is the mean confidence and `right` is the accuracy. This uses the functional syntax because
+# `from` is a keyword.
 ReliabilityBin = TypedDict(
     "ReliabilityBin", {"from": float, "to": float, "n": int, "said": float | None, "right": float | None}
 )
 
 
 class ModeFigures(TypedDict):
-    """How well the console detected and diagnosed in one mode."""
+    """Detection and diagnosis metrics for one mode."""
 
     flights: int  # simulated runs, one per case
-    controls: int  # flights that should raise no alarm
+    controls: int  # runs that should raise no alarm
     left_out: dict[str, int]  # injected faults that are not counted, by reason
-    precision: float | None  # detected faults, as a share of all alarms
-    recall: float | None  # detected faults, as a share of those that should be detected
+    precision: float | None  # detected faults / all alarms
+    recall: float | None  # detected faults / faults that should be detected
     false_alarms: int
-    false_alarms_in_controls: int  # in flights without a fault
-    quiet_days: float  # simulated duration of the flights without a fault
+    false_alarms_in_controls: int  # false alarms in runs without a fault
+    quiet_days: float  # total simulated duration of runs without a fault
     false_alarms_per_day: float | None
     false_alarms_per_day_upper_95: float | None  # one-sided Poisson bound
-    fault_top1: float | None  # share of faults whose first hypothesis has the correct kind
-    fault_top3: float | None  # the same for any of the first three hypotheses
-    component_top1: float | None  # share whose first hypothesis has the correct component
-    both_top1: float | None  # share with both kind and component correct
-    both_while_it_lasts: float | None  # the same, for the diagnosis made while the fault was active
+    fault_top1: float | None  # fraction of faults whose top hypothesis has the correct fault type
+    fault_top3: float | None  # fraction with the correct fault type in the top three hypotheses
+    component_top1: float | None  # fraction whose top hypothesis has the correct component
+    both_top1: float | None  # fraction with both fault type and component correct
+    both_while_it_lasts: float | None  # like `both_top1`, but measured while the fault was active
     both_top1_interval_95: tuple[float, float] | None  # Wilson interval
-    time_to_detect_s: dict[str, TimeFigures]  # of `all`, and by family
+    time_to_detect_s: dict[str, TimeFigures]  # keyed by fault family, plus `all`
     per_vantage_s: dict[str, VantageFigures]
     onset_error_s: TimeFigures  # absolute error of the estimated start time
     brier: float | None  # mean squared error of the confidences; lower is better
     calibration: Calibration | None
     reliability: list[ReliabilityBin]
-    confusion: dict[str, dict[str, int]]  # by scenario, how often each answer was given
+    confusion: dict[str, dict[str, int]]  # count of each diagnosis, by scenario
 
 
 class BaselineFigures(TypedDict):
-    """How well a simple rule does on the same flights."""
+    """Detection and diagnosis metrics for one baseline method."""
 
     recall: float | None
     precision: float | None
@@ -76,50 +76,50 @@ class BaselineFigures(TypedDict):
 
 
 class SequenceFigures(TypedDict):
-    """How well the console kept the faults of a sequence apart."""
+    """Metrics for diagnosing sequences of consecutive and overlapping faults."""
 
     sequences: int
-    stated: int  # faults that the platform or PD states
-    stated_right: float  # share of `stated` that was diagnosed correctly
-    felt: int  # grey faults that clients felt
-    felt_named: float  # share of `felt` that was diagnosed correctly
+    stated: int  # faults that the platform or PD reports explicitly
+    stated_right: float  # fraction of `stated` diagnosed correctly
+    felt: int  # gray faults with client impact
+    felt_named: float  # fraction of `felt` diagnosed correctly
     left_out: dict[str, int]
     left_out_named: int  # gray faults without client impact that were still diagnosed correctly
     without_cause: int  # incidents that match no injected fault
-    renamed: int  # sure names that were replaced
+    renamed: int  # high-confidence diagnoses that were later revised
     mistakes: list[str]
 
 
 class EvalResult(TypedDict):
-    """The whole result of an evaluation in the simulator."""
+    """The complete result of a simulator evaluation."""
 
     version: str
     seeds: list[int]
     simulated_s: float
     modes: dict[str, ModeFigures]
-    busy: dict[str, ModeFigures]  # of the flights on a busy host, by mode
+    busy: dict[str, ModeFigures]  # metrics for runs on a busy host, by mode
     baselines: dict[str, BaselineFigures]
     flights: list[Mapping[str, Any]]  # each `FlightScore` with its mode
     sequences: NotRequired[SequenceFigures]
-    model: NotRequired[dict[str, Any]]  # what the diagnoses of a model have cost
+    model: NotRequired[dict[str, Any]]  # request and token usage of model-based diagnosis
 
 
 class RecordShares(TypedDict):
-    """The shares of right answers among the plain or the grey faults of records. Without any there is only `n`."""
+    """Diagnosis accuracy for the plain or gray faults in recordings. Only `n` is set if there are none."""
 
     n: int
-    component: NotRequired[float]  # share with the correct component
-    kind: NotRequired[float]  # share with the correct fault kind
-    kind_of_two: NotRequired[float]  # the same, also accepting the second hypothesis
-    both: NotRequired[float]  # share with both kind and component correct
+    component: NotRequired[float]  # fraction with the correct component
+    kind: NotRequired[float]  # fraction with the correct fault type
+    kind_of_two: NotRequired[float]  # fraction with the correct fault type in the top two
+    both: NotRequired[float]  # fraction with both fault type and component correct
     detect_median_s: NotRequired[float | None]
 
 
 class RecordFigures(TypedDict):
-    """The score of flight records in one mode."""
+    """The overall score for a set of recordings in one mode."""
 
-    score: float  # points minus false-incident penalties, as a share of the maximum
-    hours: float  # total duration of the records
+    score: float  # points minus false-incident penalties, as a fraction of the maximum
+    hours: float  # total duration of the recordings
     plain: RecordShares
     grey: RecordShares
     left_out: dict[str, int]
@@ -129,6 +129,6 @@ class RecordFigures(TypedDict):
 
 
 class RecordsResult(RecordFigures):
-    """That score, with the marks of each record."""
+    """The overall score plus the results for each recording."""
 
     records: list[Mapping[str, Any]]

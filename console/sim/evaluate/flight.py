@@ -1,4 +1,4 @@
-"""Runs one case: a world, its observer, detection and rules in both modes, and the result."""
+"""Runs one evaluation case (a "flight"): injects a fault into a simulated world and collects the diagnoses."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ STALL_S = {"mild": 2.0, "full": 6.0}
 
 
 class FlightIncident(Struct, frozen=True):
-    """An incident and its diagnosis, with times relative to the act."""
+    """An incident and its diagnosis, with times relative to the injection."""
 
     opened: float
     began: float
@@ -38,36 +38,36 @@ class FlightIncident(Struct, frozen=True):
     detected: dict[str, float]
     severity: str
     ranked: tuple[tuple[str, str, float], ...]  # fault, component, confidence; best first
-    rolled: str = ""  # all components of its rolling restart so far, if it continues one
+    rolled: str = ""  # components restarted so far, if the incident is part of a rolling restart
 
     @property
     def alarm(self) -> bool:
-        """Whether the incident would wake somebody."""
+        """Whether the incident's severity is above `info`."""
         return self.severity != "info"
 
 
 class ModeResult(Struct, frozen=True):
-    """The result of one mode."""
+    """The incidents found in one detection mode."""
 
     incidents: tuple[FlightIncident, ...]
-    live_ranked: tuple[tuple[str, str, float], ...] = ()  # the best answers at the moment before the act was undone
+    live_ranked: tuple[tuple[str, str, float], ...] = ()  # top hypotheses just before the revert
 
 
 class FlightResult(Struct, frozen=True):
-    """A case, its truth, and the results of each mode and each baseline."""
+    """A case with its ground truth and the results of each mode and baseline."""
 
     case: EvalCase
-    target: str  # the component of a correct answer; empty for none
+    target: str  # the component that should be diagnosed; empty if none
     views: dict[str, ModeResult]
     baselines: dict[str, BaselineGuess]
     simulated_s: float
     took_s: float = 0.0
     error: str = ""
-    bundle: Bundle | None = None  # the model's view of the data plane, at the moment before the act was undone
+    bundle: Bundle | None = None  # data-plane evidence for the model, captured just before the revert
 
 
 class _Flight:
-    """The parts of one flight while it runs."""
+    """The world, observer and pipelines of a running case."""
 
     def __init__(self, case: EvalCase, modes: Sequence[str]) -> None:
         self.case = case
@@ -85,18 +85,17 @@ class _Flight:
         for watch in self.watches.values():
             if self.sparse:
                 watch.advance(obs.t)
-            if watch.feed(obs) and obs.t > 0:  # at zero the observer is still being created
+            if watch.feed(obs) and obs.t > 0:  # at t=0 the observer is still being constructed
                 self.observer.note_input()
         blind = self.watches.get("data-plane") or next(iter(self.watches.values()))
         for baseline in self.baselines.values():
             baseline.feed(obs, blind.cluster)
 
     def choose_targets(self) -> list[SimContainer]:
-        """Choose the containers for the case's target word."""
         return choose_targets(self.world, self.case.target, self.chance)
 
     def name_component(self, targets: Sequence[SimContainer]) -> str:
-        """Return the component of a correct answer."""
+        """Return the component that a correct diagnosis must name."""
         if self.case.component == "target":
             return ",".join(sorted(c.service for c in targets))
         if self.case.component == "ycsb":
@@ -117,7 +116,7 @@ class _Flight:
 
 
 def run_flight(case: EvalCase, modes: Sequence[str] = DETECTION_MODES) -> FlightResult:
-    """Run one case. The result depends on the case alone, except for the time that it takes."""
+    """Run one case. The result is deterministic, except for `took_s`."""
     started = time.perf_counter()
     flight = _Flight(case, modes)
     flight.advance(flight.chance.uniform(*BEFORE_FAULT_S))
@@ -151,7 +150,7 @@ def run_flight(case: EvalCase, modes: Sequence[str] = DETECTION_MODES) -> Flight
 
 
 def is_hold_of_pd(diagnosed_incident: DiagnosedIncident, world: World) -> bool:
-    """Return whether an incident truly says that PD keeps a slow store without leaders, which no act did."""
+    """Return whether the incident correctly reports PD's own eviction of a slow store, which was not injected."""
     held = world.stores.get(world.pd.schedule.slow_hold.store or 0)
     return held is not None and (diagnosed_incident.diagnosis.fault, diagnosed_incident.diagnosis.component) == (
         FaultWord.EVICTION,

@@ -1,4 +1,4 @@
-"""Runs many flights in parallel processes, and builds their result as one object for JSON."""
+"""Runs evaluation cases in parallel processes and aggregates the results into a JSON-serializable object."""
 
 from __future__ import annotations
 
@@ -25,11 +25,11 @@ Progress = Callable[[int, int, FlightResult], None]
 
 
 class FlightError(Exception):
-    """A flight raised an error; the message names the flight."""
+    """An evaluation case raised an exception. The message identifies the case."""
 
 
 def build_quiet_case(seed: int, hours: float, style: Style = "session") -> EvalCase:
-    """Build a case of several hours with noise and without a fault."""
+    """Build a long-running case with background noise but no fault."""
     load = ("target", "full", "idle")[seed % 3]
     return EvalCase(
         "steady",
@@ -47,9 +47,9 @@ def build_quiet_case(seed: int, hours: float, style: Style = "session") -> EvalC
 def run_flights(
     cases: Sequence[EvalCase], *, processes: int = DEFAULT_PROCESSES, progress: Progress | None = None
 ) -> list[FlightResult]:
-    """Run every case, longest first, in `processes` processes (1: in this one).
+    """Run all cases, longest first, and return the results in input order.
 
-    The results have the order of the cases.
+    With `processes=1`, the cases run in the current process.
     """
     modes = DETECTION_MODES
     order = sorted(range(len(cases)), key=lambda i: -cases[i].lasts_s)
@@ -75,7 +75,7 @@ def run_flights(
 
 
 def run_sequences(seeds: Sequence[int], *, processes: int = DEFAULT_PROCESSES) -> SequenceFigures:
-    """Run the sequence of every seed, and return the figures of all."""
+    """Run one fault sequence per seed and return the aggregated metrics."""
     if processes <= 1 or len(seeds) <= 1:
         return summarize_sequences([run_sequence(seed) for seed in seeds])
     with ProcessPoolExecutor(processes, mp_context=multiprocessing.get_context("spawn")) as pool:
@@ -83,7 +83,7 @@ def run_sequences(seeds: Sequence[int], *, processes: int = DEFAULT_PROCESSES) -
 
 
 def run_flight_safely(case: EvalCase, modes: Sequence[str]) -> FlightResult:
-    """Run a flight; an error becomes part of its result, so that the flight can be named across processes."""
+    """Run a case and capture any exception in the result, so the parent process can report which case failed."""
     try:
         return run_flight(case, modes)
     except Exception as error:  # noqa: BLE001 - reported by the harness with the name of the flight
@@ -93,7 +93,7 @@ def run_flight_safely(case: EvalCase, modes: Sequence[str]) -> FlightResult:
 def build_result(
     flights: Sequence[FlightResult], modes: Iterable[str] = DETECTION_MODES, seeds: Sequence[int] = ()
 ) -> EvalResult:
-    """Build the complete result as data."""
+    """Score the runs in each mode and aggregate the metrics."""
     out: EvalResult = {
         "version": __version__,
         "seeds": list(seeds),

@@ -1,4 +1,4 @@
-"""The same flights diagnosed by the model: our detection finds the incidents, the model explains them."""
+"""Evaluates model-based diagnosis. The console detects the incidents, and the language model diagnoses them."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ MODEL_MODE = "data-plane, model"
 
 @dataclass
 class ModelUsage:
-    """The requests and tokens that the diagnoses took."""
+    """Request and token counts for the model's diagnoses."""
 
     requests: int = 0
     failures: int = 0
@@ -29,12 +29,12 @@ class ModelUsage:
 async def diagnose_flights(
     flights: Sequence[FlightResult], settings: ModelSettings, faults: Mapping[str, Fault], report: Callable[[str], None]
 ) -> tuple[list[FlightResult], ModelUsage]:
-    """Return each flight with an incident, and the model's ranking instead of that of the rules.
+    """Return the runs with the rule-based ranking replaced by the model's, and the model usage.
 
-    A failed request counts as an unknown fault.
+    A failed request counts as a diagnosis of an unknown fault.
 
     Args:
-        faults: The catalogue.
+        faults: The fault catalog.
     """
     usage = ModelUsage()
     out = []

@@ -1,13 +1,13 @@
-"""Scores the diagnoses of flight records of real clusters, by what each record must, may and must not show.
+"""Scores the diagnoses in recordings of real clusters against the expected faults.
 
-The expectations of a record are in `expected.toml` beside it, with one table per file:
+Expectations are read from `expected.toml` in the recording's directory, with one table per file:
 
     ["session.jsonl.gz"]
     must = [{ fault = "pause", component = "tikv0", from = 139.1, until = 163.2 }]
-    may = [{ component = "tikv1", from = 272.0, until = 530.0, why = "nobody felt it" }]
+    may = [{ component = "tikv1", from = 272.0, until = 530.0, why = "no client impact" }]
 
-`fault` may be a list of correct words; without it every word is correct. A record without a table is compared with what
-its injector wrote into it. Every injected fault that is not scored is counted as left out, with its reason.
+`fault` can be a list of accepted fault types. If it is omitted, any type is accepted. A recording without a table is
+scored against the injections logged in it. Injected faults that are not scored are reported as excluded, with a reason.
 """
 
 from __future__ import annotations
@@ -33,16 +33,16 @@ from .figures import (
 )
 
 EXPECTATION_FILE = "expected.toml"
-# an incident belongs to an act from shortly before its beginning until so long after its end
+# An incident matches a fault from EARLY_S before the fault starts until LATE_S after it ends.
 EARLY_S = 0.5
 LATE_S = 10.0
-# of one point: the component, the fault, and the fault as one of the two best hypotheses
+# Points for the correct component, the correct fault type, or the correct type in second place. The maximum is 1.
 COMPONENT_POINTS = 0.4
 FAULT_POINTS = 0.6
 SECOND_FAULT_POINTS = 0.4
-PASS_SCORE = 0.8  # a lower score fails
-CONFIDENT_FROM = 0.7  # a false incident above this confidence costs a whole point, one below it half a point
-# Faults that end a process or disconnect it completely; all others are grey.
+PASS_SCORE = 0.8  # minimum passing score
+CONFIDENT_FROM = 0.7  # a false incident costs 1 point above this confidence, and 0.5 otherwise
+# Faults that stop or fully disconnect a process. All others count as gray failures.
 PLAIN_FAULTS = frozenset(
     (
         *(FaultWord.KILL, FaultWord.STOP, FaultWord.PAUSE, FaultWord.RESTART, FaultWord.CRASH_LOOP, FaultWord.MEMORY),
@@ -52,35 +52,38 @@ PLAIN_FAULTS = frozenset(
 
 
 class ExpectationError(Exception):
-    """An `expected.toml` that cannot be used; the message says where."""
+    """`expected.toml` is unreadable or invalid."""
 
 
 class ExpectedFault(Struct, frozen=True):
-    """A fault that happened, in seconds on the record's clock. `faults` empty: every word is right."""
+    """A fault that occurred during a recording.
+
+    Times are in seconds on the recording's clock. If `faults` is empty, any fault type is accepted.
+    """
 
     faults: tuple[str, ...]
     component: str
     began: float
     until: float
-    why: str = "optional in expected.toml"  # the reason why it is optional
+    why: str = "optional in expected.toml"  # why the fault is not scored
 
     @property
     def plain(self) -> bool:
-        """Whether the fault is a plain one: a component ended, froze or was disconnected."""
+        """Whether the fault stops, freezes or disconnects a component."""
         return any(f in PLAIN_FAULTS for f in self.faults)
 
     def can_have_caused(self, incident: Mapping[str, Any]) -> bool:
-        """Return whether the fault can have caused the incident.
+        """Return whether the fault could have caused the incident.
 
-        The incident must have been detected after the fault began, and have begun while it lasted or as its aftermath.
-        The beginning of an incident is an estimate: a heartbeat determines it to half its period.
+        The incident must be detected after the fault starts, and must begin during the fault or shortly after it. An
+        incident's start time is only an estimate, accurate to half a heartbeat period.
         """
         first = min(incident["detected_s"].values(), default=incident["began_s"])
         return self.began - EARLY_S <= float(first) and float(incident["began_s"]) <= self.until + LATE_S
 
 
 class RecordExpectation(Struct, frozen=True):
-    """The faults that a whole record must show, those that it may show, and injected ones that are in neither list."""
+    """The faults that a recording must show, those it may show, and injected faults in neither list."""
 
     must: tuple[ExpectedFault, ...] = ()
     may: tuple[ExpectedFault, ...] = ()
@@ -88,18 +91,18 @@ class RecordExpectation(Struct, frozen=True):
 
 
 class FaultMark(Struct, frozen=True):
-    """The answer for one expected fault."""
+    """The scored diagnosis for one expected fault."""
 
     expected: ExpectedFault
-    answer: str  # fault, component and confidence of the best answer, empty for none
+    answer: str  # fault, component and confidence of the best diagnosis; empty if none
     component_right: bool
     fault_right: bool
-    second_fault_right: bool  # the fault is one of the two best hypotheses
+    second_fault_right: bool  # the fault type is in the top two hypotheses
     detect_s: float | None
 
     @property
     def points(self) -> float:
-        """The points, of one."""
+        """The points earned, from 0 to 1."""
         points = COMPONENT_POINTS if self.component_right else 0.0
         if self.fault_right:
             points += FAULT_POINTS
@@ -109,24 +112,24 @@ class FaultMark(Struct, frozen=True):
 
 
 class RecordScore(Struct, frozen=True):
-    """The score of one record."""
+    """The score of one recording."""
 
     name: str
     seconds: float
     marks: tuple[FaultMark, ...]
-    false_incidents: tuple[Mapping[str, Any], ...]  # incidents above the severity info that no expected fault explains
+    false_incidents: tuple[Mapping[str, Any], ...]  # incidents above `info` that match no expected fault
     left_out: tuple[ExpectedFault, ...] = ()
 
     @property
     def penalty(self) -> float:
-        """The points that the false incidents cost."""
+        """The points deducted for false incidents."""
         return sum(1.0 if i["confidence"] > CONFIDENT_FROM else 0.5 for i in self.false_incidents)
 
 
 def read_expectations(folder: Path) -> dict[str, RecordExpectation]:
-    """Read the expectations of a folder's records, by file name; none without an `expected.toml`.
+    """Read a directory's `expected.toml` and return the expectations by file name.
 
-    Raises ExpectationError.
+    Returns an empty dict if the file does not exist. Raises `ExpectationError` if it is unreadable or invalid.
     """
     path = folder / EXPECTATION_FILE
     if not path.is_file():
@@ -161,11 +164,12 @@ def _parse_fault(path: Path, name: str, entry: Any) -> ExpectedFault:
 def build_expectation(
     table: RecordExpectation | None, injections: Iterable[RecordedInjection], end: float
 ) -> RecordExpectation:
-    """Return what a record is expected to show: its table, else the injector's own lines, of which faults that are
-    usually invisible are optional.
+    """Return the expected faults for a recording.
+
+    Without a `table`, the logged injections are used, and faults that are usually invisible are optional.
 
     Args:
-        end: Of the record.
+        end: The end time of the recording.
     """
     acts = [
         ExpectedFault((d.fault,) if d.fault else (), d.target or "", d.began, end if d.ended is None else d.ended)
@@ -190,7 +194,7 @@ def _is_same_act(expected_fault: ExpectedFault, act: ExpectedFault) -> bool:
 def score_record(
     name: str, seconds: float, reading: RecordExpectation, incidents: Sequence[Mapping[str, Any]]
 ) -> RecordScore:
-    """Compare the output of `replay --json` for a record with its expectation. An incident names one fault only."""
+    """Score a recording's `replay --json` incidents against its expectation. Each incident can match only one fault."""
     marks = []
     left = list(incidents)
     for expected_fault in reading.must:
@@ -203,9 +207,9 @@ def score_record(
 
 
 def _is_explanation(expected_fault: ExpectedFault, incident: Mapping[str, Any]) -> bool:
-    """Return whether the fault explains the incident: the component is right, or the incident claims none.
+    """Return whether the fault explains the incident by time and component. `cluster` matches any component.
 
-    An effect on another component must not be reported as a fault of its own.
+    A side effect on another component that is reported as a separate fault counts as a false incident.
     """
     places = set(str(incident["component"]).split(","))
     wanted = set(expected_fault.component.split(","))
@@ -247,9 +251,9 @@ def _mark_fault(expected_fault: ExpectedFault, best_answer: Mapping[str, Any] | 
 
 
 def _is_component_right(expected_fault: ExpectedFault, incident: Mapping[str, Any]) -> bool:
-    """Return whether the incident names the component.
+    """Return whether the incident names the expected component.
 
-    A rolling restart is injected into several, and the incident of the last one names those before it.
+    A rolling restart has several targets, and the incident for the last one lists the earlier ones.
     """
     rolled = {incident["component"], *incident.get("restarted_before", ())}
     return incident["component"] == expected_fault.component or (
@@ -258,16 +262,15 @@ def _is_component_right(expected_fault: ExpectedFault, incident: Mapping[str, An
 
 
 def _is_fault_right(expected_fault: ExpectedFault, fault: str) -> bool:
-    is_rolling = FaultWord.PLANNED in expected_fault.faults and "," in expected_fault.component  # another word for one
+    is_rolling = FaultWord.PLANNED in expected_fault.faults and "," in expected_fault.component  # a rolling restart
     words = (*expected_fault.faults, FaultWord.ROLLING_RESTART) if is_rolling else expected_fault.faults
     return not words or any(is_correct_diagnosis(fault, word) for word in words)
 
 
 def summarize_records(records: Sequence[RecordScore]) -> RecordFigures:
-    """Combine all records into one object.
+    """Aggregate the scores of all recordings.
 
-    `score` is the one number: the points less the cost of false incidents, as a share of the possible points, never
-    below 0.
+    `score` is the points earned minus the false-incident penalties, as a fraction of the maximum. It is never negative.
     """
     marks = [m for r in records for m in r.marks]
     grey = [m for m in marks if not m.expected.plain]
@@ -303,7 +306,7 @@ def _calculate_shares(marks: Sequence[FaultMark]) -> RecordShares:
 
 
 def to_json(record: RecordScore) -> dict[str, Any]:
-    """Return one record's marks and false incidents as an object for JSON."""
+    """Return a recording's scored faults and false incidents as a JSON-serializable dict."""
     return {
         "file": record.name,
         "marks": [
@@ -327,7 +330,7 @@ def to_json(record: RecordScore) -> dict[str, Any]:
 
 
 def format_result(result: Mapping[str, RecordsResult]) -> str:
-    """Format the result as text: the score, its parts, and every mark without full points."""
+    """Format the result as text: the score, its breakdown, and each fault that missed full points."""
     lines: list[str] = []
     for mode, totals in result.items():
         lines.append(

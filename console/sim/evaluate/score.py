@@ -1,7 +1,7 @@
-"""Scores flights by their truth: one row per flight and mode, and the figures of all rows together.
+"""Scores simulated runs against ground truth and aggregates the scores into metrics.
 
-Calibration is Platt's line through the log odds, `p' = s(slope * logit(p) + intercept)`: a slope below 1 means that
-the confidence is too high. It is fitted with Platt's smoothed targets, so that a run without a mistake has a fit.
+Calibration uses Platt scaling on the log odds, `p' = sigmoid(slope * logit(p) + intercept)`. A slope below 1 indicates
+overconfidence. The fit uses Platt's smoothed targets so that it converges even if there are no mistakes.
 """
 
 from __future__ import annotations
@@ -30,13 +30,13 @@ from .flight import FlightIncident, FlightResult
 MAX_STEPS = 50
 FOLD_COUNT = 5
 MIN_STEP = 1e-9
-MIN_ANSWERS = 20  # fewer answers have no statistical value
+MIN_ANSWERS = 20  # minimum sample size for a calibration fit
 
-EvaluatedAnswer = tuple[float, bool]  # confidence, right
+EvaluatedAnswer = tuple[float, bool]  # (confidence, is correct)
 
 
 def fit_line(answers: Sequence[EvaluatedAnswer]) -> Platt:
-    """Fit the line that makes the answers most likely (Newton's method; a step is halved until it helps)."""
+    """Fit Platt scaling by maximum likelihood, using Newton's method with step halving."""
     right = sum(ok for _, ok in answers)
     targets = {True: (right + 1) / (right + 2), False: 1 / (len(answers) - right + 2)}
     points = [(calculate_log_odds(p), targets[ok]) for p, ok in answers]
@@ -69,18 +69,18 @@ def fit_line(answers: Sequence[EvaluatedAnswer]) -> Platt:
 
 
 def _calculate_loss(points: Sequence[tuple[float, float]], a: float, b: float) -> float:
-    """Return minus the logarithm of the answers' likelihood under this line."""
+    """Return the negative log-likelihood for slope `a` and intercept `b`."""
     lines = ((a * x + b, y) for x, y in points)
     return sum(max(z, 0.0) + math.log1p(math.exp(-abs(z))) - y * z for z, y in lines)
 
 
 def calculate_brier(answers: Sequence[EvaluatedAnswer]) -> float:
-    """Return the mean squared difference between confidence and truth."""
+    """Return the Brier score: the mean squared difference between confidence and outcome."""
     return sum((p - ok) ** 2 for p, ok in answers) / len(answers)
 
 
 def cross_validate(answers: Sequence[EvaluatedAnswer]) -> float:
-    """Return the Brier score of answers that are corrected by a line fitted without them, for every fifth in turn."""
+    """Return the Brier score after Platt scaling, using five-fold cross-validation."""
     corrected: list[EvaluatedAnswer] = []
     for fold in range(FOLD_COUNT):
         line = fit_line([a for i, a in enumerate(answers) if i % FOLD_COUNT != fold])
@@ -88,14 +88,14 @@ def cross_validate(answers: Sequence[EvaluatedAnswer]) -> float:
     return calculate_brier(corrected)
 
 
-MAX_EARLY_S = 0.5  # an onset may be estimated a little before the act, but an alarm before it is false
-AFTERMATH_S = 10.0  # an alarm may still belong to the act for so long after its end
+MAX_EARLY_S = 0.5  # an incident opened more than this before the injection is a false alarm
+AFTERMATH_S = 10.0  # an alarm up to this long after the revert is still attributed to the fault
 DAY_S = 86_400.0
 RELIABILITY_BINS = 5
 
 
 class FlightScore(Struct, frozen=True):
-    """One flight in one mode. Times in seconds after the act."""
+    """The score of one run in one mode. Times are in seconds since the injection."""
 
     name: str
     family: str
@@ -115,27 +115,24 @@ class FlightScore(Struct, frozen=True):
     fault_top3: bool
     component_top1: bool
     live_right: bool
-    false_alarms: int  # incidents that should wake nobody
+    false_alarms: int  # alarms that should not have been raised
     needless: tuple[str, ...]
     simulated_s: float
     busy: bool = False
 
     @property
     def faulty(self) -> bool:
-        """Whether there was a fault to name.
-
-        A fault that is usually invisible may remain undetected.
-        """
+        """Whether the run has a fault to diagnose. An undetected fault that is usually invisible does not count."""
         return bool(self.wanted) and not (self.detected is None and all(is_usually_invisible(w) for w in self.wanted))
 
     @property
     def right(self) -> bool:
-        """Whether fault and component are correct."""
+        """Whether both the fault type and the component are correct."""
         return self.fault_top1 and self.component_top1
 
 
 def score_flight(flight: FlightResult, mode: str) -> FlightScore:
-    """Score one flight in one mode."""
+    """Score one run in one mode."""
     case = flight.case
     view = flight.views[mode]
     wanted = case.faults + (case.data_plane if mode == "data-plane" and case.faults else ())
@@ -143,7 +140,7 @@ def score_flight(flight: FlightResult, mode: str) -> FlightScore:
     correct_components = (flight.target, *case.elsewhere)
     if any(s.rolled == flight.target for s in view.incidents):  # each step of a rolling restart has an incident
         correct_components += tuple(flight.target.split(","))
-    # An informative incident (a busy host, a planned operation) is the answer only if there was no alarm.
+    # An `info` incident (busy host, planned operation) counts as the diagnosis only if there was no alarm.
     alarms = [snapshot for snapshot in during_fault if snapshot.alarm]
     first_alarm = next(iter(alarms or during_fault), None)
     incident = first_alarm if wanted else None
@@ -163,7 +160,7 @@ def score_flight(flight: FlightResult, mode: str) -> FlightScore:
         wanted=wanted,
         component=flight.target,
         detected=incident.opened if incident else None,
-        # A vantage point that detects something only after the act was undone sees the aftermath, not the fault.
+        # Ignore sources that detected something only after the revert, because they saw the recovery.
         per_vantage={k: v for k, v in incident.detected.items() if v <= case.lasts_s} if incident else {},
         onset_error=incident.began if incident else None,
         said=answer[0],
@@ -189,11 +186,11 @@ def _describe_false_alarm(incident: FlightIncident) -> str:
     return f"{incident.opened:+.1f}s {fault} {component}"
 
 
-# -- all together --------------------------------------------------------------------------------------------------
+# -- aggregation ---------------------------------------------------------------------------------------------------
 
 
 def summarize_flights(rows: Sequence[FlightScore]) -> ModeFigures:
-    """Calculate the figures of one mode."""
+    """Aggregate the scores of one mode into metrics."""
     faulty = [r for r in rows if r.faulty]
     expected = [r for r in faulty if not r.control]
     detected = [r for r in expected if r.detected is not None]
@@ -247,7 +244,7 @@ def _summarize_vantages(rows: Sequence[FlightScore]) -> dict[str, VantageFigures
 
 
 def _summarize_values(values: Sequence[float]) -> TimeFigures:
-    """Return median and 95th percentile. A missed detection counts as infinite; an infinite figure becomes None."""
+    """Return the median and p95. Missed detections count as infinite, and infinite results become None."""
     if not values:
         return {"n": 0, "median": None, "p95": None, "missed": 0}
     ordered = sorted(values)
@@ -271,7 +268,7 @@ def _calculate_brier(rows: Sequence[FlightScore]) -> float | None:
 
 
 def _fit_calibration(rows: Sequence[FlightScore]) -> Calibration | None:
-    """Return Platt's line through the log odds, and the cross-validated Brier score of the corrected answers."""
+    """Return the Platt scaling parameters and cross-validated Brier score, or None if there are too few samples."""
     answers = _list_answers(rows)
     if len(answers) < MIN_ANSWERS:
         return None
@@ -321,7 +318,7 @@ def _calculate_true_share(values: Iterable[bool]) -> float | None:
 
 
 def calculate_wilson_interval(successes: int, n: int) -> tuple[float, float] | None:
-    """Return the 95 % interval of a share."""
+    """Return the 95% Wilson confidence interval for a proportion, or None if `n` is 0."""
     if n == 0:
         return None
     z = 1.96
@@ -332,7 +329,7 @@ def calculate_wilson_interval(successes: int, n: int) -> tuple[float, float] | N
 
 
 def calculate_poisson_bound(n: int) -> float:
-    """Return the 95 % one-sided upper bound of a Poisson mean after n events (3.0 after none)."""
+    """Return the one-sided 95% upper bound for a Poisson mean after `n` events (3.0 for no events)."""
     low = 0.0
     high = 10.0 + 4.0 * n
     for _ in range(60):
@@ -345,7 +342,7 @@ def calculate_poisson_bound(n: int) -> float:
 
 
 def summarize_baselines(flights: Sequence[FlightResult]) -> dict[str, BaselineFigures]:
-    """Calculate the figures of the baselines on the same flights."""
+    """Calculate the metrics of each baseline method on the given runs."""
     out: dict[str, BaselineFigures] = {}
     if flights:
         for name in flights[0].baselines:

@@ -1,6 +1,6 @@
-"""Faults at a presenter's pace: seeded random sequences in a simulated world, and how truly they are told.
+"""Evaluates diagnosis on seeded random fault sequences, paced like a live demo.
 
-A sequence has gaps of 0 to 30 s, pairs at once, the same component again, and a crash that no command announces.
+Sequences include gaps of 0 to 30s, overlapping faults, repeated faults on one component, and unexpected crashes.
 """
 
 from __future__ import annotations
@@ -37,12 +37,12 @@ LASTS_S = (15.0, 30.0)
 PAIR_DELAYS_S = (0.0, 10.0)
 PAIR_SHARE = 0.25
 SAME_COMPONENT_SHARE = 0.4
-START_S = 2.0  # a container that was started takes another fault only after this time
-MAX_START_ERROR_S = 1.0  # of a fact that the engine reports
-MAX_POLLED_ERROR_S = 5.5  # of a setting of PD, which is read every 5 s while all is calm
-MAX_GREY_ERROR_S = 12.0  # an incident that is dated further from a fault's beginning is not that of the fault
-FELT_THROUGHPUT = 0.8  # of the usual throughput
-FELT_SLOWDOWN = 2.0  # times the usual latency
+START_S = 2.0  # minimum time between a container start and the next fault
+MAX_START_ERROR_S = 1.0  # onset tolerance for faults that the engine reports
+MAX_POLLED_ERROR_S = 5.5  # onset tolerance for PD settings, which are polled every 5s in a healthy cluster
+MAX_GREY_ERROR_S = 12.0  # an incident with a larger onset error is not matched to the fault
+FELT_THROUGHPUT = 0.8  # client impact threshold, as a fraction of baseline throughput
+FELT_SLOWDOWN = 2.0  # client impact threshold, as a multiple of baseline latency
 
 _END_ACTS = ("crash", FaultWord.KILL, FaultWord.STOP, FaultWord.RESTART)
 _OUTAGE_ACTS = (*_END_ACTS, FaultWord.PAUSE, FaultWord.PARTITION)
@@ -54,7 +54,7 @@ _ALL_ACTS = (*_STATED_ACTS, *_CUT_ACTS, *_SLOWDOWN_ACTS, *LOAD_FAULTS)
 
 
 class SequenceStep(Struct, frozen=True):
-    """One fault of a sequence, in seconds on the observer's clock."""
+    """One fault in a sequence. Times are in seconds on the observer's clock."""
 
     act: str
     component: str
@@ -63,7 +63,7 @@ class SequenceStep(Struct, frozen=True):
 
     @property
     def fault(self) -> str:
-        """The word of a right diagnosis."""
+        """The fault type that a correct diagnosis must name."""
         return FaultWord.KILL if self.act == "crash" else self.act
 
     def __str__(self) -> str:
@@ -74,15 +74,15 @@ class SequenceResult(Struct, frozen=True):
     """The score of one sequence."""
 
     seed: int
-    # Faults by `stated`, `stated_right`, `felt`, `felt_right`, `unfelt`, and incidents by `without_cause` and
-    # `renamed`.
+    # Fault counts (`stated`, `stated_right`, `felt`, `felt_right`, `unfelt`, `unfelt_right`) and incident counts
+    # (`without_cause`, `renamed`).
     counts: Counter[str]
-    mistakes: tuple[str, ...]  # one line for each
+    mistakes: tuple[str, ...]  # one description per mistake
     simulated_s: float
 
 
 def plan_sequence(seed: int, stores: Sequence[str], members: Sequence[str], client: str) -> list[SequenceStep]:
-    """Draw the faults of one sequence. No two at once take a majority away, as the guard would refuse that."""
+    """Generate a random fault sequence. Overlapping faults never break quorum, which the guard would reject."""
     chance = Random(f"sequence/{seed}")
     steps: list[SequenceStep] = []
     t = chance.uniform(*BEFORE_FAULT_S)
@@ -111,7 +111,7 @@ def plan_sequence(seed: int, stores: Sequence[str], members: Sequence[str], clie
 def _list_partners(
     first_step: SequenceStep, stores: Sequence[str], members: Sequence[str]
 ) -> Iterator[tuple[str, str]]:
-    """Yield the acts and components that may come on top of a fault."""
+    """Yield the (fault, component) pairs that may overlap with `first_step`."""
     if first_step.component in members:
         yield from ((act, name) for act in (*_OUTAGE_ACTS, *_SLOWDOWN_ACTS) for name in stores)
         return
@@ -121,7 +121,7 @@ def _list_partners(
 
 
 class _Run:
-    """A world, its observer and the pipeline, with the names that were sure at any time."""
+    """A world with its observer and pipeline. Tracks every high-confidence diagnosis made during the run."""
 
     def __init__(self, seed: int) -> None:
         self.world = World(ClusterSpec(seed=seed, stores=3, regions=12, target=(3000, None)[seed % 2]))
@@ -131,7 +131,7 @@ class _Run:
         self.observer = SimObserver(self.world, self._feed, style="session")
 
     def _feed(self, obs: Observation) -> None:
-        if self.pipeline.feed(obs) and obs.t > 0:  # at zero the observer is still being created
+        if self.pipeline.feed(obs) and obs.t > 0:  # at t=0 the observer is still being constructed
             self.observer.note_input()
             for j in self.pipeline.diagnosed:
                 if j.diagnosis.confidence >= SURE_CONFIDENCE:
@@ -144,7 +144,7 @@ class _Run:
 
 
 def play_sequence(seed: int) -> tuple[list[SequenceStep], _Run]:
-    """Stage the sequence of a seed under observation, and return its faults and the finished run."""
+    """Run the fault sequence for a seed, and return its steps and the finished run."""
     run = _Run(seed)
     stores = sorted(node.name for node in run.world.stores.values())
     steps = plan_sequence(seed, stores, sorted(run.world.pd.members), run.world.load.container.service)
@@ -155,7 +155,7 @@ def play_sequence(seed: int) -> tuple[list[SequenceStep], _Run]:
 
 
 def run_sequence(seed: int) -> SequenceResult:
-    """Play and score one sequence. The result depends on the seed alone."""
+    """Run and score one sequence. The result depends only on the seed."""
     steps, run = play_sequence(seed)
     left = [j for j in run.pipeline.diagnosed if not j.incident.flicker]
     counts = Counter[str]()
@@ -200,7 +200,7 @@ def _describe_incident(diagnosed_incident: DiagnosedIncident) -> str:
 
 
 def _affects_clients(step: SequenceStep, first_fault_t: float, intervals: Sequence[Interval]) -> bool:
-    """Return whether the clients got less or waited longer in the second half of a fault than before any fault."""
+    """Return whether throughput or latency in the second half of the fault was worse than the baseline."""
     before = [i for i in intervals if i.t < first_fault_t]
     during = [i for i in intervals if (step.began + step.until) / 2 < i.t <= step.until]
     is_fewer = fmean(i.ops for i in during) < FELT_THROUGHPUT * median(i.ops for i in before)
@@ -210,7 +210,7 @@ def _affects_clients(step: SequenceStep, first_fault_t: float, intervals: Sequen
 
 
 def summarize_sequences(results: Sequence[SequenceResult]) -> SequenceFigures:
-    """Return the figures of all sequences. Grey faults that no client felt are counted apart from `felt_named`."""
+    """Aggregate the results of all sequences. Gray faults without client impact are excluded from `felt_named`."""
     counts = sum((r.counts for r in results), Counter[str]())
     return {
         "sequences": len(results),

@@ -1,9 +1,8 @@
-"""The simulated observer: it emits what `console/observe` would emit over a simulated world, faster than real time.
+"""Emits the observations that `console/observe` would produce for a simulated world, faster than real time.
 
-Kinds, fields, periods and deadlines are those of the real sources. There are no sockets: each request goes through
-`sim/virtual_client.py` and ends as it would over a socket. It has three styles: the stream of a session; that of a
-session whose operator is idle; and that of the recorder behind `docs/flight-record.md` (fewer kinds, no round trips, no
-repeated answers).
+Observation kinds, fields, periods and deadlines match the real sources. Requests go through `sim/virtual_client.py`
+instead of sockets. There are three styles: a normal session, a session with an idle operator, and the recorder
+described in `docs/flight-record.md`, which has fewer kinds and omits round-trip times and unchanged responses.
 """
 
 from __future__ import annotations
@@ -35,15 +34,11 @@ from console.tikv.pd_client import DEADLINE_S, decode_answer
 from .engine_view import EngineView, ObserverStalls
 from .simulated_reader import SimReader
 
-MIN_PAUSE_S = 0.01  # between an answer and the next poll
+MIN_PAUSE_S = 0.01  # minimum pause between a response and the next poll
 
 
 class RepeatedActions:
-    """All repeated actions.
-
-    Args:
-        pace: Determines their periods.
-    """
+    """Schedules periodic polls, and reschedules them when `pace` shortens their periods."""
 
     def __init__(self, world: World, pace: Pace) -> None:
         self._world = world
@@ -52,20 +47,20 @@ class RepeatedActions:
         self._numbers = count()
 
     def schedule_next(self, began: float, period_s: Callable[[], float], action: Callable[[], None]) -> None:
-        """Run an action that was begun at `began` again, when its period is over."""
+        """Schedule `action` to run again one period after `began`."""
         number = next(self._numbers)
         self._scheduled_actions[number] = began, period_s, action
         self._plan_action(number)
 
     def note_response(self, name: str, answer: Mapping[str, Any]) -> None:
-        """Pass an answer to the pace. If that shortens the periods, waiting actions run sooner."""
+        """Report a response to the pace, and reschedule pending polls if polling switches to the full rate."""
         before = self._pace.poll_rate
         self._pace.note_response(name, answer)
         if before is not PollRate.FULL and self._pace.poll_rate is PollRate.FULL:
             self._plan_all()
 
     def set_operator_idle(self, idle: bool) -> None:
-        """Set whether the operator of this console is idle."""
+        """Set whether the operator is idle, and reschedule pending polls when idle polling ends."""
         before = self._pace.poll_rate
         self._pace.set_operator_idle(idle)
         if before is PollRate.IDLE and not idle:
@@ -82,23 +77,23 @@ class RepeatedActions:
         )
 
     def _run_action(self, number: int) -> None:
-        """Run the action once: if it ran sooner, it is no longer waiting."""
+        """Run the action, unless it was rescheduled and has already run."""
         if (resting := self._scheduled_actions.pop(number, None)) is not None:
             resting[2]()
 
 
 Style = Literal["session", "at-rest", "recorder"]
 Emit = Callable[[Observation], None]
-RECORDER_PERIOD_S = 0.25  # each target, sequentially; the deadline is that of docs/flight-record.md
+RECORDER_PERIOD_S = 0.25  # targets are polled sequentially; the deadline is from docs/flight-record.md
 RECORDER_DEADLINE_S = 2.0
 RECORDER_SLOW_PERIOD_S = 1.0
 POLL_PERIOD_S = 2.0
-REST_AFTER_S = 15.0  # the first seconds are interesting, so wait for some more
+REST_AFTER_S = 15.0  # keep polling normally at first, then mark the operator as idle
 _SOURCE_NAMES = ("docker", "docker events", "ycsb", "probes")
 
 
 class _ObserverPoll(Struct, frozen=True):
-    """A poll: the kind of its observation, the request, and the function that reduces the answer."""
+    """A poll definition: observation kind, request, response reducer and deadline."""
 
     kind: str
     request: WireRequest
@@ -124,7 +119,11 @@ _METRICS_REQUEST = _build_request("/metrics")
 
 
 class SimObserver:
-    """Observes one world from now on. `t` of its observations counts from its creation."""
+    """Observes a simulated world and passes each observation to `emit`.
+
+    Polling starts on construction and runs as the caller advances the world. Observation times are relative to the
+    observer's creation.
+    """
 
     def __init__(self, world: World, emit: Emit, *, style: Style = "session", stalls: bool = True) -> None:
         self.world = world
@@ -146,11 +145,11 @@ class SimObserver:
 
     @property
     def t(self) -> float:
-        """Seconds since the observer began."""
+        """Seconds since the observer was created."""
         return self.world.now - self.began
 
     def emit(self, src: str, kind: str, data: Any) -> None:
-        """Emit one observation now."""
+        """Emit an observation, delayed until the end of any observer stall."""
         if self.style == "recorder":
             data = _reduce_as_recorder(kind, data)
             if kind not in ("line", "event") and not kind.startswith("stats/"):
@@ -160,16 +159,16 @@ class SimObserver:
         if kind == "members" and isinstance(data, dict) and isinstance(data.get("body"), dict):
             self._pd_leader = data["body"].get("leader") or self._pd_leader
         wait = self.stalls.get_time_left(self.t)
-        if wait > 0:  # the observer takes in everything when it runs again
+        if wait > 0:  # a stalled observer receives the backlog when it resumes
             self._call_later(wait, lambda: self._send(Observation(round(self.t, 3), src, kind, data)))
         else:
             self._send(Observation(round(self.t, 3), src, kind, data))
 
     def note_input(self) -> None:
-        """Note an input on the screen."""
+        """Mark the operator as active."""
         self._repeated_actions.set_operator_idle(idle=False)
 
-    # -- beats -----------------------------------------------------------------------------------------------------
+    # -- polling ---------------------------------------------------------------------------------------------------
 
     def _watch_cluster(self) -> None:
         session = self.style != "recorder"
@@ -221,8 +220,10 @@ class SimObserver:
         leader_only: bool = False,
         direct: bool = False,
     ) -> None:
-        """Send the polls one after the other, again and again, at the published port or at the member's own
-        address."""
+        """Send the polls to a member in sequence, once per period.
+
+        Requests go to the published port, or to the container address if `direct` is set.
+        """
         client = self._direct_client if direct else self._client
 
         def schedule_next(began: float) -> None:
@@ -258,14 +259,14 @@ class SimObserver:
         self._call_later(self._noise.uniform(0, period_s()), ask_first)
 
     def _emit_election_settings(self, member: PdMember, rtt_ms: float) -> None:
-        """Emit PD's settings once. A request of their own would shift the random draws of every seed."""
+        """Emit PD's election settings once, without a request, which would shift the random sequence of every seed."""
         if not self._has_election_settings:
             self._has_election_settings = True
             body = pd.ELECTION_POLL.reduce(build_config(self.world, member))
             self.emit(member.name, pd.ELECTION_POLL.kind, {"status": 200, "body": body, "rtt_ms": rtt_ms})
 
     def _probe_repeatedly(self, node: StoreNode, kind: str, deadline: float, first_s: float) -> None:
-        """Ask a store again and again: `status` at its published port, `direct` at its own address."""
+        """Probe a store periodically. `status` uses the published port, and `direct` uses the container address."""
         is_direct = kind == "direct"
         client = self._direct_client if is_direct else self._client
         get_period = self._get_own_address_period if is_direct else self._get_probe_period
@@ -312,7 +313,7 @@ class SimObserver:
         self._client.request_member(member, _PING_POLLS[0].request, pd.PING_DEADLINE_S, on_end)
 
     def _delay_by_stall(self, deadline: float, outcome: Outcome, on_end: Callable[[Outcome], None]) -> None:
-        """Delay an answer that came while the observer was stalled, or let it time out."""
+        """Delay a response that arrives during an observer stall, and turn it into a timeout if it is too late."""
         wait = self.stalls.get_time_left(self.t)
         if wait <= 0:
             on_end(outcome)
@@ -320,9 +321,9 @@ class SimObserver:
         outcome["rtt_ms"] = round(outcome["rtt_ms"] + wait * 1000, 2)
         if outcome["rtt_ms"] > deadline * 1000 and "error" not in outcome:
             outcome = {"error": "ReadTimeout", "msg": "", "rtt_ms": outcome["rtt_ms"]}
-        self._call_later(wait, lambda: on_end(outcome))  # the next poll waits as well
+        self._call_later(wait, lambda: on_end(outcome))  # this also delays the next poll
 
-    # -- the observer's own pulse --------------------------------------------------------------------------------------
+    # -- observer health -----------------------------------------------------------------------------------------------
 
     def _emit_tick(self) -> None:
         wait = self.stalls.get_time_left(self.t)
@@ -349,7 +350,7 @@ _STORE_FIELDS = ("id", "addr", "state", "last_heartbeat", "leaders", "regions", 
 
 
 def _reduce_as_recorder(kind: str, data: Any) -> Any:
-    """Reduce an observation as the recorder does: no round trips, stores in order and with fewer fields."""
+    """Convert an observation to the recorder format: no round-trip time, and sorted stores with fewer fields."""
     if not isinstance(data, dict):
         return data
     kept = {k: v for k, v in data.items() if k != "rtt_ms"}
@@ -369,9 +370,9 @@ def _reduce_response(poll: _ObserverPoll, outcome: Outcome) -> dict[str, Any]:
 
 
 class _IdleConnectionWatch:
-    """The idle connection of one process.
+    """Simulates an idle connection to one process.
 
-    Its end is reported after a new request, which shows whether a connection works.
+    When the connection closes, a new request checks whether the process is still reachable, and the result is emitted.
     """
 
     def __init__(

@@ -1,4 +1,4 @@
-"""The reading client over a simulated world: the real rounds, with requests that need no sockets."""
+"""Runs the real read probe logic against a simulated world, without sockets."""
 
 from __future__ import annotations
 
@@ -15,20 +15,23 @@ from console.sim.physics.store.region import Region
 from console.sim.physics.world import World
 from console.sim.virtual_client import Outcome, VirtualClient
 
-DEADLINE_S = 2.0  # of one request, as in `tikv/raw_client.py`, which would load gRPC
-TIMESTAMP_DEADLINE_S = 3.0  # as in `tikv/timestamp_client.py`
+DEADLINE_S = 2.0  # per request; copied from `tikv/raw_client.py` to avoid importing gRPC
+TIMESTAMP_DEADLINE_S = 3.0  # same as in `tikv/timestamp_client.py`
 _ANSWER_BY_STATUS = {200: TimestampAnswer.GIVEN, 503: TimestampAnswer.REFUSED}
 
 
 class _ReadingClient(VirtualClient):
-    """A client that leaves the host's strain alone, so that a seed gives the same host with and without its reads."""
+    """A client that draws host delays from its own random stream, so read probes do not change the simulated host."""
 
     def _draw_host_wait(self) -> float:
         return self.world.kernel.strain.draw_wait_apart(self.world.now, self.chance)
 
 
 class SimReader:
-    """Emits what `observe/reading_client.py` would. Its routes are always up to date, but not its leaders."""
+    """Emits the same observations as `observe/reading_client.py`.
+
+    Region boundaries and peers are always current, but the known leaders can be stale.
+    """
 
     def __init__(self, world: World, emit: Callable[[str, str, Any], None]) -> None:
         self._world = world
@@ -36,12 +39,12 @@ class SimReader:
         self._client = _ReadingClient(world, name="reader")
         self._rounds = ReadRounds(self._list_voters, self._send_request, lambda: world.now)
         self._regions: dict[bytes, Region] = {}
-        self._timestamp_client = _ReadingClient(world, name="timestamp reader")  # its draws leave the reads' alone
-        # Every simulated member is in reach, so it does not matter which of them leads.
+        self._timestamp_client = _ReadingClient(world, name="timestamp reader")  # has a separate random stream
+        # Every simulated member is reachable, so the probe does not need to know the leader.
         self._timestamps = TimestampRounds(lambda: world.pd.members, lambda: None, self._request_timestamp)
 
     def start(self) -> None:
-        """Begin to read."""
+        """Start sending read probes."""
         self._take_sample()
         self._begin_round()
 
@@ -68,7 +71,7 @@ class SimReader:
         self._begin_round()
 
     def _find_region(self, key: bytes) -> Region:
-        if not self._regions[key].holds(key):  # it was split
+        if not self._regions[key].holds(key):  # the region was split
             self._regions[key] = self._world.raft.find_region(key)
         return self._regions[key]
 

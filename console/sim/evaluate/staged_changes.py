@@ -1,4 +1,4 @@
-"""The staged acts on resources, on PD's settings and on the load."""
+"""Simulated faults that affect resources, PD settings, the workload and stored data."""
 
 from __future__ import annotations
 
@@ -17,15 +17,15 @@ Act = Callable[[World, Sequence[SimContainer], float], Undo]
 
 
 class UnstageableError(Exception):
-    """The act is not possible in this world; the message says why."""
+    """The fault cannot be injected into this world."""
 
 
 def leave_as_it_is() -> None:
-    """Undo nothing: what was done passes by itself."""
+    """Do nothing. This is the undo function for faults that recover automatically."""
 
 
 def combine_undos(undos: Sequence[Undo]) -> Undo:
-    """Return a function that undoes all of these, in their order."""
+    """Return a function that calls each undo function in order."""
 
     def undo() -> None:
         for undo_one in undos:
@@ -35,26 +35,26 @@ def combine_undos(undos: Sequence[Undo]) -> Undo:
 
 
 def build_start(world: World, target: SimContainer) -> Undo:
-    """Return a function that starts a container, if it does not run."""
+    """Return a function that starts the container if it is not running."""
     return lambda: None if target.alive else discard_result(world.calls.start(target))
 
 
 def discard_result(_op: object) -> None:
-    """Make a function without a result of a call that has one."""
+    """Discard a value, so that a lambda can return None."""
 
 
 # -- resources -------------------------------------------------------------------------------------------------------
 
 
 def skew_clock(world: World, targets: Sequence[SimContainer], severity: float) -> Undo:
-    """Put the clock of each process ahead."""
+    """Set each target's clock ahead by 600s, or by 37s if mild."""
     for target in targets:
         target.set_clock(world.kernel, 600.0 if severity >= 1 else 37.0)
     return combine_undos([partial(t.set_clock, world.kernel, 0.0) for t in targets])
 
 
 def limit_cpu(world: World, targets: Sequence[SimContainer], severity: float) -> Undo:
-    """Set a CPU quota: 10 % of a core, or a fifth."""
+    """Limit each target to 10% of a CPU core, or to 20% if mild."""
     quota = 10_000 if severity >= 1 else 20_000
     for target in targets:
         world.calls.update(target, {"cpu_quota": quota, "cpu_period": 100_000})
@@ -67,7 +67,7 @@ def limit_cpu(world: World, targets: Sequence[SimContainer], severity: float) ->
 
 
 def limit_memory(world: World, targets: Sequence[SimContainer], _severity: float) -> Undo:
-    """Set a memory limit below the present use, so that the Linux kernel kills the process."""
+    """Set a memory limit below current usage to trigger an OOM kill."""
     before = [(t, t.limits.memory) for t in targets]
     for target in targets:
         limit = max(16 << 20, world.usages[target.id].measure_memory() * 8 // 10)
@@ -82,7 +82,7 @@ def limit_memory(world: World, targets: Sequence[SimContainer], _severity: float
 
 
 def limit_memory_tightly(world: World, targets: Sequence[SimContainer], _severity: float) -> Undo:
-    """Set a memory limit just above the highest use: slow, but nothing is killed."""
+    """Set a memory limit just above peak usage, which slows the process without killing it."""
     before = [(t, t.limits.memory) for t in targets]
     for target in targets:
         world.calls.update(target, {"memory": 620 << 20, "memory_swap": 620 << 20})
@@ -102,7 +102,7 @@ def _find_stores(world: World, targets: Sequence[SimContainer]) -> list[StoreNod
 
 
 def build_disk_act(**changes: float | bool) -> Act:
-    """Return an act that changes these values of a store's disk."""
+    """Return a fault function that sets the given attributes on each target's disk."""
 
     def act(world: World, targets: Sequence[SimContainer], _severity: float) -> Undo:
         nodes = _find_stores(world, targets)
@@ -120,7 +120,7 @@ def build_disk_act(**changes: float | bool) -> Act:
 
 
 def throttle_disk(kilobytes: float) -> Act:
-    """Limit writes to so many kilobytes per second, as a control group does."""
+    """Return a fault function that limits disk writes to `kilobytes` per second, like a cgroup limit."""
     return build_disk_act(write_rate=kilobytes * 1024)
 
 
@@ -148,7 +148,7 @@ def fill_disk(world: World, targets: Sequence[SimContainer], severity: float) ->
 
 
 def transfer_pd_leader(world: World, _targets: Sequence[SimContainer], _severity: float) -> Undo:
-    """Transfer the leadership of PD."""
+    """Transfer PD leadership to another member."""
     if not world.pd.elections.transfer_leadership():
         raise UnstageableError("no other PD member can become leader")
     return leave_as_it_is
@@ -171,7 +171,7 @@ _SCHEDULE_LIMITS = ("leader-schedule-limit", "region-schedule-limit", "replica-s
 
 
 def stop_scheduling(world: World, _targets: Sequence[SimContainer], severity: float) -> Undo:
-    """Set all schedule limits to 0 in the configuration; mild: temporarily, which no configuration shows."""
+    """Set all schedule limits to 0. The mild variant uses a temporary override, which the config does not show."""
     part = world.pd.config.parts["schedule"]
     before = {f"schedule.{k}": part[k] for k in _SCHEDULE_LIMITS if k in part}
     zero: dict[str, object] = dict.fromkeys(before, 0)
@@ -189,7 +189,7 @@ def stop_scheduling(world: World, _targets: Sequence[SimContainer], severity: fl
 
 
 def limit_store_moves(world: World, targets: Sequence[SimContainer], severity: float) -> Undo:
-    """Prevent almost every move of a peer to or from the targets."""
+    """Lower the targets' store limits so that almost no peers can be added or removed."""
     metas = [world.pd.stores.metas[node.id] for node in _find_stores(world, targets)]
     before = [(meta, meta.add_limit, meta.remove_limit) for meta in metas]
     for meta in metas:
@@ -206,7 +206,7 @@ def limit_store_moves(world: World, targets: Sequence[SimContainer], severity: f
 
 
 def add_placement_conflict(world: World, _targets: Sequence[SimContainer], _severity: float) -> Undo:
-    """Add a rule that asks for one replica more than there are stores."""
+    """Add a placement rule that requires more replicas than there are stores."""
     rules = world.pd.config.rules
     key = ("evaluation", "one-more")
     with world.kernel.change():
@@ -220,10 +220,10 @@ def add_placement_conflict(world: World, _targets: Sequence[SimContainer], _seve
 
 
 def build_load_act(threads: int, hot: bool) -> Act:
-    """Return an act that adds a load which nobody has announced.
+    """Return a fault function that adds unannounced load.
 
     Args:
-        hot: All of it on the same keys.
+        hot: Send all of the load to the same keys.
     """
 
     def act(world: World, _targets: Sequence[SimContainer], severity: float) -> Undo:
@@ -234,7 +234,7 @@ def build_load_act(threads: int, hot: bool) -> Act:
 
 
 def add_moderate_load(world: World, _targets: Sequence[SimContainer], severity: float) -> Undo:
-    """Add foreign load that is well within the cluster's capacity: nothing is wrong."""
+    """Add external load that is well within the cluster's capacity, as a control."""
     return _add_load(world, ForeignLoad(64, 1500.0 + 1500.0 * severity, hot=False))
 
 
@@ -249,17 +249,17 @@ def _add_load(world: World, load: ForeignLoad) -> Undo:
     return undo
 
 
-# -- data. The simulator makes no fresh lab: an undo ends the fault and starts the stores ------------------------------
+# -- data faults (the simulator does not rebuild the lab, so undo ends the fault and starts the stores) ----------------
 
 
 def lose_synced_writes(world: World, targets: Sequence[SimContainer], severity: float) -> Undo:
-    """Cut the power of stores whose disks lie about the last seconds."""
+    """Simulate a power failure on stores whose disks acknowledged recent syncs without persisting them."""
     end = destructive_faults.lose_synced_writes(world, _find_stores(world, targets), 5.0 if severity >= 1 else 1.0)
     return combine_undos([end, *(build_start(world, target) for target in targets)])
 
 
 def build_destructive_act(damage_store: Callable[[World, StoreNode], Undo]) -> Act:
-    """Return an act that does this to each store."""
+    """Return a fault function that applies `damage_store` to each target store."""
 
     def act(world: World, targets: Sequence[SimContainer], _severity: float) -> Undo:
         ends = [damage_store(world, store) for store in _find_stores(world, targets)]

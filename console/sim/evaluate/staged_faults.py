@@ -1,8 +1,8 @@
-"""The staged faults: every act as calls on a simulated world, and the way to undo it.
+"""Injects faults directly into a simulated world for evaluation.
 
-The arguments for the fault helper are those of the fault kinds; kinds that are an engine call make that call. An act is
-a function of the world, its targets and a severity (0 mild, 1 full), and returns a function that undoes it. A new act
-needs its function and a line in the table.
+Each fault function (an `Act`) takes the world, the targets and a severity (0 is mild, 1 is full), and returns an undo
+function. It uses the same fault helper arguments or engine calls as the real fault type. To add a fault, write its
+function and register it in `ACT_BY_NAME`.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ SHORT_LOG_ENTRIES = 20
 
 
 def choose_targets(world: World, word: str, chance: Random) -> list[SimContainer]:
-    """Choose the containers for a scenario's target word (`TARGETS` of `scenarios/scenario.py`)."""
+    """Choose the containers for a target selector (see `TARGET_NAMES` in `scenarios/scenario.py`)."""
     stores = sorted(world.stores.values(), key=lambda n: natural_sort_key(n.name))
     leader = world.pd.elections.leader
     members = sorted(world.pd.members)
@@ -87,14 +87,14 @@ def _restart_in_order(world: World, target: SimContainer) -> None:
 
 
 def kill(world: World, targets: Sequence[SimContainer], _severity: float) -> Undo:
-    """`docker kill`."""
+    """Kill the targets, like `docker kill`."""
     for target in targets:
         world.calls.kill(target)
     return combine_undos([build_start(world, t) for t in targets])
 
 
 def kill_with_short_logs(world: World, targets: Sequence[SimContainer], severity: float) -> Undo:
-    """`docker kill`, while the stores keep few entries of their Raft logs."""
+    """Kill the targets while all stores retain only a few Raft log entries."""
     for node in world.stores.values():
         node.config[LIMIT_SETTING] = SHORT_LOG_ENTRIES
 
@@ -106,21 +106,21 @@ def kill_with_short_logs(world: World, targets: Sequence[SimContainer], severity
 
 
 def crash(world: World, targets: Sequence[SimContainer], _severity: float) -> Undo:
-    """The process ends by itself: a `die` event without a `kill` before it."""
+    """Crash the targets, which produces a `die` event without a preceding `kill` event."""
     for target in targets:
         world.crash(target, 137)
     return combine_undos([build_start(world, t) for t in targets])
 
 
 def stop(world: World, targets: Sequence[SimContainer], _severity: float) -> Undo:
-    """`docker stop`, with a sufficient grace period."""
+    """Stop the targets gracefully, like `docker stop`."""
     for target in targets:
         world.calls.stop(target, 30.0)
     return combine_undos([build_start(world, t) for t in targets])
 
 
 def pause(world: World, targets: Sequence[SimContainer], _severity: float) -> Undo:
-    """`docker pause`."""
+    """Pause the targets, like `docker pause`."""
     for target in targets:
         world.calls.pause(target)
 
@@ -133,14 +133,14 @@ def pause(world: World, targets: Sequence[SimContainer], _severity: float) -> Un
 
 
 def restart(world: World, targets: Sequence[SimContainer], _severity: float) -> Undo:
-    """`docker restart`; there is nothing to undo."""
+    """Restart the targets, like `docker restart`. There is nothing to undo."""
     for target in targets:
         world.calls.restart(target, 30.0)
     return leave_as_it_is
 
 
 def crash_loop(world: World, targets: Sequence[SimContainer], severity: float) -> Undo:
-    """Kill and start the targets in turn, as the fault kind does. At the end they are started, and not killed again."""
+    """Repeatedly kill and start the targets. The undo cancels the remaining kills and starts the targets."""
     times, period_s = (5, 4.0) if severity >= 1 else (4, 8.0)
     to_come: list[Undo] = []
     for target in targets:
@@ -158,7 +158,7 @@ def crash_loop(world: World, targets: Sequence[SimContainer], severity: float) -
 
 
 def restart_in_turn(world: World, targets: Sequence[SimContainer], severity: float) -> Undo:
-    """Restart the targets one after the other in an orderly way, with time to recover."""
+    """Restart the targets gracefully one at a time, with time to recover in between."""
     for n, target in enumerate(targets):
         world.kernel.call_later(n * (18.0 + 12.0 * severity), partial(_restart_in_order, world, target))
     return leave_as_it_is
@@ -168,7 +168,7 @@ def restart_in_turn(world: World, targets: Sequence[SimContainer], severity: flo
 
 
 def disconnect_networks(world: World, targets: Sequence[SimContainer], _severity: float) -> Undo:
-    """`docker network disconnect`; the undo is `connect` with the former aliases."""
+    """Disconnect the targets from their networks. The undo reconnects them with their previous aliases."""
     kept = [(t, name, e.aliases) for t in targets for name, e in t.endpoints.items()]
     for target, name, _ in kept:
         world.network_calls.disconnect(world.find_network(name), target)
@@ -182,7 +182,7 @@ def disconnect_networks(world: World, targets: Sequence[SimContainer], _severity
 
 
 def _hold_fault(world: World, target: SimContainer, words: Sequence[str]) -> Undo:
-    """Run the fault helper's program in the target's namespace."""
+    """Apply a fault by running `chx hold` in the target's namespace."""
     result = run_chx(world, target, ["chx", "hold", f"e{target.id[:8]}", HELPER_HOLD_S, *words])
     if result.code or result.on_finish is None:
         raise UnstageableError(result.err.strip() or "the helper rejected the fault")
@@ -217,7 +217,7 @@ def _build_isolation(sides: str, is_isolated_from: Callable[[SimContainer, SimCo
 
 
 def isolate_clients(world: World, targets: Sequence[SimContainer], _severity: float) -> Undo:
-    """Cut the targets off from the load generator."""
+    """Partition the targets from the load generator."""
     return combine_undos(
         [
             _hold_fault(world, t, ["drop", "both", _list_addresses(world, lambda c: c.process is world.load)])
@@ -227,31 +227,31 @@ def isolate_clients(world: World, targets: Sequence[SimContainer], _severity: fl
 
 
 def block_one_direction(world: World, targets: Sequence[SimContainer], severity: float) -> Undo:
-    """Drop the packets from the target's peers, or those to them."""
+    """Drop incoming packets from the target's peers, or outgoing packets if mild."""
     side = "in" if severity >= 1 else "out"
     return _build_isolation(side, _is_other_peer)(world, targets, severity)
 
 
 def block_dns(world: World, targets: Sequence[SimContainer], _severity: float) -> Undo:
-    """Cut the targets off from the resolver; open connections remain."""
+    """Block DNS lookups from the targets. Open connections are not affected."""
     return combine_undos([_hold_fault(world, t, ["dns"]) for t in targets])
 
 
 def hang_disk(world: World, targets: Sequence[SimContainer], _severity: float) -> Undo:
-    """Hold every sync of the targets. The undo also starts a store that has ended itself."""
+    """Block all disk syncs on the targets. The undo also starts any store that has exited."""
     releases = [world.hang_disk(target) for target in targets]
     return combine_undos([*releases, *(build_start(world, target) for target in targets)])
 
 
 def fail_syncs(world: World, targets: Sequence[SimContainer], _severity: float) -> Undo:
-    """Let the targets end themselves over a failed sync. The undo starts them."""
+    """Make the targets panic on a failed sync. The undo starts them again."""
     for target in targets:
         panic(world.engine, target, SYNC_ERROR)
     return combine_undos([build_start(world, target) for target in targets])
 
 
 def add_harmless_rules(world: World, targets: Sequence[SimContainer], _severity: float) -> Undo:
-    """Do everything that a fault does, but without an effect: the rules concern an address that nobody has."""
+    """Inject a sham fault: a firewall rule for an unused address, which has no effect."""
     with world.kernel.change():
         rule = Rule("in", "drop", peer="192.0.2.1", comment="chx:sham")
         for target in targets:
@@ -265,7 +265,6 @@ def add_harmless_rules(world: World, targets: Sequence[SimContainer], _severity:
 
 
 def do_nothing(_world: World, _targets: Sequence[SimContainer], _severity: float) -> Undo:
-    """Do nothing."""
     return leave_as_it_is
 
 
@@ -315,8 +314,8 @@ ACT_BY_NAME: dict[str, Act] = {
     FaultWord.SCHEDULING_STOPPED: stop_scheduling,
     FaultWord.STORE_LIMIT: limit_store_moves,
     FaultWord.PLACEMENT_CONFLICT: add_placement_conflict,
-    FaultWord.DUPLICATE_STORE: do_nothing,  # PD refuses it before it has any effect
-    FaultWord.CORRUPT_RECORD: do_nothing,  # only its writer reads it
+    FaultWord.DUPLICATE_STORE: do_nothing,  # PD rejects the duplicate before it has any effect
+    FaultWord.CORRUPT_RECORD: do_nothing,  # only the client that wrote the record reads it
     FaultWord.LYING_DISK: lose_synced_writes,
     FaultWord.SNAPSHOTS_FULL: build_destructive_act(fill_snapshot_folder),
     FaultWord.DAMAGED_FILE: build_destructive_act(damage_raft_log),

@@ -1,4 +1,4 @@
-"""A store in a container that was created through the API: it joins PD, gets its share of replicas, and may leave."""
+"""Simulates scale-out: a store in a newly created container joins PD and receives replicas."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ from console.sim.physics.store.store import StoreNode
 if TYPE_CHECKING:
     from console.sim.physics.world import World
 
-BALANCE_PERIOD_S = 4.0  # PD's default limit lets a store get 15 replicas a minute
+BALANCE_PERIOD_S = 4.0  # PD's default store limit is 15 replicas per minute
 _STORE_COMMAND = re.compile(r"tikv-server .*--advertise-addr=([\w.-]+):20160")
-_LABEL_SETTING = re.compile(r'^server\.labels\."([^"]+)" = "([^"]*)"$', re.MULTILINE)  # its file is in a variable
+_LABEL_SETTING = re.compile(r'^server\.labels\."([^"]+)" = "([^"]*)"$', re.MULTILINE)  # read from the environment
 
 
 def add_store_if_new(world: World, container: SimContainer) -> None:
-    """Let a new container run a store, if its command starts one at an address that no other has."""
+    """Attach a store process to a new container if its command starts TiKV on an unused address."""
     match = _STORE_COMMAND.search(" ".join((*container.entrypoint, *container.command)))
     listed_stores = (node.name for node in world.stores.values() if node.id in world.pd.stores.metas)
     if match is None or match[1] in listed_stores:
@@ -34,7 +34,7 @@ def add_store_if_new(world: World, container: SimContainer) -> None:
 
 
 def _move_replica(world: World, node: StoreNode) -> None:
-    """Move one follower here from the fullest store, and go on while this store stays."""
+    """Move one follower to this store from the store with the most regions, and repeat while this store is Up."""
     stores = world.pd.stores
     meta = stores.metas.get(node.id)
     if meta is None or meta.state is not StoreState.UP:

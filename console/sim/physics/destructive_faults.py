@@ -1,4 +1,4 @@
-"""The faults that destroy data, as they act on simulated stores. Each function returns one that ends its fault."""
+"""Applies data-destroying faults to simulated stores. Each function returns a callback that ends the fault."""
 
 from __future__ import annotations
 
@@ -8,12 +8,15 @@ from console.sim.physics.panics import DAMAGED_LOG_ERROR, SNAPSHOT_RETRIES_S, pa
 from console.sim.physics.store.store import StoreNode
 from console.sim.physics.world import World
 
-DOWN_S = 0.5  # between the kill of a store and its start
-DAMAGE_FOUND_S = 1.5  # after its start a store opens its files, and has not joined yet
+DOWN_S = 0.5  # time between killing a store and starting it again
+DAMAGE_FOUND_S = 1.5  # time from start until the store opens its files, before it joins the cluster
 
 
 def lose_synced_writes(world: World, stores: Sequence[StoreNode], seconds: float) -> Callable[[], None]:
-    """Kill and start stores after so many seconds. A region forgets those seconds if most of its replicas do."""
+    """Kill and restart the stores after `seconds`.
+
+    A region loses the writes from that period if a majority of its replicas are on these stores.
+    """
     raw = world.raw
     earlier_values = dict(raw.committed)
     liars = {store.id for store in stores}
@@ -29,7 +32,7 @@ def lose_synced_writes(world: World, stores: Sequence[StoreNode], seconds: float
 
 
 def fill_snapshot_folder(world: World, store: StoreNode) -> Callable[[], None]:
-    """Let a store panic when another returns to regions that it leads, since it cannot make their snapshots."""
+    """Make the store fail to create snapshots, so that it panics if it leads a region when another store rejoins."""
 
     def fail_snapshot() -> None:
         if world.raft.leaders[store.id] > 0:
@@ -50,7 +53,7 @@ def fill_snapshot_folder(world: World, store: StoreNode) -> Callable[[], None]:
 
 
 def damage_raft_log(world: World, store: StoreNode) -> Callable[[], None]:
-    """Kill and start a store, which then finds its log shorter than its data."""
+    """Kill and restart a store, which then panics because its Raft log is missing committed entries."""
     _kill_and_start(world, store)
     found_after_s = DOWN_S + DAMAGE_FOUND_S
     return world.kernel.call_later(

@@ -1,4 +1,4 @@
-"""The simulated machine as a program in a container finds it: its parts, its files and its control groups."""
+"""The simulated host environment that programs in containers act on, including files and cgroups."""
 
 from __future__ import annotations
 
@@ -30,7 +30,10 @@ Program = Callable[["Machine", SimContainer, Sequence[str]], Result]
 
 
 class Machine:
-    """The parts of a world on which programs act. `World` adds the programs and the cluster."""
+    """The simulation components that container programs can access.
+
+    `World` adds the programs and builds the cluster.
+    """
 
     def __init__(self, spec: ClusterSpec) -> None:
         self.spec = spec
@@ -45,9 +48,9 @@ class Machine:
         self.pd = PdCluster(self.kernel, self.engine, self.fabric, self.raft)
         self.usages: dict[str, ContainerUsage] = {}
         self.programs: dict[str, Program] = {}
-        self.files: dict[str, dict[str, int]] = {}  # volume or container id -> path -> bytes
-        self.records: dict[str, dict[str, str]] = {}  # records written by hand through the store protocol
-        self.control_files: dict[str, str] = {}  # the last text written to each control group file
+        self.files: dict[str, dict[str, int]] = {}  # volume or container ID -> path -> size in bytes
+        self.records: dict[str, dict[str, str]] = {}  # records written manually through the store protocol
+        self.control_files: dict[str, str] = {}  # the last value written to each cgroup file
         self.calls.is_disk_held = lambda: any(self.control_files.values())
         self.load = LoadProcess(self.kernel, self.engine)
         self.routes = Routes(self.kernel, self.raft, self.fabric, lambda: self.load.container, self.load.write_log)
@@ -73,7 +76,7 @@ class Machine:
         return next((n for n in self.stores.values() if shared_volumes & set(n.container.volumes.values())), None)
 
     def hang_disk(self, container: SimContainer) -> Callable[[], None]:
-        """Hold every sync of the server in a container. Returns a function that lets go."""
+        """Block all disk syncs of the server in a container, and return a function that unblocks them."""
         server = container.process
         if not isinstance(server, StoreNode | PdMember):
             return lambda: None
@@ -83,8 +86,7 @@ class Machine:
     # -- files -----------------------------------------------------------------------------------------------------
 
     def _locate_file(self, container: SimContainer, path: str) -> tuple[str, str]:
-        """Return the volume that holds a path of a container, and the path on it; without a volume, the container's own
-        layer."""
+        """Resolve a container path to (volume, path in the volume), or to (container ID, path) outside of volumes."""
         owner = self.engine.containers.get(container.volumes_from, container)
         for place, volume in owner.volumes.items():
             if path.startswith(f"{place}/"):
@@ -101,17 +103,16 @@ class Machine:
         files[path] = size
 
     def has_file(self, container: SimContainer, path: str) -> bool:
-        """Return whether the file exists."""
         disk, path = self._locate_file(container, path)
         return path in self.files.get(disk, {})
 
     def list_files(self, container: SimContainer, folder: str) -> list[str]:
-        """List the names of the files that were created in a folder, sorted."""
+        """Return the sorted names of the files created in a directory."""
         disk, inner = self._locate_file(container, f"{folder.rstrip('/')}/")
         return sorted(p.removeprefix(inner) for p in self.files.get(disk, {}) if p.startswith(inner))
 
     def remove_file(self, container: SimContainer, path: str) -> bool:
-        """Remove the file; return False if it does not exist."""
+        """Remove the file, or return False if it does not exist."""
         disk, path = self._locate_file(container, path)
         files = self.files.get(disk, {})
         node = self.find_store(container)
@@ -120,10 +121,10 @@ class Machine:
             node.set_disk(filler=max(0, node.disk.filler - size))
         return size is not None
 
-    # -- processor and control groups ------------------------------------------------------------------------------
+    # -- CPU and cgroups -------------------------------------------------------------------------------------------
 
     def burn_cpu(self, container: SimContainer, workers: int) -> Callable[[], None]:
-        """Run busy loops in the control group of the container's target. Returns a function that ends them."""
+        """Start CPU stress workers in the target container's cgroup, and return a function that stops them."""
         parent = next((c for c in self.engine.containers.values() if c.id in container.cgroup_parent), container)
         usage = self.usages.get(parent.id)
         if usage is None:
@@ -140,7 +141,7 @@ class Machine:
         return stop_burning
 
     def write_control_file(self, file: str, text: str) -> None:
-        """Write to a file of a control group. Only the disk throttle of a store has an effect."""
+        """Write to a cgroup file. Only a store's disk throttle has any effect."""
         throttle = parse_throttle(file, text)
         none = throttle is not None and throttle[1] == float("inf")
         self.control_files[file] = "" if none else text
@@ -150,7 +151,7 @@ class Machine:
 
 
 def run_program(machine: Machine, container: SimContainer, argv: Sequence[str]) -> Result:
-    """Run a program by its argument list. Raises NoSuchProgramError."""
+    """Run the simulated program named by `argv[0]`. Raises `NoSuchProgramError` if it does not exist."""
     if not argv:
         raise NoSuchProgramError("")
     name = argv[0].rsplit("/", 1)[-1]

@@ -1,4 +1,4 @@
-"""Panics of simulated servers, with the output and the exit code of real ones."""
+"""Simulates TiKV and PD panics, with realistic log output and exit codes."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from console.sim.physics.store.store import StoreNode
 TIKV_PANIC_CODE = 1
 GO_PANIC_CODE = 2
 BACKTRACE_FRAMES = 42
-SNAPSHOT_RETRIES_S = 2.0  # from the return of a store until its leader has given up making a snapshot
+SNAPSHOT_RETRIES_S = 2.0  # time from a store rejoining until the leader gives up on creating a snapshot
 _SNAPSHOT_ERROR = (
     'unexpected error: Store(Other("[components/raftstore/src/store/peer_storage.rs:564]: '
     'failed to get snapshot after 5 times")), raft_id: 56, region_id: 54'
@@ -31,7 +31,7 @@ _GO_PANIC = (
 
 
 def panic(engine: SimEngine, container: SimContainer, message: str = _SNAPSHOT_ERROR) -> None:
-    """Let a server that runs panic. Its restart policy applies."""
+    """Make a running server panic and exit. The container's restart policy applies."""
     if not container.running:
         return
     if isinstance(container.process, StoreNode):
@@ -46,7 +46,10 @@ def panic(engine: SimEngine, container: SimContainer, message: str = _SNAPSHOT_E
 
 
 def plant_snapshot_panic(engine: SimEngine, raft: Raft, stores: Sequence[StoreNode]) -> None:
-    """Let the store with most leaders panic whenever another one returns, unless that one has panicked itself."""
+    """Make the store with the most leaders panic whenever another store rejoins.
+
+    A store that rejoins after such a panic does not trigger another one.
+    """
     panicked_stores: set[int] = set()
 
     def fail_snapshot(returned_store: StoreNode) -> None:

@@ -1,4 +1,4 @@
-"""The simulated world: its parts, its time, and a running and balanced cluster in it, as Compose would leave it."""
+"""Assembles the simulation and builds a running, balanced cluster, as if started by Docker Compose."""
 
 from __future__ import annotations
 
@@ -27,13 +27,18 @@ from console.sim.physics.store.store import HEARTBEAT_PERIOD_S, StoreNode
 from .kernel.kernel import ClusterSpec
 from .store.numbers import STATUS_PORT, STORE_PORT
 
-MAX_PROMPT_STORES = 100  # with more, the figures of the load are updated once a second
+MAX_PROMPT_STORES = 100  # in larger clusters, workload counters are updated only once per second
 
 
 class World(Machine):
-    """A whole cluster. The same spec and the same commands at the same times give the same world, event for event.
+    """A complete simulated cluster with PD, TiKV stores, a load generator and a container engine.
 
-    `advance(to)` moves time; everything else is a command, or a question about the present.
+    Create a world from a `ClusterSpec`, and call `advance` to move simulated time forward. All other methods act on or
+    query the current state. The same spec and the same commands at the same times always produce the same events.
+
+        world = World(ClusterSpec(seed=7))
+        world.calls.kill(world.find_container("tikv0"))
+        world.advance(30.0)
     """
 
     def __init__(self, spec: ClusterSpec | None = None) -> None:
@@ -62,15 +67,15 @@ class World(Machine):
 
     @property
     def now(self) -> float:
-        """Seconds since the world began."""
+        """Seconds since the simulation started."""
         return self.kernel.now
 
     def tune_stores(self, settings: RaftSettings) -> None:
-        """Give all stores these settings, without the restart that real ones need."""
+        """Apply Raft settings to all stores, without the restart that real stores need."""
         self.kernel.raft_settings = settings
 
     def advance(self, end_time: float) -> None:
-        """Run the world until `end_time` (seconds since it began); a time in the past changes nothing."""
+        """Run the simulation until `end_time`, in seconds since the start. A time in the past has no effect."""
         self.kernel.timeline.advance(end_time)
 
     def get_next_time(self) -> float | None:
@@ -78,31 +83,28 @@ class World(Machine):
         return self.kernel.timeline.get_next_time()
 
     def update_counters(self) -> None:
-        """Update the counters of the load to the present time, before they are read.
+        """Bring the workload counters up to date before reading them.
 
-        In a large cluster this would take most of the time, and they are up to a second old.
+        This is skipped in large clusters because it is expensive. Their counters can be up to a second old.
         """
         if len(self.stores) <= MAX_PROMPT_STORES:
             self.workload.catch_up()
 
-    # -- finding things ----------------------------------------------------------------------------------------------
+    # -- lookups -----------------------------------------------------------------------------------------------------
 
     def find_container(self, ref: str) -> SimContainer:
-        """Find a container by id, prefix, name or Compose service. Raises EngineRefusalError 404."""
+        """Find a container by Compose service, ID, ID prefix or name. Raises `EngineRefusalError` if not found."""
         for container in self.engine.containers.values():
             if container.service == ref and "com.docker.compose.service" in container.labels:
                 return container
         return self.engine.find_container(ref)
 
-    # -- making containers -------------------------------------------------------------------------------------------
+    # -- container creation ------------------------------------------------------------------------------------------
 
     def create_container(
         self, name: str, image: Image, labels: Mapping[str, str], limits: ContainerLimits, kind: str = "other"
     ) -> SimContainer:
-        """Create a container that runs one of the known programs.
-
-        It is not started, and the caller sets the other fields.
-        """
+        """Create a helper container without starting it. The caller sets its command and other fields."""
         helper = HelperProcess(self)
         container = self.register_container(name, image, labels=dict(labels), limits=limits, process=helper, kind=kind)
         helper.container = container
@@ -135,14 +137,16 @@ class World(Machine):
         return container
 
     def find_network(self, name: str) -> Network:
-        """Find a network by name or id. Raises EngineRefusalError 404."""
+        """Find a network by name or ID. Raises `EngineRefusalError` (404) if not found."""
         return self.engine.find_network(name)
 
     # -- faults that have no engine call -----------------------------------------------------------------------------
 
     def crash(self, container: SimContainer, code: int = 137, oom: bool = False) -> None:
-        """End the process by itself, or by a kill from the host: no `kill` event is sent, and the restart policy
-        applies."""
+        """Terminate a process outside of the engine's control.
+
+        No `kill` event is sent, and the restart policy applies.
+        """
         self.engine.end_process(container, code, oom)
 
     # -- updates -----------------------------------------------------------------------------------------------------
@@ -151,7 +155,7 @@ class World(Machine):
         for id_ in [i for i in self.usages if i not in self.engine.containers]:
             del self.usages[id_]
             self.files.pop(id_, None)
-        for file in list(self.control_files):  # the control group disappears with its process
+        for file in list(self.control_files):  # a cgroup is removed when its process exits
             owner = next((c for c in self.engine.containers.values() if c.id in file), None)
             if owner is None or not owner.alive:
                 del self.control_files[file]
@@ -180,7 +184,7 @@ class World(Machine):
 
 
 PD_PORT = 2379
-# These published ports are only entries of the engine; the wire layer replaces them with real ones.
+# Published ports are placeholders here. The wire layer replaces them with real ports.
 IMAGE_SPECS = (
     ("pingcap/pd:v8.5.5", 214_000_000, ("/pd-server",)),
     ("pingcap/tikv:v8.5.5", 612_000_000, ("/tikv-server",)),
@@ -192,7 +196,7 @@ FIRST_REGION_ID = 1000  # as in tests/records/pd-api-samples
 
 
 def _build_cluster(world: World) -> None:
-    """Add images, network, PD, stores, regions and load, and then update every part of the world."""
+    """Create the images, networks, PD members, stores, regions and load generator, and start them."""
     _add_images(world)
     network = _add_networks(world)
     free_addresses = iter(list_addresses(world.spec.subnet))
@@ -250,7 +254,7 @@ def _build_labels(world: World, service: str) -> dict[str, str]:
 
 
 def _mark_running(world: World, network: Network, container: SimContainer, service: str, address: str) -> None:
-    """Attach the container to the network, and mark it as running since the world began."""
+    """Attach the container to the network, and mark it as already running."""
     endpoint = NetworkEndpoint(
         network=network.name,
         aliases=(container.name, service),
@@ -310,7 +314,7 @@ def _add_stores(world: World, network: Network, next_address: Callable[[], str])
     for i in range(spec.stores):
         name = f"tikv{i}"
         labels = {**spec.build_zone_label(i), "host": name}
-        id_ = 1 if i == 0 else i + 3  # 1, 4, 5, ...: PD gives the ids 2 and 3 to the first region
+        id_ = 1 if i == 0 else i + 3  # 1, 4, 5, ...: PD assigns IDs 2 and 3 to the first region
         node = StoreNode(world.kernel, world.engine, id_, name)
         limits = ContainerLimits(
             memory=spec.store_memory, memory_swap=2 * spec.store_memory, nano_cpus=int(spec.store_cores * 1e9)
@@ -349,7 +353,7 @@ def _add_stores(world: World, network: Network, next_address: Callable[[], str])
 
 
 def _place_replicas(region: int, stores: int, zones: int, replicas: int) -> list[int]:
-    """Return the numbers of a region's stores: neighbours, in different zones as far as there are enough."""
+    """Return the indexes of a region's stores: adjacent ones, in distinct zones where possible."""
     ring = [(region + k) % stores for k in range(min(stores, 2 * max(zones, replicas)))]
     if zones:
         ring.sort(key={n: sum(m % zones == n % zones for m in ring[:k]) for k, n in enumerate(ring)}.__getitem__)
@@ -408,7 +412,7 @@ def _add_load(world: World, network: Network, next_address: Callable[[], str]) -
 
 
 def _mount_volume(world: World, container: SimContainer, service: str) -> None:
-    """Mount a volume of its own for the data of the container, as Compose does."""
+    """Mount a dedicated data volume, named as Compose would name it."""
     name = f"{world.spec.project}_{service}"
     container.volumes["/data"] = name
     container.binds = (f"{name}:/data:rw",)
@@ -419,7 +423,7 @@ def _build_container_name(world: World, service: str) -> str:
 
 
 def _elect_pd_leader(world: World) -> None:
-    """Give PD a leader from the beginning."""
+    """Start all PD members and make a random one the leader."""
     for member in world.pd.members.values():
         member.start_serving()
     first = world.kernel.chance("pd").choice(sorted(world.pd.members))

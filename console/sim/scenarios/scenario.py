@@ -1,4 +1,4 @@
-"""Failure scenarios as data, and the reader of their files. Every mistake in a file gives one line that names it."""
+"""Loads and validates the failure scenario files. Each error is a single line that names the file and the problem."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ TARGET_NAMES = (
     "load",
     "observer",
 )
-ATTACK_FAMILY = "attack"  # on the console itself
+ATTACK_FAMILY = "attack"  # attacks on the console itself
 # Detection times are compared within a family.
 FAMILY_NAMES = ("crash", "silence", "cut", "grey", "pd-leader", "other", ATTACK_FAMILY)
 STAGE_SEVERITIES = ("mild", "full")
@@ -34,11 +34,11 @@ ANSWER_COMPONENTS = ("target", "pd", "tikv", "ycsb", "none")
 
 
 class ScenarioError(ValueError):
-    """A scenario file that cannot be used; the message names file, place and mistake."""
+    """A scenario file is unreadable or invalid."""
 
 
 class Stage(Struct, frozen=True):
-    """How to stage a scenario: act, target, severities, loads and duration. `act` empty: it cannot be staged here."""
+    """How to run a scenario in the simulator. An empty `act` means that it cannot be simulated."""
 
     act: str
     target: str
@@ -50,17 +50,17 @@ class Stage(Struct, frozen=True):
 
 
 class CorrectDiagnosis(Struct, frozen=True):
-    """The correct diagnosis."""
+    """The diagnoses that count as correct for a scenario."""
 
-    faults: tuple[str, ...]  # any of these words
+    faults: tuple[str, ...]  # accepted fault types
     component: str  # `target`, a group, a service, or `none`
-    data_plane: tuple[str, ...] = ()  # words also correct in data-plane mode
-    elsewhere: tuple[str, ...] = ()  # also correct, if no vantage point shows the component
-    not_checkable: str = ""  # why the diagnosis cannot be checked, else empty
+    data_plane: tuple[str, ...] = ()  # additional fault types accepted in data-plane mode
+    elsewhere: tuple[str, ...] = ()  # other accepted components, if no source can identify the target
+    not_checkable: str = ""  # why the diagnosis cannot be checked; empty if it can
 
 
 class Scenario(Struct, frozen=True):
-    """A failure mode of the catalogue, with the way to stage it and its right diagnosis."""
+    """A failure mode in the catalog, with how to simulate it and its expected diagnosis."""
 
     number: int
     id: str
@@ -72,19 +72,19 @@ class Scenario(Struct, frozen=True):
     action: str
     stage: Stage
     answer: CorrectDiagnosis
-    signature: Mapping[str, str]  # signs at each vantage point
-    look_alikes: Mapping[str, str]  # id of a similar one -> the difference
+    signature: Mapping[str, str]  # symptoms by observation source
+    look_alikes: Mapping[str, str]  # ID of a similar scenario -> how it differs
 
     @property
     def not_checkable(self) -> str:
-        """Why the scenario cannot be checked here; empty if it can."""
+        """Why the scenario cannot be checked automatically, or an empty string if it can."""
         if not self.stage.act:
             return self.reason or "it cannot be simulated"
         return self.answer.not_checkable
 
 
 def load_scenarios(folder: Path = SCENARIO_FOLDER) -> dict[str, Scenario]:
-    """Return all scenarios of a folder by id, in the order of their numbers. Raises ScenarioError."""
+    """Load all scenarios in a directory, keyed by ID and sorted by number. Raises `ScenarioError`."""
     by_id: dict[str, Scenario] = {}
     for path in sorted(folder.glob("*.toml")):
         scenario = read_scenario(path)
@@ -99,7 +99,7 @@ def load_scenarios(folder: Path = SCENARIO_FOLDER) -> dict[str, Scenario]:
 
 
 def read_scenario(path: Path) -> Scenario:
-    """Return the scenario in one file. Raises ScenarioError."""
+    """Load one scenario file. Raises `ScenarioError` if it is unreadable or invalid."""
     try:
         data = toml_text.decode_toml(text_file.read_file(path, caps.SETTINGS_FILE), caps.SETTINGS_FILE)
     except (OSError, ValueError) as error:
@@ -108,7 +108,7 @@ def read_scenario(path: Path) -> Scenario:
 
 
 class _Table:
-    """One table of a file; each reading method names the place of a mistake."""
+    """A TOML table with typed accessors whose errors include the file and key."""
 
     def __init__(self, location: str, data: Mapping[str, Any]) -> None:
         self.where = location

@@ -1,1 +1,1 @@
-"""The real protocols over the simulated world, on loopback and unix sockets only."""
+"""Serves the simulated world over the real protocols, using only loopback and Unix sockets."""

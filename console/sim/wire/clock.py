@@ -1,4 +1,4 @@
-"""World time from real time: elapsed monotonic seconds times the speed, kept up to date by one task."""
+"""Keeps simulated time in step with real time, scaled by a speed factor."""
 
 from __future__ import annotations
 
@@ -8,14 +8,14 @@ import time
 from console.sim.physics.kernel.event_queue import SimOperation
 from console.sim.physics.world import World
 
-MAX_STEP_S = 1.0  # world seconds that are simulated in one step, so that a fast world leaves time for requests
-MAX_PHYSICS_S = 0.02  # real seconds of physics without a pause
-MAX_SLEEP_S = 0.05  # real: longest sleep of the task
+MAX_STEP_S = 1.0  # simulated seconds per step, so that a fast simulation leaves time for requests
+MAX_PHYSICS_S = 0.02  # maximum real time spent simulating before yielding to the event loop
+MAX_SLEEP_S = 0.05  # maximum real time between updates
 MIN_SLEEP_S = 0.001
 
 
 class SimClock:
-    """Advances the world. All of it runs in the simulator's own event loop."""
+    """Advances the world as real time passes. Use it only from the simulator's event loop."""
 
     def __init__(self, world: World, speed: float) -> None:
         if speed <= 0:
@@ -27,28 +27,28 @@ class SimClock:
         self._woken = asyncio.Event()
 
     def get_target_time(self) -> float:
-        """Return the time that the world should have now."""
+        """Return the simulated time that corresponds to the current real time."""
         return self._base + (time.monotonic() - self._began) * self.speed
 
     def sync(self) -> float:
-        """Advance the world to the present as far as the time budget allows; return the world's time."""
+        """Advance the world toward the target time within the time budget, and return the simulated time."""
         deadline = time.monotonic() + MAX_PHYSICS_S
         target = self.get_target_time()
         while target > self.world.now:
             self.world.advance(min(target, self.world.now + MAX_STEP_S))
             if target > self.world.now and time.monotonic() > deadline:
-                # Physics is too slow for this speed, so the world runs late.
+                # The simulation cannot keep up at this speed, so let it fall behind.
                 behind_s = self.get_target_time() - self.world.now
                 self._base -= behind_s
                 break
         return self.world.now
 
     def wake(self) -> None:
-        """Wake the task, because a new event may come before the end of its sleep."""
+        """Wake the clock task, because a new event may be due before its sleep ends."""
         self._woken.set()
 
     async def advance_forever(self) -> None:
-        """Advance the world until cancelled."""
+        """Advance the world until canceled."""
         while True:
             self.sync()
             next_time = self.world.get_next_time()
@@ -61,11 +61,11 @@ class SimClock:
                 continue
 
     async def sleep(self, seconds: float) -> None:
-        """Sleep for seconds of the world."""
+        """Sleep for `seconds` of simulated time."""
         await asyncio.sleep(max(0.0, seconds) / self.speed)
 
     async def wait_for(self, op: SimOperation) -> int:
-        """Wait until the operation has ended; return its value."""
+        """Wait for the operation to complete, and return its value."""
         if not op.done:
             ended_event = asyncio.Event()
             op.on_done(ended_event.set)

@@ -1,4 +1,4 @@
-"""HTTP as the simulated servers share it: requests, answers, and the text format of Prometheus 0.0.4."""
+"""HTTP helpers shared by the simulated servers: requests, responses and the Prometheus 0.0.4 text format."""
 
 from __future__ import annotations
 
@@ -22,13 +22,13 @@ def _format_value(value: float) -> str:
 
 
 class MetricsPage:
-    """A page of metric families, in the order in which they are added."""
+    """Builds a Prometheus metrics page. Families appear in the order in which they are added."""
 
     def __init__(self) -> None:
         self._lines: list[str] = []
 
     def begin_family(self, name: str, kind: str, help_text: str) -> None:
-        """Begin a metric family."""
+        """Add the HELP and TYPE lines of a metric family."""
         self._lines += [f"# HELP {name} {help_text}", f"# TYPE {name} {kind}"]
 
     def add_sample(self, name: str, value: float, labels: Mapping[str, str] | None = None) -> None:
@@ -37,7 +37,7 @@ class MetricsPage:
         self._lines.append(f"{name}{{{inner}}} {_format_value(value)}" if inner else f"{name} {_format_value(value)}")
 
     def add_family(self, name: str, kind: str, help_text: str, rows: Iterable[tuple[Mapping[str, str], float]]) -> None:
-        """Add a complete family of plain series; without any series it is left out."""
+        """Add a metric family with its series. A family without series is omitted."""
         listed_rows = list(rows)
         if listed_rows:
             self.begin_family(name, kind, help_text)
@@ -53,7 +53,7 @@ class MetricsPage:
         total: float,
         sum_: float,
     ) -> None:
-        """Add the series of one histogram, whose family was begun before. `counts` are cumulative."""
+        """Add a histogram's series. Call `begin_family` first. `counts` must be cumulative."""
         for bound, count in zip(bounds, counts, strict=True):
             self.add_sample(f"{name}_bucket", int(count), {**labels, "le": f"{bound:g}"})
         self.add_sample(f"{name}_bucket", int(total), {**labels, "le": "+Inf"})
@@ -61,7 +61,7 @@ class MetricsPage:
         self.add_sample(f"{name}_count", int(total), labels)
 
     def add_text(self, text: str) -> None:
-        """Add lines that were rendered before."""
+        """Append pre-rendered lines."""
         self._lines.append(text)
 
     def render(self) -> str:
@@ -76,12 +76,12 @@ BYTES_TYPE = "application/octet-stream"
 
 
 class WireRequest(Struct, frozen=True):
-    """A request that was read completely."""
+    """An HTTP request with its body fully read."""
 
     method: str
     path: str
-    query: dict[str, list[str]]  # every value of every name
-    headers: dict[str, str]  # names in lower case
+    query: dict[str, list[str]]  # all values of each parameter
+    headers: dict[str, str]  # keyed by lowercase name
     body: bytes = b""
 
     def get_parameter(self, name: str, default: str = "") -> str:
@@ -90,7 +90,7 @@ class WireRequest(Struct, frozen=True):
 
 
 class WireResponse(Struct, frozen=True):
-    """A response ready to be written."""
+    """An HTTP response, independent of the server framework."""
 
     status: int = 200
     body: bytes = b""
@@ -99,11 +99,11 @@ class WireResponse(Struct, frozen=True):
 
 
 class BodyTooLongError(ValueError):
-    """The body is larger than that of any valid request."""
+    """The request body exceeds `MAX_BODY_BYTES`."""
 
 
 async def read_request(request: web.BaseRequest) -> WireRequest:
-    """Read a request. Raises BodyTooLongError."""
+    """Read a request and its body. Raises `BodyTooLongError` if the body is too large."""
     chunks = []
     size = 0
     async for chunk in request.content.iter_chunked(65536):
@@ -121,38 +121,38 @@ async def read_request(request: web.BaseRequest) -> WireRequest:
 
 
 def hang_up(request: web.BaseRequest) -> web.Response:
-    """Close a connection whose client has disconnected; the returned response is never written."""
+    """Close the connection of a disconnected client. The returned response is never sent."""
     if request.transport is not None:
         request.transport.close()
     return web.Response()
 
 
 def build_response(response: WireResponse, wall: float) -> web.Response:
-    """Build aiohttp's response; the Date header shows the world's time."""
+    """Convert to an aiohttp response, with the Date header set to the Unix time `wall`."""
     headers = {"Content-Type": response.content_type, "Date": formatdate(wall, usegmt=True), **response.headers}
     return web.Response(status=response.status, body=response.body, headers=headers)
 
 
 def normalize_number(value: float) -> float | int:
-    """Return a number as Go prints it: without a fraction if it has none."""
+    """Convert a whole number to an int, so that it is serialized without a decimal point as in Go."""
     return int(value) if float(value).is_integer() else value
 
 
 def build_pretty_response(value: Any, status: int = 200) -> WireResponse:
-    """Return indented JSON with a newline, as PD answers most requests."""
+    """Build an indented JSON response with a trailing newline, which PD uses for most endpoints."""
     return WireResponse(status, msgspec.json.format(json.dumps(value, ensure_ascii=False).encode()) + b"\n")
 
 
 def build_compact_response(value: Any) -> WireResponse:
-    """Return compact JSON without a newline and typed as bytes, as PD answers about regions."""
+    """Build a compact JSON response with an octet-stream content type, which PD uses for regions."""
     return WireResponse(200, json.dumps(value, separators=(",", ":")).encode(), BYTES_TYPE)
 
 
 def answer_text(status: int, text: str) -> WireResponse:
-    """Return text with a newline, as Go's http.Error writes it."""
+    """Build a plain text response with a trailing newline, like Go's `http.Error`."""
     return WireResponse(status, (text + "\n").encode(), TEXT_TYPE)
 
 
 def answer_not_found() -> WireResponse:
-    """Return Go's own 404."""
+    """Build Go's default 404 response."""
     return answer_text(404, "404 page not found")

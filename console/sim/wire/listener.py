@@ -1,9 +1,10 @@
-"""A TCP port that behaves like the simulated process behind it: open, refused, frozen, or dropping SYNs.
+"""A real TCP port that mirrors the state of a simulated process: open, refused, reset, frozen or black-holed.
 
-Frozen: the Linux kernel accepts connections and no process reads, as with a stopped process; requests of that time are
-answered after the thaw. Hole: the accept queue is kept full, and Linux drops SYNs to a full queue, so a new connection
-times out as with a DROP rule (on other systems a hole is frozen instead). On Linux the port stays reserved while it is
-refused; macOS lets a connection to a reserved port hang.
+When frozen, the kernel accepts connections but nothing reads them, as with a stopped process. Those requests are served
+after the unpause. When black-holed, the accept queue is kept full so that Linux drops SYNs, and new connections time
+out as with a DROP rule. Other systems treat this state as frozen.
+
+On Linux, a refused port stays reserved. On macOS it does not, because connections to a reserved port would hang.
 """
 
 from __future__ import annotations
@@ -27,21 +28,21 @@ CAN_RESERVE_PORTS = sys.platform == "linux"
 
 
 class PortState(StrEnum):
-    """The state of a port."""
+    """How a port responds to connections."""
 
     OPEN = "open"
     REFUSED = "refused"
     FROZEN = "frozen"
-    RESET = "reset"  # accepted and closed at once, as by the engine's proxy without a process behind it
+    RESET = "reset"  # accepted and closed immediately, like Docker's proxy without a backend
     HOLE = "hole"
 
 
 class PortListener:
-    """A listening address. `factory` creates the protocol of an accepted connection.
+    """A TCP listener with a switchable `PortState`. `factory` creates the protocol for each accepted connection.
 
     Args:
-        tls: Of a port that speaks it.
-        is_serial: It does one handshake at a time and waits for its end without a limit, as TiKV's status port does.
+        tls: The TLS context, if the port uses TLS.
+        is_serial: Run one TLS handshake at a time with no timeout, as TiKV's status port does.
     """
 
     def __init__(
@@ -75,7 +76,7 @@ class PortListener:
     # -- state -----------------------------------------------------------------------------------------------------
 
     def set_state(self, state: PortState, linger_s: float = 0.0) -> None:
-        """Change the state. Connections of a refused or reset port are closed after `linger_s` real seconds."""
+        """Change the state. For REFUSED and RESET, open connections are closed after `linger_s` real seconds."""
         if state is self.state:
             return
         self.state = state
@@ -101,7 +102,7 @@ class PortListener:
         self._state_changed = asyncio.Event()
 
     async def wait_until_open(self, transport: asyncio.BaseTransport | None) -> None:
-        """Wait until the port is open. Raises ConnectionResetError when the connection is closed."""
+        """Wait until the port is open. Raises `ConnectionResetError` if the connection closes first."""
         while self.state is not PortState.OPEN:
             if transport is None or transport.is_closing():
                 raise ConnectionResetError("hung up")
@@ -113,7 +114,7 @@ class PortListener:
             raise ConnectionResetError("hung up")
 
     async def wait_for_opening(self) -> None:
-        """Wait until the port is open, in a task that is cancelled with its connection."""
+        """Wait until the port is open. Use this only in tasks that are canceled when their connection closes."""
         while self.state is not PortState.OPEN:
             await self._state_changed.wait()
 
@@ -131,12 +132,12 @@ class PortListener:
         return len(self._list_transports())
 
     def note_request(self, transport: asyncio.BaseTransport | None) -> None:
-        """Note that a connection has sent a request."""
+        """Record that a connection has sent a request."""
         if transport is not None:
             self._used_transports.add(transport)
 
     def has_silent_connection(self) -> bool:
-        """Return whether a connection is open that has never sent a request."""
+        """Return whether any open connection has not sent a request yet."""
         return any(transport not in self._used_transports for transport in self._list_transports())
 
     # -- listening ---------------------------------------------------------------------------------------------------
@@ -209,10 +210,10 @@ class PortListener:
         for transport in self._list_transports():
             transport.close()
 
-    # -- the hole ----------------------------------------------------------------------------------------------------
+    # -- dropping SYNs -----------------------------------------------------------------------------------------------
 
     def _fill_queue(self) -> None:
-        """Fill the accept queue with connections of our own; from then on SYNs are dropped."""
+        """Fill the accept queue with dummy connections, so that the kernel drops further SYNs."""
         if self._listening_socket is None or not CAN_DROP_SYNS:
             return
         self._listening_socket.listen(0)
@@ -224,7 +225,7 @@ class PortListener:
             self._fillers.append(filler)
 
     def _empty_queue(self) -> None:
-        """Remove our own connections from the queue; others that waited in it stay and are served."""
+        """Remove the dummy connections from the accept queue, and serve any real ones that were waiting."""
         if not self._fillers:
             return
         own_sockets = set()
@@ -256,6 +257,6 @@ class PortListener:
 def _create_socket() -> socket.socket:
     server_socket = socket.socket()
     server_socket.setblocking(False)  # noqa: FBT003 - positional-only
-    # SO_REUSEPORT lets the reserving and the listening socket share the port; only the listening one is served.
+    # SO_REUSEPORT lets the reserving socket and the listening socket bind the same port.
     server_socket.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
     return server_socket

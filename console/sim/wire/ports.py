@@ -1,4 +1,4 @@
-"""All TCP ports of the containers: published ones on 127.0.0.1, and those at every container's own loopback address."""
+"""Opens the containers' TCP ports, both published on 127.0.0.1 and on each container's loopback address."""
 
 from __future__ import annotations
 
@@ -33,9 +33,9 @@ LOG = logging.getLogger("console.sim.wire")
 
 
 def find_free_subnet() -> str:
-    """Find an unused /24 of 127/8, as its first three numbers.
+    """Find an unused /24 in 127/8 and return its first three octets.
 
-    Return an empty text if no address of 127/8 can be bound (macOS).
+    Returns an empty string if the system cannot bind such addresses (macOS).
     """
     chance = SystemRandom()
     for _ in range(SUBNET_TRIES):
@@ -59,7 +59,7 @@ def _try_bind(host: str, port: int) -> None:
 
 
 class _WaitingProtocol(asyncio.Protocol):
-    """Chooses the protocol of a connection by its first bytes. So a TCP prober does not cause the import of grpclib."""
+    """Selects a connection's protocol from its first bytes, so that a TCP probe does not trigger importing grpclib."""
 
     def __init__(self, build_protocol: Callable[[bytes, asyncio.BaseTransport], asyncio.BaseProtocol]) -> None:
         self._build_protocol = build_protocol
@@ -76,7 +76,7 @@ class _WaitingProtocol(asyncio.Protocol):
 
 
 class Ports:
-    """Opens every port, and keeps its state as that of the world."""
+    """Owns the PD and store ports, and keeps their states in sync with the world."""
 
     def __init__(self, world: World, clock: SimClock, direct: bool, tls: ssl.SSLContext | None = None) -> None:
         self.world = world
@@ -104,7 +104,7 @@ class Ports:
         member.has_silent_connection = lambda: any(listener.has_silent_connection() for listener in listeners)
 
     def _open_member_port(self, member: PdMember, host: str, port: int) -> PortListener:
-        """Open a port that speaks both HTTP and gRPC, as PD's does."""
+        """Open a port that serves both HTTP and gRPC, like PD's client port."""
 
         @cache
         def load_service() -> Callable[[], asyncio.Protocol]:
@@ -157,7 +157,7 @@ class Ports:
             get_listener().note_request(request.transport)
             try:
                 return await handle(get_listener(), request)
-            except ConnectionResetError:  # the client has hung up, and nobody reads this answer
+            except ConnectionResetError:  # the client disconnected, so this response is never read
                 return web.Response(status=503)
 
         server = web.Server(

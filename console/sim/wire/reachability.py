@@ -1,4 +1,4 @@
-"""The state of each port, by how the world reaches the process behind it (docs/facts/diagnosis.md 3.2)."""
+"""Derives each port's state from the reachability of its simulated process (docs/facts/diagnosis.md 3.2)."""
 
 from __future__ import annotations
 
@@ -10,14 +10,14 @@ from console.sim.physics.world import World
 
 from .listener import PortListener, PortState
 
-# docs/facts/diagnosis.md 3.2: an idle connection of a killed process gets its FIN after 27-40 ms; through the published
-# port of a disconnected one after 386 ms.
+# docs/facts/diagnosis.md 3.2: an idle connection receives a FIN 27-40ms after its process is killed, or 386ms after its
+# container is disconnected if it uses the published port.
 KILLED_FIN_S = 0.03
 DISCONNECTED_FIN_S = 0.36
 
 
 class ServedPort(Struct):
-    """A listening port, the container behind it, and whether it is the published one."""
+    """A listener and the container port that it represents."""
 
     listener: PortListener
     container: SimContainer
@@ -26,7 +26,7 @@ class ServedPort(Struct):
 
 
 def find_port_state(world: World, container: SimContainer, port: int, published: bool) -> tuple[PortState, float]:
-    """Return the state of a port, and how long its connections remain, in world seconds."""
+    """Return a port's state, and the simulated seconds until its open connections close."""
     connection = world.fabric.check_from_host(container, port)
     if connection is ConnectionState.GONE:
         return PortState.REFUSED, KILLED_FIN_S
@@ -37,8 +37,8 @@ def find_port_state(world: World, container: SimContainer, port: int, published:
     return _STATE_IF_DIRECT.get(connection, PortState.OPEN), 0.0
 
 
-# On the published port the engine's proxy accepts connections, whatever happens to the packets behind it. Without a
-# network endpoint there is no proxy.
+# On a published port, Docker's proxy accepts connections even if the container's packets are dropped. A container
+# without a network endpoint has no proxy.
 _STATE_IF_PUBLISHED = {
     ConnectionState.NO_NETWORK: PortState.REFUSED,
     ConnectionState.LOST: PortState.FROZEN,
@@ -54,7 +54,7 @@ _STATE_IF_DIRECT = {
 
 
 class PortUpdater:
-    """All ports of a simulator. Their states are updated after every change of the world."""
+    """Updates the state of every registered port after each change to the world."""
 
     def __init__(self, world: World, speed: float) -> None:
         self.world = world
@@ -63,7 +63,7 @@ class PortUpdater:
         world.kernel.refreshers.append(self.refresh)
 
     def add_port(self, listener: PortListener, container: SimContainer, port: int, published: bool) -> None:
-        """Add a port, whose state then follows the world."""
+        """Register a port and set its initial state."""
         served_port = ServedPort(listener, container, port, published)
         self.served_ports.append(served_port)
         self._update_port(served_port)
@@ -78,7 +78,7 @@ class PortUpdater:
         served_port.listener.set_state(state, linger / self.speed)
 
     def close(self) -> None:
-        """Close every port, and stop following the world."""
+        """Close all ports and stop updating them."""
         if self.refresh in self.world.kernel.refreshers:
             self.world.kernel.refreshers.remove(self.refresh)
         for served_port in self.served_ports:

@@ -1,1 +1,1 @@
-"""The load generator: go-ycsb as a closed loop of threads, its connections, and its output."""
+"""The simulated go-ycsb load generator: closed-loop threads, connections and log output."""

@@ -1,4 +1,4 @@
-"""Latencies of a run by operation, as go-ycsb counts them: never reset, with percentiles in HDR steps."""
+"""Cumulative latency histograms per operation type, with HDR percentile precision as in go-ycsb."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from statistics import NormalDist
 
 
 class YcsbRun:
-    """A run, from start to end of the process."""
+    """The latency histograms for one run of the go-ycsb process."""
 
     def __init__(self) -> None:
         self.histograms: dict[str, Histogram] = {}  # operation -> latencies
@@ -18,22 +18,22 @@ class YcsbRun:
         self._pending_operations: dict[tuple[str, float, float], float] = {}  # (op, median us, sigma) -> operations
 
     def get_histogram(self, op: str, now: float) -> Histogram:
-        """Return the histogram of an operation; its time starts when it is first used."""
+        """Return the histogram for an operation type, creating it and recording its start time on first use."""
         if op not in self.histograms:
             self.histograms[op] = Histogram()
             self.first_sample_at[op] = now
         return self.histograms[op]
 
     def add(self, op: str, median_us: float, sigma: float, n: float) -> None:
-        """Add `n` operations, which stay aside until `flush_operations`: no random number is drawn."""
+        """Buffer `n` operations until `flush_operations` is called. This draws no random numbers."""
         key = (op, round(median_us, 1), sigma)
         self._pending_operations[key] = self._pending_operations.get(key, 0.0) + n
 
     def flush_operations(self, chance: Random, began: float, read_share: float) -> None:
-        """Add the operations that were put aside to the histograms.
+        """Add the buffered operations to the histograms.
 
         Args:
-            began: When the first operation started.
+            began: The start time of the first operation.
         """
         if not self._pending_operations:
             return
@@ -45,7 +45,7 @@ class YcsbRun:
         self.align_total()
 
     def _randomize_mix(self, chance: Random, read_share: float) -> None:
-        """Convert a few reads into updates, or the reverse, because the kind of each operation is drawn."""
+        """Add binomial noise to the read/update ratio, because go-ycsb picks each operation type at random."""
         bulk = [
             max(
                 (k for k in self._pending_operations if k[0] == op),
@@ -64,7 +64,7 @@ class YcsbRun:
         self._pending_operations[update] -= noise
 
     def align_total(self) -> None:
-        """Set the extremes of TOTAL to those of its parts."""
+        """Set the minimum and maximum of TOTAL from the READ and UPDATE histograms."""
         parts = [h for op, h in self.histograms.items() if op in ("READ", "UPDATE")]
         total = self.histograms.get("TOTAL")
         if total is not None and parts:
@@ -74,14 +74,16 @@ class YcsbRun:
 
 BINS_PER_OCTAVE = 16
 BIN_COUNT = 28 * BINS_PER_OCTAVE  # 1 us to 268 s
-SPREAD_SIGMAS = 4.5  # a distribution is spread over the bins up to so many sigma from its median
+SPREAD_SIGMAS = 4.5  # distributions are truncated this many sigmas from the median
 _STANDARD_NORMAL = NormalDist()
 
 
 @lru_cache(maxsize=4096)
 def _spread_over_bins(sigma_bins: int, fraction: int) -> tuple[tuple[int, float], ...]:
-    """Return (bin offset, mass) of a log-normal whose median lies `fraction`/8 into bin 0; sigma in eighths of a
-    bin."""
+    """Return the (bin offset, probability) pairs of a log-normal distribution.
+
+    `fraction` is the position of the median within bin 0. Both arguments are in eighths of a bin.
+    """
     sigma = sigma_bins / 8
     middle = fraction / 8
     width = max(1, math.ceil(SPREAD_SIGMAS * sigma))
@@ -92,9 +94,9 @@ def _spread_over_bins(sigma_bins: int, fraction: int) -> tuple[tuple[int, float]
 
 
 def round_up_to_hdr(us: float) -> int:
-    """Return the largest value that an HDR histogram (3 digits) does not distinguish from this one.
+    """Round up to the top of the value's bucket in an HDR histogram with 3 significant digits.
 
-    That value is what it reports for percentiles and for the maximum.
+    HDR histograms report this value for percentiles and the maximum.
     """
     value = max(0, int(us))
     if value < 2048:
@@ -104,7 +106,7 @@ def round_up_to_hdr(us: float) -> int:
 
 
 class Histogram:
-    """Counts by latency in microseconds."""
+    """A latency histogram with logarithmic bins, in microseconds."""
 
     __slots__ = ("count", "counts", "high", "largest", "low", "smallest", "total_us")
 
@@ -156,7 +158,7 @@ class Histogram:
         self.smallest = min(self.smallest, us)
 
     def get_percentiles(self, percents: Sequence[float]) -> list[int]:
-        """Return the microseconds at each of these percentiles (ascending, 0-100), as HDR reports them."""
+        """Return the latency in microseconds at each percentile, with HDR rounding. `percents` must be ascending."""
         out: list[int] = []
         seen_count = 0.0
         at = self.low - 1

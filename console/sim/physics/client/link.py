@@ -1,4 +1,4 @@
-"""The load generator's connection to one store: when it notices a loss, what it logs, and when it has recovered."""
+"""Models the load generator's connection to one store: failure detection, log output and reconnection."""
 
 from __future__ import annotations
 
@@ -17,12 +17,12 @@ if TYPE_CHECKING:
 
 
 class ConnectionLoss(StrEnum):
-    """The way in which a store's client lost it."""
+    """How a connection to a store failed."""
 
-    REFUSED = "refused"  # FIN or RST at once
-    # the store has no interface: the client's kernel gives up on the open connection after a few seconds
+    REFUSED = "refused"  # immediate FIN or RST
+    # The store has no network interface, so the client's kernel times out the connection after a few seconds.
     VANISHED = "vanished"
-    SILENT = "silent"  # no sign of the loss except the keepalive
+    SILENT = "silent"  # detected only by the keepalive
 
 
 _LOSS_BY_STATE = {
@@ -47,12 +47,12 @@ RECOVERY_S = {
     ConnectionLoss.SILENT: (0.2, 0.6),
 }
 HEALTH_CHECK_S = 1.0
-STREAM_DEADLINE_S = (5.05, 5.35)  # tests/records/go-ycsb/kill: context deadline of the stream, then again
+STREAM_DEADLINE_S = (5.05, 5.35)  # stream retry interval, from tests/records/go-ycsb/kill
 FIRST_SILENT_STREAM_S = 4.0  # tests/records/go-ycsb/pause: first failed stream 4.0 s after the keepalive failed
 
 
 class StoreLink:
-    """The state of the client's connection to one store. `write_log` writes a line of the client's log."""
+    """The state of the client's connection to one store. `write_log` appends a line to the client's log."""
 
     def __init__(
         self, kernel: SimKernel, node: StoreNode, client_ip: Callable[[], str], write_log: Callable[[str], None]
@@ -62,7 +62,7 @@ class StoreLink:
         self.loss: ConnectionLoss | None = None
         self.since = 0.0
         self.noticed_at = 0.0
-        self.ready_at = 0.0  # when it will have recovered
+        self.ready_at = 0.0  # time at which the connection recovers
         self._client_ip = client_ip
         self._write_log = write_log
         self._generation = 0
@@ -71,7 +71,7 @@ class StoreLink:
 
     @property
     def up(self) -> bool:
-        """Whether requests go through."""
+        """Whether the connection is usable."""
         return self.loss is None
 
     @property
@@ -79,7 +79,7 @@ class StoreLink:
         return self.kernel.chance("client")
 
     def update_state(self, reach: ConnectionState) -> None:
-        """Update the state from that of the network connection."""
+        """Update the link from the state of the underlying network connection."""
         loss = _LOSS_BY_STATE.get(reach)
         if loss is None:
             if self.loss is not None and not self._is_returning:
@@ -93,13 +93,13 @@ class StoreLink:
             and self.loss is not ConnectionLoss.REFUSED
             and self.kernel.now < self.noticed_at
         ):
-            self._begin_loss(loss, reach)  # killed while frozen: the socket reports it at once
+            self._begin_loss(loss, reach)  # killed while frozen, which the socket reports immediately
 
     def stop(self) -> None:
-        """Stop, because the client's process has ended: it does not log anything more."""
+        """Cancel all pending events and log output because the client process has exited."""
         self._generation += 1
 
-    # -- losing ----------------------------------------------------------------------------------------------------
+    # -- connection loss -------------------------------------------------------------------------------------------
 
     def _begin_loss(self, loss: ConnectionLoss, reach: ConnectionState) -> None:
         self._generation += 1
@@ -187,9 +187,9 @@ class StoreLink:
         self._call_later(generation, self._chance.uniform(*STREAM_DEADLINE_S), lambda: self._fail_stream(generation))
 
     def _fail_health_check(self, generation: int) -> None:
-        """Fail one health check a second.
+        """Log a failed health check, and repeat every second.
 
-        A store without a name gives a lookup error, others a deadline error (tests/records/ has both, mixed).
+        A store whose name does not resolve produces a mix of lookup and deadline errors, as in tests/records/.
         """
         nameless = not self.node.container.address or self.loss is ConnectionLoss.VANISHED
         by_name = nameless and (not self._is_loss_noticed or self._chance.random() < 0.6)
@@ -204,7 +204,7 @@ class StoreLink:
             generation, HEALTH_CHECK_S + self._chance.uniform(-0.01, 0.03), lambda: self._fail_health_check(generation)
         )
 
-    # -- returning -------------------------------------------------------------------------------------------------
+    # -- recovery --------------------------------------------------------------------------------------------------
 
     def _begin_return(self) -> None:
         now = self.kernel.now

@@ -1,4 +1,4 @@
-"""Lines of client-go's own log in go-ycsb's output, with the texts of tests/records/ and tests/records/go-ycsb."""
+"""Formats the client-go log lines in go-ycsb's output. The wording is taken from the recordings in tests/records/."""
 
 from __future__ import annotations
 
@@ -11,12 +11,11 @@ DEADLINE_EXCEEDED = "rpc error: code = DeadlineExceeded desc = context deadline 
 
 
 def format_unavailable(text: str) -> str:
-    """Format a gRPC status as Go does."""
+    """Format a gRPC `Unavailable` error the way Go prints it."""
     return f"rpc error: code = Unavailable desc = {text}"
 
 
 def format_dial_error(text: str) -> str:
-    """Format the error of a failed dial."""
     return format_unavailable(f'connection error: desc = \\"transport: Error while dialing: dial tcp{text}\\"')
 
 
@@ -26,7 +25,7 @@ def format_refused(ip: str) -> str:
 
 
 def format_no_host(name: str) -> str:
-    """Format the error for a name that the engine's resolver does not know."""
+    """Format the error for a failed lookup in Docker's embedded DNS."""
     return format_dial_error(f": lookup {name} on 127.0.0.11:53: no such host")
 
 
@@ -36,7 +35,7 @@ def format_health_error(address: str, error: str) -> str:
 
 
 def format_refill(store: int, address: str, error: str) -> str:
-    """Format the line for a store whose entries in the region cache are no longer valid."""
+    """Format the log line for invalidating a store's entries in the region cache."""
     return (
         f'[INFO] [region_request.go:794] ["mark store\'s regions need be refill"] [id={store}] [addr={address}] '
         f'[error="{error}"] [errorVerbose="{error}{_STACK_TRACE}"]'
@@ -44,7 +43,7 @@ def format_refill(store: int, address: str, error: str) -> str:
 
 
 def format_recreate_failure(address: str, error: str = "") -> str:
-    """Format the line for a stream that could not be created again."""
+    """Format the log line for a failed attempt to recreate a stream."""
     tail = f'[error="{error}"]' if error else "[]"
     return (
         f'[INFO] [client_batch.go:581] ["batchRecvLoop re-create streaming fail"] [target={address}] '
@@ -53,7 +52,7 @@ def format_recreate_failure(address: str, error: str = "") -> str:
 
 
 def format_recreated(address: str) -> str:
-    """Format the line for a stream that was created again."""
+    """Format the log line for a successfully recreated stream."""
     message = '["batchRecvLoop re-create streaming success"]'
     return f"[INFO] [client_batch.go:573] {message} [target={address}] [forwardedHost=]"
 
@@ -64,12 +63,12 @@ def format_no_connections(address: str) -> str:
 
 
 def format_reachable(store: int) -> str:
-    """Format the line for a health check that succeeds again."""
+    """Format the log line for a store that passes its health check again."""
     return f'[INFO] [region_cache.go:2437] ["[health check] store became reachable"] [storeID={store}]'
 
 
 def format_exhausted_backoff(region: int) -> str:
-    """Format the line for an operation whose back-off budget is used up (docs/facts/tikv.md 4.4)."""
+    """Format the log line for an operation that exhausted its backoff budget (docs/facts/tikv.md 4.4)."""
     return (
         '[WARN] [backoff.go:158] ["regionMiss backoffer.maxSleep 40000ms is exceeded, errors:\\nno leader, '
         f'ctx: region ID: {region}"]'
@@ -77,7 +76,7 @@ def format_exhausted_backoff(region: int) -> str:
 
 
 def format_pd_switch(new_leader: str, old_leader: str) -> str:
-    """Format the line for a change to another PD leader."""
+    """Format the log line for switching to a new PD leader."""
     return (
         f'[INFO] [base_client.go:350] ["[pd] switch leader"] [new-leader=http://{new_leader}:2379] '
         f"[old-leader={f'http://{old_leader}:2379' if old_leader else ''}]"
@@ -85,7 +84,7 @@ def format_pd_switch(new_leader: str, old_leader: str) -> str:
 
 
 def format_pd_member_error(name: str, silent: bool) -> str:
-    """Format the line for a PD member that does not answer: its name does not resolve, or it is silent."""
+    """Format the log line for an unreachable PD member: a timeout if `silent`, otherwise a failed DNS lookup."""
     lookup = f"lookup {name} on 127.0.0.11:53: no such host"
     error = (
         DEADLINE_EXCEEDED
@@ -99,7 +98,7 @@ def format_pd_member_error(name: str, silent: bool) -> str:
 
 
 def format_no_cluster_id() -> str:
-    """Format the line of a start without any PD member."""
+    """Format the log line for a startup at which no PD member is reachable."""
     error = "[PD:client:ErrClientGetLeader]get leader from all members failed"
     return f'[ERROR] [base_client.go:146] ["[pd] failed to get cluster id"] [error="{error}"]'
 
@@ -113,11 +112,11 @@ def format_tso_error(name: str) -> str:
 
 
 def format_tso_timeout() -> str:
-    """Format the line for a silent timestamp stream."""
+    """Format the log line for a TSO request timeout."""
     message = '["[pd] tso request is canceled due to timeout"] [dc-location=global]'
     return f'[ERROR] [client.go:593] {message} [error="[PD:client:ErrClientGetTSOTimeout]get TSO timeout"]'
 
 
 def format_slow_tso(seconds: float) -> str:
-    """Format the line for an operation that waited long for its timestamp."""
+    """Format the warning for a slow TSO request."""
     return f'[WARN] [pd.go:152] ["get timestamp too slow"] ["cost time"={seconds:.9f}s]'

@@ -1,6 +1,6 @@
-"""Foreign load: further go-ycsb containers beside the cluster's own, for overload and hot keys.
+"""Models external load from additional go-ycsb containers, used by the overload and hot key faults.
 
-Their own results are not recorded. They take capacity from the cluster and show in the figures of stores and regions.
+Their latencies are not recorded. They consume cluster capacity and show up in store and region metrics.
 """
 
 from __future__ import annotations
@@ -13,27 +13,27 @@ from msgspec import Struct
 from console.model.ycsb_keys import build_key
 from console.sim.physics.store.raft import Raft
 
-BASE_LATENCY_S = 0.95e-3  # duration of an operation of one thread at usual speed, tests/records/ at 8 threads
+BASE_LATENCY_S = 0.95e-3  # baseline latency per operation, measured with 8 threads in tests/records/
 
 
 class ForeignLoad(Struct, frozen=True):
-    """One foreign load."""
+    """The settings of one external load generator."""
 
     threads: int
-    target: float  # 0 for as fast as possible
+    target: float  # ops/s; 0 means unlimited
     hot: bool  # all operations go to the region of record 0
 
     @property
     def demand(self) -> float:
-        """Operations/s that the load would do on an otherwise unused cluster."""
+        """The ops/s that this load would reach on an idle cluster."""
         free = self.threads / BASE_LATENCY_S
         return min(free, self.target) if self.target else free
 
 
 def parse_foreign_load(argv: Sequence[str]) -> ForeignLoad | None:
-    """Read a foreign load from go-ycsb's arguments.
+    """Parse go-ycsb arguments, or return None if they are not a `run` command.
 
-    They are `-p threadcount=64 -p target=0 -p recordcount=1`, `--threads` and `--target`.
+    Recognizes `--threads`, `--target` and the `threadcount`, `target` and `recordcount` properties.
     """
     if "run" not in argv:
         return None
@@ -52,13 +52,13 @@ def parse_foreign_load(argv: Sequence[str]) -> ForeignLoad | None:
 
 
 def find_hot_region(raft: Raft) -> int:
-    """Return the region of record 0, or 0 if there is none."""
+    """Return the ID of the region that contains record 0, or 0 if there is none."""
     key = build_key(0).encode()
     return next((r.id for r in raft.regions.values() if r.holds(key)), 0)
 
 
 class ForeignLoads:
-    """All foreign loads, by container id."""
+    """All external load generators, keyed by container ID."""
 
     def __init__(self, raft: Raft) -> None:
         self.raft = raft
@@ -66,11 +66,11 @@ class ForeignLoads:
 
     @property
     def demand(self) -> float:
-        """Operations/s that all of them would do."""
+        """The total ops/s that these loads would reach on an idle cluster."""
         return sum(g.demand for g in self.by_container.values())
 
     def distribute_to_stores(self, ops: float) -> dict[int, float]:
-        """Distribute the operations/s that all of them get done, by store."""
+        """Split the total external throughput `ops` across stores, and return ops/s by store ID."""
         demand = self.demand
         if demand <= 0 or ops <= 0:
             return {}
@@ -82,7 +82,7 @@ class ForeignLoads:
         return served_ops
 
     def calculate_region_ops(self, region: int, ops: float) -> float:
-        """Return the operations/s on one region."""
+        """Return the part of the total external throughput `ops` that goes to one region."""
         demand = self.demand
         if demand <= 0 or region not in self.raft.regions:
             return 0.0

@@ -1,4 +1,4 @@
-"""The load generator's connection to PD: its log lines at a change of leader, and the waits for timestamps."""
+"""Models the load generator's connection to PD: log output and TSO outages during a leader change."""
 
 from __future__ import annotations
 
@@ -10,17 +10,17 @@ from console.sim.physics.pd.cluster import PdCluster
 
 from . import log_lines as text
 
-# docs/facts/tikv.md 0.7: with transactions a killed PD leader costs 30.0-30.5 s (its address is tried five times), a
-# frozen one 14 s, an orderly change about a second.
+# Transaction stalls, from docs/facts/tikv.md 0.7: 30.0-30.5s for a killed PD leader (the client retries its address
+# five times), 14s for a frozen leader, and about 1s for a graceful transfer.
 KILLED_S = (30.0, 30.5)
 FROZEN_S = (14.0, 14.3)
 ORDERLY_S = (0.2, 1.0)
 LEADER_SWITCH_S = (0.4, 1.8)  # tests/records/kill_pd_leader: "switch leader" 1.6 s after the new leader served
-LOSS_NOTICED_S = (8.0, 10.0)  # the same: first complaint 9.0 s after the kill, in raw mode
+LOSS_NOTICED_S = (8.0, 10.0)  # same recording: first error 9.0s after the kill, in raw mode
 
 
 class PdConnection:
-    """The client's connection to PD. `write_log` writes a line of its log."""
+    """The client's connection to PD. `write_log` appends a line to the client's log."""
 
     def __init__(
         self, kernel: SimKernel, pd: PdCluster, client: Callable[[], SimContainer], write_log: Callable[[str], None]
@@ -35,7 +35,7 @@ class PdConnection:
         self._was_killed = False
         self._orderly = False
         self._generation = 0
-        self._finding_generation = -1  # the generation in which the new leader is being looked for
+        self._finding_generation = -1  # generation for which a leader switch is already scheduled
 
     @property
     def uses_transactions(self) -> bool:
@@ -52,7 +52,7 @@ class PdConnection:
         self._write_log(text.format_pd_switch(self.known_leader, ""))
 
     def refresh(self) -> None:
-        """Check PD after a change of the world."""
+        """Detect the loss or replacement of the PD leader after the world has changed."""
         member = self.pd.find_leader_for(self._client())
         if member is None or member.name != self.known_leader:
             self._handle_loss()

@@ -1,4 +1,4 @@
-"""The regions that the load generator can use: raft must have a leader, and the client must have found it."""
+"""Tracks which regions the load generator can use. A region is usable once the client has found its leader."""
 
 from __future__ import annotations
 
@@ -23,19 +23,18 @@ if TYPE_CHECKING:
 
 # docs/facts/tikv.md 2.2: region cache and back-off after an election, at most 1 s.
 LEADER_DISCOVERY_S = (0.05, 1.0)
-MAX_EXACT_STORES = 250  # with more, regions return at whole seconds: each new moment updates the counters of all stores
+MAX_EXACT_STORES = 250  # above this, recovery times are rounded to seconds, because each one updates all stores
 
 
 class LostRegion(Struct):
-    """A region that the client cannot use: the store that it used before, and when it will have found the new
-    leader."""
+    """A region that the client cannot use, with its previous leader store and the time it becomes usable again."""
 
     store: int
     ready_at: float | None = None
 
 
 class Routes:
-    """The client's routes. `shares` and `unusable_share` are fractions of the workload's operations."""
+    """The client's region routing table. `shares` and `unusable_share` are fractions of all operations."""
 
     def __init__(
         self,
@@ -52,23 +51,23 @@ class Routes:
         self._write_log = write_log
         self.links: dict[int, StoreLink] = {}
         self.lost_regions: dict[int, LostRegion] = {}
-        self.shares: dict[int, float] = {}  # store -> share of all operations, over usable regions
-        self.unusable_share = 0.0  # share of the operations that go to unusable regions
-        # called when a region became usable or moved, except during a refresh
+        self.shares: dict[int, float] = {}  # store ID -> fraction of operations, for usable regions
+        self.unusable_share = 0.0  # fraction of operations that target unusable regions
+        # Called when a region becomes usable or changes leader, except during a refresh.
         self.on_change: list[Callable[[], None]] = []
-        self._store_by_region: dict[int, int] = {}  # region -> the store on which it is used, 0 if it is not usable
-        self._weights: Counter[int] = Counter()  # store (0: unusable) -> weight of its regions
+        self._store_by_region: dict[int, int] = {}  # region ID -> serving store ID, or 0 if unusable
+        self._weights: Counter[int] = Counter()  # store ID (0 if unusable) -> total region weight
         raft.on_leader.append(lambda region, _old: self._handle_leader_change(region))
 
     def get_link(self, node: StoreNode) -> StoreLink:
-        """Return the connection to a store; create it on first use."""
+        """Return the connection to a store, creating it on first use."""
         link = self.links.get(node.id)
         if link is None:
             link = self.links[node.id] = StoreLink(self.kernel, node, lambda: self._client().address, self._write_log)
         return link
 
     def reset(self) -> None:
-        """Forget everything, as a restarted client does."""
+        """Clear all connections and routes, as on a client restart."""
         for link in self.links.values():
             link.stop()
         self.links.clear()
@@ -76,7 +75,7 @@ class Routes:
         self._store_by_region.clear()
 
     def refresh(self) -> None:
-        """Check connections and regions after a change of the world."""
+        """Update connections and routes after the world has changed."""
         client = self._client()
         is_disturbed = bool(self.lost_regions)
         clean = bool(client.address) and not len(client.netns)
@@ -93,7 +92,7 @@ class Routes:
         self._update_shares()
 
     def _handle_leader_change(self, region: Region) -> None:
-        """Handle the new leader of one region; the other routes stay valid."""
+        """Update the route of a single region after its leader changed."""
         if len(self.links) == len(self.raft.stores):
             self._update_region(region)
             self._notify_listeners()
@@ -104,7 +103,7 @@ class Routes:
             hook()
 
     def _update_region(self, region: Region) -> None:
-        """Determine whether the region is usable, or when it will be, and count its weight."""
+        """Update the region's route and weight, and schedule its recovery if it has a usable leader again."""
         usable = region.healthy and bool(region.leader) and self.links[region.leader].up
         lost_region = self.lost_regions.get(region.id)
         if not usable:
@@ -130,7 +129,7 @@ class Routes:
         self._store_by_region[region.id] = store
 
     def _estimate_ready_time(self, region: Region, lost_region: LostRegion) -> float:
-        """Return the time when the client will use the region again."""
+        """Return the time at which the client can use the region again."""
         now = self.kernel.now
         chance = self.kernel.chance("client")
         if region.leader == lost_region.store:
@@ -151,6 +150,6 @@ class Routes:
         scale = 1 / total if total > 0 else 0.0
         shares = {store: weight * scale for store, weight in self._weights.items()}
         blind = shares.pop(0, 0.0)
-        # sums of differences leave rounding errors behind
+        # Ignore the floating-point residue from repeatedly adding and subtracting weights.
         self.unusable_share = blind if blind > 1e-9 else 0.0
         self.shares = {store: share for store, share in sorted(shares.items()) if share > 1e-9}

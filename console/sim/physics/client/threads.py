@@ -1,4 +1,4 @@
-"""The load generator's threads: a closed loop, in which each thread does one operation after the other."""
+"""Models the load generator's threads as a closed loop, in which each thread runs one operation at a time."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from console.sim.physics.kernel.kernel import SimKernel
 
 # docs/facts/tikv.md 0.4: client-go gives an operation 40 s; the first error was counted at +40.6 s.
 OPERATION_BUDGET_S = (40.3, 40.8)
-NO_TIMESTAMP_REGION = 0  # the region of a transaction that waits for a timestamp of PD
+NO_TIMESTAMP_REGION = 0  # placeholder region ID for a transaction that is waiting for TSO
 
 
 class LoadThread:
@@ -20,18 +20,18 @@ class LoadThread:
     __slots__ = ("blocked_at", "done", "region", "timer", "write")
 
     def __init__(self) -> None:
-        self.done = 0.0  # operations finished in this run, fractions included
-        self.region: int | None = None  # the region it waits for
+        self.done = 0.0  # operations completed in this run; may be fractional
+        self.region: int | None = None  # the region that the thread is blocked on
         self.write = False
         self.blocked_at = 0.0
         self.timer: SimTimer | None = None
 
 
 class LoadThreads:
-    """All threads of a run.
+    """The worker threads of one run.
 
-    `finish(thread, latency s, failed)` is called when a waiting operation ends, `catch_up` before and `update_pace`
-    after the number of active threads changes.
+    `finish(thread, latency_s, failed)` is called when a blocked operation ends. `catch_up` is called before the number
+    of active threads changes, and `update_pace` afterward.
     """
 
     def __init__(
@@ -47,7 +47,7 @@ class LoadThreads:
         self.kernel = kernel
         self.threads = [LoadThread() for _ in range(count)]
         self.began = kernel.now
-        self.share = target / count if target else 0.0  # each thread's own target, ops/s
+        self.share = target / count if target else 0.0  # target ops/s per thread
         self._choose = choose
         self._finish = finish
         self._catch_up = catch_up
@@ -57,16 +57,16 @@ class LoadThreads:
 
     @property
     def chance(self) -> Random:
-        """The random numbers of the threads."""
+        """The random generator for thread behavior."""
         return self.kernel.chance("threads")
 
     @property
     def active(self) -> list[LoadThread]:
-        """The threads that do not wait."""
+        """The threads that are not blocked."""
         return [t for t in self.threads if t.region is None]
 
     def run_operations(self, seconds: float, rate: float) -> float:
-        """Let the active threads work at up to `rate` ops/s each. Return the number of operations done."""
+        """Run each active thread for `seconds` at up to `rate` ops/s, and return the total operations completed."""
         total = 0.0
         target_ops = (self.kernel.now - self.began) * self.share
         for thread in self.threads:
@@ -79,14 +79,14 @@ class LoadThreads:
         return total
 
     def stop(self) -> None:
-        """Cancel all waits at the end of the run."""
+        """Cancel all thread timers at the end of the run."""
         for thread in self.threads:
             if thread.timer:
                 thread.timer.cancel()
                 thread.timer = None
 
     def plan_blocks(self, unusable_share: float, rate: float) -> None:
-        """Draw when each active thread will meet an operation that it cannot do; `unusable_share` of all are such."""
+        """Schedule when each active thread next blocks, given the fraction of operations that cannot complete."""
         self._unusable_share = unusable_share
         self._rate = rate
         for thread in self.threads:
@@ -123,7 +123,7 @@ class LoadThreads:
             self._plan_block(thread, self._unusable_share, self._rate)
 
     def release_waiting(self, usable: Callable[[int, bool], bool]) -> None:
-        """End the waits for regions that have become usable."""
+        """Unblock the threads whose regions have become usable."""
         for thread in self.threads:
             if thread.region is not None and usable(thread.region, thread.write):
                 self._end_wait(thread, failed=False)

@@ -1,4 +1,4 @@
-"""The load generator's run: the operations that its threads get done on the present cluster, and their figures."""
+"""Models the load generator's throughput and latency from the current cluster state."""
 
 from __future__ import annotations
 
@@ -37,13 +37,13 @@ from .pd_client import PdConnection
 from .routes import Routes
 from .threads import NO_TIMESTAMP_REGION, LoadThread, LoadThreads
 
-CLIENT_CPU_PER_OP = 60e-6  # of go-ycsb itself [between the two machines of tests/records/]
-COPY_BYTES = 120  # one update on its way to a follower [inference]
-MAX_BOOKED_FOLLOWERS = 12  # with more stores the part of each follower is too small to matter
+CLIENT_CPU_PER_OP = 60e-6  # go-ycsb's own CPU seconds, between the values of the two machines in tests/records/
+COPY_BYTES = 120  # bytes replicated to a follower per update (estimated)
+MAX_BOOKED_FOLLOWERS = 12  # with more stores, the per-follower usage is negligible
 
 
 class UsageBooking:
-    """Adds operations to the usage counters of containers."""
+    """Charges operations to the containers' CPU, network and disk counters."""
 
     def __init__(self, spec: ClusterSpec, raft: Raft, usages: dict[str, ContainerUsage]) -> None:
         self.spec = spec
@@ -51,7 +51,7 @@ class UsageBooking:
         self.usages = usages
 
     def book_store(self, store: int, ops: float, writes: float) -> None:
-        """Add `ops` operations that a leader served, `writes` of them updates, which its followers copied."""
+        """Charge `ops` operations to a leader store, and the replication of `writes` of them to its followers."""
         stores = self.raft.stores
         copies = max(0, min(self.spec.replicas, len(stores)) - 1)
         usage = self.usages[stores[store].container.id].meters
@@ -72,17 +72,17 @@ class UsageBooking:
                     node.counters.append.add(share, node.disk.sync_s)
 
     def book_client(self, client: SimContainer, ops: float) -> None:
-        """Add the work of the load generator itself."""
+        """Charge `ops` operations to the load generator's container."""
         usage = self.usages[client.id].meters
         usage["cpu"].add(ops * CLIENT_CPU_PER_OP)
         usage["rx"].add(ops * BYTES_OUT)
         usage["tx"].add(ops * BYTES_IN)
 
 
-# The mean over the median of the two log-normal distributions, with their tails.
+# Mean-to-median ratios of the read and update latency distributions, including their tails.
 READ_MEAN_FACTOR = 1.31
 UPDATE_MEAN_FACTOR = 1.23
-TXN_FACTOR = 2.2  # tests/records/go-ycsb/txnpdkill: 50th 1,600 us where raw has 700
+TXN_FACTOR = 2.2  # tests/records/go-ycsb/txnpdkill: p50 is 1,600us, compared with 700us in raw mode
 
 
 def calculate_speed(
@@ -94,16 +94,16 @@ def calculate_speed(
     others: float = 0.0,
     delay_factor: float = 1.0,
 ) -> tuple[float, float]:
-    """Return the operations/s of `active` threads, and the factor on the base latencies.
+    """Return the ops/s of `active` threads, and the multiplier for the base latencies.
 
-    By Little's law threads = rate x mean latency, up to these limits.
+    Throughput follows Little's law (threads = rate x mean latency), capped by store, host and client capacity.
 
     Args:
-        stores: (share of all operations, service) of the usable stores.
-        factor: The present speed of the world, 1 being the usual one.
-        client_cap: Operations/s that the client's own CPU allows.
-        others: Operations/s that other clients would do.
-        delay_factor: The added delays relative to their mean.
+        stores: (fraction of all operations, service) for each usable store.
+        factor: The current cluster speed, where 1 is normal.
+        client_cap: The maximum ops/s that the client's CPU allows.
+        others: The ops/s demanded by other clients.
+        delay_factor: The current injected delays as a multiple of their mean.
     """
     usable = sum(share for share, _ in stores)
     r = spec.read_share
@@ -125,9 +125,9 @@ def calculate_speed(
 
 
 class SimWorkload:
-    """Derives operations from the state of the world.
+    """Derives the workload's operations and latencies from the state of the world.
 
-    It calculates on demand, so nothing runs between changes and ticks.
+    Operations are calculated in bulk on demand, so no work is done between state changes and ticks.
     """
 
     def __init__(
@@ -168,13 +168,13 @@ class SimWorkload:
         self._scale = 1.0
         self._unusable_share = 0.0
         self._stores: dict[int, tuple[float, StoreService]] = {}
-        self._services: dict[int, StoreService] = {}  # valid for one version of the world, at most for a second
+        self._services: dict[int, StoreService] = {}  # cached until the world changes, for at most 1s
         self._services_version = -1
 
-    # -- a run -----------------------------------------------------------------------------------------------------
+    # -- run lifecycle ---------------------------------------------------------------------------------------------
 
     def start_run(self) -> None:
-        """Start a run."""
+        """Start a run with new threads and empty histograms."""
         spec = self.kernel.spec
         self.run = YcsbRun()
         self._caught_up_at = self.kernel.now
@@ -192,7 +192,7 @@ class SimWorkload:
         self._plan_blocks()
 
     def end_run(self) -> None:
-        """End the run with the process."""
+        """End the run when the process exits."""
         if self.threads:
             self.threads.stop()
         self.run = self.threads = None
@@ -200,9 +200,10 @@ class SimWorkload:
         self.served_ops = {}
 
     def start_second(self) -> None:
-        """Record the operations of the last second, and draw the speed of the next one."""
+        """Record the last second's operations, and draw the cluster speed for the next second."""
         self.catch_up()
-        # Rounded: how often the figures are read must not matter, and it changes the last digits of a sum.
+        # Round so that the result does not depend on how often the counters are read, which changes floating-point
+        # sums.
         self.served_ops = {store: round(ops, 3) for store, ops in self._ops_this_second.items()}
         self._ops_this_second = {}
         if self.foreign_loads.by_container:
@@ -218,7 +219,7 @@ class SimWorkload:
             self._plan_blocks()
 
     def _serve_foreign_loads(self) -> None:
-        """Calculate the operations of foreign loads in the last second, and add them to the stores' counters."""
+        """Calculate the external load served in the last second, and add it to the store counters."""
         self.foreign_ops = min(
             self.foreign_loads.demand, max(0.0, MACHINE_OPS * self.factor - sum(self.served_ops.values()))
         )
@@ -230,7 +231,10 @@ class SimWorkload:
     # -- work ------------------------------------------------------------------------------------------------------
 
     def catch_up(self) -> None:
-        """Do the work of the time since the last call. No random number is drawn, so that a reader changes nothing."""
+        """Account for the operations since the last call.
+
+        This draws no random numbers, so reading the counters does not affect the simulation.
+        """
         now = self.kernel.now
         seconds = now - self._caught_up_at
         self._caught_up_at = now
@@ -264,7 +268,7 @@ class SimWorkload:
         self._book_operations(store, service, ops)
 
     def _book_operations(self, store: int, service: StoreService, ops: float) -> None:
-        """Add `ops` operations to a store's own counters, whichever client did them."""
+        """Add `ops` operations from any client to a store's counters."""
         node = self.raft.stores[store]
         if node.disk.hung:
             return
@@ -286,7 +290,7 @@ class SimWorkload:
         return UPDATE_US * self._scale, UPDATE_SIGMA, service.update_extra
 
     def flush_histograms(self) -> YcsbRun | None:
-        """Update the histograms to the present time; return the run, or None without one."""
+        """Bring the histograms up to date and return the run, or None if no run is active."""
         self.catch_up()
         if self.run is None:
             return None
@@ -297,7 +301,7 @@ class SimWorkload:
     # -- pace ------------------------------------------------------------------------------------------------------
 
     def refresh(self) -> None:
-        """Check routes and stores after a change of the world."""
+        """Update the routes, the PD connection and the threads after the world has changed."""
         if self.threads is None:
             return
         self.routes.refresh()
@@ -305,7 +309,7 @@ class SimWorkload:
         self._resume_threads()
 
     def _resume_threads(self) -> None:
-        """Release the threads that can continue, and plan which others will have to wait."""
+        """Unblock the threads that can continue, and schedule when the active threads next block."""
         if self.threads is None:
             return
         self._update_pace()
@@ -329,7 +333,7 @@ class SimWorkload:
         return not write or service is None or service[1].writable
 
     def _update_pace(self) -> None:
-        """Calculate the speed of a thread, and the share of operations that would never end."""
+        """Recalculate the per-thread rate and the fraction of operations that cannot complete."""
         if self.threads is None:
             self._rate = self.ops_rate = 0.0
             return
@@ -339,7 +343,7 @@ class SimWorkload:
         if not active or not self._client().running or not self._stores or self._unusable_share >= 1:
             self._rate = self.ops_rate = 0.0
             if active and self._unusable_share >= 1:
-                self._rate = 1000.0  # the first operation of each thread blocks it
+                self._rate = 1000.0  # each thread blocks on its first operation
             return
         cores = self._client().limits.calculate_cores(self.kernel.spec.host_cores)
         self.ops_rate, self._scale = calculate_speed(
@@ -380,7 +384,7 @@ class SimWorkload:
     # -- waiting operations ------------------------------------------------------------------------------------------
 
     def _choose_operation(self) -> tuple[int, bool]:
-        """Choose the region and the kind of the operation that blocks a thread."""
+        """Choose the operation that blocks a thread, and return its region ID and whether it is a write."""
         chance = self.kernel.chance("threads")
         write = chance.random() >= self.kernel.spec.read_share
         if self.pd.uses_transactions and not self.pd.has_timestamps:
@@ -395,7 +399,7 @@ class SimWorkload:
         return chance.choices(regions, [max(1e-9, r.weight) for r in regions])[0].id, write
 
     def _finish_operation(self, thread: LoadThread, latency: float, failed: bool) -> None:
-        """Record a waiting operation that has ended, successfully or after its whole budget."""
+        """Record a blocked operation that has completed or exhausted its backoff budget."""
         if self.run is None:
             return
         op = "UPDATE" if thread.write else "READ"

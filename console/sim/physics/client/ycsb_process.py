@@ -1,4 +1,4 @@
-"""The go-ycsb process: its first lines, one block of results per second, and its end on a signal."""
+"""Models the go-ycsb process: startup output, a summary block every second, and signal handling."""
 
 from __future__ import annotations
 
@@ -18,9 +18,9 @@ if TYPE_CHECKING:
 
 PRINT_INTERVAL_S = 1.0
 START_S = (0.15, 0.4)
-CLUSTER_ID_TRIES = 100  # docs/facts/tikv.md 4.4: a line each second, more than 100 s, then "create db tikv failed"
+CLUSTER_ID_TRIES = 100  # one try per second, then "create db tikv failed" (docs/facts/tikv.md 4.4)
 EXIT_S = (0.05, 0.2)
-# tests/records/: now and then an interval is tens of milliseconds late.
+# In tests/records/, an interval is occasionally tens of milliseconds late.
 LATE_INTERVAL_SHARE = 0.08
 LATE_INTERVAL_S = (0.01, 0.11)
 
@@ -34,27 +34,27 @@ class LoadProcess:
         self.container: SimContainer
         self.workload: SimWorkload
         self.pd: PdCluster
-        self.wanted = True  # False: the container exists, but the run is not started
+        self.wanted = True  # if false, the container is created but not started
         self._generation = 0
         self._began = 0.0
         self._ticks = 0
         self._missed_interval = False
 
     def is_listening(self, _port: int, /) -> bool:
-        """Return False: the load generator does not listen."""
+        """Return False, because the load generator has no open ports."""
         return False
 
-    # -- life ------------------------------------------------------------------------------------------------------
+    # -- lifecycle -------------------------------------------------------------------------------------------------
 
     def start(self) -> None:
-        """Start the process. The run starts when PD is found."""
+        """Start the process. The run begins once a PD leader is reachable."""
         self._generation += 1
         generation = self._generation
         self.print_line(format_distribution(self.kernel.spec))
         self.kernel.call_later(self.kernel.chance("load").uniform(*START_S), lambda: self._find_pd(generation, 0))
 
     def start_running(self) -> None:
-        """Mark the process as started when the world began."""
+        """Start the run immediately, for a process that is already running when the simulation begins."""
         self._generation += 1
         self.print_line(format_distribution(self.kernel.spec))
         self._begin_run(self._generation)
@@ -92,12 +92,12 @@ class LoadProcess:
         self._schedule_interval(generation)
 
     def handle_exit(self) -> None:
-        """End the run with the process."""
+        """End the run and cancel pending output."""
         self._generation += 1
         self.workload.end_run()
 
     def handle_signal(self, number: int) -> None:
-        """Print the results once more and exit with 0, on SIGINT, SIGTERM, SIGHUP and SIGQUIT."""
+        """On SIGINT, SIGTERM, SIGHUP or SIGQUIT, print the final results and exit with code 0."""
         if number not in (1, 2, 3, 15):
             return
         name = {1: "hangup", 2: "interrupt", 3: "quit", 15: "terminated"}[number]
@@ -120,7 +120,7 @@ class LoadProcess:
         self.engine.end_process(self.container, 0)
 
     def handle_pause(self, paused: bool) -> None:
-        """After a pause, print a missed block at once, as the runtime's ticker does."""
+        """On unpause, print a missed summary block immediately, as Go's ticker would."""
         if not paused and self._missed_interval:
             self._missed_interval = False
             generation = self._generation
@@ -156,11 +156,11 @@ class LoadProcess:
             self.print_line(line)
 
     def print_line(self, text: str) -> None:
-        """Write a line of standard output."""
+        """Write a line to standard output."""
         self.container.log.write(self.kernel.get_wall_time_ns(), text)
 
     def write_log(self, text: str) -> None:
-        """Write a line of client-go's log, unless the client is frozen. `text` begins with `[LEVEL] [file] ...`."""
+        """Write a client-go log line, unless the client is frozen. `text` starts with `[LEVEL] [file]`."""
         if self.container.running:
             level, _, rest = text[1:].partition("] [")
             if rest:

@@ -1,4 +1,4 @@
-"""go-ycsb's output, character by character (docs/facts/tikv.md 4.3, tests/records/go-ycsb)."""
+"""Reproduces go-ycsb's output format exactly (docs/facts/tikv.md 4.3, tests/records/go-ycsb)."""
 
 from __future__ import annotations
 
@@ -13,8 +13,7 @@ STAR_LINE = "**********************************************"
 
 
 def format_summary(op: str, elapsed_s: float, histogram: Histogram) -> str:
-    """Format one cumulative line: seconds since the operation's first sample, averages and percentiles since the
-    start."""
+    """Format the cumulative summary line for one operation type. `elapsed_s` is the time since its first sample."""
     count = int(histogram.count)
     p50, p90, p95, p99, p999, p9999 = histogram.get_percentiles(SUMMARY_PERCENTILES)
     rate = count / elapsed_s if elapsed_s > 0 else 0.0
@@ -28,7 +27,7 @@ def format_summary(op: str, elapsed_s: float, histogram: Histogram) -> str:
 
 
 def format_block(now: float, histograms: Mapping[str, Histogram], first_sample_at: Mapping[str, float]) -> list[str]:
-    """Format one line per operation that has occurred, sorted by name."""
+    """Format a summary line for each operation type that has samples, sorted by name."""
     return [
         format_summary(op, max(0.0, now - first_sample_at[op]), histogram)
         for op, histogram in sorted(histograms.items())
@@ -37,7 +36,7 @@ def format_block(now: float, histograms: Mapping[str, Histogram], first_sample_a
 
 
 def format_header(spec: ClusterSpec, pd: Iterable[str]) -> list[str]:
-    """Format the first lines of a run: the properties, in map order."""
+    """Format the properties block that go-ycsb prints at the start of a run."""
     properties = {
         "updateproportion": f"{1 - spec.read_share:g}",
         "recordcount": str(spec.records),
@@ -70,12 +69,12 @@ def format_header(spec: ClusterSpec, pd: Iterable[str]) -> list[str]:
 
 
 def format_distribution(spec: ClusterSpec) -> str:
-    """Format the very first line."""
+    """Format the first line of output, which names the request distribution."""
     return f"Using request distribution 'uniform' a keyrange of [0 {spec.records}]"
 
 
 def format_end(takes_s: float) -> list[str]:
-    """Format the lines at the end of a run, before the last block."""
+    """Format the lines that precede the final summary block."""
     minutes, seconds = divmod(takes_s, 60)
     text = (
         f"{int(minutes)}m{seconds:.9f}".rstrip("0").rstrip(".") if minutes else f"{seconds:.9f}".rstrip("0").rstrip(".")

@@ -1,1 +1,1 @@
-"""The container engine: containers, networks, limits, events, usage, logs."""
+"""The simulated container engine: containers, networks, limits, events, resource usage and logs."""

@@ -1,8 +1,8 @@
-"""The engine's calls on a container's process: kill, stop, start, restart, pause, unpause, update, remove.
+"""Simulates the Docker container lifecycle calls: kill, stop, start, restart, pause, unpause, update and remove.
 
-Each returns a `SimOperation` that ends when the API call would return, and emits events in the order measured on a real
-20.10.24 engine: kill, die, network disconnect, [stop,] network connect, start, [restart]. Durations lie between those
-of that idle engine and those of the busy one in tests/records/ (there a call returned 0.2-0.7 s after its effect).
+Each call returns a `SimOperation` that completes when the real API call would return. Events follow the order measured
+on Docker 20.10.24: kill, die, network disconnect, [stop,] network connect, start, [restart]. Durations range between
+those of that idle engine and the busy one in tests/records/, where calls returned 0.2-0.7s after taking effect.
 """
 
 from __future__ import annotations
@@ -25,9 +25,9 @@ RESTART_POLICIES = ("", "no", "always", "on-failure", "unless-stopped")
 
 
 def check_limits(container: SimContainer, changes: Mapping[str, int | str], host_cores: int) -> None:
-    """Raise EngineRefusalError where the engine would.
+    """Validate a limits update, and raise `EngineRefusalError` if Docker would reject it.
 
-    `changes` are fields of `ContainerLimits`; a field of 0 stays unchanged.
+    `changes` contains `ContainerLimits` fields. A value of 0 leaves the limit unchanged.
     """
     _check_memory(container, changes)
     _check_cpu(container, changes, host_cores)
@@ -76,14 +76,17 @@ RECEIVED_S = (0.02, 0.09)  # request to effect
 DIE_S = (0.012, 0.035)  # effect to die event
 RETURN_S = (0.1, 0.35)  # last event to the return of the call
 START_S = (0.15, 0.26)  # network connect to start event
-# The same while a container's writes are held back: the engine prepares the next one on the same file system.
+# Start time while any container's writes are throttled, because the engine uses the same file system.
 HELD_DISK_START_S = (12.0, 24.0)
 FREEZE_S = (0.015, 0.12)
 UPDATE_S = (0.02, 0.3)
 
 
 def parse_signal(text: str) -> int:
-    """Parse `9`, `KILL`, `SIGKILL` or an empty text (SIGKILL). Raises EngineRefusalError 400 in the engine's words."""
+    """Parse a signal such as `9`, `KILL` or `SIGKILL`. An empty string means SIGKILL.
+
+    Raises `EngineRefusalError` (400) for an unknown signal.
+    """
     if not text:
         return SIGKILL_NUMBER
     if text.isdecimal() and 0 < int(text) < 65:
@@ -96,12 +99,12 @@ def parse_signal(text: str) -> int:
 
 
 class EngineCalls:
-    """Calls that take simulated time. All validation happens immediately and raises EngineRefusalError."""
+    """Container lifecycle calls that take simulated time. Invalid calls raise `EngineRefusalError` immediately."""
 
     def __init__(self, engine: SimEngine) -> None:
         self.engine = engine
         self.kernel = engine.kernel
-        self.is_disk_held: Callable[[], bool] = lambda: False  # whether a container's writes are held back
+        self.is_disk_held: Callable[[], bool] = lambda: False  # whether any container's writes are throttled
 
     def _draw_delay(self, limits: tuple[float, float]) -> float:
         return self.kernel.chance("engine").uniform(*limits)
@@ -115,7 +118,7 @@ class EngineCalls:
     # -- kill ------------------------------------------------------------------------------------------------------
 
     def kill(self, container: SimContainer, number: int = SIGKILL_NUMBER) -> SimOperation:
-        """`POST /containers/x/kill`. The restart policy does not apply to a container that was killed by hand."""
+        """Handle `POST /containers/x/kill`. A manual kill does not trigger the restart policy."""
         if not container.alive:
             message = f"Cannot kill container: {container.name}: Container {container.id} is not running"
             raise EngineRefusalError(409, message)
@@ -139,9 +142,9 @@ class EngineCalls:
     # -- stop ------------------------------------------------------------------------------------------------------
 
     def stop(self, container: SimContainer, grace: float | None = None) -> SimOperation | None:
-        """`POST /containers/x/stop`; None if the container does not run (304).
+        """Handle `POST /containers/x/stop`. Return None (304) if the container is not running.
 
-        A paused one is unpaused, as the engine does.
+        As in Docker, a paused container is unpaused first.
         """
         if container.status == "restarting" and container.restart_timer:
             container.restart_timer.cancel()
@@ -187,7 +190,7 @@ class EngineCalls:
     # -- start and restart ------------------------------------------------------------------------------------------
 
     def start(self, container: SimContainer) -> SimOperation | None:
-        """`POST /containers/x/start`; None if the container runs already (304)."""
+        """Handle `POST /containers/x/start`. Return None (304) if the container is already running."""
         if container.status == "paused":
             raise EngineRefusalError(409, "cannot start a paused container, try unpause instead")
         if container.alive:
@@ -213,8 +216,7 @@ class EngineCalls:
         op.finish()
 
     def restart(self, container: SimContainer, grace: float | None = None) -> SimOperation:
-        """`POST /containers/x/restart`: stop the container if it runs, start it, and emit a `restart` event at the
-        end."""
+        """Handle `POST /containers/x/restart`: stop the container if needed, start it, and emit a `restart` event."""
         op = SimOperation()
 
         def start_again() -> None:
@@ -238,8 +240,7 @@ class EngineCalls:
     # -- pause -----------------------------------------------------------------------------------------------------
 
     def pause(self, container: SimContainer) -> SimOperation:
-        """`POST /containers/x/pause`: the freezer stops every process; the Linux kernel still accepts connections for
-        them."""
+        """Handle `POST /containers/x/pause`. The processes freeze, but the kernel still accepts connections."""
         if not container.alive:
             raise EngineRefusalError(409, f"Container {container.id} is not running")
         if container.status == "paused":
@@ -257,9 +258,9 @@ class EngineCalls:
         op.finish()
 
     def unpause(self, container: SimContainer) -> SimOperation:
-        """`POST /containers/x/unpause`.
+        """Handle `POST /containers/x/unpause`.
 
-        For a container that is not paused, the real engine answers 500, not 409 (measured).
+        If the container is not paused, this fails with 500 rather than 409, as observed on a real engine.
         """
         if container.status != "paused":
             raise EngineRefusalError(500, f"Container {container.id} is not paused")
@@ -282,8 +283,7 @@ class EngineCalls:
     # -- update and remove --------------------------------------------------------------------------------------------
 
     def update(self, container: SimContainer, changes: dict[str, int | str]) -> SimOperation:
-        """`POST /containers/x/update` with fields of `ContainerLimits`; 0 leaves a limit unchanged, as on the real
-        engine."""
+        """Handle `POST /containers/x/update`. `changes` has `ContainerLimits` fields, and 0 means no change."""
         changes = {name: value for name, value in changes.items() if value}
         check_limits(container, changes, self.kernel.spec.host_cores)
         op = SimOperation()
@@ -299,7 +299,7 @@ class EngineCalls:
         return op
 
     def remove(self, container: SimContainer, force: bool = False) -> SimOperation:
-        """`DELETE /containers/x`."""
+        """Handle `DELETE /containers/x`. Removing a running container requires `force`."""
         op = SimOperation()
 
         def remove_container() -> None:

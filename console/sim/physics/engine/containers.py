@@ -1,4 +1,4 @@
-"""Containers, networks and images as the engine stores them: data without behaviour."""
+"""Data types for the simulated engine's containers, networks, images and logs."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ MAX_LINES = 20_000
 
 
 class LogLine(NamedTuple):
-    """A line: time (Unix nanoseconds), stream (1 stdout, 2 stderr), and text without its newline."""
+    """A log line with its time in Unix nanoseconds, stream (1 for stdout, 2 for stderr) and text without a newline."""
 
     at_ns: int
     stream: int
@@ -27,7 +27,7 @@ class LogLine(NamedTuple):
 
 
 class ContainerLog:
-    """The last `MAX_LINES` lines of a container."""
+    """A container's most recent `MAX_LINES` log lines."""
 
     __slots__ = ("_lines", "listeners")
 
@@ -36,7 +36,7 @@ class ContainerLog:
         self.listeners: list[Callable[[LogLine], None]] = []
 
     def write(self, at_ns: int, text: str, stream: int = 1) -> None:
-        """Add a line and pass it to the listeners."""
+        """Append a line and notify the listeners."""
         line = LogLine(at_ns, stream, text)
         self._lines.append(line)
         for listener in list(self.listeners):
@@ -50,14 +50,17 @@ class ContainerLog:
 
 
 def format_log_line(wall: float, level: str, text: str) -> str:
-    """Format a line of the unified log format; `text` is `file.rs:1] ["message"`, with any further fields after it."""
+    """Format a line in TiKV's unified log format.
+
+    `text` holds the remaining fields without the outermost brackets, such as `file.rs:1] ["message"`.
+    """
     moment = datetime.fromtimestamp(wall, UTC)
     stamp = moment.strftime("%Y/%m/%d %H:%M:%S.") + f"{moment.microsecond // 1000:03d} +00:00"
     return f"[{stamp}] [{level}] [{text}]"
 
 
 class Image(Struct):
-    """An image that the engine has."""
+    """A locally available container image."""
 
     id: str
     tag: str
@@ -69,19 +72,19 @@ class Image(Struct):
 
 
 class NetworkEndpoint(Struct):
-    """The connection of a container to a network; `address` is empty while the container does not run."""
+    """A container's attachment to a network. `address` is empty while the container is not running."""
 
-    network: str  # name
+    network: str  # network name
     aliases: tuple[str, ...]
     endpoint_id: str
-    reserved: str  # the address that it gets whenever it runs
+    reserved: str  # the address assigned whenever the container runs
     address: str = ""
     mac: str = ""
-    asked_address: str | None = None  # the address requested by the connect call; empty: connected by hand without one
+    asked_address: str | None = None  # address from a manual connect call; empty if it requested none
 
 
 class Network(Struct):
-    """A network; `members` are the ids of the running containers attached to it."""
+    """A container network. `members` holds the IDs of the attached running containers."""
 
     id: str
     name: str
@@ -94,7 +97,7 @@ class Network(Struct):
 
 
 class ContainerLimits(Struct):
-    """Limits of the control group; 0 means none. cpu_quota and cpu_period are in microseconds, as in the engine."""
+    """A container's cgroup limits and restart policy. 0 means unlimited. CPU quota and period are in microseconds."""
 
     memory: int = 0
     memory_swap: int = 0
@@ -119,16 +122,16 @@ class ContainerLimits(Struct):
 
 
 class ContainerProcess(Protocol):
-    """The process inside a container, as the engine calls it; times are the world's."""
+    """The interface through which the engine controls a container's main process."""
 
     def start(self) -> None:
-        """Begin: the container was started."""
+        """Handle the start of the container."""
 
     def handle_signal(self, number: int) -> None:
-        """Handle a signal other than SIGKILL that arrived at PID 1."""
+        """Handle a signal other than SIGKILL sent to PID 1."""
 
     def handle_exit(self) -> None:
-        """Handle the end of the process, whatever the cause."""
+        """Handle the exit of the process, for any reason."""
 
     def handle_pause(self, paused: bool) -> None:
         """Handle a pause or an unpause of the container."""
@@ -138,9 +141,9 @@ class ContainerProcess(Protocol):
 
 
 class SimContainer(Struct, eq=False):
-    """A container of the simulated engine.
+    """A container in the simulated engine.
 
-    `status` is the engine's word: created, running, paused, restarting, exited, dead.
+    `status` is a Docker state: created, running, paused, restarting, exited or dead.
     """
 
     id: str
@@ -165,51 +168,51 @@ class SimContainer(Struct, eq=False):
     status: str = "created"
     pid: int = 0
     exit_code: int = 0
-    last_exit_code: int | None = None  # it outlasts the next start
+    last_exit_code: int | None = None  # preserved across restarts
     oom_killed: bool = False
     error: str = ""
     started_at: float | None = None
     finished_at: float | None = None
     attached_at: float = 0.0  # when it last joined a network
-    starts_ns: tuple[int, int] = (0, 0)  # Unix times of the start before the latest, and of the latest
+    starts_ns: tuple[int, int] = (0, 0)  # Unix times of the previous and the latest start
     restart_count: int = 0
     stopped_by_hand: bool = False
     log: ContainerLog = field(default_factory=ContainerLog)
     restart_timer: SimTimer | None = None
-    shares_netns_of: str = ""  # id of the container whose network namespace it shares
-    shares_processes_of: str = ""  # id of the container whose process namespace it shares
+    shares_netns_of: str = ""  # ID of the container whose network namespace it shares
+    shares_processes_of: str = ""  # ID of the container whose PID namespace it shares
     binds: tuple[str, ...] = ()
     volumes: dict[str, str] = field(default_factory=dict)  # mount point -> named volume
-    volumes_from: str = ""  # id of the container whose volumes it mounts
+    volumes_from: str = ""  # ID of the container whose volumes it mounts
     cgroup_parent: str = ""
-    host: str = ""  # the machine it runs on, if the cluster has several
-    clock_offset: float = 0.0  # seconds by which its process takes the time for later than it is
+    host: str = ""  # host name, in a multi-host cluster
+    clock_offset: float = 0.0  # clock skew in seconds; positive means ahead
 
     @property
     def service(self) -> str:
-        """The Compose service, or else the name."""
+        """The Compose service name, falling back to the container name."""
         return self.labels.get("com.docker.compose.service", self.name)
 
     @property
     def alive(self) -> bool:
-        """Whether a process exists, running or frozen."""
+        """Whether the container is running or paused."""
         return self.status in ("running", "paused")
 
     @property
     def running(self) -> bool:
-        """Whether a process exists and gets CPU time."""
+        """Whether the container is running and not paused."""
         return self.status == "running"
 
     def set_clock(self, kernel: SimKernel, offset_s: float) -> None:
-        """Put the clock of its process ahead, or behind."""
+        """Set the clock skew of the container's process."""
         with kernel.change():
             self.clock_offset = offset_s
 
     def read_clock(self, kernel: SimKernel) -> float:
-        """Return the time as its process sees it, in Unix seconds."""
+        """Return the process's Unix time, including clock skew."""
         return kernel.get_wall_time() + self.clock_offset
 
     @property
     def address(self) -> str:
-        """The first address on a network; empty while there is none."""
+        """The container's first network address, or an empty string if it has none."""
         return next((e.address for e in self.endpoints.values() if e.address), "")

@@ -1,4 +1,4 @@
-"""The container engine: containers, networks, images, and the life of a process. `calls.py` has the timed calls."""
+"""The simulated engine's state, events and process lifecycle. The API calls are in `calls.py`."""
 
 from __future__ import annotations
 
@@ -12,49 +12,49 @@ from console.sim.physics.kernel.kernel import SimKernel
 
 from .containers import Image, Network, SimContainer
 
-MAX_PAST_EVENTS = 2_000  # the real engine keeps the last 256 for `since`; more of them help late readers
+MAX_PAST_EVENTS = 2_000  # Docker keeps only 256 for `since`; a larger buffer helps late readers
 
 
 class SimEngineEvent(Struct, frozen=True):
-    """An event that the simulated engine reports."""
+    """A container or network event."""
 
-    kind: str  # container or network; `attributes` as in Actor.Attributes
+    kind: str  # "container" or "network"
     action: str
     actor: str
     attributes: Mapping[str, str]
     at_ns: int  # Unix nanoseconds
-    host: str = ""  # of the container
+    host: str = ""  # the container's host
 
 
 class EventBus:
-    """Passes every event to its listeners, and keeps the last ones."""
+    """Delivers events to listeners and keeps a history of recent events."""
 
     def __init__(self) -> None:
         self.listeners: list[Callable[[SimEngineEvent], None]] = []
         self._past: deque[SimEngineEvent] = deque(maxlen=MAX_PAST_EVENTS)
 
     def publish(self, event: SimEngineEvent) -> None:
-        """Keep an event and pass it to all listeners."""
+        """Add an event to the history and notify all listeners."""
         self._past.append(event)
         for listener in list(self.listeners):
             listener(event)
 
     def list_past_events(self) -> tuple[SimEngineEvent, ...]:
-        """Return the events that are kept, oldest first."""
+        """Return the event history, oldest first."""
         return tuple(self._past)
 
 
 SIGKILL_NUMBER = 9
-# Measured on a 20.10.24 engine beside this project: after a die, the network disconnect event comes 40-100 ms later,
-# and a restart by policy 60-170 ms after that, doubling from 100 ms.
+# Measured on Docker 20.10.24: the network disconnect event follows `die` by 40-100ms, and a policy restart follows
+# 60-170ms later. The restart backoff starts at 100ms and doubles.
 NETWORK_EXIT_S = (0.05, 0.1)
 RESTART_BACKOFF_S = 0.1
 RESTART_BACKOFF_MAX_S = 60.0
-RESTART_BACKOFF_RESET_S = 10.0  # a container that ran for so long restarts after the shortest back-off again
+RESTART_BACKOFF_RESET_S = 10.0  # the backoff resets after a container has run this long
 
 
 class EngineRefusalError(Exception):
-    """A refusal of the engine: HTTP status and message, in the words of the real one."""
+    """An API error with the same HTTP status and message that Docker would return."""
 
     def __init__(self, status: int, message: str) -> None:
         super().__init__(message)
@@ -63,7 +63,7 @@ class EngineRefusalError(Exception):
 
 
 class SimEngine:
-    """The containers, networks and images, and what happens when a process starts or ends."""
+    """Holds the containers, networks and images, and handles process starts, exits and restart policies."""
 
     def __init__(self, kernel: SimKernel) -> None:
         self.kernel = kernel
@@ -80,13 +80,13 @@ class SimEngine:
     # -- names -----------------------------------------------------------------------------------------------------
 
     def new_id(self) -> str:
-        """Return 64 hexadecimal digits, drawn from the seed."""
+        """Return a deterministic 64-digit hexadecimal ID."""
         return f"{self.kernel.chance('ids').getrandbits(256):064x}"
 
     def find_container(self, ref: str) -> SimContainer:
-        """Find a container by id, unique prefix of the id, or name.
+        """Find a container by ID, unique ID prefix or name.
 
-        Raises EngineRefusalError 404 (400 if a prefix is ambiguous).
+        Raises `EngineRefusalError` with 404 if there is no match, or 400 if the prefix is ambiguous.
         """
         ref = ref.removeprefix("/")
         if ref in self.containers:
@@ -102,7 +102,7 @@ class SimEngine:
         return matching_containers[0]
 
     def find_network(self, ref: str) -> Network:
-        """Find a network by name, id or prefix of the id. Raises EngineRefusalError 404."""
+        """Find a network by name, ID or ID prefix. Raises `EngineRefusalError` (404) if not found."""
         for network in self.networks.values():
             if ref in (network.name, network.id):
                 return network
@@ -112,7 +112,7 @@ class SimEngine:
         return matching_networks[0]
 
     def find_image(self, ref: str) -> Image:
-        """Find an image by tag, id or prefix of the id. Raises EngineRefusalError 404."""
+        """Find an image by tag, ID or ID prefix. Raises `EngineRefusalError` (404) if not found."""
         tag = ref if ":" in ref.rsplit("/", 1)[-1] else f"{ref}:latest"
         for image in self.images.values():
             if ref == image.id or tag == image.tag or image.id.removeprefix("sha256:").startswith(ref):
@@ -122,7 +122,7 @@ class SimEngine:
     # -- events ----------------------------------------------------------------------------------------------------
 
     def emit(self, container: SimContainer, action: str, **attributes: str) -> None:
-        """Send a container event with its labels, image and name, as the engine does."""
+        """Publish a container event that includes the container's labels, image and name."""
         actor = {**container.labels, "image": container.image.tag, "name": container.name, **attributes}
         event = SimEngineEvent(
             "container",
@@ -135,7 +135,7 @@ class SimEngine:
         self.bus.publish(event)
 
     def emit_network(self, network: Network, container: SimContainer, action: str) -> None:
-        """Send a network event. It has the container's id as an attribute, but not its name."""
+        """Publish a network event. As in Docker, it includes the container's ID but not its name."""
         attributes = {"container": container.id, "name": network.name, "type": network.driver}
         now = self.kernel.get_wall_time_ns()
         self.bus.publish(
@@ -144,11 +144,10 @@ class SimEngine:
             )
         )
 
-    # -- the life of a process ---------------------------------------------------------------------------------------
+    # -- process lifecycle -------------------------------------------------------------------------------------------
 
     def watch_exit(self, container: SimContainer) -> SimOperation:
-        """Return an operation that ends with the exit code when the present process ends; without a process it has
-        ended."""
+        """Return an operation that completes with the exit code, immediately if the process has already exited."""
         op = SimOperation()
         if container.alive:
             self._exits.setdefault(container.id, []).append(op)
@@ -157,18 +156,18 @@ class SimEngine:
         return op
 
     def stop_watching_exit(self, container: SimContainer, op: SimOperation) -> None:
-        """Forget an operation that `watch_exit` returned."""
+        """Unregister an operation returned by `watch_exit`."""
         waiters = self._exits.get(container.id, [])
         if op in waiters:
             waiters.remove(op)
 
     def start_process(self, container: SimContainer) -> None:
-        """Start the process now, without events. The caller has joined the networks."""
+        """Start the process without emitting events. The caller must join the networks first."""
         self._pid += 37
         with self.kernel.change():
             container.status = "running"
             container.pid = self._pid
-            container.clock_offset = 0.0  # it belonged to the process before
+            container.clock_offset = 0.0  # clock skew does not survive a restart
             container.started_at = self.kernel.now
             container.exit_code = 0
             container.oom_killed = False
@@ -177,8 +176,7 @@ class SimEngine:
             container.process.start()
 
     def end_process(self, container: SimContainer, code: int, oom: bool = False) -> None:
-        """End the process now: set the state, emit `die`, leave the networks, notify waiters and apply the restart
-        policy."""
+        """Terminate the process, emit `die`, leave the networks, notify waiters and apply the restart policy."""
         if not container.alive:
             return
         with self.kernel.change():
@@ -202,7 +200,7 @@ class SimEngine:
         self.kernel.call_later(delay, lambda: self._finish_exit(container, left_networks, network_exit))
 
     def _finish_exit(self, container: SimContainer, left_networks: list[Network], network_exit: SimOperation) -> None:
-        """Report the left networks, complete the stop, and apply the restart policy or the automatic removal."""
+        """Emit the network disconnect events, then apply the restart policy or auto-removal."""
         for network in left_networks:
             self.emit_network(network, container, "disconnect")
         if self._network_exits.get(container.id) is network_exit:
@@ -214,7 +212,7 @@ class SimEngine:
             self.kernel.call_later(0.01, lambda: self.remove_container(container))
 
     def watch_network_exit(self, container: SimContainer) -> SimOperation:
-        """Return an operation that ends when a container that died has left its networks; otherwise it has ended."""
+        """Return an operation that completes when an exited container has left its networks, or immediately."""
         op = self._network_exits.get(container.id)
         if op is None:
             op = SimOperation()
@@ -232,7 +230,7 @@ class SimEngine:
         return left_networks
 
     def join_networks(self, container: SimContainer) -> list[Network]:
-        """Give the container its addresses on all its networks, and return these."""
+        """Assign the container its reserved address on each of its networks, and return those networks."""
         joined_networks = []
         for name, endpoint in container.endpoints.items():
             network = self.networks.get(name)
@@ -245,7 +243,7 @@ class SimEngine:
         return joined_networks
 
     def remove_container(self, container: SimContainer) -> None:
-        """Remove a container that does not run."""
+        """Remove a stopped container and emit `destroy`."""
         if self.containers.pop(container.id, None) is None:
             return
         if container.restart_timer:

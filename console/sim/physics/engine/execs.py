@@ -1,4 +1,4 @@
-"""`exec`: a second program in a running container, and the engine's responses about it."""
+"""Simulates `docker exec`, which runs an additional program in a running container."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ OUTPUT_DELAY_S = 0.04  # measured on a real engine: output 40 ms after the start
 
 
 class ExecInstance(Struct):
-    """An exec instance. `code` is None until it has ended."""
+    """An exec instance. `code` is None until the program exits."""
 
     id: str
     container: SimContainer
@@ -33,7 +33,7 @@ class ExecInstance(Struct):
 
 
 class ExecRegistry:
-    """All exec instances; the oldest ended ones are removed."""
+    """Tracks exec instances. The oldest inactive ones are discarded when `MAX_EXECS` is reached."""
 
     def __init__(self, machine: Machine) -> None:
         self.machine = machine
@@ -42,7 +42,7 @@ class ExecRegistry:
     def create(
         self, container: SimContainer, argv: tuple[str, ...], stdout: bool, stderr: bool, tty: bool
     ) -> ExecInstance:
-        """`POST /containers/x/exec`. Raises EngineRefusalError as the engine does."""
+        """Handle `POST /containers/x/exec`. Raises `EngineRefusalError` if Docker would reject the request."""
         if not container.alive:
             raise EngineRefusalError(409, f"Container {container.id} is not running")
         if container.status == "paused":
@@ -60,16 +60,17 @@ class ExecRegistry:
         return instance
 
     def find_exec(self, id_: str) -> ExecInstance:
-        """Find an exec instance. Raises EngineRefusalError 404."""
+        """Find an exec instance by ID. Raises `EngineRefusalError` (404) if not found."""
         instance = self._execs.get(id_)
         if instance is None:
             raise EngineRefusalError(404, f"No such exec instance: {id_}")
         return instance
 
     def start(self, instance: ExecInstance, write: Callable[[int, str], None]) -> SimOperation:
-        """Run the instance; `write(stream, text)` receives its output. The returned operation ends with its exit code.
+        """Run the instance and return an operation that completes with its exit code.
 
-        Raises EngineRefusalError 400 if the program does not exist, after the same events as the real engine.
+        Output is passed to `write(stream, text)`. If the program does not exist, this emits the same events as Docker
+        and raises `EngineRefusalError` (400).
         """
         if instance.started:
             raise EngineRefusalError(409, f"Error: Exec command {instance.id} has already run")

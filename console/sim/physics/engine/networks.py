@@ -1,4 +1,4 @@
-"""The engine's calls on networks, which connect and disconnect a container."""
+"""Simulates `docker network connect` and `docker network disconnect`."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from console.sim.physics.kernel.event_queue import SimOperation
 from .containers import Network, NetworkEndpoint, SimContainer
 from .engine import EngineRefusalError, SimEngine
 
-# Measured on a real 20.10.24 engine: disconnect 0.1 s, connect 0.05 s; 0.7 s on the busy one of tests/records/.
+# Measured on Docker 20.10.24: disconnect takes 0.1s and connect 0.05s, or 0.7s on the busy host in tests/records/.
 _SHARED_NETNS_ERROR = (
     "container sharing network namespace with another container or host cannot be connected to any other network"
 )
@@ -28,9 +28,9 @@ class NetworkCalls:
         return self.kernel.chance("engine").uniform(*limits)
 
     def disconnect(self, network: Network, container: SimContainer) -> SimOperation:
-        """Remove the network interface. Raises EngineRefusalError if the container is not on that network.
+        """Disconnect the container. Raises `EngineRefusalError` if it is not attached to the network.
 
-        For a running container the event is sent twice, as the real engine does.
+        As in Docker, the event is emitted twice for a running container.
         """
         if network.name not in container.endpoints:
             raise EngineRefusalError(500, f"container {container.id} is not connected to network {network.name}")
@@ -55,9 +55,9 @@ class NetworkCalls:
     def connect(
         self, network: Network, container: SimContainer, aliases: tuple[str, ...] = (), address: str = ""
     ) -> SimOperation:
-        """Connect the container.
+        """Connect the container to the network.
 
-        Without `aliases` only its own name and its short id resolve, and its service name does not.
+        Without `aliases`, its container name and short ID resolve, but its service name does not.
         """
         if network.name in container.endpoints:
             raise EngineRefusalError(
@@ -93,7 +93,7 @@ class NetworkCalls:
         return op
 
     def _check_address(self, network: Network, address: str) -> None:
-        """Raise EngineRefusalError in the engine's words if the address cannot be used."""
+        """Raise `EngineRefusalError` if the address is outside the subnet or already in use."""
         if not address.startswith(f"{network.subnet}."):
             raise EngineRefusalError(
                 400, "invalid config for network: invalid endpoint settings: no configured subnet contains the address"
@@ -106,20 +106,17 @@ class NetworkCalls:
         return {e.reserved for e in seats if e.network == network.name} | {network.gateway}
 
     def _find_free_address(self, network: Network) -> str:
-        """Return the lowest address that is neither used nor reserved.
-
-        A single gap is the former address of the container.
-        """
+        """Return the lowest free address. If there is only one gap, the container gets its previous address back."""
         taken_addresses = self._list_taken_addresses(network)
         return next(a for a in list_addresses(network.subnet) if a not in taken_addresses)
 
 
 def list_addresses(subnet: str) -> list[str]:
-    """List the container addresses of `a.b.c` and the following /24s, in order: .2 upwards (.1 is the gateway)."""
+    """List the container addresses in `a.b.c` and the following /24 blocks, starting at .2 (.1 is the gateway)."""
     a, b, c = (int(x) for x in subnet.split(".")[:3])
     return [f"{a}.{b}.{min(255, c + i // 250)}.{2 + i % 250}" for i in range(250 * max(1, min(10, 255 - c)))]
 
 
 def build_mac_address(address: str) -> str:
-    """Return the MAC address that a bridge network gives to an IPv4 address."""
+    """Return the MAC address that a bridge network derives from an IPv4 address."""
     return "02:42:" + ":".join(f"{int(x):02x}" for x in address.split("."))

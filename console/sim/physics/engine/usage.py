@@ -1,4 +1,4 @@
-"""The resources that a container uses: CPU, memory, network, disk, throttling. The engine's statistics read them."""
+"""Models a container's CPU, memory, network and disk usage and CPU throttling, as reported by `docker stats`."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ from console.sim.physics.kernel.kernel import MIB, SimKernel
 from .containers import SimContainer
 
 CPU_PERIODS_HZ = 10.0  # CFS periods of 100 ms
-MAX_THROTTLED_S = 0.95  # tests/records/cpu_quota_leader: 0.9 s of throttled time a second at full throttling
+MAX_THROTTLED_S = 0.95  # throttled seconds per second at full throttling (tests/records/cpu_quota_leader)
 
 
 class UsageProfile(Struct, frozen=True):
-    """The usual consumption of a kind of process.
+    """The idle resource usage of a process type.
 
-    Rates per second; memory in bytes, growing towards `warm` within `warm_s`.
+    Rates are per second. Memory is in bytes, and grows from `cold` toward `warm` with time constant `warm_s`.
     """
 
     cores: float
@@ -31,7 +31,7 @@ class UsageProfile(Struct, frozen=True):
     write: float = 0.0
 
 
-# tests/records/steady_with_stats, idle stores and followers: cores, bytes/s, resident memory.
+# Measured on idle stores and followers in tests/records/steady_with_stats.
 PROFILE_BY_KIND = {
     "pd": UsageProfile(cores=0.023, rx=42e3, tx=41e3, cold=38 * MIB, warm=75 * MIB, warm_s=300, pids=10, write=6e3),
     "store": UsageProfile(
@@ -51,7 +51,7 @@ class ContainerUsage:
         self.profile = PROFILE_BY_KIND[kind]
         self.meters = Meters()
         self.extra_memory = 0.0
-        self.burners = 0  # busy loops in its control group
+        self.burners = 0  # number of CPU stress workers in the container's cgroup
         self._booked_burners = 0
         self._last_state: tuple[str, float | None] = ("", None)
         self._jitter = kernel.chance("memory").uniform(0.94, 1.06)
@@ -59,7 +59,7 @@ class ContainerUsage:
         self._oom_key: tuple[int, float, float | None] = (0, 0.0, None)
 
     def refresh(self) -> bool:
-        """Follow the state of the container; return True if anything changed."""
+        """Update the usage rates from the container's state, and return whether anything changed."""
         container = self.container
         state = (container.status, container.started_at)
         if state == self._last_state and self.burners == self._booked_burners:
@@ -80,7 +80,7 @@ class ContainerUsage:
         return True
 
     def set_throttling(self, share: float) -> None:
-        """Throttle a share of the CPU periods from now on."""
+        """Set the fraction of CPU periods that are throttled."""
         now = self.kernel.now
         is_limited = self.container.limits.calculate_cores(self.kernel.spec.host_cores) < self.kernel.spec.host_cores
         self.meters["periods"].set_rate(now, CPU_PERIODS_HZ if is_limited and self.container.running else 0.0)
@@ -88,7 +88,7 @@ class ContainerUsage:
         self.meters["throttled_s"].set_rate(now, MAX_THROTTLED_S * share)
 
     def measure_memory(self) -> int:
-        """Return the resident bytes, which have grown towards `warm` since the start."""
+        """Return the resident memory in bytes, which grows with uptime."""
         if not self.container.alive:
             return 0
         age = self.kernel.now - (self.container.started_at or 0.0)
@@ -100,12 +100,12 @@ class ContainerUsage:
         return grown * self._jitter + self.extra_memory
 
     def get_memory_share(self) -> float:
-        """Return the resident memory as a share of its limit; 0 without a limit."""
+        """Return the resident memory as a fraction of the limit, or 0 if there is no limit."""
         limit = self.container.limits.memory
         return self.measure_memory() / limit if limit > 0 else 0.0
 
     def estimate_oom_delay(self) -> float | None:
-        """Return the seconds until memory reaches the limit: 0 if it is exceeded, None if it will never be reached."""
+        """Return the seconds until memory reaches the limit: 0 if it already has, or None if it never will."""
         limit = self.container.limits.memory
         if limit <= 0 or not self.container.alive:
             return None
@@ -120,7 +120,7 @@ class ContainerUsage:
         return max(0.0, reached_after_s - age)
 
     def schedule_oom_kill(self, kill: object) -> None:
-        """Schedule the kernel's kill for the moment when memory reaches its limit; cancel it if there is none."""
+        """Schedule `kill` for when memory reaches the limit, replacing any previously scheduled OOM kill."""
         key = (self.container.limits.memory, self.extra_memory, self.container.started_at)
         if key == self._oom_key and (self._oom is None or self._oom.pending):
             return

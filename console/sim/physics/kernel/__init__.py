@@ -1,1 +1,1 @@
-"""The basis of every part of the simulated world: time, random numbers, counters, and the spec of the cluster."""
+"""The simulation kernel: simulated time, random streams, counters and the cluster spec."""

@@ -1,4 +1,4 @@
-"""Simulated time: the queue of events, and counters that are calculated when they are read."""
+"""Discrete-event primitives: the event queue, timers, pending operations and lazily evaluated counters."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from itertools import count
 
 
 class Meter:
-    """A counter that grows at a set rate. Times in seconds, values in the counter's own unit."""
+    """A counter that increases continuously at a given rate per second."""
 
     __slots__ = ("_updated_at", "_value", "rate")
 
@@ -18,21 +18,20 @@ class Meter:
         self.rate = rate
 
     def set_rate(self, now: float, rate: float) -> None:
-        """Grow at `rate` per second from `now` on."""
+        """Set the rate per second, effective from `now`."""
         self._value += self.rate * (now - self._updated_at)
         self._updated_at = now
         self.rate = rate
 
     def add(self, amount: float) -> None:
-        """Add `amount` at once."""
         self._value += amount
 
     def get_value(self, now: float) -> float:
-        """Return the count at `now`, which must not lie before the last change."""
+        """Return the value at `now`, which must not be earlier than the last rate change."""
         return self._value + self.rate * (now - self._updated_at)
 
     def reset(self, now: float) -> None:
-        """Set the counter to zero and stop it, as a restart of its process does."""
+        """Set the value and rate to zero, as on a process restart."""
         self._value = 0.0
         self._updated_at = now
         self.rate = 0.0
@@ -67,7 +66,7 @@ Action = Callable[[], None]
 
 
 class SimTimer:
-    """A future event. `cancel` prevents it."""
+    """A handle for a scheduled event, which can be canceled."""
 
     __slots__ = ("action", "when")
 
@@ -76,17 +75,17 @@ class SimTimer:
         self.action: Action | None = action
 
     def cancel(self) -> None:
-        """Cancel the event. Idempotent; an event that has happened is already cancelled."""
+        """Cancel the event. Has no effect if it has already run or been canceled."""
         self.action = None
 
     @property
     def pending(self) -> bool:
-        """Whether the event has neither happened nor been cancelled."""
+        """Whether the event has neither run nor been canceled."""
         return self.action is not None
 
 
 class SimTimeline:
-    """Discrete-event time, in seconds since the world began."""
+    """A discrete-event scheduler. Times are in seconds since the simulation started."""
 
     def __init__(self) -> None:
         self.now = 0.0
@@ -110,7 +109,7 @@ class SimTimeline:
         return self._heap[0][0] if self._heap else None
 
     def advance(self, end_time: float) -> None:
-        """Run every event up to and including `end_time`. Time never goes back."""
+        """Run all events up to and including `end_time`. Time never moves backward."""
         while (due_at := self.get_next_time()) is not None and due_at <= end_time:
             timer = heapq.heappop(self._heap)[2]
             action = timer.action
@@ -122,7 +121,7 @@ class SimTimeline:
 
 
 class SimOperation:
-    """An operation under way in the world. Others can wait for its end."""
+    """A future-like handle for an operation that takes simulated time."""
 
     __slots__ = ("_listeners", "done", "value")
 
@@ -132,7 +131,7 @@ class SimOperation:
         self._listeners: list[Action] = []
 
     def finish(self, value: int = 0) -> None:
-        """End the operation, once. `value` is an exit code where there is one."""
+        """Complete the operation with an optional exit code, and run its callbacks. Later calls are ignored."""
         if self.done:
             return
         self.done = True
@@ -143,7 +142,7 @@ class SimOperation:
             action()
 
     def on_done(self, action: Action) -> None:
-        """Run `action` at the end, or now if the operation has ended."""
+        """Run `action` on completion, or immediately if the operation is already complete."""
         if self.done:
             action()
         else:

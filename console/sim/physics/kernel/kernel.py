@@ -1,4 +1,4 @@
-"""The specification of a simulated cluster, and the kernel that all its parts share: time, chance and changes."""
+"""The cluster spec, and the kernel that provides time, randomness and change notifications to the simulation."""
 
 from __future__ import annotations
 
@@ -22,23 +22,23 @@ GIB = 1 << 30
 
 
 class PlantedBug(StrEnum):
-    """A defect of the simulated cluster, for the consistency check or an experiment to find."""
+    """A deliberate bug in the simulated cluster, for a consistency check or experiment to find."""
 
     LOST_WRITE = "lost-write"  # a leader acknowledges a write before its followers have it
-    DEPOSED_READ = "deposed-read"  # a leader that was cut off goes on answering reads after the election
-    DOUBLE_SWAP = "double-swap"  # some swaps are applied twice
-    SNAPSHOT_PANIC = "snapshot-panic"  # a store panics when another has returned and needs a snapshot from it
-    LOST_ROW = "lost-row"  # a follower that catches up after an absence loses an old key
-    STALE_FOLLOWER = "stale-follower"  # a follower answers a replica read without asking its leader
-    TIMESTAMP_FALLBACK = "timestamp-fallback"  # a new leader of PD begins below the timestamps of the one before
-    LEADERS_STAY_AWAY = "leaders-stay-away"  # PD gives no leaders back to a store that has lost its own
+    DEPOSED_READ = "deposed-read"  # a partitioned leader keeps serving reads after it is replaced
+    DOUBLE_SWAP = "double-swap"  # some compare-and-swap operations are applied twice
+    SNAPSHOT_PANIC = "snapshot-panic"  # a store panics when a rejoining store needs a snapshot from it
+    LOST_ROW = "lost-row"  # a follower loses an old key while catching up
+    STALE_FOLLOWER = "stale-follower"  # a follower serves a replica read without checking with the leader
+    TIMESTAMP_FALLBACK = "timestamp-fallback"  # a new PD leader issues timestamps below its predecessor's
+    LEADERS_STAY_AWAY = "leaders-stay-away"  # PD never moves leaders back to a store that lost them
 
 
 class ClusterSpec(Struct, frozen=True):
-    """The cluster to build. Raises ValueError for a cluster that cannot exist.
+    """The parameters of a simulated cluster. Raises `ValueError` if they are invalid.
 
-    The defaults are those of the product's Compose file (3 PD, 3 TiKV, one go-ycsb). Regions are split beforehand, so
-    that every store leads its share, and the target is well under capacity, so that steady state is calm
+    The defaults match the bundled Compose file (3 PD, 3 TiKV, one go-ycsb). Regions are pre-split so that leaders are
+    spread across all stores, and the target throughput is well below capacity so that the steady state is stable
     (docs/facts/tikv.md 4.5, 7.6).
     """
 
@@ -50,29 +50,28 @@ class ClusterSpec(Struct, frozen=True):
     regions: int = 12
     replicas: int = 3
     threads: int = 8  # as in tests/records/
-    target: int | None = 3000  # operations/s; None or 0: as fast as possible
+    target: int | None = 3000  # ops/s; None or 0 means unlimited
     records: int = 20_000
-    read_share: float = 0.5  # workload A
+    read_share: float = 0.5  # YCSB workload A
     mode: Literal["raw", "txn"] = "raw"
-    connections: int = 4  # tikv.conncount; docs/facts/tikv.md 4.2 asks for 2-8 in a lab
+    connections: int = 4  # tikv.conncount; docs/facts/tikv.md 4.2 recommends 2-8 for a lab
     noise: float = 1.0  # 0: none, 1: as recorded
-    strain: float = 0.0  # how short of CPU time the simulated host is; 1: as recorded on a busy one
+    strain: float = 0.0  # host CPU contention; 0: none, 1: as recorded on a busy host
     metrics: bool = True  # whether stores serve /metrics
     separator: str = "-"  # container names tikvlab-tikv0-1 (new Compose) or tikvlab_tikv0_1 (old)
-    subnet: str = "172.23.0"  # first three numbers of the container network, a /24
-    epoch: float = 1_795_180_000.0  # Unix time at which the world begins
+    subnet: str = "172.23.0"  # first three octets of the container network (a /24)
+    epoch: float = 1_795_180_000.0  # Unix time at which the simulation starts
     store_memory: int = GIB  # enough for a build without debug sections
-    store_cores: float = 0.0  # Compose `cpus`; 0: no limit. Where it is set the engine refuses --cpu-quota (409)
+    store_cores: float = 0.0  # Compose `cpus`; 0 is unlimited. If set, the engine rejects --cpu-quota (409)
     store_disk: int = 100 * GIB
     host_cores: int = 4
     host_memory: int = 24 * GIB
-    balanced: bool = True  # False: every leader starts on the first store, as with one unsplit region
+    balanced: bool = True  # if false, all leaders start on the first store, as with a single region
     bug: PlantedBug | None = None
-    raft: RaftSettings = RaftSettings()  # with which the stores start
+    raft: RaftSettings = RaftSettings()  # initial settings of all stores
     pd: PdSettings = PdSettings()
 
     def __post_init__(self) -> None:
-        """Refuse impossible sizes, and name the field."""
         if not 1 <= self.members <= 9:
             raise ValueError("members must be between 1 and 9")
         if not 1 <= self.stores <= 2000:
@@ -98,26 +97,26 @@ class ClusterSpec(Struct, frozen=True):
 
 
 class SimKernel:
-    """The time and the changes of one world, shared by all its parts.
+    """The clock, random streams and change notifications shared by all parts of a world.
 
-    Everything that changes something on which others depend does so inside `change()`. Before the change, counters are
-    updated with the old rates; after it, every part refreshes itself, in the order of registration.
+    Any state change that other parts depend on must happen inside `with kernel.change():`. Counters are first brought
+    up to date at their old rates. After the change, the registered refreshers run in registration order.
     """
 
     def __init__(self, spec: ClusterSpec) -> None:
         self.spec = spec
-        self.raft_settings = spec.raft  # of all stores; a demo may change them
+        self.raft_settings = spec.raft  # shared by all stores; a demo may change them
         self.timeline = SimTimeline()
         self.chance = RandomStreams(spec.seed)
         self.strain = CpuShortage(self.chance("strain"), spec.strain)
-        self.version = 0  # grows with every change: values derived from the world are valid for one version
+        self.version = 0  # incremented on every change, to invalidate cached values
         self.counter_updaters: list[Action] = []
         self.refreshers: list[Action] = []
         self._depth = 0
 
     @property
     def now(self) -> float:
-        """Seconds since the world began."""
+        """Seconds since the simulation started."""
         return self.timeline.now
 
     def call_later(self, delay: float, action: Action) -> SimTimer:
@@ -125,16 +124,16 @@ class SimKernel:
         return self.timeline.call_later(delay, action)
 
     def get_wall_time(self, at: float | None = None) -> float:
-        """Return the Unix time of a moment of the world; the default is the present one."""
+        """Convert a simulation time to Unix time. Defaults to the current time."""
         return self.spec.epoch + (self.now if at is None else at)
 
     def get_wall_time_ns(self, at: float | None = None) -> int:
-        """Return the same in whole nanoseconds."""
+        """Convert a simulation time to Unix nanoseconds, with microsecond precision."""
         return round(self.get_wall_time(at) * 1e6) * 1000
 
     @contextmanager
     def change(self) -> Iterator[None]:
-        """Wrap a change of the world. Nested changes are taken in together, at the end of the outermost one."""
+        """Wrap a state change. When changes are nested, the refreshers run once, after the outermost one."""
         if self._depth == 0:
             self.update_counters()
         self._depth += 1
@@ -148,17 +147,17 @@ class SimKernel:
                     refresh()
 
     def update_counters(self) -> None:
-        """Update every counter to the present time, at its present rate."""
+        """Bring all counters up to date at their current rates."""
         for settle in self.counter_updaters:
             settle()
 
     def note_change(self) -> None:
-        """Report a change that the caller has already made."""
+        """Run the refreshers for a change that was made outside of `change()`."""
         with self.change():
             pass
 
     def repeat(self, period: float, phase: float, action: Callable[[], None]) -> None:
-        """Run `action` at `phase`, `phase` + `period` and so on, without end."""
+        """Run `action` after `phase` seconds, and then every `period` seconds."""
 
         def run_again() -> None:
             self.call_later(period, run_again)
@@ -168,12 +167,12 @@ class SimKernel:
 
 
 def format_rfc3339(wall: float) -> str:
-    """Format Unix seconds as the engine and PD do: UTC, nine digits without trailing zeros, `Z`."""
+    """Format Unix seconds as Docker and PD do: RFC 3339 in UTC, with up to nine fractional digits."""
     return format_rfc3339_ns(round(wall * 1e6) * 1000)
 
 
 def format_rfc3339_ns(wall_ns: int) -> str:
-    """Format whole nanoseconds in the same way."""
+    """Format Unix nanoseconds as RFC 3339 in UTC, without trailing zeros."""
     seconds, rest = divmod(wall_ns, 1_000_000_000)
     text = datetime.fromtimestamp(seconds, UTC).strftime("%Y-%m-%dT%H:%M:%S")
     fraction = f"{rest:09d}".rstrip("0")

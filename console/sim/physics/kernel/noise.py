@@ -1,8 +1,8 @@
-"""Noise of the simulated world, and the strain of a host that is short of CPU time.
+"""Random variation in the simulation: throughput noise, delay noise and host CPU contention.
 
-Under strain every process waits for a CPU, all at the same moments. Levels and spreads are those of a console's own
-session on two cores with a load of 8 to 15 (tests/records): for ten seconds at a time the median round trip to every
-target is 3, 12, 40 or 70 ms, one in twenty takes ten times as long, and now and then no process runs for a second.
+CPU contention (strain) delays all processes at the same time. Its parameters come from a session on two cores with a
+load average of 8 to 15 (tests/records). There, the median round-trip time stays at 3, 12, 40 or 70ms for about ten
+seconds at a time, 5% of requests take ten times longer, and all processes occasionally freeze for a second.
 """
 
 from __future__ import annotations
@@ -13,17 +13,17 @@ from random import Random
 # (mean wait for a CPU in seconds, relative frequency of this state, freezes per minute)
 _LOAD_LEVELS = ((0.0004, 5, 0.2), (0.002, 4, 1.0), (0.007, 3, 3.0), (0.018, 1, 8.0))
 LEVEL_DURATION_S = (8.0, 45.0)
-WAIT_SIGMA = 1.2  # of the logarithm
+WAIT_SIGMA = 1.2  # sigma of the log-normal distribution
 MAX_WAIT_S = 1.5
 SLOWDOWN_PER_WAIT_S = 100.0  # per second of mean wait
 FREEZE_DURATION_S = (0.08, 1.1)
 
 
 class CpuShortage:
-    """The shortage of CPU time. Must be asked in the order of time.
+    """Models CPU contention on the host. Calls must be made in chronological order.
 
     Args:
-        level: 0 means: none; 1: as recorded.
+        level: 0 for no contention, or 1 for the recorded level.
     """
 
     def __init__(self, chance: Random, level: float) -> None:
@@ -35,14 +35,14 @@ class CpuShortage:
         self._freeze = (-1.0, -1.0)
 
     def draw_wait(self, now: float) -> float:
-        """Draw how many seconds a process waits for a CPU if it has work now, including freezes."""
+        """Draw the seconds that a runnable process waits for a CPU, including any host freeze."""
         if self._level <= 0:
             return 0.0
         self._update_state(now)
         return self._draw_queue_wait(self._chance) + self.get_freeze_left(now)
 
     def draw_wait_apart(self, now: float, chance: Random) -> float:
-        """Draw the same from the caller's own stream, so that the host's later levels and freezes stay as they are."""
+        """Like `draw_wait`, but use the caller's random stream so that the host's future state is unaffected."""
         if self._level <= 0:
             return 0.0
         begins, ends = self._freeze
@@ -53,14 +53,14 @@ class CpuShortage:
         return min(MAX_WAIT_S, drawn) * self._level
 
     def get_speed(self, now: float) -> float:
-        """Return the speed of work on this host; 1 means that nothing waits."""
+        """Return the host's relative speed, where 1 means no contention."""
         if self._level <= 0:
             return 1.0
         self._update_state(now)
         return 1 / (1 + SLOWDOWN_PER_WAIT_S * self._mean * self._level)
 
     def get_freeze_left(self, now: float) -> float:
-        """Return the seconds until processes run again; 0 while the host is not frozen."""
+        """Return the seconds until the current host freeze ends, or 0 if the host is not frozen."""
         if self._level <= 0:
             return 0.0
         self._update_state(now)
@@ -77,32 +77,32 @@ class CpuShortage:
                 break
 
 
-# Coefficient of variation of the 1 s operation count of a healthy run: 15-27 % at full speed, 1-6 % with a target
-# well under capacity (docs/facts/tikv.md 7.6). These parts together give 0.19 at full speed over ten minutes.
+# In a healthy run, ops/s has a coefficient of variation of 15-27% at full speed, and 1-6% with a target well below
+# capacity (docs/facts/tikv.md 7.6). These components add up to 19% at full speed over ten minutes.
 FAST_SIGMA = 0.11
-FAST_MEMORY = 0.55  # correlation of one second with the next
+FAST_MEMORY = 0.55  # correlation between consecutive seconds
 DRIFT_SIGMA = 0.13
-DRIFT_S = 45.0  # the recordings wander between 5,000 and 13,000 ops/s over tens of seconds
-DIP_EVERY_S = 38.0  # compaction: one second at half speed, seen every half minute in tests/records/steady
+DRIFT_S = 45.0  # recorded throughput drifts between 5,000 and 13,000 ops/s over tens of seconds
+DIP_EVERY_S = 38.0  # compaction halves throughput for about 1s every half minute (tests/records/steady)
 DIP_LENGTH_S = (0.8, 2.5)
 DIP_DEPTH = (0.35, 0.65)
-# Over a longer path the bytes that a store sends in a second vary by half from one to the next (five in a row, as
-# tests/records/live_session_grey has them), by a ninth otherwise.
+# With added network delay, a store's bytes sent per second vary by about 50% (five consecutive samples in
+# tests/records/live_session_grey), compared with about 11% normally.
 DELAY_SIGMA = 0.27
-DELAY_MEMORY = 0.6  # correlation of one second with the next
-GC_EVERY_S = 21.0  # a short pause of the client's own runtime
+DELAY_MEMORY = 0.6  # correlation between consecutive seconds
+GC_EVERY_S = 21.0  # mean interval between the client's GC pauses
 GC_LENGTH_S = (0.02, 0.12)
 
 
 class RandomStreams:
-    """Independent random streams: drawing from one does not change another."""
+    """Named, independent random streams. Drawing from one stream does not affect the others."""
 
     def __init__(self, seed: int) -> None:
         self.seed = seed
         self._streams: dict[str, Random] = {}
 
     def __call__(self, name: str) -> Random:
-        """Return the stream of that name, which is the same for the same seed."""
+        """Return the named stream, which is determined by the seed and the name."""
         stream = self._streams.get(name)
         if stream is None:
             stream = self._streams[name] = Random(f"{self.seed}/{name}")
@@ -110,7 +110,7 @@ class RandomStreams:
 
 
 class DelayNoise:
-    """The delays that faults add, relative to their mean, with one step per simulated second."""
+    """Generates a correlated random multiplier for injected delays, one value per simulated second."""
 
     def __init__(self, chance: Random, level: float) -> None:
         self._chance = chance
@@ -125,7 +125,7 @@ class DelayNoise:
 
 
 class Capacity:
-    """The speed of the cluster relative to its usual one, with one step per simulated second."""
+    """Generates a random multiplier for cluster throughput, one value per simulated second."""
 
     def __init__(self, chance: Random, level: float) -> None:
         self._chance = chance
@@ -154,7 +154,7 @@ class Capacity:
         return math.exp(self._level * wander) * dip
 
     def draw_pause(self, now: float) -> float:
-        """Draw how many seconds of the next one are lost to a pause of the client's runtime."""
+        """Draw the duration of the client's GC pause in the next second, or 0 if there is none."""
         if self._level <= 0 or now < self._next_gc:
             return 0.0
         self._next_gc = now + self._chance.expovariate(1 / GC_EVERY_S)

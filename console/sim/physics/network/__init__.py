@@ -1,1 +1,1 @@
-"""The network between the containers: connections, and the rules of each network namespace."""
+"""The simulated container network: connectivity and per-namespace packet rules."""

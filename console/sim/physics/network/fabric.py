@@ -1,4 +1,4 @@
-"""The connections between containers: possible or not, and how good, by networks, names and namespace rules."""
+"""Derives connectivity and link quality between containers from their networks, DNS names and packet rules."""
 
 from __future__ import annotations
 
@@ -11,38 +11,38 @@ from console.sim.physics.engine.engine import SimEngine
 
 from .netns import Netns, Rule
 
-# docs/facts/tikv.md 4.4: 30 % inbound loss on the leader leaves 120 of 5,000 ops/s with 8 threads: 67 ms an operation,
-# of which reads pay once and updates twice. A few per cent are repaired quickly and show in p99 only.
+# docs/facts/tikv.md 4.4: 30% inbound loss on the leader reduces 5,000 ops/s to 120 with 8 threads, or 67ms per
+# operation. Reads incur the cost once and updates twice. A loss of a few percent shows up only in p99.
 LOSS_COST_S = 0.104
 LOSS_FULL = 0.3
-SHAKE_COST_S = 0.02  # reordered or duplicated packets [inference]
-HOST_ID = "host"  # the machine of the engine and the console; containers see it as the network's gateway
+SHAKE_COST_S = 0.02  # delay caused by reordered or duplicated packets (estimated)
+HOST_ID = "host"  # the host of the engine and the console, which containers see as the gateway
 
 
 class ConnectionState(StrEnum):
-    """The state of a TCP connection. The first letter of each is what a prober sees of a new one."""
+    """The state of a TCP connection between two endpoints."""
 
     OK = "ok"
-    REFUSED = "refused"  # no process listens, or a rule rejects: RST
-    SILENT = "silent"  # connected, without a response: the process is frozen
+    REFUSED = "refused"  # RST: no process is listening, or a rule rejects the connection
+    SILENT = "silent"  # connected, but the process is frozen and does not respond
     LOST = "lost"  # packets are dropped
     NO_NETWORK = "no-network"  # one end has no interface, so its address does not exist
-    NO_NAME = "no-name"  # needs a new connection, and the name does not resolve
-    GONE = "gone"  # the process does not exist, and neither does its name
+    NO_NAME = "no-name"  # a new connection is needed, but the name does not resolve
+    GONE = "gone"  # the container is not running, so its name does not resolve either
 
 
 class NetworkPath(NamedTuple):
-    """Both directions between two ends."""
+    """The combined properties of both directions between two endpoints."""
 
     up: bool = True
     rejected: bool = False
     attached: bool = True
-    delay: float = 0.0  # added round trip, s
+    delay: float = 0.0  # added round-trip time in seconds
     jitter: float = 0.0
-    loss: float = 0.0  # of packets, both directions combined
+    loss: float = 0.0  # fraction of packets lost, both directions combined
     shake: float = 0.0
-    rate_out: float = float("inf")  # bytes/s from the first end to the second and back, inf where unlimited
-    rate_in: float = float("inf")  # bytes/s from the first end to the second and back, inf where unlimited
+    rate_out: float = float("inf")  # bytes/s from the first endpoint to the second; inf if unlimited
+    rate_in: float = float("inf")  # bytes/s from the second endpoint to the first; inf if unlimited
 
 
 _FREE_PATH = NetworkPath()
@@ -54,8 +54,7 @@ def get_steady_delay(path: NetworkPath) -> float:
 
 
 def estimate_retransmits(path: NetworkPath) -> tuple[float, float]:
-    """Return the share of round trips that lose a packet, and how many seconds each of those waits for the resent
-    one."""
+    """Return the fraction of round trips that lose a packet, and their mean retransmission delay in seconds."""
     loss = min(0.97, path.loss)
     if loss <= 0:
         return 0.0, 0.0
@@ -78,7 +77,7 @@ def get_mean_wire_delay(path: NetworkPath) -> float:
 
 
 class _PathDirection:
-    """One direction of a path while it is being built."""
+    """Accumulates the effect of packet rules on one direction of a path."""
 
     def __init__(self) -> None:
         self.passes = 1.0
@@ -102,7 +101,7 @@ class _PathDirection:
 
 
 class Fabric:
-    """The network between all containers. Its responses are cached for one version of the world."""
+    """The network between all containers. Paths and name lookups are cached until the world changes."""
 
     def __init__(self, engine: SimEngine) -> None:
         self.engine = engine
@@ -112,7 +111,7 @@ class Fabric:
         self._dns_lost_at: dict[str, float] = {}
 
     def refresh(self) -> None:
-        """Record since when a container cannot resolve names. The kernel calls this after every change."""
+        """Track when each container lost DNS. The kernel calls this after every change."""
         for container in self.engine.containers.values():
             if self._is_dns_blocked(container):
                 self._dns_lost_at.setdefault(container.id, self.engine.kernel.now)
@@ -136,8 +135,7 @@ class Fabric:
     # -- packets -----------------------------------------------------------------------------------------------------
 
     def find_path(self, a: SimContainer | None, b: SimContainer, port: int) -> NetworkPath:
-        """Return the path between a container (None: the host) and a port of another one, by the rules of both
-        namespaces."""
+        """Return the path from container `a` (None for the host) to a port on `b`, with both sides' rules applied."""
         self._clear_outdated()
         key = (a.id if a else HOST_ID, b.id, port)
         path = self._paths.get(key)
@@ -151,7 +149,7 @@ class Fabric:
             return NetworkPath(up=False, attached=False)
         netns_a = self.find_netns(a) if a is not None else None
         netns_b = self.find_netns(b)
-        if not netns_a and not netns_b:  # most paths of a large cluster
+        if not netns_a and not netns_b:  # the common case in a large cluster
             return _FREE_PATH
         outward = _PathDirection()
         return_path = _PathDirection()
@@ -176,7 +174,7 @@ class Fabric:
             (out if rule.direction == "out" else into).add_rule(rule)
 
     def _find_addresses(self, a: SimContainer | None, b: SimContainer) -> tuple[str, str]:
-        """Return their addresses on a network that both are on; empty strings if there is none."""
+        """Return the addresses of `a` and `b` on a shared network, or empty strings if there is none."""
         for name, endpoint in b.endpoints.items():
             if not endpoint.address:
                 continue
@@ -191,7 +189,7 @@ class Fabric:
     # -- names -------------------------------------------------------------------------------------------------------
 
     def resolve_name(self, asker: SimContainer, name: str) -> SimContainer | None:
-        """Return the response of the engine's resolver on the networks of the asking container, or None."""
+        """Resolve a name as Docker's embedded DNS would for `asker`, or return None if the lookup fails."""
         self._clear_outdated()
         if asker.id in self._dns_lost_at:
             return None
@@ -217,8 +215,7 @@ class Fabric:
     # -- connections -------------------------------------------------------------------------------------------------
 
     def check_connection(self, client: SimContainer, server: SimContainer, port: int) -> ConnectionState:
-        """Return the state of the client's connection to the server: the established one if it can still exist, else a
-        new one."""
+        """Return the state of the client's existing connection to the server, or of a new one if it must reconnect."""
         if not server.alive:
             return ConnectionState.GONE
         path = self.find_path(client, server, port)
@@ -233,7 +230,7 @@ class Fabric:
         return ConnectionState.OK if server.running else ConnectionState.SILENT
 
     def _must_reconnect(self, client: SimContainer, server: SimContainer) -> bool:
-        """Return whether a connection made before the name was lost can no longer be the one in use."""
+        """Return whether either side restarted or reattached after the server's name stopped resolving."""
         nameless_since = self._find_name_loss(client, server)
         if nameless_since is None:
             return False
@@ -248,7 +245,7 @@ class Fabric:
         return None if is_named else server.attached_at
 
     def is_connected_both_ways(self, a: SimContainer, b: SimContainer, port: int) -> bool:
-        """Return whether each has, or can make, a working connection to the other's `port`, and both get CPU time."""
+        """Return whether both containers are running and can reach each other on `port`."""
         return (
             a.running
             and self.check_connection(a, b, port) is ConnectionState.OK

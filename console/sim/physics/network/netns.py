@@ -1,6 +1,6 @@
-"""A container's network namespace: the rules that shape its packets, whatever added them.
+"""Models a container's network namespace as an ordered list of packet rules.
 
-Helper containers (`network_mode=container:ID`) share the namespace of their target, so their rules affect it.
+Helper containers (`network_mode=container:ID`) share their target's namespace, so their rules apply to the target.
 """
 
 from __future__ import annotations
@@ -18,10 +18,11 @@ Action = Literal["drop", "reject", "delay", "limit", "shake"]
 
 
 class Rule(Struct, frozen=True):
-    """A packet rule of a simulated network namespace.
+    """A packet rule in a simulated network namespace.
 
-    drop and reject: with `probability`; delay: `delay_s` +- `jitter_s`; limit: `rate` bytes/s; shake: a share
-    `probability` of packets is reordered, duplicated or corrupted (TCP repairs it, which takes time).
+    `drop` and `reject` apply with `probability`. `delay` adds `delay_s` +/- `jitter_s`. `limit` caps bandwidth at
+    `rate` bytes/s. `shake` reorders, duplicates or corrupts packets with `probability`, which TCP turns into extra
+    latency.
     """
 
     direction: Direction
@@ -56,16 +57,13 @@ def _is_in_network(address: str, network: IPv4Network) -> bool:
 
 
 class Netns:
-    """The rules of one namespace, in order.
-
-    Every change is reported to the world, which then refreshes all its parts.
-    """
+    """The ordered packet rules of one namespace. `on_change` is called whenever the rules change."""
 
     def __init__(self, on_change: Callable[[], None] = lambda: None) -> None:
         self._rules: list[Rule] = []
-        self._by_peer: dict[str | None, list[tuple[int, Rule]]] | None = None  # with their places; None: outdated
-        self.chains: set[str] = set()  # ids of faults that have their own chains here, with or without rules
-        self.qdisc = ""  # the root queueing discipline as tc shows it; empty for the kernel's own
+        self._by_peer: dict[str | None, list[tuple[int, Rule]]] | None = None  # (position, rule) by peer; None if stale
+        self.chains: set[str] = set()  # IDs of faults that have iptables chains here, even empty ones
+        self.qdisc = ""  # the root qdisc as shown by tc; empty for the kernel default
         self._on_change = on_change
 
     def __iter__(self) -> Iterator[Rule]:
@@ -77,7 +75,7 @@ class Netns:
     def list_matching(self, peer: str, port: int | None) -> list[Rule]:
         """Return the rules for packets to or from this address and port, in order.
 
-        A partition of a large cluster has hundreds of rules, and each peer has few.
+        Rules are indexed by peer because partitioning a large cluster creates hundreds of them.
         """
         if self._by_peer is None:
             self._by_peer = {}
@@ -92,7 +90,7 @@ class Netns:
         self._report_change()
 
     def remove(self, rule: Rule) -> bool:
-        """Remove the first rule that equals this one; return False if there is none."""
+        """Remove the first matching rule, or return False if there is none."""
         if rule not in self._rules:
             return False
         self._rules.remove(rule)
@@ -107,7 +105,7 @@ class Netns:
             self._report_change()
 
     def clear(self) -> None:
-        """Remove all rules, as the end of a container does to its namespace."""
+        """Remove all rules, as happens when the container exits."""
         self.chains.clear()
         self.qdisc = ""
         if self._rules:
@@ -119,7 +117,7 @@ class Netns:
         self._on_change()
 
     def is_dns_blocked(self, resolver: str = "127.0.0.11") -> bool:
-        """Return whether questions to the resolver are lost."""
+        """Return whether DNS queries to the resolver are blocked."""
         return any(
             r.action in ("drop", "reject")
             and r.direction == "out"

@@ -1,1 +1,1 @@
-"""The placement driver: its members and elections, its view of the stores, scheduling and repair."""
+"""The simulated PD cluster: members, elections, store tracking, scheduling and replica repair."""

@@ -1,4 +1,4 @@
-"""The placement driver as a whole: members and elections, its view of the stores, scheduling, and access to it."""
+"""Combines the simulated PD components, and handles the registrations and heartbeats that stores send."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from .timestamps import Timestamps
 
 
 class PdCluster:
-    """The placement driver with all its parts."""
+    """The simulated PD cluster, and the entry point to its config, elections, store metadata and schedulers."""
 
     def __init__(self, kernel: SimKernel, engine: SimEngine, fabric: Fabric, raft: Raft) -> None:
         self.kernel = kernel
@@ -38,7 +38,7 @@ class PdCluster:
         self.timestamps = Timestamps(kernel, self.elections, raft)
         self.bootstrapped_wall = kernel.get_wall_time()
         self.rate_limits: dict[str, dict[str, float]] = {}
-        self.registered: dict[bytes, bytes] = {}  # in etcd, by other programs such as TiDB
+        self.registered: dict[bytes, bytes] = {}  # etcd keys registered by other programs, such as TiDB
         raft.on_leader.append(lambda region, _old: self._receive_region_report(region))
         raft.on_report.append(self._receive_region_report)
         self.elections.on_leader.append(self._handle_new_leader)
@@ -52,7 +52,7 @@ class PdCluster:
         return self.elections.serving_leader
 
     def get_leader_uptime(self) -> float | None:
-        """Return the seconds since the process of the serving leader began, or None without one."""
+        """Return the serving leader's process uptime in seconds, or None if there is no leader."""
         member = self.serving_leader
         return None if member is None else max(0.0, self.kernel.now - (member.container.started_at or 0.0))
 
@@ -71,7 +71,7 @@ class PdCluster:
         return member
 
     def handle_stop(self, member: PdMember) -> None:
-        """React to the orderly stop of a member: if it is the leader, it transfers its leadership."""
+        """Handle a member's graceful shutdown by transferring leadership if it is the leader."""
         if self.elections.leader == member.name:
             self.elections.transfer_leadership(wait=(0.3, 0.8))
 
@@ -84,7 +84,7 @@ class PdCluster:
         return self.stores.region_counts[store]
 
     def split_regions(self, keys: list[bytes]) -> list[int]:
-        """Split at each key whose region can commit; return the ids of the new regions."""
+        """Split at each key whose region is healthy, and return the IDs of the new regions."""
         created_regions = []
         with self.kernel.change():
             for key in sorted(keys):
@@ -98,11 +98,10 @@ class PdCluster:
     # -- reports --------------------------------------------------------------------------------------------------
 
     def register_store(self, node: StoreNode) -> None:
-        """Register a store at the leader."""
         self.stores.register_store(node)
 
     def receive_heartbeat(self, node: StoreNode) -> bool:
-        """Receive a store's heartbeat; return False if the store cannot reach a leader."""
+        """Deliver a store heartbeat, or return False if the store cannot reach the PD leader."""
         if self.find_leader_for(node.container) is None:
             return False
         self.stores.receive_heartbeat(node)

@@ -1,4 +1,4 @@
-"""PD's configuration: the defaults of v8.5.5 (tests/records/pd-api-samples), edits, and temporary values."""
+"""PD's configuration, with v8.5.5 defaults (tests/records/pd-api-samples), updates and temporary overrides."""
 
 from __future__ import annotations
 
@@ -92,11 +92,11 @@ _PD_SERVER_DEFAULTS: Json = {
 
 
 class ConfigError(ValueError):
-    """A refusal of an edit; the text is PD's response (400)."""
+    """An invalid config update. The message is the body of PD's 400 response."""
 
 
 def parse_go_duration(text: str) -> float:
-    """Return the seconds of a Go duration like `30m0s`. Raises ConfigError."""
+    """Parse a Go duration such as `30m0s` into seconds. Raises `ConfigError` if it is invalid."""
     try:
         return go_duration.parse_go_duration(text)
     except ValueError as error:
@@ -143,17 +143,17 @@ class PdConfig:
             "count": replicas,
         }
         self.rules: dict[tuple[str, str], Json] = {("pd", "default"): default}
-        self._temporary_values: dict[str, tuple[Any, float]] = {}  # key -> value, and the time when it expires
+        self._temporary_values: dict[str, tuple[Any, float]] = {}  # key -> (value, expiration time)
 
     # -- reading ---------------------------------------------------------------------------------------------------
 
     def get_number(self, key: str, now: float) -> float:
-        """Return a number of the schedule section as it applies now; temporary values take precedence."""
+        """Return the effective value of a numeric `schedule` setting, including temporary overrides."""
         value = self._get_value(key, now)
         return float(value) if isinstance(value, (int, float)) and not isinstance(value, bool) else 0.0
 
     def is_enabled(self, key: str, now: float) -> bool:
-        """Return a switch of the schedule section as it applies now."""
+        """Return the effective value of a boolean `schedule` setting, including temporary overrides."""
         return str(self._get_value(key, now)).lower() == "true"
 
     def _get_value(self, key: str, now: float) -> Any:
@@ -164,12 +164,11 @@ class PdConfig:
 
     @property
     def replicas(self) -> int:
-        """The number of peers that placement rules demand of every region; rules for only a part of the keys do not
-        count."""
+        """The number of voters that placement rules require per region. Rules for key ranges are ignored."""
         return sum(rule["count"] for rule in self.list_voter_rules())
 
     def list_voter_rules(self) -> list[Json]:
-        """Return the voter rules that cover all keys, without those that a later rule of their group overrides."""
+        """Return the voter rules that cover all keys and are not overridden by a later rule in their group."""
         selected: list[Json] = []
         for rule in sorted(self.rules.values(), key=lambda rule: (rule.get("index") or 0, rule["id"])):
             if rule["start_key"] or rule["end_key"]:
@@ -181,7 +180,7 @@ class PdConfig:
 
     @property
     def down_after_s(self) -> float:
-        """max-store-down-time in seconds; it has no lower bound."""
+        """`max-store-down-time` in seconds. No minimum is enforced."""
         try:
             return parse_go_duration(str(self.parts["schedule"]["max-store-down-time"]))
         except ConfigError:
@@ -190,7 +189,10 @@ class PdConfig:
     # -- editing ---------------------------------------------------------------------------------------------------
 
     def update_values(self, changes: Json) -> None:
-        """Apply `POST /config`: dotted keys, bare keys, or nested sections; all of them or none. Raises ConfigError."""
+        """Apply a `POST /config` body atomically. Accepts dotted keys, bare keys and nested sections.
+
+        Raises `ConfigError` for an unknown key or invalid value.
+        """
         draft = copy.deepcopy(self.parts)
         for key, value in changes.items():
             part, name = self._locate_key(key)
@@ -214,7 +216,10 @@ class PdConfig:
         rule["isolation_level"] = replication["isolation-level"]
 
     def update_temporarily(self, changes: Json, seconds: float, now: float) -> None:
-        """Apply `POST /config?ttlSecond=`: temporary values, which `/config` does not show. Raises ConfigError."""
+        """Apply the temporary overrides of `POST /config?ttlSecond=`, which `/config` does not show.
+
+        Raises `ConfigError` for a key that does not support a TTL.
+        """
         for key in changes:
             if key not in TTL_KEYS:
                 raise ConfigError(f"unsupported ttl config {key}")
@@ -225,7 +230,7 @@ class PdConfig:
                 self._temporary_values[key] = (value, now + seconds)
 
     def list_temporary_values(self, now: float) -> dict[str, Any]:
-        """Return the values that apply for a while, which PD keeps in its etcd."""
+        """Return the unexpired temporary overrides, which PD stores in etcd."""
         return {key: value for key, (value, expires_at) in self._temporary_values.items() if expires_at > now}
 
     def _locate_key(self, key: str) -> tuple[str, str | None]:
@@ -250,7 +255,7 @@ class PdConfig:
 
 
 def _convert_value(old_value: Any, value: Any, name: str) -> Any:
-    """Convert a value to the form in which PD stores it: switches as strings, durations as Go writes them."""
+    """Convert a value to PD's stored format: booleans become strings, and durations are normalized."""
     if isinstance(old_value, str) and old_value in ("true", "false"):
         if isinstance(value, bool):
             return "true" if value else "false"

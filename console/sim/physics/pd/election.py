@@ -1,4 +1,4 @@
-"""The leader of PD: etcd's election, then PD's own lease on top of it, and each member's knowledge of both."""
+"""Models PD leader election: the etcd election, PD's lease on top of it, and each member's view of both."""
 
 from __future__ import annotations
 
@@ -11,10 +11,10 @@ from console.sim.physics.network.fabric import ConnectionState, Fabric
 
 from .member import CLIENT_PORT, PEER_PORT, PdMember
 
-# docs/facts/tikv.md 0.6, 1.4, 7.3: etcd elects 3.3 s (killed) to 3.9 s (frozen) after the loss; PD's lease is then
-# extended, so the leader API is back 10.7-12.9 s (killed) or 10.9-12.0 s (frozen) after it; 0.4-0.9 s on an orderly
-# stop, 0.5 s on resign.
-MEASURED_SETTINGS = PdSettings()  # other settings scale these times
+# docs/facts/tikv.md 0.6, 1.4, 7.3: etcd elects a new leader 3.3s after a kill or 3.9s after a freeze. PD's lease is
+# then extended, so the leader API recovers 10.7-12.9s after a kill or 10.9-12.0s after a freeze. A graceful stop takes
+# 0.4-0.9s, and a resignation 0.5s.
+MEASURED_SETTINGS = PdSettings()  # the times below were measured with these settings, and scale with them
 ETCD_KILLED_S = (3.2, 3.6)
 ETCD_FROZEN_S = (3.7, 4.0)
 ETCD_QUORUM_BACK_S = (1.5, 3.9)
@@ -22,13 +22,13 @@ LEASE_KILLED_S = (10.7, 12.7)
 LEASE_FROZEN_S = (10.9, 12.0)
 ORDERLY_CHANGE_S = (0.4, 0.9)
 RESIGN_S = (0.4, 0.6)
-STEP_DOWN_S = 4.9  # docs/facts/tikv.md 2.3: a leader that lost its quorum
-VIEW_UPDATE_S = (0.05, 0.2)  # docs/facts/tikv.md 2.3: two members claim the leadership after a thaw
+STEP_DOWN_S = 4.9  # time until a leader without quorum steps down (docs/facts/tikv.md 2.3)
+VIEW_UPDATE_S = (0.05, 0.2)  # two members briefly claim leadership after an unpause (docs/facts/tikv.md 2.3)
 ETCD_LOSS_NOTICED_S = (3.0, 4.0)  # how long a member takes to notice that it has no etcd leader
 
 
 class Elections:
-    """The leaders of etcd and of PD among all members. `on_leader` is called with every new PD leader."""
+    """Elects the etcd leader and the PD leader. The `on_leader` callbacks receive each new PD leader."""
 
     def __init__(self, kernel: SimKernel, fabric: Fabric, members: dict[str, PdMember]) -> None:
         self.kernel = kernel
@@ -37,7 +37,7 @@ class Elections:
         self.etcd_leader: str | None = None
         self.leader: str | None = None
         self.term = 2
-        self.lost_at: float | None = None  # when the present PD leader was lost
+        self.lost_at: float | None = None  # when the current PD leader became unavailable
         self.lost_while_frozen = False
         self.on_leader: list[Callable[[PdMember], None]] = []
         self._step_down_s = STEP_DOWN_S * (kernel.spec.pd.lease_s / MEASURED_SETTINGS.lease_s)
@@ -47,24 +47,24 @@ class Elections:
         self._view_timers: dict[str, SimTimer] = {}
         self._loss_timers: dict[str, SimTimer] = {}
 
-    # -- questions ---------------------------------------------------------------------------------------------------
+    # -- queries -----------------------------------------------------------------------------------------------------
 
     def is_linked(self, a: PdMember, b: PdMember) -> bool:
-        """Return whether etcd messages pass between two members that both take part."""
+        """Return whether two members are both serving and can exchange etcd messages."""
         if not a.serving or not b.serving:
             return False
-        if a.hung_since is not None or b.hung_since is not None:  # etcd sends and receives between two writes
+        if a.hung_since is not None or b.hung_since is not None:  # a blocked write also blocks etcd's messages
             return False
         return a is b or self.fabric.is_connected_both_ways(a.container, b.container, PEER_PORT)
 
     def has_quorum(self, member: PdMember) -> bool:
-        """Return whether the member reaches a majority, itself included."""
+        """Return whether the member can reach a majority, counting itself."""
         return sum(self.is_linked(member, other_member) for other_member in self.members.values()) * 2 > len(
             self.members
         )
 
     def list_candidates(self) -> list[PdMember]:
-        """List the members that could lead etcd now."""
+        """List the members that have quorum and could become the etcd leader."""
         return [m for m in self.members.values() if self.has_quorum(m)]
 
     @property
@@ -85,7 +85,7 @@ class Elections:
         return self._draw_delay(limits) * (self.kernel.spec.pd.min_failover_s / MEASURED_SETTINGS.min_failover_s)
 
     def _find_etcd_leader(self) -> PdMember | None:
-        """Return etcd's leader if it still is the same process and reaches a majority, else None."""
+        """Return the etcd leader, or None if it has restarted or lost quorum."""
         member = self.members.get(self.etcd_leader or "")
         if member is None or member.generation != self._etcd_generation or not self.has_quorum(member):
             return None
@@ -94,7 +94,7 @@ class Elections:
     # -- watching ----------------------------------------------------------------------------------------------------
 
     def refresh(self) -> None:
-        """Check both leaders, and every member's view of them, after a change of the world."""
+        """Reevaluate both leaders and each member's view of them after the world has changed."""
         self._watch_etcd_leader()
         self._watch_pd_leader()
         for member in self.members.values():
@@ -148,7 +148,7 @@ class Elections:
             return
         self.lost_at = None
         self._lease_timer = _cancel_timer(self._lease_timer)
-        if self.etcd_leader != holder.name:  # PD's leader must be the member that leads etcd, so it resigns at once
+        if self.etcd_leader != holder.name:  # the PD leader must also be the etcd leader, so it resigns
             self._lease_timer = self.kernel.call_later(self._draw_delay(ORDERLY_CHANGE_S), self._elect_pd_leader)
             self.kernel.call_later(self._draw_delay(VIEW_UPDATE_S), lambda: self._step_down(holder, always=True))
 
@@ -183,12 +183,12 @@ class Elections:
                 hook(member)
         member.write_log("INFO", 'server.go:1728] ["PD leader is ready to serve"] [leader-name=' + member.name)
 
-    # -- orderly change ----------------------------------------------------------------------------------------------
+    # -- leader transfer ---------------------------------------------------------------------------------------------
 
     def transfer_leadership(self, target_name: str | None = None, wait: tuple[float, float] = RESIGN_S) -> bool:
-        """Transfer the leadership to the member `target_name`, or to one that etcd chooses.
+        """Transfer leadership to `target_name`, or to a random eligible member.
 
-        Return False if no member can take it.
+        Returns False if no member is eligible.
         """
         old = self.leader
         candidates = [
@@ -208,7 +208,7 @@ class Elections:
             self._lease_timer = self.kernel.call_later(self._draw_delay(wait), self._elect_pd_leader)
         return True
 
-    # -- beliefs -----------------------------------------------------------------------------------------------------
+    # -- member views ------------------------------------------------------------------------------------------------
 
     def _update_view(self, member: PdMember) -> None:
         member.term = self.term
@@ -217,8 +217,7 @@ class Elections:
             member.leader = self.leader
 
     def _watch_member_view(self, member: PdMember) -> None:
-        """Update the member's view: at once if it reaches etcd's leader; a member that does not notices it after
-        seconds."""
+        """Schedule an update of the member's view. Noticing an unreachable etcd leader takes several seconds."""
         if not member.serving:
             return
         chief = self._find_etcd_leader()
@@ -245,15 +244,14 @@ class Elections:
 
     def _forget_etcd_leader(self, member: PdMember) -> None:
         self._loss_timers.pop(member.name, None)
-        # A member whose disk hangs never gets to notice that etcd's leader is gone (docs/facts/tikv.md 3.5).
+        # A member with a hung disk never notices that the etcd leader is gone (docs/facts/tikv.md 3.5).
         if member.serving and member.hung_since is None and not self.has_quorum(member):
             with self.kernel.change():
                 member.etcd_leader = None
             self.kernel.call_later(self._step_down_s, lambda: self._forget_pd_leader(member))
 
     def _forget_pd_leader(self, member: PdMember) -> None:
-        """Forget the PD leader: a member without quorum finally answers null to `/leader` (docs/facts/tikv.md 5.2 row
-        36)."""
+        """Clear the PD leader on a member without quorum, so `/leader` returns null (docs/facts/tikv.md 5.2 row 36)."""
         if member.serving and member.etcd_leader is None and member.leader is not None:
             with self.kernel.change():
                 member.leader = None
@@ -267,7 +265,7 @@ def check_member_connection(fabric: Fabric, a: PdMember, b: PdMember) -> Connect
 
 
 def _cancel_timer(timer: SimTimer | None) -> SimTimer | None:
-    """Cancel the timer and return None, which the caller stores instead of it."""
+    """Cancel the timer if there is one. Returns None so that the caller can clear its reference."""
     if timer is not None:
         timer.cancel()
     return None

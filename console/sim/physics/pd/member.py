@@ -1,4 +1,4 @@
-"""One PD member: its process from start to exit, and its view of the other members."""
+"""Models the process lifecycle of one PD member and its view of the current leaders."""
 
 from __future__ import annotations
 
@@ -18,15 +18,15 @@ ORDERLY_EXIT_S = (0.2, 0.5)
 
 
 class MemberPhase(StrEnum):
-    """The phase of a member's process."""
+    """The lifecycle phase of a PD process."""
 
     DOWN = "down"  # no port is open
-    STARTING = "starting"  # answers 500
+    STARTING = "starting"  # responds with HTTP 500
     SERVING = "serving"
 
 
 class PdMember:
-    """A member and its view of the others. It is the `ContainerProcess` of its container."""
+    """A simulated PD member. Implements `ContainerProcess`."""
 
     def __init__(self, kernel: SimKernel, engine: SimEngine, name: str, member_id: int) -> None:
         self.kernel = kernel
@@ -39,28 +39,28 @@ class PdMember:
         self.leader: str | None = None  # the member that it regards as PD leader
         self.etcd_leader: str | None = None
         self.term = 0
-        self.knows_regions = True  # whether it has the regions in its memory
+        self.knows_regions = True  # whether its region cache is populated
         self.on_stop: Callable[[PdMember], None] = lambda _: None
-        self.has_silent_connection: Callable[[], bool] = lambda: False  # at its client port
+        self.has_silent_connection: Callable[[], bool] = lambda: False  # a client is connected but has sent nothing
         self.generation = 0
-        self.hung_since: float | None = None  # of its disk
+        self.hung_since: float | None = None  # when its disk started hanging
 
     @property
     def serving(self) -> bool:
-        """Whether the process takes part in the cluster."""
+        """Whether the process has finished starting and is not paused."""
         return self.phase is MemberPhase.SERVING and self.container.running
 
     def set_disk(self, *, hung: bool) -> None:
-        """Let the disk hang, or work again."""
+        """Set whether the member's disk is hung."""
         with self.kernel.change():
             self.hung_since = self.kernel.now if hung else None
 
     def is_listening(self, port: int, /) -> bool:
-        """Return whether this is the client port or the peer port, and the process listens."""
+        """Return whether the process is listening on `port`. Only the client and peer ports are ever open."""
         return port in (CLIENT_PORT, PEER_PORT) and self.phase is not MemberPhase.DOWN
 
     def start(self) -> None:
-        """Start the process, which does not know any leader yet."""
+        """Start the process with no known leader."""
         self.generation += 1
         generation = self.generation
         self.phase = MemberPhase.DOWN
@@ -75,7 +75,7 @@ class PdMember:
         )
 
     def start_serving(self) -> None:
-        """Mark the process as running since before the world began."""
+        """Mark the process as already serving when the simulation begins."""
         self.generation += 1
         self.phase = MemberPhase.SERVING
         self.started_wall = int(self.kernel.get_wall_time())
@@ -92,14 +92,14 @@ class PdMember:
             self.started_wall = int(self.kernel.get_wall_time())
 
     def handle_signal(self, number: int) -> None:
-        """Stop in an orderly way on SIGHUP, SIGINT, SIGTERM and SIGQUIT; a leader first transfers its leadership."""
+        """Shut down gracefully on SIGHUP, SIGINT, SIGTERM or SIGQUIT. A leader transfers leadership first."""
         if number in (1, 2, 3, 15):
             self.on_stop(self)
             wait = self.kernel.chance("pd").uniform(*ORDERLY_EXIT_S)
             self.kernel.call_later(wait, partial(self._finish_stop, self.generation))
 
     def _finish_stop(self, generation: int) -> None:
-        """End the process, but not while a connection is open that has sent nothing (docs/facts/tikv.md 1.1)."""
+        """Exit once no open connection is still waiting for its first request (docs/facts/tikv.md 1.1)."""
         if generation != self.generation:
             return
         if self.has_silent_connection():
@@ -108,17 +108,17 @@ class PdMember:
             self.engine.end_process(self.container, 0)
 
     def handle_exit(self) -> None:
-        """Close the ports and forget the leaders."""
+        """Close the ports and clear the known leaders."""
         self.hung_since = None
         self.generation += 1
         self.phase = MemberPhase.DOWN
         self.leader = self.etcd_leader = None
 
     def handle_pause(self, paused: bool) -> None:
-        """Do nothing: the other members see the pause by `running`."""
+        """Do nothing. Other members detect the pause through `container.running`."""
 
     def write_log(self, level: str, text: str) -> None:
-        """Write a line of PD's own log."""
+        """Write a line to the member's log."""
         self.container.log.write(
             self.kernel.get_wall_time_ns(),
             format_log_line(self.container.read_clock(self.kernel), level, text),

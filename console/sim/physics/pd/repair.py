@@ -1,4 +1,4 @@
-"""Replica repair: peers on a lost or leaving store are created again on another one, if there is another one."""
+"""Models replica repair: peers on a Down or Offline store are rebuilt on another store, if one is available."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ from .stores import NodeState, PdStores, StoreMeta, StoreState
 
 REPAIR_PERIOD_S = 1.0
 TOMBSTONE_CHECK_S = 10.0  # docs/facts/tikv.md 2.1
-# The duration for one peer: a snapshot of about 20 MiB and the two membership changes around it [inference].
+# Estimated time to move one peer: a snapshot of about 20 MiB plus two membership changes.
 PEER_MOVE_S = (1.0, 4.0)
 
 
 class ReplicaRepair:
-    """The repair of replicas. It has work only while a store is Down or Offline."""
+    """Replaces the peers on Down and Offline stores, and marks drained stores as Tombstone."""
 
     def __init__(self, kernel: SimKernel, raft: Raft, stores: PdStores, config: PdConfig, schedule: Scheduling) -> None:
         self.kernel = kernel
@@ -27,7 +27,7 @@ class ReplicaRepair:
         self.schedule = schedule
         self.peer_ids = 1_000_000
         self.unplaced_count = 0  # pd_checker_event_count{type="rule_checker",name="no-store-replace"}
-        self._peer_add_times: dict[int, list[float]] = {}  # store -> times of added peers, for its limit per minute
+        self._peer_add_times: dict[int, list[float]] = {}  # store ID -> peer add times, for the store limit
         kernel.repeat(TOMBSTONE_CHECK_S, TOMBSTONE_CHECK_S, self._check_stores)
 
     def _check_stores(self) -> None:
@@ -138,7 +138,7 @@ class ReplicaRepair:
             self.peer_ids += 1
             del region.peers[old_store_id]
             region.peers[new_store_id] = self.peer_ids
-            region.conf_ver += 4  # joint consensus: learner in, joint in, joint out, old out
+            region.conf_ver += 4  # joint consensus: add learner, enter joint, leave joint, remove old peer
             region.pending.discard(old_store_id)
             self.stores.region_counts[old_store_id] -= 1
             self.stores.region_counts[new_store_id] += 1

@@ -1,4 +1,4 @@
-"""PD's schedulers: leader balance and evictions, their pauses, and the operators that they create."""
+"""Models PD's leader balancing and eviction schedulers, and the operators that they create."""
 
 from __future__ import annotations
 
@@ -20,9 +20,9 @@ KIND_BITS = {"leader": 8, "region": 16, "admin": 2, "replica": 4, "split": 32}
 
 
 class PdOperator(Struct):
-    """A change of a region that the simulated PD has ordered.
+    """A scheduling operation on one region.
 
-    `brief` is the text in braces, `step` the change itself; wall times are in Unix seconds.
+    `brief` is the summary that PD prints in braces, and `step` describes the change. Timestamps are Unix seconds.
     """
 
     desc: str
@@ -34,12 +34,12 @@ class PdOperator(Struct):
     conf_ver: int
     size: int
     created: float
-    uptime: float  # of the PD leader, s
+    uptime: float  # PD leader uptime in seconds
     finished: float | None = None
     ok: bool = True
 
     def format_text(self) -> str:
-        """Format the operator as the default answer of `/operators` does (tests/records/pd-api-samples)."""
+        """Format the operator as in the default `/operators` response (tests/records/pd-api-samples)."""
         moment = format_go_time(self.created) + f" m=+{self.uptime:.9f}"
         return (
             f"{self.desc} {{{self.brief}}} (kind:{self.kind}, region:{self.region}({self.version}, {self.conf_ver}), "
@@ -56,7 +56,7 @@ class PdOperator(Struct):
         )
 
     def build_object(self) -> dict[str, object]:
-        """Build the object of `/operators?object=true`."""
+        """Build the operator's JSON object for `/operators?object=true`."""
         return {
             "desc": self.desc,
             "brief": self.brief,
@@ -74,7 +74,7 @@ def format_go_time(wall: float) -> str:
     return moment.strftime("%Y-%m-%d %H:%M:%S.%f").rstrip("0") + " +0000 UTC"
 
 
-# docs/facts/tikv.md 1.3: the list of a fresh v8.5.5.
+# The schedulers of a new v8.5.5 cluster (docs/facts/tikv.md 1.3).
 DEFAULT_SCHEDULERS = (
     "balance-region-scheduler",
     "balance-leader-scheduler",
@@ -97,16 +97,13 @@ KNOWN_SCHEDULERS = frozenset(
     }
 )
 CHECKER_NAMES = ("replica", "rule", "merge", "split", "learner", "joint-state")
-BUSY_PERIOD_S = 0.25  # between rounds while there are leaders to move
+BUSY_PERIOD_S = 0.25  # interval between rounds while there are leaders to move
 IDLE_PERIOD_S = 2.0
-EVICTION_BATCH = 3  # docs/facts/tikv.md 1.3: batch of evict-leader-scheduler
+EVICTION_BATCH = 3  # batch size of evict-leader-scheduler (docs/facts/tikv.md 1.3)
 
 
 class Scheduling:
-    """The schedulers of the simulated PD.
-
-    They work only while PD has a leader.
-    """
+    """Runs the schedulers in periodic rounds while PD has a leader, and tracks their operators."""
 
     def __init__(
         self,
@@ -121,7 +118,7 @@ class Scheduling:
         self.stores = stores
         self.config = config
         self.get_leader_uptime = get_leader_uptime  # uptime of the serving PD leader in s, or None
-        self.schedulers: dict[str, float] = dict.fromkeys(DEFAULT_SCHEDULERS, 0.0)  # name -> end of its pause
+        self.schedulers: dict[str, float] = dict.fromkeys(DEFAULT_SCHEDULERS, 0.0)  # name -> time the pause ends
         self.checkers: dict[str, float] = dict.fromkeys(CHECKER_NAMES, 0.0)
         self.evicted_stores: set[int] = set()
         self.slow_hold = SlowStoreHold()
@@ -138,9 +135,9 @@ class Scheduling:
         return until > self.kernel.now
 
     def pause_scheduler(self, name: str, seconds: float) -> bool:
-        """Pause a scheduler or checker for `seconds`; 0 resumes it, and `all` means every scheduler.
+        """Pause a scheduler or checker for `seconds`, or resume it if `seconds` is 0.
 
-        Return False if unknown.
+        The name `all` selects every scheduler. Returns False if the name is unknown.
         """
         table = self.checkers if name in self.checkers else self.schedulers
         names = list(self.schedulers) if name == "all" else [name]
@@ -151,13 +148,13 @@ class Scheduling:
         return True
 
     def evict_leaders(self, store: int) -> None:
-        """Add a store to evict-leader-scheduler, which begins soon."""
+        """Add a store to evict-leader-scheduler and trigger a scheduling round."""
         self.schedulers.setdefault("evict-leader-scheduler", 0.0)
         self.evicted_stores.add(store)
         self.wake()
 
     def stop_eviction(self, store: int) -> bool:
-        """Remove a store from evict-leader-scheduler, which is removed with its last store."""
+        """Remove a store from evict-leader-scheduler, and remove the scheduler if no stores remain."""
         if store not in self.evicted_stores:
             return False
         self.evicted_stores.discard(store)
@@ -249,7 +246,7 @@ class Scheduling:
         return self.stores.leader_counts[store] + incoming_count
 
     def _balance_leaders(self) -> int:
-        """Move one leader from the store with most to the one with fewest, if they differ by two or more."""
+        """Move one leader from the store with the most to the store with the fewest, if they differ by 2 or more."""
         targets = sorted(self._list_targets(), key=lambda m: (self._count_leaders(m.id), m.id))
         if len(targets) < 2 or self._count_leaders(targets[-1].id) - self._count_leaders(targets[0].id) < 2:
             return 0
@@ -278,7 +275,7 @@ class Scheduling:
         return op
 
     def open_operator(self, region: Region, desc: str, kind: str, brief: str, step: str) -> PdOperator:
-        """Add an operator; the caller closes it."""
+        """Create and register an operator. The caller must call `close_operator` when it ends."""
         op = PdOperator(
             desc=desc,
             kind=kind,
@@ -296,7 +293,7 @@ class Scheduling:
         return op
 
     def close_operator(self, op: PdOperator, ok: bool) -> None:
-        """Close an operator that has ended."""
+        """Mark an operator as finished or canceled, and move it to the history."""
         if self.operators.get(op.region) is op:
             del self.operators[op.region]
         op.finished = self.kernel.get_wall_time()

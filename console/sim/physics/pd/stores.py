@@ -1,4 +1,4 @@
-"""PD's view of stores and regions: heartbeats, states, counts; a new leader does not have all of it."""
+"""Models PD's view of stores and regions, which is built from heartbeats and partly lost on a leader change."""
 
 from __future__ import annotations
 
@@ -25,17 +25,20 @@ EVICTED_SCORE = 100
 
 @dataclass
 class SlowStoreHold:
-    """The settings of the scheduler, and the store that it holds. Both are lost when the scheduler is removed."""
+    """The settings and evicted store of evict-slow-store-scheduler. Removing the scheduler resets both."""
 
     settings: dict[str, int] = field(
         default_factory=lambda: {"recovery-duration": 1800, "batch": 3, "enable-network-slow-store": False}
     )
     store: int | None = None
-    is_reported: bool = True  # before 8.5.5 the response of PD has neither the store nor `batch`
-    _slow_at: float = 0.0  # when the store's score was last seen raised
+    is_reported: bool = True  # PD versions before 8.5.5 report neither the store nor `batch`
+    _slow_at: float = 0.0  # when the store's slow score was last elevated
 
     def follow_scores(self, metas: Mapping[int, StoreMeta], now: float) -> None:
-        """Hold the only slow store if it is very slow; release it once it has been healthy for long enough."""
+        """Evict a store that reaches the maximum slow score if it is the only slow one.
+
+        The store is released once it has been healthy for `recovery-duration`.
+        """
         if self.store is None:
             slow = [m for m in metas.values() if m.slow_score >= HIGH_SCORE]
             if len(slow) == 1 and slow[0].slow_score >= EVICTED_SCORE:
@@ -47,15 +50,15 @@ class SlowStoreHold:
             self.store = None
 
 
-DISCONNECTED_S = 20.0  # docs/facts/tikv.md 2.1: strictly more than, hard-coded
+DISCONNECTED_S = 20.0  # hard-coded in PD; the heartbeat age must exceed it (docs/facts/tikv.md 2.1)
 UNHEALTHY_S = 600.0
-PERSIST_PERIOD_S = 300.0  # docs/facts/tikv.md 0.8: last_heartbeat is written to etcd each 5 min
+PERSIST_PERIOD_S = 300.0  # PD writes last_heartbeat to etcd every 5 minutes (docs/facts/tikv.md 0.8)
 DOWN_PEER_S = 600.0  # docs/facts/tikv.md 2.2: max-peer-down-duration
 DISK_REPORT_PERIOD_S = 60.0  # docs/facts/tikv.md 3.4
 
 
 class StoreState(IntEnum):
-    """metapb.StoreState: the state that the operator wants."""
+    """The administrative state of a store (`metapb.StoreState`)."""
 
     UP = 0
     OFFLINE = 1
@@ -63,7 +66,7 @@ class StoreState(IntEnum):
 
 
 class NodeState(IntEnum):
-    """metapb.NodeState: the phase of the life cycle."""
+    """The lifecycle phase of a store (`metapb.NodeState`)."""
 
     PREPARING = 0
     SERVING = 1
@@ -72,14 +75,14 @@ class NodeState(IntEnum):
 
 
 class StoreMeta(Struct):
-    """A store as PD knows it. Times are the world's seconds; None means never."""
+    """PD's metadata for a store. Times are in simulation seconds, and None means never."""
 
     id: int
     address: str
     status_address: str
     start_wall: int = 0
     last_heartbeat: float | None = None
-    heartbeat_skew: float = 0.0  # of PD's clock when it received the heartbeat
+    heartbeat_skew: float = 0.0  # PD's clock skew when it received the heartbeat
     persisted_heartbeat: float | None = None
     state: StoreState = StoreState.UP
     node_state: NodeState = NodeState.SERVING
@@ -98,7 +101,7 @@ class StoreMeta(Struct):
     destroyed: bool = False
     network_slow: dict[int, int] = msgspec.field(default_factory=dict)
     heartbeats: int = 0
-    unreachable_since: float | None = None  # since when its peers do not take part
+    unreachable_since: float | None = None  # when the store stopped participating in Raft
 
 
 class PdStores:
@@ -112,9 +115,9 @@ class PdStores:
         self.leader_counts: Counter[int] = Counter()
         self.region_counts: Counter[int] = Counter()
         self.unreported: set[int] = set()  # regions with a change that has not reached PD
-        self.list_link_scores: Callable[[int], dict[int, int]] = lambda _: {}  # of a store, by the other store
-        self.read_clock_offset: Callable[[], float] = lambda: 0.0  # of PD's leader
-        self.ready_at = 0.0  # schedulers start when the regions have reported
+        self.list_link_scores: Callable[[int], dict[int, int]] = lambda _: {}  # a store's network slow scores by peer
+        self.read_clock_offset: Callable[[], float] = lambda: 0.0  # clock skew of the PD leader
+        self.ready_at = 0.0  # schedulers wait until this time for regions to report
 
     # -- states ------------------------------------------------------------------------------------------------------
 
@@ -125,7 +128,7 @@ class PdStores:
         return self.kernel.now - meta.last_heartbeat + self.read_clock_offset() - meta.heartbeat_skew
 
     def get_state_name(self, meta: StoreMeta) -> str:
-        """Return the name of the state, which PD derives when it is asked (docs/facts/tikv.md 2.1)."""
+        """Return the store's state name, which PD derives from the heartbeat age (docs/facts/tikv.md 2.1)."""
         if meta.state is StoreState.TOMBSTONE:
             return "Tombstone"
         if meta.state is StoreState.OFFLINE:
@@ -142,7 +145,7 @@ class PdStores:
     # -- reports -----------------------------------------------------------------------------------------------------
 
     def receive_heartbeat(self, node: StoreNode) -> None:
-        """Receive a store's heartbeat at the leader."""
+        """Update the store's metadata from a heartbeat."""
         meta = self.metas.get(node.id)
         if meta is None:  # its tombstone was removed
             return
@@ -163,7 +166,7 @@ class PdStores:
             self.receive_region_report(self.raft.regions[region_id])
 
     def update_disk(self, meta: StoreMeta, node: StoreNode) -> None:
-        """Copy the store's disk figures, which the store measures once a minute."""
+        """Copy the store's disk usage, which TiKV measures once per minute."""
         disk = node.disk
         meta.disk_reported_at = self.kernel.now
         meta.capacity = disk.capacity
@@ -171,7 +174,7 @@ class PdStores:
         meta.used = disk.data
 
     def register_store(self, node: StoreNode) -> StoreMeta:
-        """Register a store. A known one gets a new start time and keeps its last heartbeat."""
+        """Register a store. An existing store gets a new start time and keeps its last heartbeat."""
         meta = self.metas.get(node.id)
         if meta is None:
             meta = self.metas[node.id] = StoreMeta(node.id, node.address, node.status_address)
@@ -180,7 +183,7 @@ class PdStores:
         return meta
 
     def receive_region_report(self, region: Region) -> None:
-        """Receive a region's heartbeat, which tells PD its leader and its pending peers."""
+        """Update a region's reported leader and pending peers from its heartbeat."""
         self.unreported.discard(region.id)
         if region.leader and region.leader != region.reported:
             if region.reported:
@@ -190,16 +193,16 @@ class PdStores:
         region.reported_pending = frozenset(region.pending)
 
     def add_region(self, region: Region) -> None:
-        """Add a region that PD has known from the beginning."""
+        """Add a region to the per-store leader and region counts."""
         self.leader_counts[region.reported] += 1
         for store in region.peers:
             self.region_counts[store] += 1
 
     def restore_heartbeats(self, cached: bool) -> None:
-        """Continue with the heartbeats that etcd has, as a new leader does.
+        """Reset store metadata to the heartbeats persisted in etcd, as a new PD leader does.
 
-        A new leader without the regions in its memory does not know their leaders either. It does not know any disk
-        until each store has sent a heartbeat: `capacity: "0B"`.
+        Each store shows `capacity: "0B"` until its next heartbeat. If `cached` is false, the new leader has no region
+        cache, so region leaders are also unknown until they report.
         """
         for meta in self.metas.values():
             meta.last_heartbeat = meta.persisted_heartbeat
@@ -218,7 +221,7 @@ class PdStores:
     # -- regions -----------------------------------------------------------------------------------------------------
 
     def update_absences(self) -> None:
-        """Record since when a store does not take part, for down peers. The kernel calls this after every change."""
+        """Track when each store became unreachable, for down peer reporting. Called after every change."""
         for meta in self.metas.values():
             if self.raft.is_up(meta.id):
                 meta.unreachable_since = None
@@ -226,7 +229,7 @@ class PdStores:
                 meta.unreachable_since = self.kernel.now
 
     def find_down_peers(self, region: Region) -> dict[int, int]:
-        """Return store id -> seconds without contact, as the region's leader reports them after ten minutes."""
+        """Return store ID -> seconds down, for peers unreachable longer than `max-peer-down-duration` (10 minutes)."""
         down_peers = {}
         after_s = self._read_down_peer_s(region.reported)
         for store in region.peers:
@@ -243,7 +246,7 @@ class PdStores:
             return DOWN_PEER_S
 
     def find_regions(self, kind: str) -> list[Region] | None:
-        """List the regions of `/regions/check/<kind>`; return None for a kind that PD does not know."""
+        """List the regions for `/regions/check/<kind>`, or return None if the kind is unknown."""
         regions = self.raft.regions.values()
         if kind == "pending-peer":
             return [r for r in regions if r.reported_pending]

@@ -1,4 +1,4 @@
-"""PD's timestamps: those that its leader hands out, and the lowest resolved one of the stores."""
+"""Models PD's timestamp oracle (TSO) and the cluster's minimum resolved timestamp."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ from .member import PdMember
 
 LOGICAL_BITS = 18
 RESOLVED_PERIOD_S = 20.0  # resolved-ts.advance-ts-interval
-FALLBACK_S = 30.0  # timestamp-fallback: longer than an election
+FALLBACK_S = 30.0  # how far the timestamp-fallback bug goes back; longer than an election
 
 
 class Timestamps:
-    """The allocator of timestamps. A new leader goes on above all that its predecessors gave, as etcd holds that."""
+    """Allocates timestamps. They keep increasing across leader changes, because PD persists the limit in etcd."""
 
     def __init__(self, kernel: SimKernel, elections: Elections, raft: Raft) -> None:
         self._kernel = kernel
@@ -25,14 +25,14 @@ class Timestamps:
         elections.on_leader.append(self._handle_new_leader)
 
     def allocate(self, member: PdMember) -> int | None:
-        """Return a new timestamp; None if the member does not lead."""
+        """Return a new timestamp, or None if the member is not the leader."""
         if self._elections.serving_leader is not member:
             return None
         self._highest = max(self._highest + 1, self._convert(self._kernel.now - self._lag_s))
         return self._highest
 
     def find_resolved(self) -> int:
-        """Return the lowest resolved timestamp, which stands still while a region cannot commit."""
+        """Return the minimum resolved timestamp, which stops advancing while any region cannot commit."""
         loss_times = (region.lost_at for region in self._raft.regions.values() if not region.healthy)
         until = min(loss_times, default=self._kernel.now)
         return self._convert(until - until % RESOLVED_PERIOD_S)

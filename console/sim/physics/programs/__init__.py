@@ -1,1 +1,1 @@
-"""The programs that a container can run: shell commands, the fault helper's `chx`, go-ycsb's shell, a second store."""
+"""Simulated container programs: shell commands, the `chx` fault helper, the go-ycsb shell and a duplicate store."""

@@ -1,6 +1,7 @@
-"""`chx`, the fault helper's program, for the simulated kernel: same commands, same marks, same responses.
+"""Simulates the `chx` fault helper with the same commands, rule markers and output.
 
-The real one is a shell script around iptables and tc. Here its commands become rules of the namespace in which it runs.
+The real `chx` is a shell script that wraps iptables and tc. This version adds rules to the simulated network namespace
+instead.
 """
 
 from __future__ import annotations
@@ -56,7 +57,7 @@ def _hold_fault(machine: Machine, container: SimContainer, words: Sequence[str])
         return "undone\n"
 
     def handle_exit() -> None:
-        end_process_part()  # effects of the process itself end with it; rules remain
+        end_process_part()  # effects tied to the process end with it, but rules remain
         if fault == "delay":
             _remove_rules(netns, id_, keep_chains=True)
 
@@ -71,7 +72,7 @@ def _hold_fault(machine: Machine, container: SimContainer, words: Sequence[str])
 def _apply_fault(
     machine: Machine, container: SimContainer, netns: Netns, id_: str, fault: str, args: list[str]
 ) -> Callable[[], None]:
-    """Apply the fault. Returns a function that ends the effects of the process itself."""
+    """Apply the fault, and return a function that ends the effects tied to the helper process."""
     if fault in RULE_BUILDERS:
         min_args, build = RULE_BUILDERS[fault]
         if len(args) < min_args:
@@ -106,7 +107,7 @@ def _do_nothing() -> None:
 
 
 class _Flap:
-    """Disconnects and reconnects in turn until stopped."""
+    """Alternately blocks and unblocks all traffic until stopped."""
 
     def __init__(self, machine: Machine, netns: Netns, id_: str, on_s: float, off_s: float) -> None:
         self.machine = machine
@@ -123,7 +124,7 @@ class _Flap:
             return
         with self.machine.kernel.change():
             for rule in self.rules:
-                # if the fault was undone in the meantime, there is no chain for the rule
+                # Do not add the rule if the fault has been reverted, because its chain is gone.
                 if cut and self.id in self.netns.chains:
                     self.netns.add(rule)
                 else:
@@ -131,7 +132,7 @@ class _Flap:
         self.machine.kernel.call_later(self.on if cut else self.off, lambda: self._toggle_cut(not cut))
 
     def stop(self) -> None:
-        """Stop the changes; the present rules remain until the fault is undone."""
+        """Stop flapping. The current rules remain until the fault is reverted."""
         self._is_stopped = True
 
 

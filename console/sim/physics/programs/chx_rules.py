@@ -1,4 +1,4 @@
-"""The arguments of `chx` as rules of a network namespace, and the values that it writes to control groups."""
+"""Parses `chx` arguments into packet rules and cgroup throttle values."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ DIRECTIONS_BY_WORD: dict[str, tuple[Direction, ...]] = {"in": ("in",), "out": ("
 
 
 class ArgumentsError(ValueError):
-    """Arguments that the program does not understand; the text is its output."""
+    """Invalid `chx` arguments. The message is printed as the program's error output."""
 
 
 def build_mark(id_: str) -> str:
@@ -23,7 +23,7 @@ def build_mark(id_: str) -> str:
 
 
 def parse_number(text: str, unit: str = "") -> float:
-    """Parse a number with or without its unit. Raises ArgumentsError."""
+    """Parse a number with an optional unit suffix. Raises `ArgumentsError` if it is invalid."""
     try:
         return float(text.removesuffix(unit))
     except ValueError:
@@ -108,14 +108,14 @@ RULE_BUILDERS: dict[str, tuple[int, Callable[[Sequence[str]], Iterator[Rule]]]] 
     "delay": (1, _build_delay_rules),
     "netem": (1, _build_netem_rules),
 }
-QDISC_BY_FAULT = {"rate": "tbf", "netem": "netem"}  # faults that use a queueing discipline with our handle
+QDISC_BY_FAULT = {"rate": "tbf", "netem": "netem"}  # faults that install a qdisc with our handle
 _THROTTLE_FILE = re.compile(r"(?:write_bps_device|io\.max)$")
 
 
 def parse_throttle(file: str, text: str) -> tuple[str, float] | None:
-    """Parse a write to a control group's disk throttle into (container id, bytes/s).
+    """Parse a write to a cgroup disk throttle file into (container ID, bytes/s), or return None for other files.
 
-    0 and max mean no limit. Return None for another file.
+    The values 0 and `max` mean unlimited.
     """
     if not _THROTTLE_FILE.search(file):
         return None

@@ -1,7 +1,6 @@
-"""The programs that containers and `exec` can run. It is a table, to which fault tools add their own.
+"""Simulates the standard programs that containers and `exec` can run, such as `sh`, `df` and the go-ycsb shell.
 
-PD refuses a second store at an address that is in use. One with an address of its own would join the cluster; that
-is not modelled.
+`tikv-server` only models PD rejecting a second store on an address that is already in use.
 """
 
 from __future__ import annotations
@@ -15,11 +14,11 @@ from console.sim.physics.machine import Machine, Program, run_program
 from .program import NoSuchProgramError, Result
 
 TABLE_NAME = "usertable"
-REQUEST_TIMEOUT_S = 5.0  # a request without a leader fails after its back-offs
+REQUEST_TIMEOUT_S = 5.0  # a request to a region without a leader fails after its backoff
 
 
 def run_ycsb_shell(machine: Machine, container: SimContainer, lines: Sequence[str]) -> Result:
-    """Run `insert KEY FIELD=VALUE`, `read KEY` and `delete KEY`: one line of response each, in go-ycsb's words."""
+    """Run go-ycsb shell commands (`insert KEY FIELD=VALUE`, `read KEY`, `delete KEY`) and return their output."""
     out = ""
     duration_s = 0.05
     for words in (line.split() for line in lines if line.strip()):
@@ -51,7 +50,7 @@ def _run_command(machine: Machine, name: str, key: str, fields: Sequence[str]) -
 
 
 def _is_key_served(machine: Machine, container: SimContainer, key: str) -> bool:
-    """Return whether the key's region has a leader that can commit, and the client's container can reach it."""
+    """Return whether the client is running and the key's region has a leader that can commit."""
     full = f"{TABLE_NAME}:{key}".encode()
     for region in machine.raft.regions.values():
         if region.start <= full and (not region.end or full < region.end):
@@ -61,7 +60,7 @@ def _is_key_served(machine: Machine, container: SimContainer, key: str) -> bool:
     return False
 
 
-PD_CONTACT_S = 0.9  # creating folders, finding PD, getting an id
+PD_CONTACT_S = 0.9  # time to create directories, find PD and get a store ID
 
 
 def run_second_store(machine: Machine, container: SimContainer, argv: Sequence[str]) -> Result:
@@ -104,7 +103,7 @@ def _run_forever(_machine: Machine, _container: SimContainer, _argv: Sequence[st
 
 
 def _run_shell(machine: Machine, container: SimContainer, argv: Sequence[str]) -> Result:
-    """Run `sh -c "a; b && c"`: lists and conjunctions of known programs, and nothing more."""
+    """Run `sh -c`. Supports only known programs joined by `;` or `&&`, and a pipe into the go-ycsb shell."""
     if len(argv) < 3 or argv[1] != "-c":
         return Result(duration_s=None)
     out = ""
@@ -124,7 +123,7 @@ def _run_shell(machine: Machine, container: SimContainer, argv: Sequence[str]) -
             if not words:
                 continue
             if words[0].partition("=")[0].isidentifier() and "=" in words[0] and len(words) == 1:
-                continue  # an assignment: no program here reads its environment
+                continue  # ignore assignments, because no simulated program reads its environment
             if words[0] == "exit":
                 return Result(int(words[1]) if words[1:] else code, out, err, duration_s + 0.01)
             if words[0] == "exec":
@@ -155,7 +154,7 @@ def _parse_size(text: str) -> int:
 
 
 def _run_fallocate(machine: Machine, container: SimContainer, argv: Sequence[str]) -> Result:
-    """Run `fallocate -l SIZE FILE`, which uses that much of the store's disk."""
+    """Run `fallocate -l SIZE FILE`, which consumes space on the store's disk."""
     try:
         size = _parse_size(argv[argv.index("-l") + 1])
         path = argv[-1]
@@ -178,13 +177,13 @@ def _run_rm(machine: Machine, container: SimContainer, argv: Sequence[str]) -> R
 
 
 def _run_ls(machine: Machine, container: SimContainer, argv: Sequence[str]) -> Result:
-    """Run `ls [-A] FOLDER`: it shows files that were created by hand, but not the store's own ones."""
+    """Run `ls [-A] DIRECTORY`. Lists only files created by other commands, not the store's data files."""
     folders = [a for a in argv[1:] if not a.startswith("-")] or ["/"]
     return Result(out="".join(f"{name}\n" for name in machine.list_files(container, folders[-1])))
 
 
 def _run_df(machine: Machine, container: SimContainer, argv: Sequence[str]) -> Result:
-    """Run `df [-B1]`: it shows the volume with the store's data, in bytes or KiB."""
+    """Run `df [-B1]`, which reports the store's data volume in KiB or bytes."""
     node = machine.find_store(container)
     unit = 1 if "-B1" in argv else 1024
     disk = node.disk if node else None
@@ -201,7 +200,7 @@ def _run_df(machine: Machine, container: SimContainer, argv: Sequence[str]) -> R
 
 
 def build_standard_programs() -> dict[str, Program]:
-    """Return the programs that every image has."""
+    """Return the programs available in every image, by name."""
     return {
         "echo": _run_echo,
         "true": _run_true,

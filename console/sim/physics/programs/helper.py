@@ -1,4 +1,4 @@
-"""The process of a container that was created through the API: one of the known programs as PID 1."""
+"""Runs a simulated program as PID 1 of a container created through the API."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from .program import NoSuchProgramError, Result
 
 
 class HelperProcess:
-    """The `ContainerProcess` of a created container. PID 1 ignores every signal without a handler, as on Linux."""
+    """The `ContainerProcess` of a helper container. As on Linux, PID 1 ignores signals that it has no handler for."""
 
     def __init__(self, machine: Machine) -> None:
         self.machine = machine
@@ -20,13 +20,13 @@ class HelperProcess:
         self._paused_load: ForeignLoad | None = None
 
     def get_argv(self) -> tuple[str, ...]:
-        """Return entry point and command."""
+        """Return the entrypoint followed by the command, falling back to the image defaults."""
         image = self.container.image
         entry = self.container.entrypoint or image.entrypoint
         return entry + (self.container.command or image.command)
 
     def find_start_error(self) -> str:
-        """Return why the process cannot start, in the engine's words; empty if it can."""
+        """Return Docker's error message if the executable does not exist, or an empty string."""
         argv = self.get_argv()
         if argv and argv[0].rsplit("/", 1)[-1] in self.machine.programs:
             return ""
@@ -37,7 +37,7 @@ class HelperProcess:
         )
 
     def start(self) -> None:
-        """Run the program. The process ends when the program does."""
+        """Run the program, and schedule the container's exit for when it finishes."""
         self._generation += 1
         generation = self._generation
         try:
@@ -60,7 +60,7 @@ class HelperProcess:
     def _finish_program(self, generation: int) -> None:
         if generation != self._generation:
             return
-        if not self.container.running:  # a frozen process ends only after the thaw
+        if not self.container.running:  # a paused process cannot exit until it is unpaused
             self.machine.kernel.call_later(0.1, lambda: self._finish_program(generation))
             return
         if self._result.on_finish is not None:
@@ -72,7 +72,7 @@ class HelperProcess:
             self.machine.engine.end_process(self.container, code)
 
     def handle_signal(self, number: int) -> None:
-        """Ignore the signal, unless the program handles it: some SIGTERM and SIGINT, go-ycsb its usual ones."""
+        """Exit on SIGINT or SIGTERM if the program handles them. go-ycsb also exits on SIGHUP and SIGQUIT."""
         if self._result.on_signal is not None and number in (2, 15):
             generation = self._generation
             self._result.on_signal()
@@ -82,7 +82,7 @@ class HelperProcess:
             self.machine.kernel.call_later(0.1, lambda: self._end_process(generation, 0))
 
     def handle_exit(self) -> None:
-        """End the process, and its load with it."""
+        """Remove any load that the process generated, and call the program's exit callback."""
         self._generation += 1
         self.machine.workload.foreign_loads.by_container.pop(self.container.id, None)
         if self._result.on_exit is not None:
@@ -90,7 +90,7 @@ class HelperProcess:
         self._result = Result()
 
     def handle_pause(self, paused: bool) -> None:
-        """Remove the load while its process is paused."""
+        """Suspend the process's load while it is paused."""
         guests = self.machine.workload.foreign_loads.by_container
         if paused:
             self._paused_load = guests.pop(self.container.id, None)
@@ -99,5 +99,5 @@ class HelperProcess:
             self._paused_load = None
 
     def is_listening(self, _port: int, /) -> bool:
-        """Return False: these programs do not listen."""
+        """Return False, because helper programs have no open ports."""
         return False

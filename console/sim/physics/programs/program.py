@@ -1,4 +1,4 @@
-"""The ways in which a program ends."""
+"""The result and error types of simulated programs."""
 
 from __future__ import annotations
 
@@ -8,18 +8,17 @@ from msgspec import Struct
 
 
 class Result(Struct, frozen=True):
-    """The end of a program."""
+    """A program's exit code, output, run time and lifecycle callbacks."""
 
     code: int = 0
     out: str = ""
     err: str = ""
-    duration_s: float | None = 0.01  # how long it runs; None: until it is killed
-    on_finish: Callable[[], str] | None = None  # called at its natural end, returns its last output
-    # Called on SIGTERM or SIGINT, after which it exits with 0 (without it such signals are ignored, as PID 1 ignores
-    # them).
+    duration_s: float | None = 0.01  # None means that it runs until killed
+    on_finish: Callable[[], str] | None = None  # called on normal completion; returns the final output
+    # Called on SIGTERM or SIGINT, after which the program exits with 0. If unset, these signals are ignored.
     on_signal: Callable[[], None] | None = None
-    on_exit: Callable[[], None] | None = None  # called whenever its process has ended
+    on_exit: Callable[[], None] | None = None  # called when the process exits for any reason
 
 
 class NoSuchProgramError(LookupError):
-    """The image does not have this file."""
+    """The executable does not exist in the image."""

@@ -1,1 +1,1 @@
-"""A TiKV store: its process, its regions and raft, its disk, and its speed."""
+"""The simulated TiKV store: process lifecycle, regions, Raft, disk and performance model."""

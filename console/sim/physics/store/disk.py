@@ -1,4 +1,4 @@
-"""A store's disk: its space, its slowness, and TiKV's slow score for it."""
+"""Models a store's disk space and latency, and TiKV's disk slow score."""
 
 from __future__ import annotations
 
@@ -8,22 +8,21 @@ from msgspec import Struct
 
 from console.sim.physics.kernel.kernel import GIB, SimKernel
 
-# docs/facts/tikv.md 3.4: state checked every 60 s against reserve = max(5 GiB, 5 % of capacity); a full disk refuses
-# ordinary writes, reads go on.
+# docs/facts/tikv.md 3.4: every 60s, free space is checked against a reserve of max(5 GiB, 5% of capacity). A full disk
+# rejects normal writes but still serves reads.
 CHECK_PERIOD_S = 60.0
 MIN_RESERVE_BYTES = 5 * GIB
 RESERVE_SHARE = 0.05
-# docs/facts/tikv.md 2.5: inspected every 100 ms, a sample of >= 100 ms is a time-out; a round is 30 samples (3 s); more
-# than 10 % time-outs double the score up to 100; decay 1 a round.
+# docs/facts/tikv.md 2.5: the disk is sampled every 100ms, and a sample of 100ms or more is a timeout. If more than 10%
+# of a 30-sample round (3s) time out, the score doubles, up to 100. Otherwise it drops by 1.
 SCORE_PERIOD_S = 3.0
 INSPECT_HZ = 10.0
 SAMPLE_TIMEOUT_S = 0.1
-# Under a kernel's block I/O throttle a synced write of 4 kB took 66 ms at 100 kB/s and 8 ms at 512 kB/s in the mean
-# (measured, ext4, control groups v1).
+# Measured on ext4 with a cgroup v1 I/O throttle: a synced 4 kB write averaged 66ms at 100 kB/s and 8ms at 512 kB/s.
 SYNCED_BYTES = 6_000.0
-# The slowest tenth of such writes, in times the mean [inference]: at 64 kB/s a real store's score reached 100.
+# Ratio of p90 to mean for throttled writes. Estimated from a real store whose score reached 100 at 64 kB/s.
 THROTTLED_TAIL = 1.5
-BASE_SYNC_S = 0.0012  # an idle SSD's fsync, as raft_engine_sync_log_duration would show [inference]
+BASE_SYNC_S = 0.0012  # estimated fsync time of an idle SSD (raft_engine_sync_log_duration)
 
 
 class Disk(Struct):
@@ -31,27 +30,26 @@ class Disk(Struct):
 
     capacity: int
     data: int = 1_200 * 1024 * 1024
-    filler: int = 0  # written by others than the store
+    filler: int = 0  # space used by files that do not belong to the store
     delay_s: float = 0.0  # added to every synced write
     write_rate: float = float("inf")
     hung: bool = False
-    full: bool = False  # as TiKV last measured it
+    full: bool = False  # as of TiKV's last check
 
     @property
     def reserve(self) -> int:
-        """The space that TiKV keeps free."""
+        """The bytes that TiKV keeps free."""
         return (
             max(MIN_RESERVE_BYTES, int(self.capacity * RESERVE_SHARE)) if self.capacity > 2 * MIN_RESERVE_BYTES else 0
         )
 
     @property
     def available(self) -> int:
-        """The free bytes."""
         return max(0, self.capacity - self.data - self.filler)
 
     @property
     def wait_s(self) -> float:
-        """How much longer a synced write takes than on an idle disk."""
+        """The extra seconds that a synced write takes compared with an idle disk."""
         return self.delay_s + SYNCED_BYTES / self.write_rate
 
     @property
@@ -61,13 +59,13 @@ class Disk(Struct):
 
     @property
     def timing_out(self) -> bool:
-        """Whether more than a tenth of the samples of TiKV's inspector time out."""
+        """Whether more than 10% of TiKV's disk inspections time out."""
         slowest_tenth_s = BASE_SYNC_S + self.delay_s + THROTTLED_TAIL * SYNCED_BYTES / self.write_rate
         return self.hung or slowest_tenth_s >= SAMPLE_TIMEOUT_S
 
 
 class SlowScore:
-    """TiKV's own slow score, from 1 (healthy) to 100. It costs nothing while the disk is healthy."""
+    """TiKV's disk slow score, from 1 (healthy) to 100. No events are scheduled while the disk is healthy."""
 
     def __init__(self, kernel: SimKernel, disk: Disk, report_now: Callable[[], None]) -> None:
         self.value = 1
@@ -77,13 +75,13 @@ class SlowScore:
         self._is_running = False
 
     def start_scoring(self) -> None:
-        """Start the scoring rounds if the disk is slow or the score still raised."""
+        """Schedule a scoring round if the disk is slow or the score is still elevated."""
         if (self._disk.timing_out or self.value > 1) and not self._is_running:
             self._is_running = True
             self._kernel.call_later(SCORE_PERIOD_S, self._update_score)
 
     def reset(self) -> None:
-        """Begin with a healthy score, as a restarted process does."""
+        """Reset the score to healthy, as on a process restart."""
         self.value = 1
 
     def _update_score(self) -> None:

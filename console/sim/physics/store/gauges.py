@@ -1,4 +1,4 @@
-"""Gauges of a store's /metrics that change at a fixed period."""
+"""Calculates the periodically updated gauges in a store's `/metrics`."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ from .numbers import StoreCounters
 from .region import Region
 
 GAUGE_PERIOD_S = 10.0  # docs/facts/tikv.md 3.2: region_count and leader_missing every 10 s
-SIZE_PERIOD_S = 60.0  # the same: sizes every 60 s
-MAX_COUNTED_REGIONS = 2000  # the regions of a store are not counted one by one if there are more
+SIZE_PERIOD_S = 60.0  # store size gauges are updated every 60s
+MAX_COUNTED_REGIONS = 2000  # in larger clusters, use PD's region count instead of counting
 
 
 class RaftGroups(Protocol):
-    """The regions and their leaders, as a store reads them."""
+    """The Raft state that a store needs to read."""
 
     kernel: SimKernel
     regions: dict[int, Region]
@@ -26,7 +26,7 @@ class RaftGroups(Protocol):
 
 
 class GaugedStore(Protocol):
-    """The parts of a store that its gauges describe."""
+    """The store attributes needed to calculate its gauges."""
 
     id: int
     container: SimContainer
@@ -35,10 +35,10 @@ class GaugedStore(Protocol):
 
 
 def write_gauges(node: GaugedStore, raft: RaftGroups, pd_regions: int, spec: ClusterSpec, now: float) -> None:
-    """Write the gauges of a store, every 10 s.
+    """Update a store's gauges. Called every 10s.
 
     Args:
-        pd_regions: How many of its regions PD knows.
+        pd_regions: The store's region count according to PD.
     """
     numbers = node.counters
     numbers.gauges = _collect_gauges(node, raft, pd_regions, spec)

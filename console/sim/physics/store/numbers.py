@@ -1,4 +1,4 @@
-"""The figures of one store for its /metrics: durations, counters, and the gauges that it wrote last."""
+"""Holds the histograms, counters and gauges behind a store's `/metrics`."""
 
 from __future__ import annotations
 
@@ -9,18 +9,18 @@ STORE_PORT = 20160
 STATUS_PORT = 20180
 
 
-# tikv_grpc_msg_duration_seconds runs from 50 us to 104 s in steps of two; every third bound is kept here.
+# The real tikv_grpc_msg_duration_seconds buckets double from 50us to 104s. Only a subset is kept here.
 GRPC_BOUNDS = (0.00005, 0.0004, 0.0008, 0.0016, 0.0032, 0.0128, 0.1024, 0.8192, 6.5536, 104.8576)
 LOG_BOUNDS = (0.0005, 0.001, 0.002, 0.004, 0.016, 0.064, 0.128, 0.512, 2.048, 16.384)
 _LOGARITHMS: dict[tuple[float, ...], tuple[float, ...]] = {
     bounds: tuple(map(math.log, bounds)) for bounds in (GRPC_BOUNDS, LOG_BOUNDS)
 }
-SERVER_LATENCY_SHARE = 0.35  # share of the client's latency that is spent in the store [inference]
+SERVER_LATENCY_SHARE = 0.35  # estimated fraction of client latency spent in the store
 
 
-@lru_cache(maxsize=256)  # most stores have the same medians for a second
+@lru_cache(maxsize=256)  # most stores share the same medians within a second
 def _calculate_shares(bounds: tuple[float, ...], median: float, sigma: float) -> tuple[float, ...]:
-    """Return the share of a log-normal batch below each bound."""
+    """Return the cumulative probability of a log-normal distribution at each bucket bound."""
     scale = 1 / (sigma * math.sqrt(2))
     middle = math.log(max(1e-6, median))
     return tuple(0.5 * (1 + math.erf((logarithm - middle) * scale)) for logarithm in _LOGARITHMS[bounds])
@@ -38,7 +38,7 @@ class DurationHistogram:
         self.sum = 0.0
 
     def add(self, n: float, median: float, sigma: float = 0.6) -> None:
-        """Add `n` samples around `median`."""
+        """Add `n` log-normally distributed samples."""
         if n <= 0:
             return
         self.total += n
@@ -47,13 +47,13 @@ class DurationHistogram:
             self.counts[i] += n * share
 
     def clear(self) -> None:
-        """Count from zero again, as a restarted process does."""
+        """Reset the histogram, as on a process restart."""
         self.counts = [0.0] * len(self.bounds)
         self.total = self.sum = 0.0
 
 
 class StoreCounters:
-    """All counters of one store's process."""
+    """The metrics of one store process."""
 
     def __init__(self) -> None:
         self.get = DurationHistogram(GRPC_BOUNDS)
@@ -85,12 +85,12 @@ class StoreCounters:
     def add_operations(
         self, reads: float, writes: float, read_s: float, write_s: float, stall_s: float, commit_s: float, sync_s: float
     ) -> None:
-        """Add operations that a leader served. Latencies are the client's medians in a healthy store, in seconds.
+        """Record operations served by a leader. `read_s` and `write_s` are healthy client-side median latencies.
 
         Args:
-            stall_s: Mean wait for CPU.
-            commit_s: Mean wait of a write for disk and followers.
-            sync_s: One fsync.
+            stall_s: The mean wait for CPU.
+            commit_s: The mean time that a write waits for the disk and followers.
+            sync_s: The duration of one fsync.
         """
         self.get.add(reads, read_s * SERVER_LATENCY_SHARE + stall_s)
         self.put.add(writes, write_s * SERVER_LATENCY_SHARE + stall_s + commit_s)

@@ -1,4 +1,4 @@
-"""Regions and their leaders: majorities, and the elections when a leader is lost."""
+"""Models Raft for all regions: quorum, leader elections, leader transfers and splits."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ from .numbers import STORE_PORT
 from .region import Region
 from .store import StoreNode
 
-# docs/facts/tikv.md 2.2: an idle region hibernates. Its followers wake when the leader's store becomes unreachable: at
-# once for a broken connection, after the raft connection's keepalive (10 s + 3 s) for a silent one.
+# docs/facts/tikv.md 2.2: idle regions hibernate, and their followers wake when the leader's store becomes unreachable.
+# That is immediate if the connection breaks, but takes the keepalive timeout (10s + 3s) if it hangs.
 RAFT_KEEPALIVE_S = 13.0
-FIRST_SPLIT_ID = 5_000_000  # above the ids of all regions and peers that exist from the beginning
+FIRST_SPLIT_ID = 5_000_000  # above all initial region and peer IDs
 TRANSFER_S = (0.02, 0.15)
-# tests/records/: pending-peer 0 again 0.5-1.0 s (kill, pause) and 7.6-13.6 s (partition).
+# In tests/records/, pending peers clear after 0.5-1.0s (kill, pause) or 7.6-13.6s (partition).
 CATCH_UP_DURATION_S = (
     0.5,
     8.0,
@@ -25,9 +25,9 @@ CATCH_UP_DURATION_S = (
 
 
 class Raft:
-    """The elections and the replication of all simulated regions.
+    """Tracks the leader and health of every region, and runs elections.
 
-    `on_leader(region, old store id)` is called after every change of a leader.
+    The `on_leader` callbacks receive the region and the previous leader's store ID after each leader change.
     """
 
     def __init__(self, kernel: SimKernel, fabric: Fabric, stores: Mapping[int, StoreNode]) -> None:
@@ -35,7 +35,7 @@ class Raft:
         self.fabric = fabric
         self.stores = stores
         self.regions: dict[int, Region] = {}
-        self.leaders: Counter[int] = Counter()  # store id -> number of regions that it leads, according to raft
+        self.leaders: Counter[int] = Counter()  # store ID -> actual leader count, which PD may not know yet
         self.unhealthy: set[int] = set()
         self.on_leader: list[Callable[[Region, int], None]] = []
         self.on_report: list[Callable[[Region], None]] = []
@@ -47,18 +47,18 @@ class Raft:
     # -- links -------------------------------------------------------------------------------------------------------
 
     def find_region(self, key: bytes) -> Region:
-        """Return the region that holds a key, which one must."""
+        """Return the region that contains the key. Such a region must exist."""
         return next(region for region in self.regions.values() if region.holds(key))
 
     def is_up(self, store: int) -> bool:
-        """Return whether the store's process runs, is part of the cluster, and gets CPU time."""
+        """Return whether the store exists and is serving."""
         node = self.stores.get(store)
         return node is not None and node.serving
 
     def is_linked(self, a: int, b: int) -> bool:
-        """Return whether raft messages pass both ways between two stores.
+        """Return whether two stores can exchange Raft messages.
 
-        Both directions are needed (docs/facts/tikv.md 5.1 row 14).
+        Both directions must work (docs/facts/tikv.md 5.1 row 14).
         """
         if a == b:
             return self.is_up(a)
@@ -83,7 +83,7 @@ class Raft:
         return sum(self._can_copy(store, peer) for peer in region.peers) >= region.majority
 
     def _can_copy(self, leader: int, peer: int) -> bool:
-        """Return whether a peer gets the leader's entries and writes them."""
+        """Return whether a peer can receive and persist the leader's log entries."""
         return self.is_linked(leader, peer) and not self.stores[peer].disk.hung
 
     def get_wire_delay(self, a: int, b: int) -> float:
@@ -95,7 +95,7 @@ class Raft:
     # -- watching ----------------------------------------------------------------------------------------------------
 
     def refresh(self) -> None:
-        """Check every region after a change of the world. This is fast while all stores are undisturbed."""
+        """Reevaluate every region after the world has changed. Skipped while all stores remain undisturbed."""
         calm = all(node.undisturbed for node in self.stores.values())
         if calm and self._was_calm and not self.unhealthy:
             return
@@ -143,12 +143,12 @@ class Raft:
         return self.kernel.chance("raft").uniform(*limits)
 
     def _draw_election_timeout(self) -> float:
-        """Draw a follower's wait since the last heartbeat. Every region draws its own (docs/facts/tikv.md 2.2, 7.4)."""
+        """Draw a randomized election timeout, independently for each region (docs/facts/tikv.md 2.2, 7.4)."""
         settings = self.kernel.raft_settings
         return self._draw_delay((settings.min_election_s, settings.max_election_s))
 
     def _draw_first_timeout(self, region: Region) -> float:
-        """Draw the seconds until the first follower that lost its leader calls an election."""
+        """Draw the seconds from the loss of the leader until the first follower starts an election."""
         followers = [s for s in region.peers if s != region.leader and self.is_up(s)]
         draws = [self._draw_election_timeout() for _ in followers] or [self._draw_election_timeout()]
         if region.is_awake(self.kernel.now):
@@ -173,7 +173,7 @@ class Raft:
         if candidates:
             self.install_leader(region, self.kernel.chance("raft").choice(candidates))
             return
-        # check-quorum: a leader without followers steps down; the leadership of a dead one ends as well
+        # No peer has quorum. The old leader has either died or stepped down through check-quorum.
         if region.leader:
             self.leaders[region.leader] -= 1
             region.leader = 0
@@ -182,7 +182,7 @@ class Raft:
     def install_leader(self, region: Region, store: int) -> None:
         """Make the store the region's leader.
 
-        Only this region changes, so only the listeners for regions are called.
+        This calls only the `on_leader` callbacks, not the kernel's refreshers, because no other region is affected.
         """
         self.kernel.update_counters()
         old = region.leader
@@ -202,7 +202,7 @@ class Raft:
     def transfer_leader(
         self, region: Region, target_id: int, on_result: Callable[[bool], None] = lambda _: None
     ) -> None:
-        """Ask the leader to transfer its leadership to `target_id`; `on_result` receives whether it did."""
+        """Start a leader transfer to `target_id`. `on_result` receives whether it succeeded."""
 
         def try_transfer() -> None:
             ok = (
@@ -222,15 +222,15 @@ class Raft:
     # -- building ----------------------------------------------------------------------------------------------------
 
     def add_region(self, region: Region, leader: int) -> None:
-        """Add a region that exists from the beginning, with its leader known to PD."""
+        """Add a region with a leader that PD already knows about."""
         self.regions[region.id] = region
         region.leader = region.reported = leader
         self.leaders[leader] += 1
 
     def split_region(self, region: Region, key: bytes) -> Region:
-        """Give the keys before `key` to a new region with the same leader, and return it.
+        """Split off the keys before `key` into a new region with the same leader, and return it.
 
-        The load stays with the old one, which keeps its id as in TiKV.
+        As in TiKV, the right half keeps the region ID. It also keeps all of the workload.
         """
         self._last_id += len(region.peers) + 1
         peers = {store: self._last_id - n for n, store in enumerate(region.peers, 1)}

@@ -1,4 +1,4 @@
-"""The keys of TiKV's raw API: what a majority has committed, what each follower still lacks, and planted bugs."""
+"""Models RawKV data: committed values, follower lag and planted consistency bugs."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ from console.sim.physics.kernel.kernel import PlantedBug, SimKernel
 from .raft import Raft
 from .region import Region
 
-AWAKE_S = 20.0  # a region hibernates so long after its last request
-RETRY_S = 0.25  # between two attempts to commit
-SERVICE_S = 0.0002  # of a request inside a healthy store
-LATE_COPY_S = 1.0  # lost-write: followers get a write so long after its acknowledgement
-DOUBLED_SHARE = 0.05  # double-swap: of all swaps
+AWAKE_S = 20.0  # idle time before a region hibernates
+RETRY_S = 0.25  # interval between commit attempts
+SERVICE_S = 0.0002  # request processing time in a healthy store
+LATE_COPY_S = 1.0  # lost-write bug: delay from acknowledgment to replication
+DOUBLED_SHARE = 0.05  # double-swap bug: fraction of swaps applied twice
 
 
 class RegionError(StrEnum):
@@ -33,50 +33,50 @@ class RegionError(StrEnum):
 
 
 class RawRequest(Struct, frozen=True):
-    """A read of the keys from `start` up to `end`, or a write of `changes`, in which None deletes."""
+    """A RawKV request: a read of the range [`start`, `end`), or a write of `changes`, where None deletes a key."""
 
     region: int
     version: int
-    store: int  # the one that the client believes it has reached
+    store: int  # the store ID that the client expects to reach
     start: bytes
     end: bytes = b""
     changes: Mapping[bytes, bytes | None] | None = None
-    expected: tuple[bytes | None, ...] = ()  # the value that a swap needs at `start`, as a tuple of one
+    expected: tuple[bytes | None, ...] = ()  # for compare-and-swap, a 1-tuple with the expected value at `start`
     is_stale: bool = False
-    is_replica_read: bool = False  # a follower may answer, once it has all that its leader has committed
-    is_load: bool = True  # False for a checksum, which the stores count apart from the requests of clients
+    is_replica_read: bool = False  # a follower may respond once it has caught up with the leader
+    is_load: bool = True  # false for checksums and probes that are not counted as client requests
 
 
 class RawResponse(Struct, frozen=True):
     """A store's response to a raw request."""
 
     error: RegionError | None = None
-    found: dict[bytes, bytes] = field(default_factory=dict)  # the pairs that a read found, or that a swap met
-    leader: tuple[int, int] | None = None  # store id and peer id, if they are known
+    found: dict[bytes, bytes] = field(default_factory=dict)  # the pairs read, or a swap's previous value
+    leader: tuple[int, int] | None = None  # (store ID, peer ID), if known
 
 
 class RawData:
-    """Serves raw requests. It has no work, and draws no chance, until the first one arrives."""
+    """Serves RawKV requests. It schedules no events and draws no random numbers until the first request."""
 
     def __init__(self, kernel: SimKernel, raft: Raft) -> None:
         self.kernel = kernel
         self.raft = raft
         self.bug = kernel.spec.bug
         self.committed: dict[bytes, bytes] = {}
-        # By store: its own older values.
+        # Stale values held by each lagging store.
         self._outdated_values: dict[int, dict[bytes, bytes | None]] = defaultdict(dict)
         self._newest_writes: dict[int, tuple[float, bytes, bytes | None]] = {}  # by region: time, key, old value
-        self._deposed_leaders: dict[int, int] = {}  # by region: the leader before, if it has not heard of the election
-        # Time, key, old value.
+        self._deposed_leaders: dict[int, int] = {}  # region -> former leader that is unaware of the election
+        # (time, key, old value) entries by region.
         self._unreplicated_writes: dict[int, deque[tuple[float, bytes, bytes | None]]] = defaultdict(deque)
-        self._lost_keys: dict[int, dict[bytes, bytes | None]] = defaultdict(dict)  # by store: the keys that it lacks
+        self._lost_keys: dict[int, dict[bytes, bytes | None]] = defaultdict(dict)  # missing keys by store
         raft.on_leader.append(self._handle_new_leader)
 
     def serve(self, store: int, request: RawRequest, reply: Callable[[RawResponse], None]) -> None:
         """Serve a request that has reached a store.
 
-        `reply` is called at most once, now or later; a write that was proposed takes its course whether or not anybody
-        still waits.
+        `reply` is called at most once, possibly later. A proposed write proceeds even if the client has stopped
+        waiting.
         """
         counters = self.raft.stores[store].counters
         if request.is_load:
@@ -93,7 +93,7 @@ class RawData:
             is_known = bool(region.leader) and self.raft.is_linked(store, region.leader)
             leader = (region.leader, region.peers[region.leader]) if is_known else None
             return reply(RawResponse(RegionError.NOT_LEADER, leader=leader))
-        # A leader without followers answers reads until its lease ends.
+        # A leader that lost quorum keeps serving reads until its lease expires.
         if request.changes is None and (
             region.healthy or self.kernel.now < region.lost_at + self.kernel.raft_settings.lease_s
         ):
@@ -115,10 +115,10 @@ class RawData:
         return None if all(map(region.holds, request.changes or [request.start])) else RegionError.KEY_NOT_IN_REGION
 
     def _propose(self, region: Region, request: RawRequest, reply: Callable[[RawResponse], None]) -> None:
-        """Commit when the leader has a majority.
+        """Propose a request and commit it once the leader has quorum.
 
-        If it is replaced first, the outcome is hidden from the client: the next leader applies the entry only if the
-        followers had received it.
+        If the leader is replaced first, the client cannot know the outcome. The new leader applies the entry only if
+        the followers had already received it.
         """
         store = region.leader
         term = region.term
@@ -139,7 +139,7 @@ class RawData:
         self.kernel.call_later(self._estimate_commit_delay(region), try_commit)
 
     def _estimate_commit_delay(self, region: Region) -> float:
-        """Return the seconds until the leader's disk and the fastest majority have an entry."""
+        """Return the seconds until the leader and the fastest majority have persisted an entry."""
         raft = self.raft
         leader = region.leader
         delays = sorted(
@@ -158,7 +158,7 @@ class RawData:
                 self._commit(region, key, value)
             is_doubled = request.expected and self.bug is PlantedBug.DOUBLE_SWAP
             if is_doubled and self.kernel.chance("raw").random() < DOUBLED_SHARE:
-                return self._apply(region, request)  # the client gets the response of the second time
+                return self._apply(region, request)  # the client receives the second response
         return RawResponse(found={} if current_value is None else {request.start: current_value})
 
     def _commit(self, region: Region, key: bytes, value: bytes | None) -> None:
@@ -175,7 +175,7 @@ class RawData:
         self._set_value(key, value)
 
     def set_back(self, region: Region, earlier_values: Mapping[bytes, bytes]) -> None:
-        """Let a region forget all that it has committed since `committed` was as in `earlier_values`."""
+        """Roll a region back to `earlier_values`, an earlier copy of `committed`."""
         for key in [key for key in {*self.committed, *earlier_values} if region.holds(key)]:
             self._set_value(key, earlier_values.get(key))
 
@@ -188,7 +188,7 @@ class RawData:
             self.committed[key] = value
 
     def _catch_up(self, region: Region, store: int) -> bool:
-        """Bring a store's copy of a region up to date. Returns False if it does not hear the leader."""
+        """Bring a store's replica up to date, or return False if it cannot reach the leader."""
         if not region.leader or not self.raft.is_linked(region.leader, store):
             return False
         missed_keys = [key for key in self._outdated_values[store] if region.holds(key)]
@@ -212,7 +212,7 @@ class RawData:
         return RawResponse(found=_select_range(self.committed, region, request, self._lost_keys[store]))
 
     def _read_own_data(self, region: Region, store: int, request: RawRequest) -> RawResponse:
-        """A follower learns that a write is committed with the next write, or with the next heartbeat."""
+        """Read from the local replica. A follower sees the latest write only after the next write or heartbeat."""
         outdated_values = self._outdated_values[store]
         if self._catch_up(region, store) and store != region.leader and region.id in self._newest_writes:
             at, key, old = self._newest_writes[region.id]
@@ -239,7 +239,7 @@ def _select_range(
     request: RawRequest,
     outdated_values: Mapping[bytes, bytes | None] | None = None,
 ) -> dict[bytes, bytes]:
-    """Return the pairs that a read asks for, in key order. `outdated_values` hide the committed ones."""
+    """Return the requested key-value pairs in key order. `outdated_values` override the committed values."""
     start = request.start
     end = request.end
     outdated_values = outdated_values or {}

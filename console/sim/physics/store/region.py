@@ -1,4 +1,4 @@
-"""A region with its peers and its leader."""
+"""The state of a simulated region."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from console.sim.physics.kernel.event_queue import SimTimer
 
 
 class Region:
-    """A simulated region with its replicas and its leader."""
+    """A key range with its peers, its actual leader and the leader that PD knows about."""
 
     __slots__ = (
         "awake_until",
@@ -33,15 +33,15 @@ class Region:
         self.id = id
         self.start = start
         self.end = end
-        self.peers = peers  # store id -> peer id
-        self.leader = 0  # store id, 0 if there is none
-        self.reported = 0  # the leader that PD was last told of
+        self.peers = peers  # store ID -> peer ID
+        self.leader = 0  # store ID, or 0 if there is no leader
+        self.reported = 0  # the leader last reported to PD
         self.term = 6
         self.conf_ver = 2 * len(peers) - 1
         self.version = 1
-        self.weight = 0.0  # share of the workload's operations
-        self.awake_until = 0.0  # by raw requests, which are no part of the workload
-        self.size = 20  # MiB, as PD approximates
+        self.weight = 0.0  # fraction of the workload's operations
+        self.awake_until = 0.0  # extended by raw requests, which are not part of the workload
+        self.size = 20  # approximate size in MiB
         self.keys = 10_000
         self.healthy = True  # whether its leader can commit
         self.lost_at = 0.0
@@ -50,11 +50,11 @@ class Region:
         self.reported_pending: frozenset[int] = frozenset()
 
     def holds(self, key: bytes) -> bool:
-        """Return whether the key is in its range."""
+        """Return whether the key is in the region's range."""
         return self.start <= key and (not self.end or key < self.end)
 
     def is_awake(self, now: float) -> bool:
-        """Return whether requests keep it from hibernating."""
+        """Return whether the region has traffic that prevents hibernation."""
         return self.weight > 0 or now < self.awake_until
 
     @property

@@ -1,4 +1,4 @@
-"""The speed of each store for the load generator: latency and capacity by CPU, disk, memory and network."""
+"""Calculates each store's latency and capacity from its CPU, disk, memory and network conditions."""
 
 from __future__ import annotations
 
@@ -16,7 +16,8 @@ from .raft import Raft
 if TYPE_CHECKING:
     from console.sim.physics.store.store import StoreNode
 
-# tests/records/ (8 threads, full speed): READ 50th 474, 90th 1177; UPDATE 50th 1033, 90th 2217; the tail beyond p99.9.
+# From tests/records/ (8 threads, full speed): READ p50 474us, p90 1177us; UPDATE p50 1033us, p90 2217us. The TAIL
+# constants model latencies beyond p99.9.
 READ_US = 474.0
 READ_SIGMA = 0.72
 UPDATE_US = 1033.0
@@ -24,29 +25,29 @@ UPDATE_SIGMA = 0.62
 TAIL_SHARE = 0.0005
 TAIL_FACTOR = 15.0
 TAIL_SIGMA = 0.6
-IDLE_FACTOR = 0.77  # tests/records/go-ycsb/pause: 50th 549 at a low target against 714 at full speed
-MACHINE_OPS = 12_800.0  # the fastest second of tests/records/
-# tests/records/cpu_quota_leader: 0.27 cores at 7,800 ops/s before, 0.099 cores and 2,850 ops/s under a 10 % quota;
-# 92 bytes in and 47 out an operation.
+IDLE_FACTOR = 0.77  # tests/records/go-ycsb/pause: p50 is 549us at a low target and 714us at full speed
+MACHINE_OPS = 12_800.0  # peak ops/s in tests/records/
+# tests/records/cpu_quota_leader: 0.27 cores at 7,800 ops/s without a quota, and 0.099 cores at 2,850 ops/s with a 10%
+# quota. Each operation receives 92 bytes and sends 47.
 CPU_PER_OP = 35e-6
-CPU_PER_COPY = 10e-6  # a follower's append [inference]
-CPU_IDLE = 0.02  # an idle store [inference; the stand-in of tests/records/ used 0.005]
+CPU_PER_COPY = 10e-6  # estimated CPU seconds per follower append
+CPU_IDLE = 0.02  # estimated cores of an idle store; the mock in tests/records/ used 0.005
 BYTES_IN = 92.0
 BYTES_OUT = 47.0
 DISK_BYTES_PER_UPDATE = 400.0
-THROTTLING_UTILIZATION = 0.5  # a store that uses more than this share of its quota is throttled in some periods
+THROTTLING_UTILIZATION = 0.5  # throttling starts above this fraction of the CPU quota
 STALL_SIGMA = 0.6
-STALL_MEAN = 1.197  # mean over median of such a log-normal
+STALL_MEAN = 1.197  # mean-to-median ratio for STALL_SIGMA
 MAX_NEIGHBOURS = 8
 MEMORY_TIGHT = 0.9
 MEMORY_COST_S = 0.003
 
 
-Stall = tuple[float, float]  # share of operations, seconds of their additional delay
+Stall = tuple[float, float]  # (fraction of operations, extra delay in seconds)
 
 
 class StoreService(Struct):
-    """The speed of one store for the load generator. Times in seconds, `max_ops` in operations/s."""
+    """A store's performance as seen by the load generator. Times are in seconds, and `max_ops` is in ops/s."""
 
     read_extra: float = 0.0
     update_extra: float = 0.0
@@ -54,20 +55,20 @@ class StoreService(Struct):
     stalls: list[Stall] = field(default_factory=list)
     write_stalls: list[Stall] = field(default_factory=list)
     cpu_wait_s: float = 0.0  # mean wait for CPU inside the store
-    commit_wait_s: float = 0.0  # mean wait of a write for disk and followers
+    commit_wait_s: float = 0.0  # mean time that a write waits for the disk and followers
     writable: bool = True
-    throttled: float = 0.0  # share of CPU periods throttled
+    throttled: float = 0.0  # fraction of CPU periods throttled
     cores: float = 0.0
 
     def get_mean_delay(self, read_share: float) -> float:
-        """Return the mean additional seconds of an operation."""
+        """Return the mean extra latency per operation, in seconds."""
         write = self.update_extra + sum(share * wait for share, wait in self.write_stalls)
         every = sum(share * wait for share, wait in self.stalls)
         return every + read_share * self.read_extra + (1 - read_share) * write
 
 
 class ServiceModel:
-    """Calculates the `StoreService` of stores, from the present state of the world alone."""
+    """Calculates each store's `StoreService` from the current state of the world."""
 
     def __init__(self, spec: ClusterSpec, fabric: Fabric, raft: Raft) -> None:
         self.spec = spec
@@ -78,12 +79,12 @@ class ServiceModel:
     def calculate_service(
         self, client: SimContainer, node: StoreNode, ops: float, memory_share: float, burners: int = 0
     ) -> StoreService:
-        """Calculate the service of a store.
+        """Calculate a store's latency and capacity.
 
         Args:
-            ops: Operations/s that it serves now.
-            memory_share: Resident memory over its limit.
-            burners: Busy loops in its control group, which take an equal share of its cores.
+            ops: The ops/s that the store currently serves.
+            memory_share: Resident memory as a fraction of the limit.
+            burners: The number of CPU stress workers in its cgroup. Each takes an equal share of the cores.
         """
         service = StoreService(cores=node.container.limits.calculate_cores(self.spec.host_cores) / (1 + burners))
         path = self.fabric.find_path(client, node.container, STORE_PORT)
@@ -127,9 +128,9 @@ class ServiceModel:
             service.max_ops = min(service.max_ops, disk.write_rate / DISK_BYTES_PER_UPDATE / write_share)
 
     def _list_neighbours(self, node: StoreNode) -> list[StoreNode]:
-        """Return the next stores, which hold the other replicas of its regions.
+        """Return the next few stores in ring order, which hold the other replicas of this store's regions.
 
-        All others would be too many to check in a large cluster.
+        Checking every store would be too slow in a large cluster.
         """
         stores = self.raft.stores
         if len(self._neighbours) != len(stores) or node.id not in self._neighbours:
@@ -146,7 +147,7 @@ class ServiceModel:
         rho = (ops * CPU_PER_OP + CPU_IDLE) / service.cores
         service.throttled = min(1.0, max(0.0, (rho - THROTTLING_UTILIZATION) / (1 - THROTTLING_UTILIZATION)))
         if service.throttled > 0 and ops > 0:
-            periods = 10.0  # of 100 ms a second
+            periods = 10.0  # 100ms CFS periods per second
             share = min(0.4, service.throttled * periods * self.spec.threads / max(1.0, ops) * 0.4)
             wait = 0.1 * max(0.02, 1 - min(1.0, service.cores)) * 0.5 * service.throttled
             service.cpu_wait_s = share * wait

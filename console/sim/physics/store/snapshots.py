@@ -1,6 +1,7 @@
-"""Snapshots for a store that returns after the leaders have dropped the entries that it lacks.
+"""Models Raft snapshots for a store that rejoins after the log entries it needs have been compacted.
 
-Only a limit that was set at a store's status port counts: no simulated absence reaches TiKV's default.
+This only happens if the log limit was lowered through a store's status port, because no simulated outage is long enough
+to reach TiKV's default.
 """
 
 from __future__ import annotations
@@ -15,18 +16,18 @@ from .store import StoreNode
 
 LIMIT_SETTING = "raftstore.raft-log-gc-count-limit"
 DEFAULT_LIMIT = 196_608
-SNAPSHOT_S = (1.0, 3.0)  # to make, send and apply one of a small region [inference]
+SNAPSHOT_S = (1.0, 3.0)  # estimated time to create, send and apply a small region's snapshot
 
 
 class _Absence(NamedTuple):
-    """The beginning of a store's absence."""
+    """The cluster state at the time a store became unreachable."""
 
-    limit: int  # the lowest of the other stores
-    writes: float  # that they had served by then
+    limit: int  # the lowest log limit among the stores
+    writes: float  # total writes served by the other stores
 
 
 class Snapshots:
-    """Follows the absences of stores while the logs are short."""
+    """Tracks unreachable stores while the Raft log limit is lowered, and sends them snapshots when they rejoin."""
 
     def __init__(self, kernel: SimKernel, raft: Raft) -> None:
         self._kernel = kernel
@@ -34,7 +35,7 @@ class Snapshots:
         self._absences: dict[int, _Absence] = {}  # by store
 
     def refresh(self) -> None:
-        """Note who has left, and send snapshots to those that are back. The kernel calls this after every change."""
+        """Track stores that have left, and send snapshots to those that have rejoined. Called after every change."""
         stores = self._raft.stores.values()
         limit = min((int(str(node.config.get(LIMIT_SETTING, DEFAULT_LIMIT))) for node in stores), default=DEFAULT_LIMIT)
         if limit >= DEFAULT_LIMIT and not self._absences:

@@ -1,4 +1,4 @@
-"""The round trips between the stores."""
+"""Models TiKV's network inspections between stores, and the resulting round-trip metrics and slow scores."""
 
 from __future__ import annotations
 
@@ -11,16 +11,16 @@ from .raft import Raft
 RTT_BOUNDS_S = (0.0005, 0.001, 0.002, 0.004, 0.016, 0.064, 0.256, 1.0, 4.0)
 INSPECT_HZ = 10.0  # docs/facts/tikv.md 2.5: stores inspect each other every 100 ms
 RTT_S = 0.0004
-MIN_COUNTED_S = 0.1  # quicker tests of a link are not counted (docs/facts/tikv.md 2.5)
-CUT_LINK_S = 3.2  # what the tests of a link take that is cut while both stores live
+MIN_COUNTED_S = 0.1  # faster inspections are not recorded (docs/facts/tikv.md 2.5)
+CUT_LINK_S = 3.2  # inspection duration across a partition between two running stores
 SCORE_ROUND_S = 3.0  # a link's slow score doubles each round
-SCORE_FALL_S = 6.0  # the score loses a point in this time
+SCORE_FALL_S = 6.0  # time for the score to drop by one point
 MAX_SCORE = 100
-MAX_INSPECTED_STORES = 16  # the matrix of round trips is left out for more stores
+MAX_INSPECTED_STORES = 16  # round-trip metrics are omitted in larger clusters
 
 
 class LinkScore:
-    """The slow score of a link, from 1 to 100: it rises while tests take seconds, and falls for ten minutes."""
+    """A link's slow score, from 1 to 100. It rises while inspections are slow, and decays over ten minutes."""
 
     def __init__(self) -> None:
         self._value = 1.0
@@ -28,7 +28,7 @@ class LinkScore:
         self._is_rising = False
 
     def set_late(self, now: float, is_late: bool) -> None:
-        """Note whether the tests take seconds from now on."""
+        """Set whether inspections are slow, effective from `now`."""
         if is_late is not self._is_rising:
             self._value = float(self.get_value(now))
             self._updated_at = now
@@ -42,8 +42,7 @@ class LinkScore:
 
 
 class Inspections:
-    """The tests that stores make of their links, by source and target: meters of count, seconds and buckets, and the
-    score that follows from them."""
+    """The network inspection histograms and slow scores for each (source, target) pair of stores."""
 
     def __init__(self) -> None:
         self.count: dict[tuple[int, int], Meter] = {}
@@ -53,12 +52,12 @@ class Inspections:
         self._lost_links: set[tuple[int, int]] = set()
 
     def list_scores(self, source: int, now: float) -> dict[int, int]:
-        """Return the scores above 1 that a store gives its links, by the other store."""
+        """Return a store's elevated link scores, keyed by peer store ID."""
         scores = {target: score.get_value(now) for (store, target), score in self._scores.items() if store == source}
         return {target: value for target, value in scores.items() if value > 1}
 
     def refresh(self, raft: Raft, now: float) -> None:
-        """Update the rates after a change of the world. Only late tests are counted; a dead store refuses them."""
+        """Update the rates after the world has changed. Only slow inspections count, and a dead store fails fast."""
         stores = raft.stores
         if len(stores) > MAX_INSPECTED_STORES:
             return
@@ -95,7 +94,7 @@ class Inspections:
             meter.set_rate(now, rate * 0.5 * (1 + math.erf((math.log(bound) - middle) / (0.4 * math.sqrt(2)))))
 
     def reset_store(self, source: int, now: float) -> None:
-        """Count from zero for a restarted store."""
+        """Reset the counters of a restarted store."""
         for key, meter in self.count.items():
             if key[0] == source:
                 for counter in (meter, self.seconds[key], *self.buckets[key]):

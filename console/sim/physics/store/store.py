@@ -1,4 +1,4 @@
-"""One TiKV store: its process from start to exit, its heartbeats to PD, and its own counters."""
+"""Models one TiKV store's process lifecycle, PD heartbeats and disk checks."""
 
 from __future__ import annotations
 
@@ -17,41 +17,38 @@ from .numbers import STATUS_PORT, STORE_PORT, StoreCounters
 HEARTBEAT_PERIOD_S = 10.0  # docs/facts/tikv.md 2.2: store heartbeat
 BOOT_S = (2.0, 4.0)  # docs/facts/tikv.md 6.2: joined 2-5 s after PD is ready
 JOIN_RETRY_S = 0.3  # docs/facts/tikv.md 2.2: PD client retry, unlimited
-# A heartbeat that did not reach PD is repeated for a while (pd_client retries with every reconnect), and then waits for
-# its next period: tests/records/kill_pd_leader, where stores were back within 1 s of the new leader.
+# A failed heartbeat is retried for a while (pd_client retries on every reconnect) before waiting for the next period.
+# In tests/records/kill_pd_leader, stores reported within 1s of the new leader's election.
 HEARTBEAT_RETRY_S = 0.4
-HEARTBEAT_THREADS = 5  # threads of the store that pass on a heartbeat
+HEARTBEAT_THREADS = 5  # number of threads that handle a heartbeat, each of which may wait for CPU
 HEARTBEAT_RETRY_LIMIT_S = 6.0
 GRACEFUL_SHUTDOWN_S = 20.0  # docs/facts/tikv.md 2.2: server.graceful-shutdown-timeout
 EXIT_S = (0.15, 0.4)
 DISK_HANG_TIMEOUT_S = 60.0  # docs/facts/tikv.md 3.5: raftstore.disk-hang-timeout
-FAIL_FAST_DELAY_S = 1.6  # until the next test of the disk has begun, and its checker has looked
+FAIL_FAST_DELAY_S = 1.6  # time for the next disk probe to start and be checked
 SIGHUP = 1
 SIGINT = 2
 SIGTERM = 15
 
 
 class StoreRegistry(Protocol):
-    """The calls that a store makes to PD."""
+    """The PD interface that a store uses."""
 
     def find_leader_for(self, asker: SimContainer) -> object | None:
-        """Return PD's leader if this container reaches it."""
+        """Return the PD leader if the container can reach it, or None."""
 
     def count_regions(self, store: int) -> int:
-        """Return how many regions of a store PD knows."""
+        """Return the store's region count according to PD."""
 
     def register_store(self, node: StoreNode) -> None:
         """Register a store that has started."""
 
     def receive_heartbeat(self, node: StoreNode) -> bool:
-        """Take a store's heartbeat, and return whether it arrived."""
+        """Deliver a store heartbeat, and return whether it reached PD."""
 
 
 class StoreNode:
-    """A simulated TiKV store.
-
-    It is the `ContainerProcess` of its container.
-    """
+    """A simulated TiKV store. Implements `ContainerProcess`."""
 
     def __init__(self, kernel: SimKernel, engine: SimEngine, id: int, name: str) -> None:  # noqa: A002 - PD's word
         self.kernel = kernel
@@ -66,34 +63,34 @@ class StoreNode:
         self.joined = False
         self.stopping = False
         self.grpc_paused = False
-        self.config: dict[str, object] = {}  # changes by its status port
+        self.config: dict[str, object] = {}  # settings changed through the status port
         self.started_wall = 0
         self.disk = Disk(kernel.spec.store_disk)
         self.hung_since = 0.0
         self.slow_score = SlowScore(kernel, self.disk, self.send_heartbeat_now)
         self.meters = Meters()
         self.counters = StoreCounters()
-        self.labels: dict[str, str] = {}  # of its configuration file
+        self.labels: dict[str, str] = {}  # labels from the config file
         self.pd_failures = 0
         self._generation = 0
         self._next_heartbeat = 0.0
         self.on_join: list[Callable[[StoreNode], None]] = []
 
-    # -- questions -------------------------------------------------------------------------------------------------
+    # -- state -----------------------------------------------------------------------------------------------------
 
     @property
     def serving(self) -> bool:
-        """Whether the store is part of the cluster, gets CPU time and has its gRPC port open."""
+        """Whether the store has joined the cluster, is not paused and has its gRPC port open."""
         return self.joined and not self.grpc_paused and self.container.running
 
     @property
     def replicating(self) -> bool:
-        """Whether the store takes part in its Raft groups, for which it has to write its log."""
+        """Whether the store is serving and can write its Raft log."""
         return self.serving and not self.disk.hung
 
     @property
     def undisturbed(self) -> bool:
-        """Whether the store serves over an unaltered network, so that its connections need not be checked."""
+        """Whether the store is replicating and has no network faults, so connection checks can be skipped."""
         container = self.container
         return (
             self.replicating
@@ -104,13 +101,13 @@ class StoreNode:
     def is_listening(self, port: int, /) -> bool:
         """Return whether the port is open.
 
-        Both open when the store has joined; the gRPC port can be closed separately (3.1).
+        Both ports open once the store has joined. The gRPC port can be closed separately (docs/facts/tikv.md 3.1).
         """
         if port == STATUS_PORT:
             return self.joined
         return port == STORE_PORT and self.joined and not self.grpc_paused
 
-    # -- life ------------------------------------------------------------------------------------------------------
+    # -- lifecycle -------------------------------------------------------------------------------------------------
 
     def start(self) -> None:
         """Start the process, which opens its ports only after it has joined PD."""
@@ -126,7 +123,7 @@ class StoreNode:
         self.kernel.call_later(boot, lambda: self._join_cluster(generation))
 
     def start_joined(self, phase: float) -> None:
-        """Mark the store as running since before the world began; its next heartbeat is at `phase`."""
+        """Mark the store as already running when the simulation begins, with its first heartbeat after `phase`."""
         self._generation += 1
         generation = self._generation
         self.joined = True
@@ -149,13 +146,13 @@ class StoreNode:
         self.pd.register_store(self)
         for hook in self.on_join:
             hook(self)
-        # TiKV beats at once when it starts (its test store_heartbeat_after_start), then on its own period.
+        # TiKV sends a heartbeat immediately on startup (see its store_heartbeat_after_start test).
         self._schedule_heartbeat(generation, 0.05)
         self._check_disk(generation)
         self._write_gauges(generation)
 
     def _write_gauges(self, generation: int) -> None:
-        """Write the gauges at a period of their own, which begins with the process."""
+        """Update the gauges now and every `GAUGE_PERIOD_S` while the process lives."""
         if generation != self._generation:
             return
         self.kernel.call_later(GAUGE_PERIOD_S, lambda: self._write_gauges(generation))
@@ -167,8 +164,7 @@ class StoreNode:
         self.write_log("INFO", f'server.rs:412] ["TiKV is ready to serve"] [store_id={self.id}')
 
     def handle_signal(self, number: int) -> None:
-        """Handle SIGTERM by moving leaders away first, SIGINT and SIGHUP by an orderly stop at once; ignore the
-        others."""
+        """Drain leaders and exit on SIGTERM, or exit without draining on SIGINT and SIGHUP. Ignore other signals."""
         if number == SIGTERM and self.joined and not self.stopping:
             self.stopping = True
             self.write_log("INFO", 'signal_handler.rs:20] ["receive signal Terminated, shutting down"')
@@ -198,11 +194,11 @@ class StoreNode:
         """Close the ports and stop the counters."""
         self._generation += 1
         self.joined = self.stopping = self.grpc_paused = False
-        self.disk.hung = False  # whatever held the syncs of the process has ended with it
+        self.disk.hung = False  # a disk hang ends with the process
         self.meters.stop(self.kernel.now)
 
     def handle_pause(self, paused: bool) -> None:
-        """Send the missed heartbeat soon after a thaw."""
+        """Send any missed heartbeat shortly after an unpause."""
         if not paused and self.joined and self._next_heartbeat <= self.kernel.now:
             self._schedule_heartbeat(self._generation, self.kernel.chance("store").uniform(0.05, 0.5))
 
@@ -261,7 +257,7 @@ class StoreNode:
             self.write_log("WARN", f'server.rs:1550] ["disk usage {states[0]}->{states[1]}"')
 
     def set_disk(self, **changes: float | int | bool) -> None:
-        """Change fields of `Disk`, for faults without an engine call."""
+        """Set attributes on the store's `Disk` to simulate a disk fault."""
         was_hung = self.disk.hung
         with self.kernel.change():
             for name, value in changes.items():
@@ -272,7 +268,7 @@ class StoreNode:
             self.kernel.call_later(DISK_HANG_TIMEOUT_S + FAIL_FAST_DELAY_S, self._end_if_still_hung)
 
     def count_disk_probes(self) -> int:
-        """Return how many tests of its disk the process has finished; it makes one a second."""
+        """Return the number of completed disk probes. The store runs one per second."""
         until = self.hung_since if self.disk.hung else self.kernel.now
         return max(0, int(until - (self.container.started_at or 0.0)))
 
@@ -285,7 +281,7 @@ class StoreNode:
     # -- log -------------------------------------------------------------------------------------------------------
 
     def write_log(self, level: str, text: str) -> None:
-        """Write a line of TiKV's own log."""
+        """Write a line to the store's log."""
         self.container.log.write(
             self.kernel.get_wall_time_ns(),
             format_log_line(self.container.read_clock(self.kernel), level, text),

@@ -1,9 +1,8 @@
-"""An Anthropic-compatible Messages endpoint, which streams a made-up answer without a model.
+"""A mock Anthropic Messages endpoint that streams canned responses without a model.
 
-It also serves Chat Completions, as llama.cpp and Ollama do. Facts: docs/facts/diagnosis.md 2.2, 2.5 to 2.7.
-
-Its responses name the first component and fault whose words the prompt contains. That is enough to test how answers are
-streamed, shown and scored, and useless as a diagnosis.
+It also serves the Chat Completions API of llama.cpp and Ollama (docs/facts/diagnosis.md 2.2, 2.5 to 2.7). Responses
+name the first component and fault found in the prompt. This is enough to test streaming, display and scoring, but it is
+not a real diagnosis.
 """
 
 from __future__ import annotations
@@ -33,8 +32,7 @@ _TEXT_BY_FIELD = {
 
 
 def fill_schema(schema: Any, prompt: str) -> Any:
-    """Build an instance of the schema: required properties in order, enums by the first value that the prompt
-    mentions."""
+    """Build a value that satisfies the JSON schema. Enums use the first value mentioned in the prompt."""
     match = _COMPONENT_PATTERN.search(prompt)
     return _fill_value(schema, "", prompt, match[0] if match else "tikv1", 0)
 
@@ -59,7 +57,7 @@ def _fill_value(schema: Any, name: str, prompt: str, component: str, depth: int)
 
 
 def _choose_value(values: list[Any], prompt: str) -> Any:
-    """Return the first value whose text the prompt contains, or else the first."""
+    """Return the first value that appears in the prompt, falling back to the first value."""
     lowered_prompt = prompt.lower()
     return next(
         (v for v in values if isinstance(v, str) and re.search(rf"\b{re.escape(v)}\b", lowered_prompt)), values[0]
@@ -80,7 +78,7 @@ def _write_text(name: str, component: str) -> str:
     return _TEXT_BY_FIELD.get(name, f"{name or 'text'} of {component}").format(component=component)
 
 
-DELTA_CHARACTERS = 14  # characters of a delta
+DELTA_CHARACTERS = 14  # characters per streamed delta
 CHAT_PATH = "/v1/chat/completions"
 
 
@@ -91,8 +89,8 @@ class ModelEndpoint:
     """Serves `/v1/messages` and `/v1/chat/completions`.
 
     Args:
-        pace_s: Real seconds between two deltas.
-        write_text: Builds the text for a request that asks for no JSON, from its body.
+        pace_s: The delay between deltas, in real seconds.
+        write_text: Builds the response text from the request body, for requests without a JSON schema.
     """
 
     def __init__(self, pace_s: float = 0.01, write_text: Callable[[dict[str, Any]], str] | None = None) -> None:
@@ -101,7 +99,7 @@ class ModelEndpoint:
         self._count = 0
 
     async def handle(self, request: web.BaseRequest) -> web.StreamResponse:
-        """Answer one request."""
+        """Validate a request and send a JSON or streamed response."""
         try:
             question = await read_request(request)
             body = json.loads(question.body or b"{}")
@@ -158,7 +156,7 @@ class ModelEndpoint:
         return [{"type": "message_start", "message": {**self._build_message(body), "content": []}}, {"type": "ping"}]
 
     async def _generate_text(self, text: str, index: int) -> AsyncIterator[Event]:
-        """Generate the start of the block with this index, and its deltas."""
+        """Yield the start event and text deltas for the content block at `index`."""
         yield {"type": "content_block_start", "index": index, "content_block": {"type": "text", "text": ""}}
         for offset in range(0, len(text), DELTA_CHARACTERS):
             delta = {"type": "text_delta", "text": text[offset : offset + DELTA_CHARACTERS]}
@@ -206,7 +204,7 @@ class ModelEndpoint:
 
 
 def list_closing_events(index: int, reason: str, tokens: int) -> list[Event]:
-    """Return the events that end the block with this index, and the message."""
+    """Return the events that close the content block at `index` and end the message."""
     return [
         {"type": "content_block_stop", "index": index},
         build_message_delta(reason, tokens),
@@ -215,14 +213,14 @@ def list_closing_events(index: int, reason: str, tokens: int) -> list[Event]:
 
 
 def encode_event(event: Event, path: str, body: dict[str, Any]) -> bytes:
-    """Return an event as the API at this path sends it."""
+    """Encode an event as server-sent events, in the format of the API at `path`."""
     if path == CHAT_PATH:
         return "".join(f"data: {data}\n\n" for data in _to_chat_events(event, body)).encode()
     return f"event: {event['type']}\ndata: {json.dumps(event)}\n\n".encode()
 
 
 def _to_chat_events(event: dict[str, Any], body: dict[str, Any]) -> list[str]:
-    """Return the data that llama.cpp sends in the place of an event of the Messages API."""
+    """Convert a Messages API event to the equivalent llama.cpp Chat Completions chunks."""
 
     def encode_choice(delta: dict[str, Any], finish: str | None = None) -> str:
         return json.dumps({"choices": [{"finish_reason": finish, "index": 0, "delta": delta}]})
@@ -243,6 +241,6 @@ def _to_chat_events(event: dict[str, Any], body: dict[str, Any]) -> list[str]:
 
 
 def build_message_delta(reason: str, tokens: int, **more: Any) -> Event:
-    """Return the event that says why a message ends."""
+    """Build the `message_delta` event with the stop reason and token usage."""
     delta = {"stop_reason": reason, "stop_sequence": None, **more}
     return {"type": "message_delta", "delta": delta, "usage": {"output_tokens": max(1, tokens)}}

@@ -1,1 +1,1 @@
-"""The Docker Engine API over the simulated engine."""
+"""The Docker Engine API, backed by the simulated engine."""

@@ -1,4 +1,4 @@
-"""The Docker Engine API over the simulated engine: it passes requests to their handlers, and answers errors."""
+"""Routes Docker Engine API requests to their handlers, checks the API version and converts errors to responses."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ _VERSIONED_PATH = re.compile(r"/v(\d+)\.(\d+)(/.*)")
 
 
 class DockerApi:
-    """Answers requests to the engine."""
+    """The HTTP handler for one simulated Docker engine."""
 
     def __init__(self, world: World, clock: SimClock, profile: EngineProfile = DEFAULT_PROFILE, host: str = "") -> None:
         self.world = world
@@ -45,7 +45,7 @@ class DockerApi:
         self._routes = tuple((method, re.compile(path), handler) for method, path, handler in routes)
 
     async def handle(self, request: web.BaseRequest) -> web.StreamResponse:
-        """Answer one request; refusals have the engine's words."""
+        """Handle one request. Error responses use Docker's wording."""
         try:
             question = await read_request(request)
         except BodyTooLongError as error:
@@ -63,7 +63,7 @@ class DockerApi:
         return self._apply_profile(path, await self._dispatch_request(request, question, path))
 
     def _apply_profile(self, path: str, response: web.StreamResponse) -> web.StreamResponse:
-        """Return the response in the form of the engine version that the profile imitates."""
+        """Adapt the response to the engine version that the profile imitates."""
         if response.prepared or self._profile is DEFAULT_PROFILE:
             return response
         response.headers["Api-Version"] = format_version(self._profile.api)
@@ -79,7 +79,7 @@ class DockerApi:
         return response
 
     def _refuse_version(self, api: tuple[int, int]) -> web.Response | None:
-        """Refuse a client that is too new or too old for the engine; return None for others."""
+        """Return an error response if the client's API version is unsupported, or None."""
         profile = self._profile
         asked_for = f"client version {api[0]}.{api[1]}"
         if api > profile.api:
@@ -91,7 +91,7 @@ class DockerApi:
             return None
         message = f"{asked_for} is too old. Minimum supported API version is {format_version(profile.oldest_api)}, "
         message += "please upgrade your client to a newer version"
-        if profile.api < (1, 44):  # older engines answer this as bare text
+        if profile.api < (1, 44):  # older engines send this error as plain text
             return web.Response(status=400, text=message, headers=ENGINE_HEADERS)
         return build_json_response({"message": message}, 400)
 
@@ -103,6 +103,6 @@ class DockerApi:
                     return await handler(DockerCall(request, question, match.groups()))
                 except EngineRefusalError as error:
                     return answer_refusal(error)
-                except (ConnectionError, TimeoutError):  # the client has disconnected, or does not read
+                except (ConnectionError, TimeoutError):  # the client disconnected or stopped reading
                     return hang_up(request)
         return web.Response(status=404, body=b'{"message":"page not found"}\n', content_type="application/json")

@@ -1,4 +1,4 @@
-"""Request bodies for the engine: decoded, checked field by field, and refused in Go's words."""
+"""Decodes and validates Docker API request bodies, with the same error messages as Go's JSON decoder."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ def _build_type_error(value: Any, struct: str, field: str, kind: str) -> EngineR
 
 
 def read_integer(body: dict[str, Any], field: str, struct: str) -> int:
-    """Read a whole number; return 0 if it is missing."""
+    """Read an integer field, defaulting to 0."""
     value = body.get(field)
     if value is None:
         return 0
@@ -62,7 +62,7 @@ def read_integer(body: dict[str, Any], field: str, struct: str) -> int:
 
 
 def read_text(body: dict[str, Any], field: str, struct: str) -> str:
-    """Read a string; return an empty one if it is missing."""
+    """Read a string field, defaulting to an empty string."""
     value = body.get(field)
     if value is None:
         return ""
@@ -72,7 +72,7 @@ def read_text(body: dict[str, Any], field: str, struct: str) -> str:
 
 
 def read_flag(body: dict[str, Any], field: str, struct: str) -> bool:
-    """Read a bool; return False if it is missing."""
+    """Read a boolean field, defaulting to False."""
     value = body.get(field)
     if value is None:
         return False
@@ -82,7 +82,7 @@ def read_flag(body: dict[str, Any], field: str, struct: str) -> bool:
 
 
 def read_strings(body: dict[str, Any], field: str, struct: str) -> tuple[str, ...]:
-    """Read a list of strings; a single string is a list of one."""
+    """Read a list of strings. A single string is treated as a one-item list."""
     value = body.get(field)
     if value is None:
         return ()
@@ -94,7 +94,7 @@ def read_strings(body: dict[str, Any], field: str, struct: str) -> tuple[str, ..
 
 
 def read_object(body: dict[str, Any], field: str, struct: str) -> dict[str, Any]:
-    """Read an object; return an empty one if it is missing."""
+    """Read an object field, defaulting to an empty dict."""
     value = body.get(field)
     if value is None:
         return {}
@@ -104,7 +104,7 @@ def read_object(body: dict[str, Any], field: str, struct: str) -> dict[str, Any]
 
 
 def read_limits(body: dict[str, Any], struct: str) -> dict[str, int | str]:
-    """Read the resource fields of an update or a HostConfig, as fields of `ContainerLimits`."""
+    """Convert the resource fields of an update request or HostConfig to `ContainerLimits` fields."""
     changes: dict[str, int | str] = {
         own_field: read_integer(body, engine_field, struct) for engine_field, own_field in LIMIT_FIELDS.items()
     }

@@ -1,4 +1,4 @@
-"""Common parts of the engine's API: a request in progress, and answers with the engine's headers."""
+"""Shared request, response and routing helpers for the Docker API handlers."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ _MAX_QUERY_NUMBER = 86_400.0
 
 
 def build_json_response(value: Any, status: int = 200) -> web.Response:
-    """Return a JSON answer, with the newline that Go's encoder adds."""
+    """Build a JSON response with the trailing newline that Go's encoder adds."""
     body = json.dumps(value, separators=(",", ":"), ensure_ascii=False).encode() + b"\n"
     return web.Response(status=status, body=body, headers={**ENGINE_HEADERS, "Content-Type": "application/json"})
 
@@ -37,12 +37,12 @@ def build_empty_response(status: int) -> web.Response:
 
 
 def answer_refusal(error: EngineRefusalError) -> web.Response:
-    """Return the response for a refusal of the engine."""
+    """Convert an engine error to a JSON error response."""
     return build_json_response({"message": error.message}, error.status)
 
 
 class DockerCall:
-    """A request in progress."""
+    """A Docker API request with the values captured from its path."""
 
     def __init__(self, request: web.BaseRequest, question: WireRequest, part: tuple[str, ...]) -> None:
         self.request = request
@@ -50,9 +50,9 @@ class DockerCall:
         self.path_parts = part
 
     def read_number(self, name: str) -> float | None:
-        """Read an integer of the query; return None if it is missing.
+        """Read an integer query parameter, or return None if it is missing.
 
-        Raises EngineRefusalError 500 as Go's Atoi does.
+        Raises `EngineRefusalError` (500) with Go's `Atoi` message if it is invalid.
         """
         text = self.wire_request.get_parameter(name)
         if not text:
@@ -62,41 +62,41 @@ class DockerCall:
         return min(_MAX_QUERY_NUMBER, float(text))
 
     def is_on(self, name: str, default: bool = False) -> bool:
-        """Read a switch of the query as the engine does."""
+        """Read a boolean query parameter using Docker's rules."""
         text = self.wire_request.get_parameter(name).strip().lower()
         return default if name not in self.wire_request.query else text not in ("", "0", "no", "false", "none")
 
 
 Handler = Callable[[DockerCall], Awaitable[web.StreamResponse]]
-Route = tuple[str, str, Handler]  # method, pattern of the path below the version, handler
+Route = tuple[str, str, Handler]  # (method, path pattern without the version prefix, handler)
 
 
 class ApiPart:
-    """A part of the API."""
+    """Base class for a group of related Docker API handlers."""
 
-    host = ""  # the machine of this engine, if the cluster has several: it serves the containers there
+    host = ""  # in a multi-host cluster, only this host's containers are served
 
     def __init__(self, world: World, clock: SimClock) -> None:
         self.world = world
         self.clock = clock
 
     def list_routes(self) -> list[Route]:
-        """List the routes of this part."""
+        """Return the routes that this class handles."""
         return []
 
     def find_container(self, call: DockerCall) -> SimContainer:
-        """Find the container in the path. Raises EngineRefusalError 404."""
+        """Find the container named in the request path. Raises `EngineRefusalError` (404) if not found."""
         container = self.world.engine.find_container(call.path_parts[0])
         if not self.serves(container.host):
             raise EngineRefusalError(404, f"No such container: {call.path_parts[0]}")
         return container
 
     def serves(self, host: str) -> bool:
-        """Return whether this engine runs the containers of a host."""
+        """Return whether this engine manages the containers on `host`."""
         return self.host in ("", host)
 
     async def answer_when_done(self, op: SimOperation | None, status: int = 204) -> web.Response:
-        """Answer when the operation has ended; None, for an operation that was not needed, is 304."""
+        """Respond with `status` once the operation completes, or with 304 if `op` is None."""
         if op is None:
             return build_empty_response(304)
         await self.clock.wait_for(op)

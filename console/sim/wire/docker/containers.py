@@ -1,4 +1,4 @@
-"""Containers over the API: list, create, inspect, and all calls on their processes."""
+"""Docker API handlers for listing, creating, inspecting and controlling containers."""
 
 from __future__ import annotations
 
@@ -19,14 +19,14 @@ from .views import build_inspection, build_list_entry
 
 
 class ContainerApi(ApiPart):
-    """`/containers/...`, except for streams."""
+    """Handles the non-streaming `/containers/...` endpoints."""
 
     def __init__(self, world: World, clock: SimClock, output: OutputApi) -> None:
         super().__init__(world, clock)
         self._output = output
 
     def list_routes(self) -> list[Route]:
-        """List the routes of this part."""
+        """Return the container routes."""
         one = r"/containers/([^/]+)"
         return [
             ("GET", r"/containers/json", self.list_containers),
@@ -44,7 +44,7 @@ class ContainerApi(ApiPart):
         ]
 
     async def list_containers(self, call: DockerCall) -> web.Response:
-        """`/containers/json`."""
+        """Handle `GET /containers/json`."""
         filters = parse_filters(call.wire_request.get_parameter("filters"))
         containers = filter_containers(self.world, filters, call.is_on("all"))
         limit = call.read_number("limit")
@@ -53,17 +53,17 @@ class ContainerApi(ApiPart):
         return build_json_response([build_list_entry(self.world, c) for c in containers if self.serves(c.host)])
 
     async def create_container(self, call: DockerCall) -> web.Response:
-        """`/containers/create`."""
+        """Handle `POST /containers/create`."""
         container = create_container(self.world, call.wire_request.get_parameter("name"), call.wire_request.body)
         container.host = self.host
         return build_json_response({"Id": container.id, "Warnings": []}, 201)
 
     async def inspect_container(self, call: DockerCall) -> web.Response:
-        """`/containers/x/json`."""
+        """Handle `GET /containers/x/json`."""
         return build_json_response(build_inspection(self.world, self.find_container(call)))
 
     async def list_processes(self, call: DockerCall) -> web.Response:
-        """`/containers/x/top`."""
+        """Handle `GET /containers/x/top`."""
         container = self.find_container(call)
         if not container.alive:
             raise EngineRefusalError(409, f"Container {container.id} is not running")
@@ -74,16 +74,16 @@ class ContainerApi(ApiPart):
         )
 
     async def kill(self, call: DockerCall) -> web.Response:
-        """`/containers/x/kill`."""
+        """Handle `POST /containers/x/kill`."""
         number = parse_signal(call.wire_request.get_parameter("signal"))
         return await self.answer_when_done(self.world.calls.kill(self.find_container(call), number))
 
     async def stop(self, call: DockerCall) -> web.Response:
-        """`/containers/x/stop`."""
+        """Handle `POST /containers/x/stop`."""
         return await self.answer_when_done(self.world.calls.stop(self.find_container(call), call.read_number("t")))
 
     async def start(self, call: DockerCall) -> web.Response:
-        """`/containers/x/start`."""
+        """Handle `POST /containers/x/start`."""
         container = self.find_container(call)
         if not container.alive and (reason := find_start_error(self.world, container)):
             self._record_failed_start(container, reason)
@@ -91,30 +91,29 @@ class ContainerApi(ApiPart):
         return await self.answer_when_done(self.world.calls.start(container))
 
     async def restart(self, call: DockerCall) -> web.Response:
-        """`/containers/x/restart`."""
+        """Handle `POST /containers/x/restart`."""
         return await self.answer_when_done(self.world.calls.restart(self.find_container(call), call.read_number("t")))
 
     async def pause(self, call: DockerCall) -> web.Response:
-        """`/containers/x/pause`."""
+        """Handle `POST /containers/x/pause`."""
         return await self.answer_when_done(self.world.calls.pause(self.find_container(call)))
 
     async def unpause(self, call: DockerCall) -> web.Response:
-        """`/containers/x/unpause`."""
+        """Handle `POST /containers/x/unpause`."""
         return await self.answer_when_done(self.world.calls.unpause(self.find_container(call)))
 
     async def update(self, call: DockerCall) -> web.Response:
-        """`/containers/x/update`."""
+        """Handle `POST /containers/x/update`."""
         changes = bodies.read_limits(bodies.decode_object(call.wire_request.body), "UpdateConfig")
         await self.clock.wait_for(self.world.calls.update(self.find_container(call), changes))
         return build_json_response({"Warnings": None})
 
     async def remove(self, call: DockerCall) -> web.Response:
-        """`DELETE /containers/x`."""
+        """Handle `DELETE /containers/x`."""
         return await self.answer_when_done(self.world.calls.remove(self.find_container(call), call.is_on("force")))
 
     def _record_failed_start(self, container: SimContainer, reason: EngineRefusalError) -> None:
-        """Record that a container could not be started, and answer the clients that wait for its output or its
-        removal."""
+        """Record a failed start, close any attached streams and apply auto-removal."""
         container.exit_code = 127 if reason.status == 400 else 128
         container.error = reason.message
         self._output.end_attached(container)

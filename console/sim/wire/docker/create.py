@@ -1,4 +1,4 @@
-"""`POST /containers/create`: containers of API clients, above all helpers in the network namespace of a target."""
+"""Implements `POST /containers/create`, mainly for helper containers that share a target's network namespace."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ from console.sim.physics.world import World
 
 from .body import decode_object, read_flag, read_integer, read_limits, read_object, read_strings, read_text
 
-_BRIDGE_NAMES = {"": "bridge", "default": "bridge"}  # names by which a request may call the engine's own network
+_BRIDGE_NAMES = {"": "bridge", "default": "bridge"}  # aliases for the default bridge network
 NAME_PATTERN = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]+")
 
 
 def create_container(world: World, name: str, body: bytes) -> SimContainer:
-    """Create a container from a request. Raises EngineRefusalError as the engine answers."""
+    """Create a container from a request body. Raises `EngineRefusalError` if Docker would reject it."""
     config = decode_object(body)
     host = read_object(config, "HostConfig", "ContainerConfigWrapper")
     name = _choose_name(world, name)
@@ -62,13 +62,13 @@ def create_container(world: World, name: str, body: bytes) -> SimContainer:
 
 
 def _parse_volumes(binds: tuple[str, ...]) -> dict[str, str]:
-    """Return mount point -> name of the named volumes; folders of the host are not included."""
+    """Map mount points to named volumes, ignoring host bind mounts."""
     parts = [bind.split(":") for bind in binds]
     return {p[1]: p[0] for p in parts if len(p) >= 2 and not p[0].startswith("/")}
 
 
 def _find_volumes_owner(world: World, names: tuple[str, ...]) -> str:
-    """Return the id of the container whose volumes are mounted: the first one named, without its mode."""
+    """Return the ID of the first container in `VolumesFrom`, or an empty string."""
     return world.engine.find_container(names[0].split(":", 1)[0]).id if names else ""
 
 
@@ -95,7 +95,7 @@ def _set_network(world: World, container: SimContainer, mode: str, endpoints: di
         try:
             target = world.engine.find_container(mode.removeprefix("container:"))
         except EngineRefusalError:
-            return  # the engine reports the error at the start
+            return  # Docker reports this error when the container is started
         container.network_mode = f"container:{target.id}"
         container.shares_netns_of = target.shares_netns_of or target.id
         container.hostname = target.hostname
@@ -123,7 +123,7 @@ def _find_free_address(world: World, network: str, subnet: str) -> str:
 
 
 def find_start_error(world: World, container: SimContainer) -> EngineRefusalError | None:
-    """Return the reason why the container cannot start, in the engine's words, or None."""
+    """Return the error that Docker would report when starting the container, or None."""
     mode = container.network_mode
     if mode.startswith("container:"):
         ref = mode.removeprefix("container:")

@@ -1,4 +1,4 @@
-"""`GET /events`: one JSON object a line, as events happen."""
+"""Implements `GET /events`, which streams one JSON object per line."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from .stream import Pipe, write_pipe
 
 
 def build_event(event: SimEngineEvent) -> dict[str, Any]:
-    """Build an event in the engine's order of keys; only containers have the old fields status, id and from."""
+    """Build an event object in Docker's key order. Container events include the legacy `status`, `id` and `from`."""
     old = {}
     if event.kind == "container":
         old = {"status": event.action, "id": event.actor, "from": event.attributes.get("image", "")}
@@ -38,9 +38,9 @@ def _format_line(event: SimEngineEvent) -> bytes:
 
 
 def parse_timestamp_ns(text: str) -> int | None:
-    """Parse `1700000000` or `1700000000.5` as nanoseconds; None if empty.
+    """Parse Unix seconds such as `1700000000.5` into nanoseconds, or return None for an empty string.
 
-    Raises EngineRefusalError 500 as the engine does.
+    Raises `EngineRefusalError` (500) if the value is invalid.
     """
     if not text:
         return None
@@ -59,10 +59,12 @@ async def stream_events(
     filters: Filters,
     serves: Callable[[str], bool],
 ) -> None:
-    """Write past events since `since`, then new ones until `until` (Unix ns; None: without end).
+    """Stream past events from `since`, then live events until `until`.
+
+    Both times are in Unix nanoseconds. If `until` is None, the stream never ends.
 
     Args:
-        serves: Whether the engine runs the containers of a host.
+        serves: Returns whether this engine manages the containers on a given host.
     """
     pipe = Pipe()
 

@@ -1,4 +1,4 @@
-"""`exec` over the API."""
+"""Docker API handlers for `exec`."""
 
 from __future__ import annotations
 
@@ -12,16 +12,16 @@ from . import body as bodies
 from .call import ApiPart, DockerCall, Route, build_empty_response, build_json_response
 from .stream import RawStream, build_frame, wait_until_ended
 
-# Clients that read the response's head through a buffer lose data that comes in the same packet. The real engine is
-# never so fast, so wait a little of real time.
+# Clients that buffer the response headers lose output that arrives in the same packet. A real engine is never that
+# fast, so wait briefly in real time.
 UPGRADE_DELAY_S = 0.03
 
 
 class ExecApi(ApiPart):
-    """`/containers/x/exec` and `/exec/...`."""
+    """Handles `/containers/x/exec` and `/exec/...`."""
 
     def list_routes(self) -> list[Route]:
-        """List the routes of this part."""
+        """Return the exec routes."""
         return [
             ("POST", r"/containers/([^/]+)/exec", self.create_exec),
             ("POST", r"/exec/([^/]+)/start", self.start_exec),
@@ -30,11 +30,11 @@ class ExecApi(ApiPart):
         ]
 
     async def accept_resize(self, _call: DockerCall) -> web.Response:
-        """Accept the request without effect: there is no terminal to resize."""
+        """Accept and ignore a resize request, because there is no terminal."""
         return build_empty_response(200)
 
     async def create_exec(self, call: DockerCall) -> web.Response:
-        """`/containers/x/exec`."""
+        """Handle `POST /containers/x/exec`."""
         container = self.find_container(call)
         body = bodies.decode_object(call.wire_request.body)
         struct = "ExecConfig"
@@ -48,7 +48,7 @@ class ExecApi(ApiPart):
         return build_json_response({"Id": execution.id}, 201)
 
     async def start_exec(self, call: DockerCall) -> web.StreamResponse:
-        """`/exec/x/start`: detached, or with its raw output until it ends."""
+        """Handle `POST /exec/x/start`. Unless detached, stream the raw output until the program exits."""
         instance = self.world.execs.find_exec(call.path_parts[0])
         upgrade = "upgrade" in call.request.headers.get("Connection", "").lower()
         body = bodies.decode_object(call.wire_request.body) if call.wire_request.body.strip() else {}
@@ -79,7 +79,7 @@ class ExecApi(ApiPart):
         return web.StreamResponse()
 
     async def inspect_exec(self, call: DockerCall) -> web.Response:
-        """`/exec/x/json`."""
+        """Handle `GET /exec/x/json`."""
         instance = self.world.execs.find_exec(call.path_parts[0])
         return build_json_response(
             {

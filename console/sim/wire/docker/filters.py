@@ -1,4 +1,4 @@
-"""The engine's `filters` parameter: parsed, checked and applied."""
+"""Parses, validates and applies the Docker API's `filters` parameter."""
 
 from __future__ import annotations
 
@@ -19,9 +19,9 @@ CONTAINER_STATES = frozenset({"created", "restarting", "running", "removing", "p
 
 
 def parse_filters(text: str) -> Filters:
-    """Parse `{"label":["a=b"]}` or the older `{"label":{"a=b":true}}`.
+    """Parse `{"label":["a=b"]}` or the legacy form `{"label":{"a=b":true}}`.
 
-    Raises EngineRefusalError as the engine answers.
+    Raises `EngineRefusalError` if the filter is malformed.
     """
     if not text:
         return {}
@@ -63,7 +63,10 @@ def _is_found(pattern: str, text: str) -> bool:
 
 
 def filter_containers(world: World, filters: Filters, everything: bool) -> list[SimContainer]:
-    """Return the containers of a list, newest first. Raises EngineRefusalError 400 for an unknown filter or state."""
+    """Return the matching containers, newest first.
+
+    Raises `EngineRefusalError` (400) for an unknown filter or state.
+    """
     for key in filters:
         if key not in CONTAINER_KEYS:
             raise EngineRefusalError(400, f"Invalid filter '{key}'")

@@ -1,4 +1,4 @@
-"""`GET /containers/x/logs`: the output of a container in frames, past and future."""
+"""Implements `GET /containers/x/logs`, which streams past and live output as multiplexed frames."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from .stream import Pipe, build_frame, write_pipe
 
 
 class LogQuery(Struct, frozen=True):
-    """The lines of a log that a client requests."""
+    """The parameters of a logs request."""
 
     stdout: bool
     stderr: bool
@@ -28,25 +28,25 @@ class LogQuery(Struct, frozen=True):
     until: int | None
 
     def is_match(self, line: LogLine) -> bool:
-        """Return whether this line is requested."""
+        """Return whether the line matches the requested streams and time range."""
         stream = self.stdout if line.stream == 1 else self.stderr
         late_enough = self.since is None or line.at_ns >= self.since
         return stream and late_enough and (self.until is None or line.at_ns <= self.until)
 
     def build_line_frame(self, line: LogLine) -> bytes:
-        """Return the line in the form in which it is sent."""
+        """Encode the line as a frame, with a timestamp if requested."""
         stamp = f"{format_nine_digits(line.at_ns)} " if self.timestamps else ""
         return build_frame(line.stream, f"{stamp}{line.text}\n".encode())
 
 
 def format_nine_digits(at_ns: int) -> str:
-    """Format the time stamp of a log line, which always has nine digits."""
+    """Format a log timestamp as RFC 3339 with exactly nine fractional digits."""
     head, _, rest = format_rfc3339_ns(at_ns).removesuffix("Z").partition(".")
     return f"{head}.{rest:0<9}Z"
 
 
 def parse_log_query(request: WireRequest) -> LogQuery:
-    """Parse the query. Raises EngineRefusalError 400 if no stream is chosen."""
+    """Parse the query parameters. Raises `EngineRefusalError` (400) if neither stdout nor stderr is selected."""
 
     def is_on(name: str) -> bool:
         return request.get_parameter(name).lower() not in ("", "0", "no", "false", "none")
@@ -66,7 +66,7 @@ def parse_log_query(request: WireRequest) -> LogQuery:
 
 
 async def stream_logs(world: World, container: SimContainer, query: LogQuery, response: web.StreamResponse) -> None:
-    """Write the requested past lines, then new ones until the container ends."""
+    """Write the matching past lines and, if following, new lines until the container exits."""
     past = [line for line in container.log if query.is_match(line)]
     if query.tail is not None:
         past = past[-query.tail :] if query.tail else []

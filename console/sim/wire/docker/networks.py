@@ -1,4 +1,4 @@
-"""Networks, images and volumes over the API."""
+"""Docker API handlers for networks, images and volumes."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ from .views import build_image, build_image_entry, build_network, build_volume
 
 
 class NetworkApi(ApiPart):
-    """`/networks`, `/images`, `/volumes`."""
+    """Handles `/networks`, `/images` and `/volumes`."""
 
     def list_routes(self) -> list[Route]:
-        """List the routes of this part."""
+        """Return the network, image and volume routes."""
         return [
             ("GET", r"/networks", self.list_networks),
             ("GET", r"/networks/([^/]+)", self.inspect_network),
@@ -29,7 +29,7 @@ class NetworkApi(ApiPart):
         ]
 
     async def list_networks(self, call: DockerCall) -> web.Response:
-        """`/networks`."""
+        """Handle `GET /networks`."""
         filters = parse_filters(call.wire_request.get_parameter("filters"))
         names = filters.get("name")
         ids = filters.get("id")
@@ -44,13 +44,13 @@ class NetworkApi(ApiPart):
         return build_json_response([build_network(self.world, n, detailed=False) for n in networks])
 
     async def inspect_network(self, call: DockerCall) -> web.Response:
-        """`/networks/x`."""
+        """Handle `GET /networks/x`."""
         return build_json_response(
             build_network(self.world, self.world.engine.find_network(call.path_parts[0]), detailed=True)
         )
 
     async def connect(self, call: DockerCall) -> web.Response:
-        """`/networks/x/connect`."""
+        """Handle `POST /networks/x/connect`."""
         body = bodies.decode_object(call.wire_request.body)
         network = self.world.engine.find_network(call.path_parts[0])
         container = self.world.engine.find_container(bodies.read_text(body, "Container", "NetworkConnect"))
@@ -61,25 +61,25 @@ class NetworkApi(ApiPart):
         return await self.answer_when_done(self.world.network_calls.connect(network, container, aliases, address), 200)
 
     async def disconnect(self, call: DockerCall) -> web.Response:
-        """`/networks/x/disconnect`."""
+        """Handle `POST /networks/x/disconnect`."""
         body = bodies.decode_object(call.wire_request.body)
         network = self.world.engine.find_network(call.path_parts[0])
         container = self.world.engine.find_container(bodies.read_text(body, "Container", "NetworkDisconnect"))
         return await self.answer_when_done(self.world.network_calls.disconnect(network, container), 200)
 
     async def list_images(self, _call: DockerCall) -> web.Response:
-        """`/images/json`."""
+        """Handle `GET /images/json`."""
         return build_json_response([build_image_entry(self.world, i) for i in self.world.engine.images.values()])
 
     async def inspect_image(self, call: DockerCall) -> web.Response:
-        """`/images/x/json`."""
+        """Handle `GET /images/x/json`."""
         try:
             return build_json_response(build_image(self.world, self.world.engine.find_image(call.path_parts[0])))
         except EngineRefusalError as error:
             raise EngineRefusalError(404, f"no such image: {call.path_parts[0]}: {error.message}") from None
 
     async def refuse_pull(self, call: DockerCall) -> web.Response:
-        """`/images/create`: refused, because this world has no registry."""
+        """Reject `POST /images/create`, because the simulator has no registry."""
         host = "registry-1.docker.io"
         raise EngineRefusalError(
             500,
@@ -88,6 +88,6 @@ class NetworkApi(ApiPart):
         )
 
     async def list_volumes(self, _call: DockerCall) -> web.Response:
-        """`/volumes`: the volumes that containers mount."""
+        """Handle `GET /volumes`, which lists the volumes that containers mount."""
         names = sorted({n for c in self.world.engine.containers.values() for n in c.volumes.values()})
         return build_json_response({"Volumes": [build_volume(self.world, n) for n in names], "Warnings": None})

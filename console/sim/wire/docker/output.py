@@ -1,4 +1,4 @@
-"""The output of containers over the API: logs, statistics, exit codes, attached streams."""
+"""Docker API handlers for container logs, stats, exit codes and attached streams."""
 
 from __future__ import annotations
 
@@ -20,14 +20,14 @@ from .stream import RawStream, build_frame, wait_until_ended
 
 
 class OutputApi(ApiPart):
-    """Logs, statistics, wait and attach."""
+    """Handles the logs, stats, wait and attach endpoints."""
 
     def __init__(self, world: World, clock: SimClock) -> None:
         super().__init__(world, clock)
         self._attach_events: dict[str, list[asyncio.Event]] = {}
 
     def list_routes(self) -> list[Route]:
-        """List the routes of this part."""
+        """Return the container output routes."""
         one = r"/containers/([^/]+)"
         return [
             ("GET", one + "/logs", self.send_logs),
@@ -38,16 +38,16 @@ class OutputApi(ApiPart):
         ]
 
     def end_attached(self, container: SimContainer) -> None:
-        """End the streams that are attached to a container that will never run."""
+        """Close the streams attached to a container that failed to start."""
         for end in self._attach_events.pop(container.id, []):
             end.set()
 
     async def accept_resize(self, _call: DockerCall) -> web.Response:
-        """Accept the request without effect: there is no terminal to resize."""
+        """Accept and ignore a resize request, because there is no terminal."""
         return build_empty_response(200)
 
     async def send_logs(self, call: DockerCall) -> web.StreamResponse:
-        """`/containers/x/logs`."""
+        """Handle `GET /containers/x/logs`."""
         container = self.find_container(call)
         query = parse_log_query(call.wire_request)
         response = web.StreamResponse(headers=ENGINE_HEADERS)
@@ -56,7 +56,7 @@ class OutputApi(ApiPart):
         return response
 
     async def send_stats(self, call: DockerCall) -> web.StreamResponse:
-        """`/containers/x/stats`: one sample a second, or a single one."""
+        """Handle `GET /containers/x/stats`: stream one sample per second, or return a single sample."""
         container = self.find_container(call)
         self.world.update_counters()
         if not call.is_on("stream", default=True):
@@ -81,7 +81,7 @@ class OutputApi(ApiPart):
         return response
 
     async def wait_for_exit(self, call: DockerCall) -> web.StreamResponse:
-        """`/containers/x/wait`: the headers at once, and the exit code when the container ends."""
+        """Handle `POST /containers/x/wait`: send the headers immediately, and the exit code on exit."""
         container = self.find_container(call)
         condition = call.wire_request.get_parameter("condition")
         op = self.world.engine.watch_exit(container)
@@ -98,7 +98,7 @@ class OutputApi(ApiPart):
         return response
 
     def _finish_on_exit(self, container: SimContainer, op: SimOperation, removed: bool) -> None:
-        """End `op` when the container dies next, or when it is removed."""
+        """Complete `op` when the container next exits or, if `removed` is set, when it is removed."""
         bus = self.world.engine.bus
         action = "destroy" if removed else "die"
 
@@ -110,7 +110,7 @@ class OutputApi(ApiPart):
         bus.listeners.append(check_event)
 
     async def attach_output(self, call: DockerCall) -> web.StreamResponse:
-        """`/containers/x/attach`: the raw output from now on, until the container ends."""
+        """Handle `POST /containers/x/attach`: stream new output until the container exits."""
         container = self.find_container(call)
         stream = RawStream(call.request)
         ended_event = asyncio.Event()

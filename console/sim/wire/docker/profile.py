@@ -1,7 +1,8 @@
-"""The engine versions that the simulator imitates: their API versions, and the differences in their responses.
+"""The engine versions that the simulator can imitate, with their API versions and response differences.
 
-Sources: Docker's API version history (v1.44: the short id is no longer an alias and is in `DNSNames` instead; v1.52:
-the addresses beside `Networks` are removed) and its deprecation list; Podman's Docker-compatible API of 4.x.
+Based on Docker's API version history and deprecation list, and on the Docker-compatible API of Podman 4.x. In v1.44,
+the short ID moved from `Aliases` to `DNSNames`. In v1.52, the top-level address fields of `NetworkSettings` were
+removed.
 """
 
 from __future__ import annotations
@@ -20,15 +21,15 @@ _REMOVED_IN_1_52 = (
 
 
 class EngineProfile(Struct, frozen=True):
-    """An engine version."""
+    """The API behavior of one Docker or Podman version."""
 
     engine: str
-    api: tuple[int, int]  # its newest API version
-    oldest_api: tuple[int, int]  # the oldest it accepts
-    podman: bool = False  # Podman's socket
+    api: tuple[int, int]  # maximum API version
+    oldest_api: tuple[int, int]  # minimum API version
+    podman: bool = False
 
     def adapt_version(self, response: Mapping[str, Any]) -> dict[str, Any]:
-        """Return the response of `GET /version` for this engine."""
+        """Adapt a `GET /version` response to this engine."""
         api = format_version(self.api)
         min_version = format_version(self.oldest_api)
         own_response = {**response, "Version": self.engine, "ApiVersion": api, "MinAPIVersion": min_version}
@@ -39,15 +40,15 @@ class EngineProfile(Struct, frozen=True):
         return own_response
 
     def adapt_info(self, response: Mapping[str, Any]) -> dict[str, Any]:
-        """Return the response of `GET /info` for this engine: Podman invents its identity each time."""
+        """Adapt a `GET /info` response to this engine. Podman returns a new ID on every call."""
         return {**response, "ID": str(uuid.uuid4())} if self.podman else dict(response)
 
     def lacks(self, path: str) -> bool:
-        """Return whether this engine has no such call: Podman cannot update a container through this API."""
+        """Return whether the endpoint is unsupported. Podman cannot update a container through this API."""
         return self.podman and path.endswith("/update")
 
     def adapt_containers(self, response: Any) -> Any:
-        """Return an inspect or list answer in the form of this engine."""
+        """Adapt a container inspect or list response to this engine."""
         if isinstance(response, list):
             return [self.adapt_containers(x) for x in response]
         if not isinstance(response, dict) or "NetworkSettings" not in response:
@@ -74,7 +75,7 @@ def _name_endpoint(endpoint: Mapping[str, Any], response: Mapping[str, Any]) -> 
 
 
 def format_version(version: tuple[int, int]) -> str:
-    """Format an API version."""
+    """Format an API version as `major.minor`."""
     return f"{version[0]}.{version[1]}"
 
 

@@ -1,4 +1,4 @@
-"""`GET /containers/x/stats`, in the form of an engine 20.10 on cgroup v1."""
+"""Builds `GET /containers/x/stats` responses in the format of Docker 20.10 on cgroup v1."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ _BLKIO_KEYS = (
 
 
 def build_stats(world: World, c: SimContainer, previous_stats: Json | None) -> Json:
-    """Build the sample after `previous_stats`. The samples of a container that does not run are empty."""
+    """Build a stats sample, using `previous_stats` for `precpu_stats`. A stopped container has empty stats."""
     tail = {"name": f"/{c.name}", "id": c.id}
     if not c.alive:
         return {

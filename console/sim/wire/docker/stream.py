@@ -1,4 +1,4 @@
-"""Answers without a fixed end: bounded queues from the world to a slow client, and raw streams after an upgrade."""
+"""Helpers for streaming responses: bounded queues for slow clients, and raw streams on upgraded connections."""
 
 from __future__ import annotations
 
@@ -7,12 +7,12 @@ from collections.abc import AsyncIterator
 
 from aiohttp import web
 
-MAX_QUEUED = 10_000  # items; a client that lets more accumulate is disconnected
-WRITE_DEADLINE_S = 20.0  # real: a client that reads nothing for so long is disconnected
+MAX_QUEUED = 10_000  # a client with a larger backlog is disconnected
+WRITE_DEADLINE_S = 20.0  # a client that reads nothing for this long (real time) is disconnected
 
 
 class Pipe:
-    """A queue of items from the world's callbacks to one client. It never blocks the world."""
+    """A bounded queue from simulation callbacks to one client. Adding to it never blocks."""
 
     def __init__(self) -> None:
         self._queue: asyncio.Queue[bytes | None] = asyncio.Queue()
@@ -20,7 +20,7 @@ class Pipe:
         self._has_ended = False
 
     def put(self, item: bytes) -> None:
-        """Add an item; one more than allowed ends the pipe."""
+        """Queue an item, or close the pipe if the queue is full."""
         if self._has_ended:
             return
         if self._queue.qsize() >= MAX_QUEUED:
@@ -30,13 +30,13 @@ class Pipe:
         self._queue.put_nowait(item)
 
     def end(self) -> None:
-        """End the pipe."""
+        """Mark the end of the stream. Later items are ignored."""
         if not self._has_ended:
             self._has_ended = True
             self._queue.put_nowait(None)
 
     async def __aiter__(self) -> AsyncIterator[bytes]:
-        """Return the items, several at a time, until the end."""
+        """Yield the queued items in batches until the pipe ends."""
         while True:
             parts = [await self._queue.get()]
             while not self._queue.empty() and len(parts) < 500:
@@ -51,37 +51,34 @@ class Pipe:
 
 
 async def write_pipe(pipe: Pipe, response: web.StreamResponse) -> None:
-    """Write a pipe to the client; one that stops reading is disconnected."""
+    """Stream a pipe to the client. Raises `TimeoutError` if the client stops reading."""
     async for data in pipe:
         async with asyncio.timeout(WRITE_DEADLINE_S):
             await response.write(data)
 
 
 def build_frame(stream: int, payload: bytes) -> bytes:
-    """Build one frame of a multiplexed stream: stream number, three zeros, big-endian length."""
+    """Build a multiplexed stream frame: stream number, three zero bytes, big-endian length and payload."""
     return bytes((stream, 0, 0, 0)) + len(payload).to_bytes(4, "big") + payload
 
 
 class _UpgradedProtocol(asyncio.Protocol):
-    """The protocol of an upgraded connection.
-
-    It ignores received data, and continues after the client's half is closed.
-    """
+    """The protocol for an upgraded connection. It ignores incoming data and supports half-closed connections."""
 
     def __init__(self, previous_protocol: asyncio.BaseProtocol) -> None:
         self._previous_protocol = previous_protocol
 
     def eof_received(self) -> bool:
-        """Continue: clients without input close their sending half at once."""
+        """Keep the connection open, because clients without stdin close their write side immediately."""
         return True
 
     def connection_lost(self, error: Exception | None) -> None:
-        """Notify the HTTP server as well."""
+        """Forward the disconnect to the HTTP server's protocol."""
         self._previous_protocol.connection_lost(error)
 
 
 class RawStream:
-    """An upgraded connection: the headers are written by hand, bytes follow, and it is closed at the end."""
+    """A hijacked HTTP connection that writes the response headers itself and then streams raw bytes."""
 
     def __init__(self, request: web.BaseRequest) -> None:
         transport = request.transport
@@ -99,17 +96,15 @@ class RawStream:
         self.write("\r\n".join(lines).encode())
 
     def write(self, data: bytes) -> None:
-        """Send bytes."""
+        """Send bytes, unless the connection is closing."""
         if not self._transport.is_closing():
             self._transport.write(data)
 
     @property
     def closed(self) -> bool:
-        """Whether the connection is closed."""
         return self._transport.is_closing()
 
     def close(self) -> None:
-        """End the stream."""
         self._transport.close()
 
 

@@ -1,4 +1,4 @@
-"""The engine's responses about itself: ping, version, info and events."""
+"""Docker API handlers for the system endpoints: ping, version, info and events."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ BUILD_TIME = "2023-04-04T18:21:03.000000000+00:00"
 
 
 def build_version() -> dict[str, Any]:
-    """`GET /version`."""
+    """Build the `GET /version` response."""
     return {
         "Platform": {"Name": "Chaos Console simulated cluster"},
         "Components": [
@@ -54,7 +54,7 @@ def build_version() -> dict[str, Any]:
 
 
 def build_info(world: World) -> dict[str, Any]:
-    """`GET /info`."""
+    """Build the `GET /info` response."""
     containers = list(world.engine.containers.values())
     running = sum(c.running for c in containers)
     paused_count = sum(c.status == "paused" for c in containers)
@@ -137,10 +137,10 @@ def build_info(world: World) -> dict[str, Any]:
 
 
 class SystemApi(ApiPart):
-    """`/_ping`, `/version`, `/info`, `/events`."""
+    """Handles `/_ping`, `/version`, `/info` and `/events`."""
 
     def list_routes(self) -> list[Route]:
-        """List the routes of this part."""
+        """Return the system routes."""
         return [
             ("GET", r"/_ping", self.answer_ping),
             ("HEAD", r"/_ping", self.answer_ping),
@@ -150,23 +150,23 @@ class SystemApi(ApiPart):
         ]
 
     async def answer_ping(self, call: DockerCall) -> web.Response:
-        """`/_ping`."""
+        """Handle `GET /_ping` and `HEAD /_ping`."""
         headers = {**ENGINE_HEADERS, "Cache-Control": "no-cache, no-store, must-revalidate", "Pragma": "no-cache"}
         return web.Response(text="OK" if call.wire_request.method == "GET" else "", headers=headers)
 
     async def answer_version(self, _call: DockerCall) -> web.Response:
-        """`/version`."""
+        """Handle `GET /version`."""
         return build_json_response(build_version())
 
     async def answer_info(self, _call: DockerCall) -> web.Response:
-        """`/info`."""
+        """Handle `GET /info`."""
         info = build_info(self.world)
         return build_json_response(
             {**info, "ID": f"{info['ID']}:{self.host}", "Name": self.host} if self.host else info
         )
 
     async def send_events(self, call: DockerCall) -> web.StreamResponse:
-        """`/events`."""
+        """Handle `GET /events`."""
         filters = parse_filters(call.wire_request.get_parameter("filters"))
         since = parse_timestamp_ns(call.wire_request.get_parameter("since"))
         until = parse_timestamp_ns(call.wire_request.get_parameter("until"))

@@ -1,4 +1,4 @@
-"""Containers, networks and images as the Engine API 1.41 shows them (in the form of a real 20.10.24 engine)."""
+"""Builds the Engine API 1.41 JSON objects for containers, networks and images, matching Docker 20.10.24."""
 
 from __future__ import annotations
 
@@ -36,12 +36,12 @@ def format_duration(seconds: float) -> str:
 
 
 def format_moment(kernel: SimKernel, at: float | None) -> str:
-    """Format a time of the world as the engine does."""
+    """Format a simulation time as RFC 3339, or as Go's zero time if it is None."""
     return ZERO_TIME if at is None else format_rfc3339(kernel.get_wall_time(at))
 
 
 def format_status(kernel: SimKernel, c: SimContainer) -> str:
-    """Format `Up 3 minutes (Paused)`, `Exited (137) 2 seconds ago` and so on."""
+    """Format a container status, such as `Up 3 minutes (Paused)` or `Exited (137) 2 seconds ago`."""
     if c.alive:
         up_text = f"Up {format_duration(kernel.now - (c.started_at or 0.0))}"
         return f"{up_text} (Paused)" if c.status == "paused" else up_text
@@ -53,13 +53,13 @@ def format_status(kernel: SimKernel, c: SimContainer) -> str:
 
 
 def format_command(c: SimContainer) -> str:
-    """Format entry point and arguments as one line; an argument with blanks is quoted."""
+    """Format the entrypoint and arguments as one line, quoting arguments that contain spaces."""
     words = [*(c.entrypoint or c.image.entrypoint), *(c.command or c.image.command)]
     return " ".join(f"'{w}'" if " " in w else w for w in words)
 
 
 def build_host_config(c: SimContainer) -> dict[str, Any]:
-    """Build the object as a real 20.10.24 engine shows it."""
+    """Build the `HostConfig` object of an inspect response."""
     limits = c.limits
     bindings = {
         f"{container_port}/tcp": [{"HostIp": "127.0.0.1", "HostPort": str(host_port)}]
@@ -140,7 +140,7 @@ def _hash_text(text: str) -> str:
 
 
 def build_state(world: World, c: SimContainer) -> Json:
-    """Build `State` of an inspect answer. A restarting container counts as running, as in the real engine."""
+    """Build the `State` object of an inspect response. As in Docker, a restarting container counts as running."""
     return {
         "Status": c.status,
         "Running": c.alive or c.status == "restarting",
@@ -178,7 +178,7 @@ def _build_endpoint(world: World, c: SimContainer, e: NetworkEndpoint, listed: b
 
 
 def _list_published_ports(c: SimContainer) -> Json:
-    """Build `NetworkSettings.Ports`: empty while the container does not run or is on no network."""
+    """Build `NetworkSettings.Ports`, which is empty if the container is stopped or has no network."""
     if not c.alive or not c.address:
         return {}
     return {
@@ -248,7 +248,7 @@ def _build_config(c: SimContainer) -> Json:
 
 
 def build_inspection(world: World, c: SimContainer) -> Json:
-    """Build `GET /containers/x/json`."""
+    """Build the `GET /containers/x/json` response."""
     words = [*(c.entrypoint or c.image.entrypoint), *(c.command or c.image.command)]
     place = f"/var/lib/docker/containers/{c.id}"
     sandbox = _hash_text(f"{c.id}{c.started_at}") if c.started_at is not None and not c.shares_netns_of else ""
@@ -325,7 +325,7 @@ def build_list_entry(world: World, c: SimContainer) -> Json:
 
 
 def build_network(world: World, n: Network, detailed: bool) -> Json:
-    """Build `GET /networks/x`; an element of the list has no members."""
+    """Build a network object. Attached containers are included only if `detailed` is set."""
     members = {}
     if detailed:
         for id_ in sorted(n.members):
@@ -376,7 +376,7 @@ def build_image_entry(world: World, i: Image) -> Json:
 
 
 def build_image(world: World, i: Image) -> Json:
-    """Build `GET /images/x/json`."""
+    """Build the `GET /images/x/json` response."""
     config = {
         "Hostname": "",
         "User": "",

@@ -1,1 +1,1 @@
-"""A Kubernetes API over the simulated cluster: pods, their logs and ports, and the objects of Chaos Mesh."""
+"""A simulated Kubernetes API with pods, logs, port forwarding and Chaos Mesh resources."""

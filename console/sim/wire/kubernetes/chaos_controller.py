@@ -1,4 +1,4 @@
-"""Chaos Mesh over the simulated cluster: its objects, their phases, and what they do to the pods."""
+"""Simulates the Chaos Mesh controller: validates chaos objects, applies them to pods and tracks their phases."""
 
 from __future__ import annotations
 
@@ -21,35 +21,35 @@ KIND_BY_RESOURCE = {
 }  # fmt: skip
 PAUSE_ANNOTATION = "experiment.chaos-mesh.org/pause"
 FORCE_ANNOTATION = "chaos-mesh.chaos-mesh.org/cleanFinalizer"
-# The object of a pod that collects the desired states of these resources, and the list in which they stand.
+# Chaos resource -> the per-pod resource that holds its desired state, and the name of the list in that spec.
 POD_STATE_RESOURCES = {"networkchaos": ("podnetworkchaos", "tcs"), "iochaos": ("podiochaos", "actions")}
 RECORDS_FINALIZER = "chaos-mesh/records"
-REACTION_S = 0.3  # of the controller
+REACTION_S = 0.3  # controller reconcile delay
 FIRST_WRITE_S = 0.9
 HOLD_S = "86400"
 Recover = Callable[[], object]
 
 
 class ChaosRefusalError(Exception):
-    """Chaos Mesh's webhook refuses an object."""
+    """Chaos Mesh rejected an object or failed to apply it."""
 
 
 class ChaosController:
-    """Injects what is created, recovers what is paused, deleted or over."""
+    """Injects faults for new chaos objects, and recovers them when they are paused, deleted or expired."""
 
     def __init__(self, state: KubeState) -> None:
         self._state = state
         self._world = state.world
         self.recoveries: dict[tuple[str, str], list[Recover]] = {}
         self._queue: list[Callable[[], object]] = []
-        self.failure = ""  # why nothing can be recovered; for tests of recoveries that fail
-        self.apply_failure = ""  # why the daemon cannot apply a fault of network or disk, as on a kernel without netem
-        self.is_daemon_down = False  # it fails also when nothing is desired
+        self.failure = ""  # if set, recovery fails with this message (for tests)
+        self.apply_failure = ""  # if set, network and disk faults fail to apply, as without netem
+        self.is_daemon_down = False  # if true, recovery fails even after the desired state is cleared
         self._half_injected: set[tuple[str, str]] = set()
-        self.is_down = False  # its webhook does not answer for new objects
+        self.is_down = False  # if true, the webhook is unreachable for new objects
 
     def check(self, value: dict[str, Any]) -> None:
-        """Evaluate a new object as the webhooks do. Raises ChaosRefusalError."""
+        """Validate a new object like the admission webhooks. Raises `ChaosRefusalError` if it is invalid."""
         spec = value.get("spec") or {}
         action = spec.get("action")
         if spec.get("mode") not in ("one", "all", "fixed", "fixed-percent", "random-max-percent"):
@@ -64,7 +64,7 @@ class ChaosController:
             )
 
     def handle_created(self, resource: str, name: str) -> None:
-        """Inject a new object a moment later, and end it when its duration is over."""
+        """Schedule the injection of a new object, and its recovery if it has a duration."""
         self._set_status(resource, name, "Run", "Not Injected")
         self._schedule_reaction(partial(self._inject, resource, name))
         duration = self._state.objects[resource][name]["spec"].get("duration")
@@ -72,7 +72,7 @@ class ChaosController:
             self._recover_later(parse_duration(duration), resource, name)
 
     def handle_changed(self, resource: str, name: str) -> None:
-        """Recover a paused object."""
+        """Handle the pause and force-cleanup annotations on an updated object."""
         annotations = self._state.objects[resource][name]["metadata"].get("annotations") or {}
         if annotations.get(FORCE_ANNOTATION) == "forced":
             self._half_injected.discard((resource, name))
@@ -80,7 +80,7 @@ class ChaosController:
             self._schedule_reaction(partial(self.recover, resource, name))
 
     def _schedule_reaction(self, work: Callable[[], object]) -> None:
-        """Do the work a moment later, with all other work until then: each change of a large world takes long."""
+        """Queue work for the next reconcile. Work is batched because each change to a large world is slow."""
         if not self._queue:
             self._world.kernel.call_later(REACTION_S, self._empty_queue)
         self._queue.append(work)
@@ -97,7 +97,7 @@ class ChaosController:
         self._world.kernel.call_later(delay_s, recover)
 
     def handle_deleted(self, resource: str, name: str) -> None:
-        """Recover an object that is to be deleted; it goes when that is done."""
+        """Recover an object that is marked for deletion, and remove it once recovery succeeds."""
 
         def finish() -> None:
             if name in self._state.objects.get(resource, {}) and self.recover(resource, name):
@@ -135,14 +135,14 @@ class ChaosController:
         self._set_status(resource, name, "Run", "Injected" if targets else "Not Injected", "Apply")
 
     def recover(self, resource: str, name: str) -> bool:
-        """Take the fault back. Returns whether that worked."""
+        """Revert the fault, and return whether that succeeded."""
         if name not in self._state.objects.get(resource, {}):
             return True
         if (resource, name) in self._half_injected and (self.is_daemon_down or self._is_desired(resource, name)):
             self._set_status(
                 resource, name, phase="Stop", record="Not Injected/Wait", operation="Apply", message=self.apply_failure
             )
-            return False  # an injection is finished before it is recovered
+            return False  # Chaos Mesh must finish an injection before it can recover it
         if self.failure:
             self._set_status(
                 resource, name, phase="Stop", record="Injected/Wait", operation="Recover", message=self.failure
@@ -159,7 +159,7 @@ class ChaosController:
         return any(w["source"] == f"{NAMESPACE}/{name}" for w in desired_states)
 
     def _select_pods(self, spec: dict[str, Any]) -> list[SimContainer]:
-        """Return the pods that a selector names, or that have its labels. A mode takes the first ones."""
+        """Return the pods selected by name or label. If the mode limits the count, the first pods are used."""
         selector = spec.get("selector") or {}
         pods = self._state.objects["pods"]
         labels = (selector.get("labelSelectors") or {}).items()
@@ -204,7 +204,7 @@ class ChaosController:
         status = {"conditions": conditions, "experiment": {"desiredPhase": phase, "containerRecords": records}}
         self._state.put(resource, {**value, "status": status})
 
-    # -- what each object does ----------------------------------------------------------------------------------------
+    # -- fault types --------------------------------------------------------------------------------------------------
 
     def _apply(self, resource: str, name: str, spec: dict[str, Any], target: SimContainer) -> Recover:
         if resource == "podchaos":
@@ -221,7 +221,7 @@ class ChaosController:
         return result.on_finish
 
     def _fail_writes(self, target: SimContainer) -> Recover:
-        """End the process at its next write. Its next container has the real disk again."""
+        """Crash the process on its next write. The restarted container has a working disk."""
         crash = self._world.kernel.call_later(FIRST_WRITE_S, lambda: self._world.crash(target, 1))
         return crash.cancel
 
@@ -246,11 +246,11 @@ class ChaosController:
         return lambda: None
 
     def _find_words(self, resource: str, spec: dict[str, Any], target: SimContainer) -> Sequence[str]:
-        """Return the fault in the words of the helper that the simulated kernel understands."""
+        """Translate a chaos spec into arguments for the simulated `chx` helper."""
         action = spec.get("action")
         if action == "partition":
             side = {"to": "out", "from": "in", "both": "both"}[spec.get("direction", "to")]
-            if not spec.get("target"):  # the API server's proxy is cut off too
+            if not spec.get("target"):  # this also blocks the API server's proxy
                 return ["drop", side, "all"]
             peers = self._select_pods(spec["target"])
             addresses = sorted({c.address for c in peers if c.address and c is not target})
@@ -291,7 +291,7 @@ def _find_netem_words(spec: dict[str, Any]) -> Sequence[str]:
 
 
 def parse_duration(text: str) -> float:
-    """Return the seconds of a duration as Go writes it: `90s`, `-5m`, `10ms`."""
+    """Parse a Go duration such as `90s`, `-5m` or `10ms` into seconds."""
     factors = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0}
     sign = -1 if text.startswith("-") else 1
     return sign * sum(float(n) * factors[unit] for n, unit in re.findall(r"([\d.]+)(ms|s|m|h)", text)) or 1.0

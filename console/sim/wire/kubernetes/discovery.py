@@ -1,4 +1,4 @@
-"""The first responses of the simulated API server to `kubectl`: its resources, and the rights of the user."""
+"""Implements the discovery, OpenAPI and access review data that `kubectl` requests from the API server."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _PERMISSIONS_VERBS = ("get", "list", "create", "patch")
 
 
 def describe_api(path: str) -> dict[str, Any]:
-    """Return the response to a request for versions, groups or the resources of a group."""
+    """Return the discovery response that lists API versions, groups or a group's resources."""
     if path == "/api":
         return {"kind": "APIVersions", "versions": ["v1"], "serverAddressByClientCIDRs": []}
     if path == "/apis":
@@ -41,9 +41,9 @@ def describe_api(path: str) -> dict[str, Any]:
 
 
 def describe_schema(path: str) -> dict[str, Any]:
-    """Return the OpenAPI document at a path.
+    """Return a minimal OpenAPI document for a path.
 
-    It says only that the server itself checks the fields of an object, so that `kubectl apply` asks for no schema.
+    It only advertises server-side field validation, so that `kubectl apply` does not request a full schema.
     """
     versions = {
         "apis/" + PERMISSIONS_VERSION: (PERMISSIONS_VERSION, PERMISSIONS_KINDS),
@@ -87,13 +87,13 @@ def _describe_resource(
 
 
 PROTOBUF_PREFIX = b"k8s\0"
-_ATTRIBUTES_PATH = (2, 2, 1)  # field numbers: the envelope's object, its spec, and the resourceAttributes there
+_ATTRIBUTES_PATH = (2, 2, 1)  # protobuf field numbers of the path raw.spec.resourceAttributes
 _FIELD_BY_ATTRIBUTE = {"verb": 2, "resource": 5, "subresource": 6}
-_WITH_LENGTH = 2  # wire type
+_WITH_LENGTH = 2  # protobuf length-delimited wire type
 
 
 def decode_review(body: bytes) -> dict[str, Any]:
-    """Return a SelfSubjectAccessReview as JSON would have it. A damaged one asks for nothing."""
+    """Decode a protobuf SelfSubjectAccessReview into its JSON form. Malformed input yields empty attributes."""
     message = body.removeprefix(PROTOBUF_PREFIX)
     for number in _ATTRIBUTES_PATH:
         message = _read_field(message, number)

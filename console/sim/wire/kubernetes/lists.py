@@ -1,4 +1,4 @@
-"""Answers of the simulated API server: single values, refusals, lists and watches."""
+"""Implements list and watch requests, and the JSON and error responses of the simulated API server."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ TABLE_TYPE = "as=Table"
 
 
 class KubeLists:
-    """Answers requests for all objects of a resource."""
+    """Handles list and watch requests for any resource."""
 
     def __init__(self, state: KubeState) -> None:
         self._state = state
@@ -42,7 +42,7 @@ class KubeLists:
     async def _send_changes(
         self, resource: str, request: web.BaseRequest, wire_request: WireRequest
     ) -> web.StreamResponse:
-        """Send the changes since a version, then new ones until the time is over."""
+        """Serve a watch: replay the changes since `resourceVersion`, then stream new ones until the timeout."""
         pipe = Pipe()
         since = int(wire_request.get_parameter("resourceVersion") or "0")
         response = web.StreamResponse(headers={"Content-Type": "application/json"})
@@ -75,19 +75,19 @@ class KubeLists:
         return response
 
     def end_watches(self) -> None:
-        """End every watch, as a server does that restarts."""
+        """Close all watches, as on an API server restart."""
         for pipe in self._watches:
             pipe.end()
 
 
 def _build_value(change: Change, request: WireRequest) -> dict[str, Any]:
-    """Return the changed object, or the table that `kubectl get -w` asks for."""
+    """Return the changed object, as a table if `kubectl get -w` requested one."""
     is_table = change.resource == "pods" and TABLE_TYPE in request.headers.get("accept", "")
     return build_table([change.object], str(change.version)) if is_table else change.object
 
 
 def _is_selected(value: dict[str, Any], request: WireRequest) -> bool:
-    """Return whether an object fits the label and field selectors of a request."""
+    """Return whether an object matches the request's label and field selectors."""
     labels = value["metadata"].get("labels") or {}
     metadata = value["metadata"]
     for term in filter(None, request.get_parameter("labelSelector").split(",")):
@@ -106,7 +106,7 @@ def _format_line(kind: str, value: dict[str, Any]) -> bytes:
 
 
 class KubeRefusalError(Exception):
-    """A refusal with its HTTP status and reason, which becomes a `Status` object."""
+    """An API error that is returned to the client as a `Status` object."""
 
     def __init__(self, code: int, reason: str, message: str) -> None:
         super().__init__(message)

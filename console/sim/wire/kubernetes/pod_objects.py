@@ -1,4 +1,4 @@
-"""The simulated containers as pods: the ones of PD and the stores as TiDB Operator labels them."""
+"""Represents the simulated containers as pods. PD and TiKV pods get the labels that TiDB Operator sets."""
 
 from __future__ import annotations
 
@@ -18,20 +18,20 @@ PAUSE_IMAGE = "pause"
 
 
 def get_component(container: SimContainer) -> str:
-    """Return `pd`, `tikv`, or the service for anything else."""
+    """Return the service name without its trailing number, such as `pd` or `tikv`."""
     return re.sub(r"\d+$", "", container.service)
 
 
 def list_pod_containers(world: World) -> list[SimContainer]:
-    """Return the containers that are pods: all of the project."""
+    """Return the containers that are exposed as pods, which are all Compose services."""
     return [c for c in world.engine.containers.values() if "com.docker.compose.service" in c.labels]
 
 
 def build_pod(world: World, container: SimContainer, uid: str, *, is_replaced: bool) -> dict[str, Any]:
-    """Build a pod without its version.
+    """Build a pod object without a `resourceVersion`.
 
     Args:
-        is_replaced: Another image runs in its place, which does nothing.
+        is_replaced: Whether a pod failure fault has replaced the image with the pause image.
     """
     name = container.service
     component = get_component(container)
@@ -108,7 +108,7 @@ def _build_last_state(container: SimContainer, is_replaced: bool) -> dict[str, A
 def _build_state(world: World, container: SimContainer, is_replaced: bool) -> dict[str, Any]:
     began = container.started_at if container.started_at is not None else container.created
     since = format_rfc3339(world.kernel.get_wall_time() - world.now + began)
-    if is_replaced:  # its command is not in the other image
+    if is_replaced:  # the pause image does not contain the pod's command
         return {"waiting": {"reason": "CrashLoopBackOff"}}
     if container.alive:
         return {"running": {"startedAt": since}}
@@ -122,7 +122,7 @@ def _build_state(world: World, container: SimContainer, is_replaced: bool) -> di
 
 
 def build_nodes(processor: str) -> list[dict[str, Any]]:
-    """Build the nodes, each in a zone of its own."""
+    """Build the node objects, one per zone."""
     labels = {n: {"topology.kubernetes.io/zone": z, "kubernetes.io/arch": processor} for n, z in ZONE_BY_NODE.items()}
     status = {"nodeInfo": {"containerRuntimeVersion": "containerd://2.1.0"}}
     return [

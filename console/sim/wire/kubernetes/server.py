@@ -1,4 +1,4 @@
-"""The simulated API server: enough of Kubernetes for the console and for `kubectl`."""
+"""A simulated Kubernetes API server that implements the subset needed by the console and `kubectl`."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ PIECE_SIZE = 64 * 1024
 
 
 async def pass_request(wire_request: WireRequest, url: str) -> web.StreamResponse:
-    """Answer as the pod does. Raises aiohttp.ClientError, OSError and TimeoutError for a pod that does not answer."""
+    """Proxy a request to a pod. Raises `aiohttp.ClientError`, `OSError` or `TimeoutError` if it is unreachable."""
     passed = {name: value for name, value in wire_request.headers.items() if name.lower().startswith("pd-")}
     async with (
         aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(total=PROXY_TIMEOUT_S)) as session,
@@ -53,7 +53,7 @@ async def pass_request(wire_request: WireRequest, url: str) -> web.StreamRespons
 
 
 async def carry_bytes(request: web.BaseRequest, port: int, local_port: int) -> web.StreamResponse:
-    """Connect a WebSocket with a port. A closed port opens all the same, and an error follows."""
+    """Forward a WebSocket to a local port. If the port is closed, the WebSocket opens and then reports an error."""
     tunnel = web.WebSocketResponse(protocols=(TUNNEL_PROTOCOL,))
     await tunnel.prepare(request)
     for channel in (DATA_CHANNEL, ERROR_CHANNEL):
@@ -91,16 +91,16 @@ Handler = Callable[[web.BaseRequest, WireRequest, tuple[str, ...]], Awaitable[we
 
 
 class KubeServer:
-    """Answers requests to the API server."""
+    """The API server's HTTP handler. Tests set its attributes to simulate missing permissions and outages."""
 
     def __init__(self, world: World, clock: SimClock) -> None:
         self.state = KubeState(world)
         self._clock = clock
         self.chaos = ChaosController(self.state)
-        self.denied: set[str] = set()  # rights that nobody has, as `create networkchaos` or `get pods/log`
+        self.denied: set[str] = set()  # e.g. `create networkchaos` or `get pods/log`
         self.has_chaos_mesh = True
-        self.processor = "amd64"  # of the nodes
-        self.is_busy = False  # new requests are refused with 429; open watches go on
+        self.processor = "amd64"  # CPU architecture of the nodes
+        self.is_busy = False  # if true, new requests get 429 while open watches continue
         self.lists = KubeLists(self.state)
         self.namespace_labels = {"chaos-console/allow": "true"}
         routes: tuple[tuple[str, str, Handler], ...] = (
@@ -134,7 +134,7 @@ class KubeServer:
         self._routes = tuple((method, re.compile(path), handler) for method, path, handler in routes)
 
     async def handle(self, request: web.BaseRequest) -> web.StreamResponse:
-        """Answer one request."""
+        """Check permissions, and route the request to its handler."""
         try:
             kube_request = await read_request(request)
             self._clock.sync()
@@ -149,7 +149,7 @@ class KubeServer:
                 match = pattern.fullmatch(kube_request.path)
                 if match and method in ("*", kube_request.method):
                     answer = await handler(request, kube_request, tuple(g or "" for g in match.groups()))
-                    if not answer.prepared:  # a pod's own response has its own date
+                    if not answer.prepared:  # a proxied response keeps the pod's Date header
                         answer.headers.setdefault(
                             "Date", formatdate(self.state.world.kernel.get_wall_time(), usegmt=True)
                         )
@@ -161,7 +161,7 @@ class KubeServer:
         except KubeRefusalError as error:
             return _answer_refusal(error)
 
-    # -- about the server ---------------------------------------------------------------------------------------------
+    # -- discovery ----------------------------------------------------------------------------------------------------
 
     async def _answer_version(self, *_: object) -> web.StreamResponse:
         return answer_value({"major": "1", "minor": "34", "gitVersion": "v1.34.0-simulated", "platform": "linux/amd64"})
@@ -172,7 +172,7 @@ class KubeServer:
     async def _answer_schema(self, _request: object, wire_request: WireRequest, *_: object) -> web.StreamResponse:
         return answer_value(discovery.describe_schema(wire_request.path))
 
-    # -- what a person prepares: the label of the namespace, and the console's rights -------------------------------
+    # -- nodes, namespaces and RBAC ----------------------------------------------------------------------------------
 
     async def _list_nodes(self, *_: object) -> web.StreamResponse:
         version = {"resourceVersion": str(self.state.version)}
@@ -267,7 +267,7 @@ class KubeServer:
         self._find("pods", parts[0])
         container = self.state.find_container(parts[0])
         assert container is not None
-        earlier_ns, latest_ns = container.starts_ns  # the kubelet keeps one log for each process
+        earlier_ns, latest_ns = container.starts_ns  # the kubelet keeps a separate log per container start
         if wire_request.get_parameter("previous") == "true":
             lines = [line.text for line in container.log if earlier_ns <= line.at_ns < latest_ns]
         else:
@@ -296,7 +296,7 @@ class KubeServer:
     async def _pass_on(
         self, request: web.BaseRequest, wire_request: WireRequest, parts: tuple[str, ...]
     ) -> web.StreamResponse:
-        """Ask the pod's own port, which the simulated cluster serves on the loopback."""
+        """Proxy the request to the loopback port that serves the pod's port."""
         url = f"http://127.0.0.1:{self._find_port(parts[0], parts[1])}{parts[2] or '/'}?{request.query_string}"
         try:
             return await pass_request(wire_request, url)
@@ -312,12 +312,12 @@ class KubeServer:
         return await carry_bytes(request, int(port or 0), self._find_port(parts[0], port))
 
     def _find_port(self, pod: str, port: str) -> int:
-        """Return the local port that serves a pod's port, 0 for a closed one."""
+        """Return the local port that serves a pod's port, or 0 if it is closed."""
         self._find("pods", pod)
         container = self.state.find_container(pod)
         return container.ports.get(int(port), 0) if container is not None and port.isdecimal() else 0
 
-    # -- objects of Chaos Mesh ----------------------------------------------------------------------------------------
+    # -- Chaos Mesh objects -------------------------------------------------------------------------------------------
 
     async def _list_chaos(
         self, request: web.BaseRequest, wire_request: WireRequest, parts: tuple[str, ...]
@@ -388,7 +388,7 @@ class KubeServer:
         self.chaos.handle_deleted(*parts)
         return answer_value(stored)
 
-    # -- lists and watches --------------------------------------------------------------------------------------------
+    # -- lookups ------------------------------------------------------------------------------------------------------
 
     def _get_kind(self, resource: str) -> str:
         if resource not in KIND_BY_RESOURCE or not self.has_chaos_mesh:
@@ -406,7 +406,7 @@ _VERB_BY_METHOD = {"POST": "create", "PATCH": "patch", "DELETE": "delete"}
 
 
 def _find_right(wire_request: WireRequest) -> str:
-    """Return the right that a request needs, as `list pods`; an empty text if it needs none."""
+    """Return the permission that a request needs, such as `list pods`, or an empty string if it needs none."""
     if wire_request.path == "/api/v1/nodes":
         return "list nodes"
     _, found, rest = wire_request.path.partition("/namespaces/")
@@ -424,7 +424,7 @@ def _find_right(wire_request: WireRequest) -> str:
 
 
 def format_kubeconfig(url: str) -> str:
-    """Format the kubeconfig of this server, as JSON, which is YAML too."""
+    """Format a kubeconfig for this server as JSON, which is also valid YAML."""
     context = {"cluster": "simulated", "user": "", "namespace": NAMESPACE}
     return json.dumps(
         {
@@ -440,7 +440,7 @@ def format_kubeconfig(url: str) -> str:
 
 
 def _merge_labels(labels: dict[str, str], change: dict[str, str | None]) -> dict[str, str]:
-    """Return the labels after a merge patch, in which null removes one."""
+    """Apply a merge patch to labels. A null value removes the label."""
     return {name: value for name, value in {**labels, **change}.items() if value is not None}
 
 

@@ -1,4 +1,4 @@
-"""The state behind the simulated API server: pods that come back, versions, and the changes that watches receive."""
+"""The simulated API server's object store, with resource versions, watch events and pod restarts."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ from console.sim.physics.world import World
 
 from .pod_objects import build_pod, list_pod_containers
 
-MAX_CHANGES = 1000  # older ones are forgotten: a watch from there is answered with 410
-RESTART_S = 1.0  # the kubelet's first delay; it doubles with each restart
+MAX_CHANGES = 1000  # a watch from an older version gets 410 Gone
+RESTART_S = 1.0  # the kubelet's initial restart backoff, which doubles each time
 MAX_RESTART_S = 60.0
 
 
 class Change(NamedTuple):
-    """A change of an object: `ADDED`, `MODIFIED` or `DELETED`."""
+    """A watch event. `kind` is `ADDED`, `MODIFIED` or `DELETED`."""
 
     version: int
     kind: str
@@ -29,7 +29,7 @@ class Change(NamedTuple):
 
 
 class KubeState:
-    """Pods and other objects by resource and name. Every change gets the next version."""
+    """Stores objects by resource and name. Each change increments the resource version."""
 
     def __init__(self, world: World) -> None:
         self.world = world
@@ -37,14 +37,14 @@ class KubeState:
         self.objects: dict[str, dict[str, dict[str, Any]]] = {"pods": {}}
         self.changes: deque[Change] = deque(maxlen=MAX_CHANGES)
         self.listeners: list[Callable[[Change], None]] = []
-        self.failed: set[str] = set()  # ids of containers whose place another image has taken
+        self.failed: set[str] = set()  # IDs of containers replaced by the pause image
         self._containers: dict[str, SimContainer] = {}
-        self._generation: dict[str, int] = {}  # how often the pod of a container was made anew
+        self._generation: dict[str, int] = {}  # how often each container's pod was recreated
         world.engine.bus.listeners.append(self._handle_event)
         self.refresh()
 
     def put(self, resource: str, value: dict[str, Any]) -> dict[str, Any]:
-        """Add or replace an object; returns it with its version."""
+        """Add or replace an object, and return it with its new `resourceVersion`."""
         self.version += 1
         name = value["metadata"]["name"]
         known_objects = self.objects.setdefault(resource, {})
@@ -55,7 +55,7 @@ class KubeState:
         return stored
 
     def drop(self, resource: str, name: str) -> None:
-        """Remove an object."""
+        """Remove an object, if it exists, and notify watchers."""
         value = self.objects[resource].pop(name, None)
         if value is not None:
             self.version += 1
@@ -70,7 +70,7 @@ class KubeState:
     # -- pods ---------------------------------------------------------------------------------------------------------
 
     def refresh(self) -> None:
-        """Adopt what has changed in the simulated containers."""
+        """Update all pod objects from the simulated containers."""
         self._containers = {c.service: c for c in list_pod_containers(self.world)}
         for container in self._containers.values():
             self._refresh_pod(container)
@@ -99,7 +99,7 @@ class KubeState:
             self.world.kernel.call_later(0.01, partial(self._refresh_pod, container) if is_known else self.refresh)
 
     def _restart_later(self, container: SimContainer) -> None:
-        """Start a process that has ended again, as the kubelet does."""
+        """Restart an exited container after a backoff, as the kubelet does."""
         delay = min(MAX_RESTART_S, RESTART_S * 2**container.restart_count)
 
         def start() -> None:
@@ -110,7 +110,7 @@ class KubeState:
         self.world.kernel.call_later(delay, start)
 
     def replace_pod(self, container: SimContainer, grace_s: float) -> None:
-        """Delete a pod in order; its StatefulSet makes another one of the same name."""
+        """Delete a pod gracefully and recreate it with the same name, as a StatefulSet does."""
 
         def create() -> None:
             self._generation[container.id] = self._generation.get(container.id, 0) + 1

@@ -1,1 +1,1 @@
-"""PD's HTTP API over the simulated placement driver."""
+"""PD's HTTP and TSO APIs, backed by the simulated PD cluster."""

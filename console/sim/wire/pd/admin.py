@@ -18,7 +18,7 @@ HAS_OPERATOR = "[PD:schedule:ErrAddOperator]failed to add operator, maybe alread
 
 
 def parse_body(request: WireRequest) -> dict[str, Any] | WireResponse:
-    """Return the JSON object of the body, or PD's refusal of it."""
+    """Return the request body as a JSON object, or PD's error response if it is invalid."""
     try:
         value = json.loads(request.body or b"")
     except ValueError:
@@ -43,7 +43,7 @@ def parse_body(request: WireRequest) -> dict[str, Any] | WireResponse:
 
 
 def set_config(world: World, request: WireRequest) -> WireResponse:
-    """`POST /config`, with `ttlSecond` for temporary values."""
+    """Handle `POST /config`. With `ttlSecond`, the values are temporary."""
     changes = parse_body(request)
     if isinstance(changes, WireResponse):
         return changes
@@ -69,7 +69,7 @@ def set_config(world: World, request: WireRequest) -> WireResponse:
 
 
 def add_scheduler(world: World, request: WireRequest) -> WireResponse:
-    """`POST /schedulers`."""
+    """Handle `POST /schedulers`."""
     body = parse_body(request)
     if isinstance(body, WireResponse):
         return body
@@ -94,7 +94,7 @@ def add_scheduler(world: World, request: WireRequest) -> WireResponse:
 
 
 def remove_scheduler(world: World, name: str) -> WireResponse:
-    """`DELETE /schedulers/<name>`: the response is `null`, where other requests are answered with a message."""
+    """Handle `DELETE /schedulers/<name>`. Unlike other endpoints, it returns `null` on success."""
     schedule = world.pd.schedule
     missing = build_pretty_response("[PD:scheduler:ErrSchedulerNotFound]scheduler not found", 404)
     base, _, store = name.rpartition("-")
@@ -111,7 +111,7 @@ def remove_scheduler(world: World, name: str) -> WireResponse:
 
 
 def set_slow_store_config(world: World, request: WireRequest) -> WireResponse:
-    """`POST /scheduler-config/evict-slow-store-scheduler/config`."""
+    """Handle `POST /scheduler-config/evict-slow-store-scheduler/config`."""
     changes = parse_body(request)
     settings = world.pd.schedule.slow_hold.settings
     if isinstance(changes, WireResponse):
@@ -127,7 +127,7 @@ def set_slow_store_config(world: World, request: WireRequest) -> WireResponse:
 
 
 def pause_scheduler(world: World, name: str, request: WireRequest) -> WireResponse:
-    """`POST /schedulers/<name>` and `POST /checker/<name>`: pause for a while, 0 resumes."""
+    """Handle `POST /schedulers/<name>` and `POST /checker/<name>`, which pause for `delay` seconds or resume on 0."""
     body = parse_body(request)
     if isinstance(body, WireResponse):
         return body
@@ -148,7 +148,7 @@ def pause_scheduler(world: World, name: str, request: WireRequest) -> WireRespon
 
 
 def add_operator(world: World, request: WireRequest) -> WireResponse:
-    """`POST /operators`."""
+    """Handle `POST /operators`."""
     body = parse_body(request)
     if isinstance(body, WireResponse):
         return body
@@ -200,7 +200,7 @@ def _transfer_peer(world: World, region: Region, body: dict[str, Any]) -> WireRe
 
 
 def answer_operators(world: World, request: WireRequest) -> WireResponse:
-    """`GET /operators`, as text or as objects."""
+    """Handle `GET /operators`, which returns strings, or objects with `object=true`."""
     running = list(world.pd.schedule.operators.values())
     if request.get_parameter("object").lower() in ("true", "1"):
         return build_pretty_response([op.build_object() for op in running])
@@ -208,7 +208,7 @@ def answer_operators(world: World, request: WireRequest) -> WireResponse:
 
 
 def answer_finished_operators(world: World, request: WireRequest) -> WireResponse:
-    """`GET /operators/records?from=`: if there are none, PD answers 500."""
+    """Handle `GET /operators/records?from=`. PD responds with 500 if there are no records."""
     since = request.get_parameter("from", "0")
     if not since.isdecimal():
         return build_pretty_response(f'strconv.ParseInt: parsing "{since}": invalid syntax', 400)
@@ -219,7 +219,7 @@ def answer_finished_operators(world: World, request: WireRequest) -> WireRespons
 
 
 def answer_operator(world: World, region: str) -> WireResponse:
-    """`GET /operators/<region>`."""
+    """Handle `GET /operators/<region>`."""
     if not region.isdecimal():
         return build_pretty_response(f'strconv.ParseUint: parsing "{region}": invalid syntax', 400)
     operator = world.pd.schedule.operators.get(int(region))
@@ -227,7 +227,7 @@ def answer_operator(world: World, region: str) -> WireResponse:
 
 
 def cancel_operator(world: World, region: str) -> WireResponse:
-    """`DELETE /operators/<region>`."""
+    """Handle `DELETE /operators/<region>`."""
     operator = world.pd.schedule.operators.get(int(region)) if region.isdecimal() else None
     if operator is None:
         return build_pretty_response(NO_OPERATOR, 500)
@@ -239,14 +239,14 @@ def cancel_operator(world: World, region: str) -> WireResponse:
 
 
 def resign_leader(world: World) -> WireResponse:
-    """`POST /leader/resign`."""
+    """Handle `POST /leader/resign`."""
     if not world.pd.elections.transfer_leadership():
         return build_pretty_response("no valid pd to transfer etcd leader", 500)
     return build_pretty_response("The resign command is submitted.")
 
 
 def transfer_leader(world: World, name: str) -> WireResponse:
-    """`POST /leader/transfer/<name>`."""
+    """Handle `POST /leader/transfer/<name>`."""
     if name == world.pd.elections.leader:
         return build_pretty_response("The transfer command is submitted.")
     if not world.pd.elections.transfer_leadership(name):
@@ -255,7 +255,7 @@ def transfer_leader(world: World, name: str) -> WireResponse:
 
 
 def remove_store(world: World, store: int, force: bool) -> WireResponse:
-    """`DELETE /store/<id>`: the store becomes Offline; refused if too few stores would remain."""
+    """Handle `DELETE /store/<id>`, which sets the store to Offline unless too few stores would remain."""
     meta = world.pd.stores.metas.get(store)
     if meta is None:
         return build_pretty_response(f"[PD:core:ErrStoreNotFound]store {store} not found", 404)
@@ -279,7 +279,7 @@ def remove_store(world: World, store: int, force: bool) -> WireResponse:
 
 
 def set_store_state(world: World, store: int, request: WireRequest) -> WireResponse:
-    """`POST /store/<id>/state?state=`."""
+    """Handle `POST /store/<id>/state?state=`."""
     meta = world.pd.stores.metas.get(store)
     if meta is None:
         return build_pretty_response(f"[PD:core:ErrStoreNotFound]store {store} not found", 404)
@@ -297,7 +297,7 @@ def set_store_state(world: World, store: int, request: WireRequest) -> WireRespo
 
 
 def set_limit(world: World, request: WireRequest) -> WireResponse:
-    """`POST /stores/limit` and `/store/<id>/limit`: how many peers may be added or removed per minute."""
+    """Handle `POST /stores/limit` and `POST /store/<id>/limit`, which limit peer changes per minute."""
     body = parse_body(request)
     if isinstance(body, WireResponse):
         return body
@@ -321,7 +321,7 @@ def set_limit(world: World, request: WireRequest) -> WireResponse:
 
 
 def set_rate_limit(world: World, request: WireRequest) -> WireResponse:
-    """`POST /service-middleware/config/rate-limit`."""
+    """Handle `POST /service-middleware/config/rate-limit`."""
     body = parse_body(request)
     if isinstance(body, WireResponse):
         return body

@@ -1,4 +1,4 @@
-"""Handlers for stores, schedulers, configuration and members."""
+"""PD API handlers for stores, schedulers, configuration and members."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from .views import PdCall, PdRoute
 
 
 def find_store(q: PdCall) -> StoreMeta | WireResponse:
-    """Return the store in the path, or PD's refusal."""
+    """Return the store named in the path, or PD's error response."""
     if not q.path_parts[0].isdecimal():
         return build_pretty_response(f'strconv.ParseUint: parsing "{q.path_parts[0]}": invalid syntax', 400)
     meta = q.world.pd.stores.metas.get(int(q.path_parts[0]))
@@ -22,7 +22,7 @@ def find_store(q: PdCall) -> StoreMeta | WireResponse:
 
 
 def answer_stores(q: PdCall) -> WireResponse:
-    """`/stores?state=`; tombstones only if they are requested."""
+    """Handle `GET /stores?state=`. Tombstone stores are included only on request."""
     wanted_states = q.wire_request.query.get("state")
     states = {0, 1}
     if wanted_states:
@@ -36,7 +36,7 @@ def answer_stores(q: PdCall) -> WireResponse:
 
 
 def answer_stores_check(q: PdCall) -> WireResponse:
-    """`/stores/check?state=`."""
+    """Handle `GET /stores/check?state=`."""
     wanted_states = [s.lower() for s in q.wire_request.query.get("state", [])]
     unknown = next((s for s in q.wire_request.query.get("state", []) if s.lower() not in views.STATE_NAMES), None)
     if unknown is not None:
@@ -50,13 +50,13 @@ def answer_stores_check(q: PdCall) -> WireResponse:
 
 
 def answer_store(q: PdCall) -> WireResponse:
-    """`/store/N`."""
+    """Handle `GET /store/N`."""
     meta = find_store(q)
     return meta if isinstance(meta, WireResponse) else build_pretty_response(views.build_store(q.world, meta))
 
 
 def delete_store(q: PdCall) -> WireResponse:
-    """`DELETE /store/N`."""
+    """Handle `DELETE /store/N`."""
     meta = find_store(q)
     if isinstance(meta, WireResponse):
         return meta
@@ -64,13 +64,13 @@ def delete_store(q: PdCall) -> WireResponse:
 
 
 def set_store_state(q: PdCall) -> WireResponse:
-    """`POST /store/N/state`."""
+    """Handle `POST /store/N/state`."""
     meta = find_store(q)
     return meta if isinstance(meta, WireResponse) else admin.set_store_state(q.world, meta.id, q.wire_request)
 
 
 def set_store_weight(q: PdCall) -> WireResponse:
-    """`POST /store/N/weight`."""
+    """Handle `POST /store/N/weight`."""
     meta = find_store(q)
     if isinstance(meta, WireResponse):
         return meta
@@ -86,7 +86,7 @@ def set_store_weight(q: PdCall) -> WireResponse:
 
 
 def answer_limits(q: PdCall) -> WireResponse:
-    """`/stores/limit`."""
+    """Handle `GET /stores/limit`."""
     rows = {
         str(m.id): {"add-peer": normalize_number(m.add_limit), "remove-peer": normalize_number(m.remove_limit)}
         for m in q.world.pd.stores.metas.values()
@@ -96,7 +96,7 @@ def answer_limits(q: PdCall) -> WireResponse:
 
 
 def answer_progress(q: PdCall) -> WireResponse:
-    """`/stores/progress`."""
+    """Handle `GET /stores/progress`, which never finds any progress."""
     action = q.wire_request.get_parameter("action")
     if not action and not q.wire_request.get_parameter("id"):
         return build_pretty_response("need query parameters", 400)
@@ -104,7 +104,7 @@ def answer_progress(q: PdCall) -> WireResponse:
 
 
 def remove_tombstones(q: PdCall) -> WireResponse:
-    """`DELETE /stores/remove-tombstone`."""
+    """Handle `DELETE /stores/remove-tombstone`."""
     metas = q.world.pd.stores.metas
     for id_ in [m.id for m in metas.values() if m.state is StoreState.TOMBSTONE]:
         del metas[id_]
@@ -112,7 +112,7 @@ def remove_tombstones(q: PdCall) -> WireResponse:
 
 
 def build_schedule_config(q: PdCall) -> dict[str, Any]:
-    """Return the schedule section, with the store limits in it."""
+    """Return the `schedule` config section, including the store limits."""
     limits = {
         str(m.id): {"add-peer": normalize_number(m.add_limit), "remove-peer": normalize_number(m.remove_limit)}
         for m in q.world.pd.stores.metas.values()
@@ -121,7 +121,7 @@ def build_schedule_config(q: PdCall) -> dict[str, Any]:
 
 
 def answer_cluster_status(q: PdCall) -> WireResponse:
-    """`/cluster/status`."""
+    """Handle `GET /cluster/status`."""
     wall_ns = round(q.world.pd.bootstrapped_wall * 1e9)
     return build_pretty_response(
         {"raft_bootstrap_time": format_rfc3339_ns(wall_ns), "is_initialized": True, "replication_status": ""}
@@ -129,7 +129,7 @@ def answer_cluster_status(q: PdCall) -> WireResponse:
 
 
 def answer_schedulers(q: PdCall) -> WireResponse:
-    """`/schedulers?status=`."""
+    """Handle `GET /schedulers?status=`."""
     schedule = q.world.pd.schedule
     status = q.wire_request.get_parameter("status")
     names = list(schedule.schedulers)
@@ -143,7 +143,7 @@ def answer_schedulers(q: PdCall) -> WireResponse:
 
 
 def answer_diagnostic(q: PdCall) -> WireResponse:
-    """`/schedulers/diagnostic/<name>`."""
+    """Handle `GET /schedulers/diagnostic/<name>`."""
     name = q.path_parts[0]
     schedule = q.world.pd.schedule
     if name not in schedule.schedulers:
@@ -162,7 +162,7 @@ def answer_diagnostic(q: PdCall) -> WireResponse:
 
 
 def answer_evicted_stores(q: PdCall) -> WireResponse:
-    """`/scheduler-config/<name>/list` of the two schedulers that evict leaders."""
+    """Handle `GET /scheduler-config/<name>/list` for the evict-leader and evict-slow-store schedulers."""
     schedule = q.world.pd.schedule
     if q.path_parts[0] == SLOW_STORE_SCHEDULER and q.path_parts[0] in schedule.schedulers:
         hold = schedule.slow_hold
@@ -180,21 +180,21 @@ def answer_evicted_stores(q: PdCall) -> WireResponse:
 
 
 def answer_checker(q: PdCall) -> WireResponse:
-    """`/checker/<name>`."""
+    """Handle `GET /checker/<name>`."""
     if q.path_parts[0] not in CHECKER_NAMES:
         return build_pretty_response("checker not found", 404)
     return build_pretty_response({"paused": q.world.pd.schedule.is_paused(q.path_parts[0])})
 
 
 def set_checker(q: PdCall) -> WireResponse:
-    """`POST /checker/<name>`."""
+    """Handle `POST /checker/<name>`."""
     if q.path_parts[0] not in CHECKER_NAMES:
         return build_pretty_response("checker not found", 404)
     return admin.pause_scheduler(q.world, q.path_parts[0], q.wire_request)
 
 
 def split_regions(q: PdCall) -> WireResponse:
-    """`POST /regions/split`, with keys in hexadecimal."""
+    """Handle `POST /regions/split`. The split keys are hexadecimal."""
     body = admin.parse_body(q.wire_request)
     if isinstance(body, WireResponse):
         return body
@@ -213,18 +213,18 @@ def split_regions(q: PdCall) -> WireResponse:
 
 
 def scatter_regions(q: PdCall) -> WireResponse:
-    """`POST /regions/scatter`."""
+    """Handle `POST /regions/scatter`, which reports success without moving regions."""
     body = admin.parse_body(q.wire_request)
     return body if isinstance(body, WireResponse) else build_pretty_response({"processed-percentage": 100})
 
 
 def answer_members(q: PdCall) -> WireResponse:
-    """`/members`."""
+    """Handle `GET /members`."""
     return build_pretty_response(views.build_members(q.world, q.member))
 
 
 def answer_leader(q: PdCall) -> WireResponse:
-    """`/leader`."""
+    """Handle `GET /leader`."""
     leader = q.world.pd.members.get(q.member.leader or "")
     return build_pretty_response(views.build_member(leader, versions=False) if leader else None)
 
@@ -237,13 +237,13 @@ _MIDDLEWARE_CONFIG: dict[str, Any] = {
 
 
 def answer_middleware(q: PdCall) -> WireResponse:
-    """`/service-middleware/config`."""
+    """Handle `GET /service-middleware/config`."""
     rate = {**_MIDDLEWARE_CONFIG["rate-limit"], "limiter-config": q.world.pd.rate_limits}
     return build_pretty_response({**_MIDDLEWARE_CONFIG, "rate-limit": rate})
 
 
 def answer_resolved_timestamp(call: PdCall) -> WireResponse:
-    """Answer with the timestamp below which no store has an open transaction."""
+    """Handle `GET /min-resolved-ts`, the timestamp below which no store has an open transaction."""
     resolved_ts = call.world.pd.timestamps.find_resolved()
     return build_pretty_response(
         {"is_real_time": True, "min_resolved_ts": resolved_ts, "persist_interval": "1s", "stores_min_resolved_ts": None}
@@ -251,10 +251,10 @@ def answer_resolved_timestamp(call: PdCall) -> WireResponse:
 
 
 def build_fixed_route(value: Any) -> PdRoute:
-    """Build a handler that always gives the same response."""
+    """Build a handler that always returns `value`."""
     return lambda _q: build_pretty_response(value)
 
 
 def build_config_route(part: str) -> PdRoute:
-    """Build a handler that shows one section of the configuration."""
+    """Build a handler that returns one config section."""
     return lambda q: build_pretty_response(q.world.pd.config.parts[part])

@@ -1,4 +1,4 @@
-"""The responses that every PD member gives by itself, leader or not (docs/facts/tikv.md 1.1)."""
+"""The endpoints that each PD member serves locally, without forwarding to the leader (docs/facts/tikv.md 1.1)."""
 
 from __future__ import annotations
 
@@ -20,12 +20,12 @@ BUILD_TIME = "2026-01-08 06:34:11"
 
 
 def is_local(request: WireRequest, path: str) -> bool:
-    """Return whether this member answers without asking the leader."""
+    """Return whether a member serves this request without forwarding it to the leader."""
     return path in LOCAL_PATHS or (path == "/config" and request.method == "GET")
 
 
 def answer_locally(world: World, member: PdMember, request: WireRequest, path: str) -> WireResponse:
-    """Answer `/ping /status /version /config /admin/log`. The server answers `/health`, because that takes time."""
+    """Handle `/ping`, `/status`, `/version`, `/config` and `/admin/log`. `PdPort` handles the async `/health`."""
     if path == "/ping":
         return WireResponse(200, b"")
     if path == "/status":
@@ -47,7 +47,7 @@ def answer_locally(world: World, member: PdMember, request: WireRequest, path: s
 
 
 def build_config(world: World, member: PdMember) -> dict[str, Any]:
-    """Build `/config`: this member's own section and the cluster's; booleans of the cluster's section are strings."""
+    """Build the `/config` response from member and cluster settings. Cluster-level booleans are strings."""
     name = member.name
     parts = world.pd.config.parts
     cluster = ",".join(f"{n}=http://{n}:2380" for n in world.pd.members)
@@ -88,7 +88,7 @@ def build_config(world: World, member: PdMember) -> dict[str, Any]:
 
 
 def answer_etcd_range(world: World, request_body: Mapping[str, Any]) -> WireResponse:
-    """`POST /v3/kv/range`: the keys from `key` up to `range_end`. It has PD's temporary configuration, and TiDBs."""
+    """Handle etcd's `POST /v3/kv/range`. The keys are PD's temporary config values and TiDB registrations."""
     first, beyond = (base64.b64decode(str(request_body.get(name) or "")) for name in ("key", "range_end"))
     ttl_values = {f"/config/ttl/{k}".encode(): v for k, v in world.pd.config.list_temporary_values(world.now).items()}
     pairs = {k: str(v).encode() for k, v in ttl_values.items()} | world.pd.registered
@@ -101,7 +101,7 @@ def answer_etcd_range(world: World, request_body: Mapping[str, Any]) -> WireResp
 
 
 def answer_etcd_status(world: World, member: PdMember) -> WireResponse:
-    """`POST /v3/maintenance/status`: etcd's view from local memory. Numbers are strings, and zeros are left out."""
+    """Handle etcd's `POST /v3/maintenance/status` from local state. Numbers are strings, and zeros are omitted."""
     leader = world.pd.members.get(member.etcd_leader or "")
     written_until = world.now if member.hung_since is None else member.hung_since
     index = str(1000 + int(written_until * 3))

@@ -1,4 +1,4 @@
-"""PD's /metrics: the series of docs/facts/tikv.md 1.5 that the physics changes. Only the leader has some of them."""
+"""Renders the simulated subset of PD's `/metrics` (docs/facts/tikv.md 1.5). Some series exist only on the leader."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ REGION_CHECKS = {
 
 
 def render_pd_metrics(world: World, member: PdMember) -> str:
-    """Render the complete page of one member."""
+    """Render a member's metrics page."""
     page = MetricsPage()
     _add_process(world, member, page)
     _add_etcd(world, member, page)
@@ -94,7 +94,7 @@ def _add_etcd(world: World, member: PdMember, page: MetricsPage) -> None:
 
 
 def _choose_state_metric(world: World, meta: StoreMeta) -> str:
-    """Choose the one state metric that counts the store."""
+    """Return the name of the store state metric that counts this store."""
     if meta.state is StoreState.TOMBSTONE:
         return "store_tombstone_count"
     if meta.state is StoreState.OFFLINE:
@@ -181,7 +181,7 @@ def _add_scheduling(world: World, page: MetricsPage) -> None:
     config = world.pd.config.parts["schedule"]
     rows: list[Row] = []
     for name, value in config.items():
-        if isinstance(value, (int, float)):  # as it applies now: only this metric shows temporary values
+        if isinstance(value, (int, float)):  # the effective value; unlike /config, this includes TTL overrides
             rows.append(({"type": name}, world.pd.config.get_number(name, world.now)))
         elif value in ("true", "false"):
             rows.append(({"type": name}, float(value == "true")))

@@ -1,4 +1,4 @@
-"""PD's responses about placement: rules, and the labels of stores on which rules depend (words and codes of v8.5.5)."""
+"""PD API handlers for placement rules and store labels, with the messages and status codes of v8.5.5."""
 
 from __future__ import annotations
 
@@ -16,19 +16,19 @@ BAD_RULE_PREFIX = "[PD:placement:ErrRuleContent]invalid rule content, "
 
 
 def answer_rules(q: PdCall) -> WireResponse:
-    """`/config/rules`, and the rules of one group."""
+    """Handle `GET /config/rules` and `GET /config/rules/group/<group>`."""
     rules = sorted(q.world.pd.config.rules.items())
     return build_pretty_response([rule for (group, _), rule in rules if not q.path_parts or group == q.path_parts[0]])
 
 
 def answer_rule(q: PdCall) -> WireResponse:
-    """`/config/rule/<group>/<id>`."""
+    """Handle `GET /config/rule/<group>/<id>`."""
     rule = q.world.pd.config.rules.get((q.path_parts[0], q.path_parts[1]))
     return build_pretty_response(rule) if rule else build_pretty_response(None, 404)
 
 
 def set_rule(q: PdCall) -> WireResponse:
-    """`POST /config/rule`: refused if no store could ever satisfy it."""
+    """Handle `POST /config/rule`. A rule that matches no store is rejected."""
     rule = parse_body(q.wire_request)
     if isinstance(rule, WireResponse):
         return rule
@@ -55,7 +55,7 @@ def set_rule(q: PdCall) -> WireResponse:
 
 
 def delete_rule(q: PdCall) -> WireResponse:
-    """`DELETE /config/rule/<group>/<id>`: the response is the same for a rule that does not exist."""
+    """Handle `DELETE /config/rule/<group>/<id>`, which succeeds even if the rule does not exist."""
     with q.world.kernel.change():
         q.world.pd.config.rules.pop((q.path_parts[0], q.path_parts[1]), None)
     apply_placement_rules(q.world.pd)
@@ -63,7 +63,7 @@ def delete_rule(q: PdCall) -> WireResponse:
 
 
 def set_labels(q: PdCall) -> WireResponse:
-    """`POST /store/N/label`: other labels remain, unless `force` is set."""
+    """Handle `POST /store/N/label`. Existing labels are kept unless `force` is set."""
     meta = find_store(q)
     request_body = parse_body(q.wire_request)
     if isinstance(meta, WireResponse):
@@ -79,7 +79,7 @@ def set_labels(q: PdCall) -> WireResponse:
 
 
 def delete_label(q: PdCall) -> WireResponse:
-    """`DELETE /store/N/label`, with the key as a JSON string in the body."""
+    """Handle `DELETE /store/N/label`. The body is the label key as a JSON string."""
     meta = find_store(q)
     if isinstance(meta, WireResponse):
         return meta

@@ -1,4 +1,4 @@
-"""Handlers for regions."""
+"""PD API handlers for regions."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from .views import PdCall
 
 
 def answer_region(q: PdCall) -> WireResponse:
-    """`/region/id/N`; the response for an unknown region is 200 with id 0."""
+    """Handle `GET /region/id/N`. An unknown region returns 200 with ID 0."""
     if not q.path_parts[0].isdecimal():
         return build_pretty_response(f'strconv.ParseUint: parsing "{q.path_parts[0]}": invalid syntax', 400)
     region = q.world.raft.regions.get(int(q.path_parts[0]))
@@ -25,7 +25,7 @@ def answer_region(q: PdCall) -> WireResponse:
 
 
 def decode_key(text: str, request: WireRequest) -> bytes | None:
-    """Decode a key in plain text or hexadecimal; return None if it is neither."""
+    """Decode a URL-encoded key, or a hexadecimal one with `format=hex`. Returns None for invalid hex."""
     if request.get_parameter("format") != "hex":
         return unquote_to_bytes(text)  # Bytes that are not valid UTF-8 are still percent-encoded.
     try:
@@ -35,7 +35,7 @@ def decode_key(text: str, request: WireRequest) -> bytes | None:
 
 
 def answer_region_by_key(q: PdCall) -> WireResponse:
-    """`/region/key/K`."""
+    """Handle `GET /region/key/K`."""
     key = decode_key(q.path_parts[0], q.wire_request)
     if key is None:
         return build_pretty_response("encoding/hex: invalid byte", 400)
@@ -44,7 +44,7 @@ def answer_region_by_key(q: PdCall) -> WireResponse:
 
 
 def answer_key_range(q: PdCall) -> WireResponse:
-    """`/regions/key?key=&end_key=&limit=`."""
+    """Handle `GET /regions/key?key=&end_key=&limit=`."""
     key = decode_key(q.wire_request.get_parameter("key"), q.wire_request)
     end = decode_key(q.wire_request.get_parameter("end_key"), q.wire_request)
     limit = q.wire_request.get_parameter("limit", str(regions.DEFAULT_LIMIT))
@@ -58,7 +58,7 @@ def answer_key_range(q: PdCall) -> WireResponse:
 
 
 def answer_store_regions(q: PdCall) -> WireResponse:
-    """`/regions/store/N?type=`; a limit is ignored."""
+    """Handle `GET /regions/store/N?type=`. Any `limit` is ignored."""
     if not q.path_parts[0].isdecimal():
         return build_pretty_response(f'strconv.ParseInt: parsing "{q.path_parts[0]}": invalid syntax', 400)
     kind = q.wire_request.get_parameter("type")
@@ -69,14 +69,14 @@ def answer_store_regions(q: PdCall) -> WireResponse:
 
 
 def answer_all_regions(q: PdCall) -> WireResponse:
-    """`/regions`; a limit is ignored."""
+    """Handle `GET /regions`. Any `limit` is ignored."""
     rows = list(q.world.raft.regions.values())
     q.chance.shuffle(rows)
     return build_compact_response(regions.build_regions(q.world, rows))
 
 
 def answer_region_check(q: PdCall) -> WireResponse:
-    """`/regions/check/<kind>`."""
+    """Handle `GET /regions/check/<kind>`."""
     if q.path_parts[0] == "hist-size":
         return build_pretty_response(regions.count_region_sizes(q.world))
     regions_to_check = q.world.pd.stores.find_regions(q.path_parts[0])
@@ -88,7 +88,7 @@ def answer_region_check(q: PdCall) -> WireResponse:
 
 
 def answer_top_regions(q: PdCall) -> WireResponse:
-    """`/regions/{writeflow,readflow,size,...}?limit=`."""
+    """Handle `GET /regions/{writeflow,readflow,size,...}?limit=`."""
     limit = q.wire_request.get_parameter("limit", str(regions.DEFAULT_LIMIT))
     if not limit.lstrip("-").isdecimal():
         return build_pretty_response(f'strconv.Atoi: parsing "{limit}": invalid syntax', 400)

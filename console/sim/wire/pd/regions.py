@@ -1,4 +1,4 @@
-"""PD's responses about regions: compact JSON typed as bytes, keys in upper-case hexadecimal."""
+"""Builds PD's region and hot spot responses. Keys are formatted as uppercase hexadecimal."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from console.sim.physics.store.region import Region
 from console.sim.physics.store.service import BYTES_IN, BYTES_OUT
 from console.sim.physics.world import World
 
-# PD's response for a region that does not exist: 200 and id 0 (docs/facts/tikv.md 1.2).
+# For an unknown region, PD returns 200 with ID 0 (docs/facts/tikv.md 1.2).
 NO_REGION: dict[str, Any] = {
     "id": 0,
     "start_key": "",
@@ -41,7 +41,7 @@ def _build_peer(region: Region, store: int) -> dict[str, Any]:
 
 
 def build_region(world: World, region: Region) -> dict[str, Any]:
-    """Build one region as PD was last told of it."""
+    """Build a region object from the state last reported to PD."""
     reads, writes = measure_flow(world, region)
     view: dict[str, Any] = {
         "id": region.id,
@@ -71,7 +71,7 @@ def build_region(world: World, region: Region) -> dict[str, Any]:
 
 
 def measure_flow(world: World, region: Region) -> tuple[float, float]:
-    """Return the (reads, writes) per second that reach the region now."""
+    """Return the region's current (reads, writes) per second."""
     load = world.workload
     if region.id in world.routes.lost_regions:
         return 0.0, 0.0
@@ -82,7 +82,7 @@ def measure_flow(world: World, region: Region) -> tuple[float, float]:
 
 
 def build_regions(world: World, regions: Iterable[Region]) -> dict[str, Any]:
-    """Build `{count, regions}`."""
+    """Build a region list response with `count` and `regions`."""
     rows = [build_region(world, r) for r in regions]
     return {"count": len(rows), "regions": rows}
 
@@ -93,14 +93,14 @@ def find_region(world: World, key: bytes) -> Region | None:
 
 
 def list_regions_in_range(world: World, key: bytes, end: bytes, limit: int) -> list[Region]:
-    """List the regions from `key` on, in key order; a limit below 1 means the default."""
+    """List the regions that overlap [`key`, `end`) in key order. An out-of-range `limit` uses the default."""
     ordered_regions = sorted(world.raft.regions.values(), key=lambda r: r.start)
     regions_in_range = [r for r in ordered_regions if (not r.end or r.end > key) and (not end or r.start < end)]
     return regions_in_range[: limit if 0 < limit <= MAX_LIMIT else DEFAULT_LIMIT]
 
 
 def list_store_regions(world: World, store: int, kind: str) -> list[Region] | None:
-    """List the regions of `/regions/store/N?type=`; return None for a type that PD does not know."""
+    """List the regions for `/regions/store/N?type=`, or return None if the type is unknown."""
     regions = [r for r in world.raft.regions.values() if store in r.peers]
     if kind in ("", "all"):
         return regions
@@ -114,7 +114,7 @@ def list_store_regions(world: World, store: int, kind: str) -> list[Region] | No
 
 
 def rank_regions(world: World, measure_name: str, limit: int) -> list[Region]:
-    """List the first regions of `/regions/<measure>`."""
+    """List the top regions by a measure, for `/regions/<measure>`."""
 
     def get_measure(region: Region) -> float:
         if measure_name in ("writeflow", "writequery"):
@@ -142,7 +142,7 @@ def count_region_sizes(world: World) -> list[dict[str, int]]:
 
 
 def build_hot_stores(world: World) -> dict[str, dict[str, float]]:
-    """Build `/hotspot/stores`: the flows of each store, per second."""
+    """Build the `/hotspot/stores` response with each store's per-second rates."""
     share = world.spec.read_share
     served_ops = {str(s): world.workload.served_ops.get(s, 0.0) for s in world.stores}
     return {
@@ -156,7 +156,7 @@ def build_hot_stores(world: World) -> dict[str, dict[str, float]]:
 
 
 def build_hot_regions(world: World, kind: str) -> dict[str, Any]:
-    """Build `/hotspot/regions/{read,write}`: regions with more than twice the average load."""
+    """Build the `/hotspot/regions/{read,write}` response. A region is hot above twice the average load."""
     rates = build_hot_stores(world)
     out: dict[str, Any] = {}
     fair = 1 / max(1, len(world.raft.regions))

@@ -1,4 +1,4 @@
-"""The routes of a PD leader: one table, from method and path to a handler."""
+"""The routing table for the API that the PD leader serves."""
 
 from __future__ import annotations
 
@@ -110,7 +110,7 @@ _COMPILED_ROUTES = tuple((method, re.compile(path), route) for method, path, rou
 
 
 def answer_as_leader(world: World, member: PdMember, request: WireRequest, path: str, chance: Random) -> WireResponse:
-    """Answer `path` (below /pd/api/v1) as the leader does."""
+    """Handle a request as the leader. `path` is relative to `/pd/api/v1`."""
     path_exists = False
     for method, pattern, route in _COMPILED_ROUTES:
         match = pattern.fullmatch(path)

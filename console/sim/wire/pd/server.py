@@ -1,4 +1,4 @@
-"""The port of one PD member: its own responses, the requests that it passes to the leader, and their failures."""
+"""A PD member's HTTP server: serves local endpoints, forwards the rest to the leader and models forwarding errors."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ from .views import build_health, build_members
 LEADER_WAIT_S = 3.0
 PING_TIMEOUT_S = 3.0
 ETCD_TIMEOUT_S = 10.0
-DEAD_IP_S = (2.0, 3.0)  # tests/records/kill_pd_leader: after the first responses each attempt takes so long
+DEAD_IP_S = (2.0, 3.0)  # dial time to a dead leader, from tests/records/kill_pd_leader
 DEAD_IP_AFTER_S = 2.0
 POLL_PERIOD_S = 0.05
 REDIRECT_FAILED = "[PD:apiutil:ErrRedirect]redirect failed"
@@ -43,7 +43,7 @@ PANIC_TEXT = (
 
 
 class PdPort:
-    """Serves one member, on any number of ports."""
+    """The HTTP handler for one PD member. It can be shared by several ports."""
 
     def __init__(self, world: World, clock: SimClock, member: PdMember) -> None:
         self.world = world
@@ -52,7 +52,7 @@ class PdPort:
         self.chance = world.kernel.chance("wire")
 
     async def handle(self, door: PortListener, request: web.BaseRequest) -> web.StreamResponse:
-        """Answer one request as the member would, after the same delay."""
+        """Handle an HTTP request, applying the simulated network delay and port state."""
         try:
             question = await read_request(request)
         except BodyTooLongError as error:
@@ -68,7 +68,7 @@ class PdPort:
         return build_response(response, self.member.container.read_clock(self.world.kernel))
 
     async def answer_request(self, question: WireRequest, request: web.BaseRequest) -> WireResponse:
-        """Return the member's response to a request that has reached it; this takes as long as it would."""
+        """Return the member's response to a request, after any simulated processing or forwarding delay."""
         member = self.member
         if member.phase is MemberPhase.STARTING:
             return answer_text(500, "[PD:server:ErrServerNotStarted]server not started")
@@ -109,10 +109,10 @@ class PdPort:
         body = b'{"region_loaded":true}' if "verbose" in question.query else b""
         return WireResponse(200, body)
 
-    # -- by itself -------------------------------------------------------------------------------------------------
+    # -- local endpoints -------------------------------------------------------------------------------------------
 
     async def _answer_health(self) -> WireResponse:
-        """Ping each member in turn, for 3 s at the most; the end of a process is mostly noticed at once."""
+        """Ping each member in turn with a 3s timeout. A dead process usually fails immediately."""
         outcomes = []
         for other_member in sorted(self.world.pd.members.values(), key=lambda m: m.member_id):
             outcomes.append((other_member, await self._ping_member(other_member)))
@@ -125,7 +125,7 @@ class PdPort:
             if reach is ConnectionState.OK:
                 return other_member.phase is MemberPhase.SERVING
             if reach in (ConnectionState.GONE, ConnectionState.REFUSED, ConnectionState.NO_NAME):
-                # tests/records/kill_pd_leader: about one answer in twelve took the whole time-out
+                # In tests/records/kill_pd_leader, about one ping in twelve ran into the full timeout.
                 slow = reach is ConnectionState.GONE and remaining_s == PING_TIMEOUT_S and self.chance.random() < 0.08
                 await self.clock.sleep(PING_TIMEOUT_S if slow else 0.02)
                 return False
@@ -135,7 +135,7 @@ class PdPort:
         return False
 
     async def _answer_as_follower(self, path: str) -> WireResponse:
-        """Answer a request with `PD-Allow-follower-handle` from local memory, in which a follower has little."""
+        """Serve a `PD-Allow-follower-handle` request from the follower's limited local state."""
         member = self.member
         if path == "/leader":
             leader = self.world.pd.members.get(member.leader or "")
@@ -158,7 +158,7 @@ class PdPort:
             return answer_as_leader(self.world, member, _GET_REQUEST, path, self.chance)
         return build_pretty_response(NOT_BOOTSTRAPPED, 500)
 
-    # -- through the leader ------------------------------------------------------------------------------------------
+    # -- forwarding to the leader ------------------------------------------------------------------------------------
 
     async def _answer_through_leader(self, question: WireRequest, path: str, request: web.BaseRequest) -> WireResponse:
         member = self.member
@@ -172,7 +172,7 @@ class PdPort:
         return await self._redirect_to_leader(target, question, path, request)
 
     async def _wait_for_leader(self) -> bool:
-        """Wait up to 3 s until a leader is known."""
+        """Wait up to 3s for a known leader, and return whether there is one."""
         remaining_s = LEADER_WAIT_S
         while self.member.leader is None and remaining_s > 0:
             await self.clock.sleep(POLL_PERIOD_S)
@@ -183,7 +183,7 @@ class PdPort:
     async def _redirect_to_leader(
         self, target: PdMember, question: WireRequest, path: str, request: web.BaseRequest
     ) -> WireResponse:
-        """Pass the request to the member that is regarded as leader; the proxy has no timeout of its own."""
+        """Forward the request to the presumed leader. As in PD, forwarding has no timeout."""
         turn = target.generation
         while True:
             reach = check_member_connection(self.world.fabric, self.member, target)
@@ -205,8 +205,7 @@ class PdPort:
         return answer_as_leader(self.world, target, question, path, self.chance)
 
     async def _wait_for_dead_address(self, target: PdMember) -> None:
-        """Wait as the proxy does for a dead member: soon after its end the name is unknown at once, later the dial
-        hangs."""
+        """Simulate dialing a dead member. The lookup fails quickly just after its exit, and later the dial hangs."""
         since = target.container.finished_at or self.world.now
         if target.container.alive or self.world.now - since > DEAD_IP_AFTER_S:
             await self.clock.sleep(self.chance.uniform(*DEAD_IP_S))

@@ -1,4 +1,4 @@
-"""The gRPC side of a PD member's port: the call `pdpb.PD/Tso`, with the field numbers of pingcap/kvproto."""
+"""Implements the `pdpb.PD/Tso` gRPC call on a PD member's port, with the field numbers from pingcap/kvproto."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ _MESSAGES = build_messages(
 
 
 class TimestampService:
-    """Serves one member at one port."""
+    """The TSO gRPC service for one member on one port."""
 
     def __init__(self, clock: SimClock, member: PdMember, door: PortListener) -> None:
         self._clock = clock
@@ -39,7 +39,7 @@ class TimestampService:
         return {"/pdpb.PD/Tso": handler}
 
     def build_protocol(self) -> asyncio.Protocol:
-        """Return the protocol of a new connection. grpclib has no public way to serve a socket accepted elsewhere."""
+        """Create the protocol for a new connection. grpclib has no public API for externally accepted sockets."""
         return self._server._protocol_factory()
 
     async def _answer(self, stream: Stream[Any, Any]) -> None:

@@ -1,4 +1,4 @@
-"""PD's responses about stores, members and the cluster (docs/facts/tikv.md 1.3; tests/records/pd-api-samples)."""
+"""Builds PD's store, member and cluster responses (docs/facts/tikv.md 1.3, tests/records/pd-api-samples)."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from console.sim.wire.http import WireRequest, WireResponse, normalize_number
 
 
 class PdCall:
-    """A request to the leader: the world, the asked member, the request, and the parts of its path."""
+    """The context passed to a PD route handler: the world, the member, the request and the captured path values."""
 
     def __init__(
         self, world: World, member: PdMember, request: WireRequest, part: tuple[str, ...], chance: Random
@@ -53,10 +53,10 @@ def count_pending_peers(world: World) -> Counter[int]:
 
 
 def build_store(world: World, meta: StoreMeta, pending_peers: Counter[int] | None = None) -> dict[str, Any]:
-    """Build one element of `/stores`; zero values are left out, as Go's omitempty does."""
+    """Build one entry of `/stores`. Zero values are omitted, as with Go's `omitempty`."""
     stores = world.pd.stores
     kernel = world.kernel
-    # PD stores zero, which is left out, if it never received a heartbeat
+    # Without any heartbeat, PD stores zero and the field is omitted.
     beat_ns = 0
     if meta.last_heartbeat is not None:
         beat_ns = kernel.get_wall_time_ns(meta.last_heartbeat) + int(meta.heartbeat_skew * 1e9)
@@ -122,8 +122,7 @@ def _get_region_size(world: World) -> int:
 
 
 def _calculate_region_score(meta: StoreMeta, size: int) -> float:
-    """Return a score that grows with size and with how full the disk is, like formula v2 [not PD's exact
-    arithmetic]."""
+    """Return a score that grows with size and disk usage. This only approximates PD's v2 formula."""
     if meta.capacity <= 0:
         return 0.0
     full = 1 - meta.available / meta.capacity
@@ -131,7 +130,7 @@ def _calculate_region_score(meta: StoreMeta, size: int) -> float:
 
 
 def build_stores(world: World, metas: list[StoreMeta], chance: Random) -> dict[str, Any]:
-    """Build `/stores`, in a different order each time, because PD iterates over a map."""
+    """Build the `/stores` response in random order, because PD iterates over a Go map."""
     pending = count_pending_peers(world)
     store_rows = [build_store(world, m, pending) for m in metas]
     chance.shuffle(store_rows)
@@ -139,7 +138,7 @@ def build_stores(world: World, metas: list[StoreMeta], chance: Random) -> dict[s
 
 
 def build_trend(world: World) -> dict[str, Any]:
-    """Build `/trend`."""
+    """Build the `/trend` response."""
     rows = []
     for meta in world.pd.stores.metas.values():
         status = build_store(world, meta, Counter())["status"]
@@ -166,7 +165,7 @@ def build_trend(world: World) -> dict[str, Any]:
 
 
 def build_region_stats(world: World, counts_only: bool) -> dict[str, Any]:
-    """Build `/stats/region`: leaders and peers by store, as PD was last told; stores with none are left out."""
+    """Build the `/stats/region` response with the reported leaders and peers per store, omitting empty stores."""
     regions = world.raft.regions
     size = _get_region_size(world)
     keys = next((r.keys for r in regions.values()), 0)
@@ -190,7 +189,7 @@ def build_region_stats(world: World, counts_only: bool) -> dict[str, Any]:
 
 
 def build_member(member: PdMember, versions: bool = True) -> dict[str, Any]:
-    """Build one member of `/members` and `/leader`."""
+    """Build a member object for `/members` and `/leader`."""
     view: dict[str, Any] = {
         "name": member.name,
         "member_id": member.member_id,
@@ -203,7 +202,7 @@ def build_member(member: PdMember, versions: bool = True) -> dict[str, Any]:
 
 
 def build_members(world: World, queried_member: PdMember) -> dict[str, Any]:
-    """Build `/members` as this member sees it; a dead member stays in the list."""
+    """Build the `/members` response from one member's view. Dead members stay in the list."""
     members = world.pd.members
     view: dict[str, Any] = {
         "header": {"cluster_id": world.pd.id},
@@ -217,7 +216,7 @@ def build_members(world: World, queried_member: PdMember) -> dict[str, Any]:
 
 
 def build_health(members: list[tuple[PdMember, bool]]) -> list[dict[str, Any]]:
-    """Build `/health` from the results of the pings."""
+    """Build the `/health` response from the ping results."""
     return [
         {
             "name": m.name,

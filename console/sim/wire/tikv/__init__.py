@@ -1,1 +1,1 @@
-"""The status port of a simulated store."""
+"""A simulated store's HTTP status port and RawKV gRPC service."""

@@ -1,4 +1,4 @@
-"""A store's /metrics: the series of docs/facts/tikv.md 3.2 that the physics changes."""
+"""Renders the simulated subset of a store's `/metrics` (docs/facts/tikv.md 3.2)."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from console.sim.physics.world import World
 from console.sim.wire.http import MetricsPage
 
 _REQUEST_PRIORITIES = ("high", "low", "medium", "unknown")
-# The types of TiKV 8.5, without those that the simulated clients use.
+# TiKV 8.5's request types, except those that the simulated clients use.
 _REQUEST_TYPES = (
     *("batch_commands", "broadcast_txn_status", "check_leader", "check_lock_observer", "coprocessor"),
     *("coprocessor_stream", "get_health_feedback", "invalid", "kv_batch_get", "kv_batch_get_command"),
@@ -30,7 +30,7 @@ _REQUEST_TYPES = (
 
 @lru_cache(maxsize=4)
 def render_idle_requests(name: str, bounds: tuple[float, ...]) -> str:
-    """Return the empty histograms of a metric with these bounds."""
+    """Render an empty histogram for each unused request type and priority."""
     page = MetricsPage()
     zeros = (0,) * len(bounds)
     for priority in _REQUEST_PRIORITIES:
@@ -49,7 +49,7 @@ CPU_SHARE_BY_THREAD = (
 
 
 def render_tikv_metrics(world: World, node: StoreNode) -> str:
-    """Render the complete page of one store."""
+    """Render a store's metrics page."""
     page = MetricsPage()
     _add_process(world, node, page)
     _add_config(world, page)
@@ -179,7 +179,7 @@ def _add_raft(world: World, node: StoreNode, page: MetricsPage) -> None:
         total=beats,
         sum_=beats * 0.0006,
     )
-    if node.pd_failures:  # a store has no such row before it has lost PD for the first time
+    if node.pd_failures:  # this series appears only after the first failure to reach PD
         page.add_family(
             "tikv_pd_reconnect_total",
             "counter",

@@ -1,6 +1,6 @@
-"""One store's gRPC port: the raw calls of `tikvpb.Tikv`, with the field numbers of pingcap/kvproto.
+"""Implements the RawKV calls of the `tikvpb.Tikv` gRPC service, with the field numbers from pingcap/kvproto.
 
-The schema is written apart from the client's, so that a change of one side alone fails the tests.
+The schema is deliberately separate from the client's, so that changing only one side fails the tests.
 """
 
 from __future__ import annotations
@@ -73,7 +73,7 @@ def _format_scan(request: Any, found_values: dict[bytes, bytes]) -> dict[str, An
 
 
 def _parse_checksum(request: Any) -> dict[str, Any]:
-    """Return the fields of a request for a checksum. Only its first range is read."""
+    """Return the `RawRequest` fields for a checksum request. Only the first range is used."""
     first = request.ranges[0] if request.ranges else MESSAGES["KeyRange"]()
     return {"start": first.start_key, "end": first.end_key, "is_load": False}
 
@@ -85,7 +85,7 @@ def _format_checksum(_request: Any, found_values: dict[bytes, bytes]) -> dict[st
     return {"checksum": checksum, "total_kvs": len(found_values)}
 
 
-# For each call: the fields of its `RawRequest`, and those of its response.
+# Call name -> (builder of the `RawRequest` fields, builder of the response fields).
 _CALLS: dict[str, tuple[Callable[[Any], dict[str, Any]], Callable[[Any, dict[bytes, bytes]], dict[str, Any]]]] = {
     "RawGet": (
         lambda asked: {"start": asked.key, "end": asked.key + b"\0"},
@@ -106,13 +106,13 @@ _CALLS: dict[str, tuple[Callable[[Any], dict[str, Any]], Callable[[Any, dict[byt
 
 
 def check_cluster_id(request: Any, own_id: int) -> None:
-    """Raise GRPCError for a request that names another cluster, as TiKV does (docs/facts/tikv.md)."""
+    """Raise `GRPCError` if the request has another cluster's ID, as TiKV does (docs/facts/tikv.md)."""
     if request.context.cluster_id not in (0, own_id):
         raise GRPCError(Status.INVALID_ARGUMENT, "the cluster id of the request does not match the TiKV cluster")
 
 
 def parse_request(call: str, request: Any) -> RawRequest:
-    """Return the request in the message of a call."""
+    """Convert a gRPC request message to a `RawRequest`."""
     context = request.context
     route = context.region_id, context.region_epoch.version, context.peer.store_id
     fields = _CALLS[call][0](request)
@@ -120,7 +120,7 @@ def parse_request(call: str, request: Any) -> RawRequest:
 
 
 def format_response(call: str, request: Any, response: RawResponse) -> Any:
-    """Return the message that answers a call."""
+    """Convert a `RawResponse` to the call's gRPC response message."""
     if response.error is None:
         fields = _CALLS[call][1](request, response.found)
     else:
@@ -130,7 +130,7 @@ def format_response(call: str, request: Any, response: RawResponse) -> Any:
 
 
 class RawService:
-    """Serves one store at one port."""
+    """The RawKV gRPC service for one store on one port."""
 
     def __init__(self, clock: SimClock, node: StoreNode, door: PortListener) -> None:
         self._clock = clock
@@ -147,7 +147,7 @@ class RawService:
         }
 
     def build_protocol(self) -> asyncio.Protocol:
-        """Return the protocol of a new connection. grpclib has no public way to serve a socket accepted elsewhere."""
+        """Create the protocol for a new connection. grpclib has no public API for externally accepted sockets."""
         return self._server._protocol_factory()
 
     async def _answer(self, name: str, stream: Stream[Any, Any]) -> None:
@@ -157,7 +157,7 @@ class RawService:
         await stream.send_message(format_response(name, request, await self._serve(parse_request(name, request))))
 
     async def _serve(self, request: RawRequest) -> RawResponse:
-        """Half of the network's delay passes before the store sees the request, and half after it has answered."""
+        """Serve a request, applying half of the network delay in each direction."""
         clock = self._clock
         world = self._clock.world
         path = world.fabric.find_path(None, self._node.container, STORE_PORT)

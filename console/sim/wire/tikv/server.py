@@ -1,4 +1,4 @@
-"""One store's status port: /status, /metrics, /config, /region/N, and the few commands that it accepts."""
+"""A store's HTTP status port: `/status`, `/metrics`, `/config`, `/region/N` and a few admin commands."""
 
 from __future__ import annotations
 
@@ -23,17 +23,17 @@ NOT_FOUND = "path not found"  # docs/facts/tikv.md 3.1: the response of a releas
 
 
 class StatusPort:
-    """Serves one store, on any number of ports."""
+    """The status port handler for one store. It can be shared by several ports."""
 
     def __init__(self, world: World, clock: SimClock, node: StoreNode) -> None:
         self.world = world
         self.clock = clock
         self.node = node
         self.chance = world.kernel.chance("wire")
-        self._date: tuple[float | None, float] = (None, 0.0)  # the start of the process, and the last date that it sent
+        self._date: tuple[float | None, float] = (None, 0.0)  # (process start time, last Date header sent)
 
     async def handle(self, door: PortListener, request: web.BaseRequest) -> web.StreamResponse:
-        """Answer one request as the store would, after the same delay."""
+        """Handle an HTTP request, applying the simulated network and CPU delays and the port state."""
         try:
             question = await read_request(request)
         except BodyTooLongError as error:
@@ -49,7 +49,7 @@ class StatusPort:
         return build_response(response, self._read_date())
 
     def _read_date(self) -> float:
-        """Return the date of a response. It never goes back within one process, as TiKV's."""
+        """Return the time for the Date header. As in TiKV, it never moves backward within one process."""
         container = self.node.container
         started_at, last = self._date
         now = container.read_clock(self.world.kernel)
@@ -64,7 +64,7 @@ class StatusPort:
         return self.chance.uniform(0.0, 0.09)
 
     def answer_request(self, question: WireRequest) -> WireResponse:
-        """Return the store's response to a request that has reached it."""
+        """Return the store's response to a request, without any delay."""
         path = question.path
         method = question.method
         if path == "/status":
@@ -146,7 +146,7 @@ class StatusPort:
         return _answer_json(self._build_region(region))
 
     def _build_region(self, region: Region) -> dict[str, Any]:
-        """Build this store's own view of the region (docs/facts/tikv.md 3.1)."""
+        """Build the store's local view of a region (docs/facts/tikv.md 3.1)."""
         own_peer = region.peers[self.node.id]
         leads = region.leader == self.node.id
         heard = leads or (bool(region.leader) and self.world.raft.is_linked(self.node.id, region.leader))
