@@ -1,1 +1,1 @@
-"""Two ways to diagnose an incident from the same evidence: rules, which need no network, and a language model."""
+"""Diagnoses incidents, either offline with rules or with a language model. Both use the same evidence."""

@@ -1,4 +1,4 @@
-"""The commands that a diagnosis offers for copying, with the names and ids of the cluster filled in."""
+"""Builds the copyable commands in a diagnosis by filling in the cluster's names and IDs."""
 
 from __future__ import annotations
 
@@ -17,7 +17,10 @@ _NAME_ON_HOST = re.compile(r"([\w.-]+)/([\w.-]+)", re.ASCII)
 
 
 class KnownComponent(Struct, frozen=True):
-    """A component as commands name it; an empty field is not known. `container` may begin with its host."""
+    """The identifiers that commands use for a component. Unknown fields are empty.
+
+    `container` may have a `host/` prefix.
+    """
 
     name: str
     container: str
@@ -28,7 +31,7 @@ class KnownComponent(Struct, frozen=True):
 
 
 def find_component(name: str, cluster: Cluster) -> KnownComponent:
-    """Return the names of a component. Its network is that of its peers, as it may have lost its own."""
+    """Look up a component's identifiers. The network comes from its peers, because it may be disconnected."""
     own_instance = cluster.instances.get(name)
     store = cluster.stores.get(name)
     peers = (
@@ -50,9 +53,9 @@ def find_component(name: str, cluster: Cluster) -> KnownComponent:
 
 
 def fill_commands(signature: Signature, component: KnownComponent) -> Iterator[str]:
-    """Yield the commands of an adapted signature for one component, without those that have a blank which is not known.
+    """Yield a signature's commands for one component, skipping any that need an unknown value.
 
-    Names are quoted, since they may contain any character.
+    Values are shell-quoted, because names can contain any character.
     """
     match = _NAME_ON_HOST.fullmatch(component.container)
     host, instance = match.groups() if match else ("", component.container)

@@ -1,4 +1,4 @@
-"""Explains the duration of an outage with the cluster's election settings. Unread settings explain nothing."""
+"""Explains an outage's duration in terms of the cluster's election settings, if those are known."""
 
 from __future__ import annotations
 
@@ -24,14 +24,14 @@ _LEADER_LOSS_FAULTS = (FaultWord.KILL, FaultWord.CRASH, FaultWord.PAUSE, FaultWo
 
 
 def describe_raft_wait(settings: RaftSettings) -> str:
-    """Return the sentence on how long a region has no leader."""
+    """Describe how long a region stays leaderless after its leader fails."""
     wait = format_range(settings.min_election_s, settings.max_election_s)
     ticks = f"{settings.min_election_ticks} ticks × {format_setting(settings.tick_s)}"
     return f"Followers wait {wait} before electing a new leader ({ticks})."
 
 
 def describe_pd_wait(settings: PdSettings) -> str:
-    """Return the sentence on how long PD has no leader."""
+    """Describe how long PD stays leaderless after its leader fails."""
     wait = format_range(settings.min_failover_s, settings.max_failover_s)
     lease = format_setting(settings.effective_lease_s)
     causes = f"{format_setting(settings.election_s)} election interval, {lease} lease"
@@ -46,7 +46,7 @@ def format_setting(seconds: float) -> str:
 def explain_outage(
     fault: str, names: Sequence[str], incident: Incident, cluster: Cluster, impact: ImpactSummary
 ) -> str:
-    """Return what the election settings say about an incident's outage, or an empty string if no election ends it."""
+    """Compare an incident's outage with the election settings. Returns an empty string if they do not apply."""
     if fault not in _LEADER_LOSS_FAULTS or len(names) != 1 or find_lost_majority(cluster) is not None:
         return ""
     if names[0] in cluster.stores:
@@ -67,7 +67,7 @@ def _explain_store_outage(name: str, incident: Incident, cluster: Cluster, impac
 
 
 def _compare(wait: str, stalls: Sequence[ImpactPeriod], incident: Incident, settings: RaftSettings | PdSettings) -> str:
-    """Return the sentence `wait`, and once the stall has ended, whether that wait accounts for it."""
+    """Return `wait`, and add whether it accounts for the stall once the stall has ended."""
     if not stalls:
         return ""
     if stalls[-1].is_ongoing:

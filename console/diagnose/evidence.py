@@ -1,4 +1,4 @@
-"""Evidence for and against each explanation: the findings and absences of one incident, as clues of one component."""
+"""Converts an incident's findings into per-component clues, which the rules weigh against fault signatures."""
 
 from __future__ import annotations
 
@@ -22,56 +22,56 @@ from console.tikv.server_ends import is_silent_end
 
 from .signatures import Clue, load_tables
 
-UNKNOWN_COMPONENT = "cluster"  # the component of an explanation that names none
+UNKNOWN_COMPONENT = "cluster"  # used when a hypothesis has no specific component
 MIN_FLAPS = 3
-MIN_FRESH_S = 16.0  # a missing heartbeat shows within this time
-MIN_STAYED_S = 25.0  # leaders that leave a store have left within this time
-HEALTHY_THROUGHPUT = 0.9  # of the usual throughput: the clients notice nothing worth reporting
-_NOISY_SIGNALS = (Signal.WAITS, Signal.SCORES, Signal.LINKS, Signal.HEARTBEATS)  # on a busy host
+MIN_FRESH_S = 16.0  # a missed heartbeat is visible within this time
+MIN_STAYED_S = 25.0  # leaders move off a failed store within this time
+HEALTHY_THROUGHPUT = 0.9  # fraction of the baseline above which there is no client impact
+_NOISY_SIGNALS = (Signal.WAITS, Signal.SCORES, Signal.LINKS, Signal.HEARTBEATS)  # unreliable on a busy host
 _SILENCE_SYMPTOMS = (Symptom.SILENT, Symptom.UNREACHABLE)
 _OUTAGE_SYMPTOMS = (*_SILENCE_SYMPTOMS, Symptom.REFUSED, Symptom.CLOSED)
 
 
 @dataclass
 class Evidence:
-    """The clues present for one component, each with the line that says so, and the signals that could show more.
+    """The clues for one component, each with a line of evidence, and the signals that are available.
 
-    A clue that takes longer than that to show is not missing yet.
+    A clue counts as missing only if its signal is available and it has had time to appear.
     """
 
     component: str
     role: Role
-    elapsed: float  # for how many seconds the cause has lasted
+    elapsed: float  # how long the cause has lasted, in seconds
     clues: dict[str, str] = field(default_factory=dict)
     weak: set[str] = field(default_factory=set)  # clues that may be noise
     signals: set[Signal] = field(default_factory=set)
-    impossible: set[str] = field(default_factory=set)  # on this platform, although their signal is there
-    platform: str = DOCKER  # the name of the engine's vantage point
+    impossible: set[str] = field(default_factory=set)  # clues that cannot appear despite an available signal
+    platform: str = DOCKER  # display name of the platform source
 
     def add_clue(self, clue: str, line: str = "") -> None:
-        """Add a clue. The first line for it stays."""
+        """Add a clue. If it is already present, keep the existing line."""
         self.clues.setdefault(clue, line)
 
     def is_missing(self, clue: str) -> bool:
-        """Return whether a signal that could show this clue is there and does not show it."""
-        signal = SYMPTOMS[Symptom(clue)].signal if clue in SYMPTOMS else Signal.PORT  # of the clues, only a port's
+        """Return whether a clue is absent although its signal is available."""
+        signal = SYMPTOMS[Symptom(clue)].signal if clue in SYMPTOMS else Signal.PORT  # any other clue uses the port
         return clue not in self.clues and signal in self.signals and clue not in self.impossible
 
 
 def format_evidence(finding: Finding, began: float, text: str = "", *, platform: str = DOCKER) -> str:
-    """Return one line of evidence: the vantage point, seconds after the incident began, and what it saw.
+    """Format a line of evidence with the source, the seconds since the incident began, and the finding.
 
     Args:
-        platform: The name of the engine's vantage point.
+        platform: The display name of the platform source.
     """
-    after = round(finding.seen - began, 1) or 0.0  # never minus zero
+    after = round(finding.seen - began, 1) or 0.0  # avoid printing -0.0
     return f"{platform if finding.vantage == DOCKER else finding.vantage} {after:+.1f}s: {text or finding.text}"
 
 
 def list_candidates(incident: Incident, cluster: Cluster) -> tuple[str, ...]:
-    """Return the components that an explanation may name: those of the incident.
+    """Return the components that a hypothesis can name, normally those of the incident.
 
-    Where it has none: the client that stands for all load, the store that carries it, and those that are a little slow.
+    If the incident has none, return the hot store, mildly slow components, the cluster as a whole and the load client.
     """
     if incident.components:
         return incident.components
@@ -84,9 +84,9 @@ def list_candidates(incident: Incident, cluster: Cluster) -> tuple[str, ...]:
 
 
 def list_findings(incident: Incident, component: str) -> list[Finding]:
-    """List the findings that say something about the cause on a component, which its aftermath does not.
+    """List the findings that are evidence for the cause on a component.
 
-    Of what is left over from the cause before, only the clients' problem counts.
+    Aftermath is excluded. Findings left over from a previous cause count only if they are cluster-wide.
     """
     local_findings = (
         f for f in incident.findings if f.component is None or (f.component == component and not f.is_left_over)
@@ -95,7 +95,7 @@ def list_findings(incident: Incident, component: str) -> list[Finding]:
 
 
 def read_findings(incident: Incident, cluster: Cluster, component: str) -> Evidence:
-    """Return the clues that the findings of an incident give about one component."""
+    """Return the clues for one component from an incident's findings alone."""
     end = incident.cause_ended if incident.cause_ended is not None else cluster.t
     role = find_role(cluster, component)
     platform = name_vantage(DOCKER, cluster)
@@ -113,10 +113,10 @@ def read_findings(incident: Incident, cluster: Cluster, component: str) -> Evide
 
 
 def gather_evidence(incident: Incident, cluster: Cluster, component: str, *, blind: bool) -> Evidence:
-    """Return all that is known of one component within one incident.
+    """Return all evidence for one component, including healthy signs and the throughput pattern.
 
     Args:
-        blind: The engine's flags are not looked at.
+        blind: Ignore the engine signal, as in data-plane mode.
     """
     evidence = read_findings(incident, cluster, component)
     _add_signals(evidence, cluster, blind)
@@ -154,7 +154,7 @@ def _add_signals(evidence: Evidence, cluster: Cluster, blind: bool) -> None:
     port = cluster.get_port_probe(name)
     is_member = name in cluster.members
     is_probed = bool(port.at or (is_member and name in cluster.probes))
-    has_metrics = bool(store and store.metrics and "append_n" in store.metrics.rates)  # more than its CPU time
+    has_metrics = bool(store and store.metrics and "append_n" in store.metrics.rates)  # not just CPU time
     for signals, is_present in (
         ((Signal.ENGINE,), name in cluster.instances and not blind),
         ((Signal.PORT, Signal.TIMEOUT), is_probed),
@@ -172,7 +172,7 @@ def _add_signals(evidence: Evidence, cluster: Cluster, blind: bool) -> None:
 
 
 def _weaken_rough_cap(evidence: Evidence, incident: Incident) -> None:
-    """Mark a rate that is only nearly constant as weak, unless the kernel's count of the path would show a loss."""
+    """Mark a nearly constant rate as weak evidence of a cap, unless TCP statistics can rule out packet loss."""
     findings = list_findings(incident, evidence.component)
     is_rough = any(f.symptom is Symptom.CAPPED and f.other == NEARLY_CONSTANT for f in findings)
     if is_rough and Signal.PATH not in evidence.signals:
@@ -206,35 +206,36 @@ def _add_healthy_signs(evidence: Evidence, cluster: Cluster, began: float) -> No
 
 
 def _is_answering(store: Store, cluster: Cluster) -> bool:
-    """Return whether a status port answers, apart from a single time-out or the wait for its page of metrics."""
+    """Return whether a store's status port responds, ignoring a single timeout or a slow metrics scrape."""
     status = cluster.get_port_probe(store.name)
     if status.reach is not Reach.SILENT:
         return status.reach is Reach.OK
     return not status.lost or is_waiting_for_scrape(store.name, status, cluster)
 
 
-# The shape of what is left: means are shares of the usual throughput, spreads are deviations as shares of the mean.
+# Throughput pattern thresholds. Levels are fractions of the baseline. Spreads are coefficients of variation.
 NEXT_TO_NOTHING = 0.06
 MAX_PART = 0.75
-FLAT_SPREAD = 0.03  # docs/facts/tikv.md 4.4: a bandwidth cap leaves a plateau within 2 %
+FLAT_SPREAD = 0.03  # a bandwidth cap keeps throughput flat within 2% (docs/facts/tikv.md 4.4)
 RAGGED_SPREAD = 0.45
-# Clients retry elsewhere once or twice a second even when a component is cut off; a higher rate gets through to it.
+# During a partition, retries on other stores succeed once or twice per second. A higher rate means that some requests
+# reach the component.
 TRICKLE_OPS = 10.0
-# Packet loss hits requests by chance, and a hundred of them vary by 10 % by chance alone; a delay is the same for all.
+# Packet loss is random, so a rate of 100 requests varies by about 10%. A delay affects all requests equally.
 EVEN_SPREAD = 0.04
 MIN_PAIRS = 3
 MAX_OBSERVED_S = 30.0
 
 
 def _add_shape(evidence: Evidence, incident: Incident, cluster: Cluster, end: float) -> None:
-    """Add in which way the throughput fell."""
+    """Add clues for the level and variability of the reduced throughput."""
     falls = [f for f in incident.findings if f.symptom in (Symptom.FALLEN, Symptom.STALLED) and not f.is_aftermath]
     if not falls or (comparison := compare_throughput(cluster.workload, incident.began)) is None:
         return
     onset = min(f.onset for f in falls)
     until = min(end, onset + MAX_OBSERVED_S, max(f.cleared or math.inf for f in falls) - 1.0)
     fault_intervals = [i for i in cluster.workload.intervals if onset + 0.5 < i.t - i.seconds and i.t < until]
-    # go-ycsb prints its times in tenths of a second, which alone gives a single interval 5 % of noise.
+    # go-ycsb rounds times to 0.1s, which adds 5% noise to a single interval, so use pairs of intervals.
     rates = [
         (a.count + b.count) / (a.seconds + b.seconds)
         for a, b in zip(fault_intervals[::2], fault_intervals[1::2], strict=False)

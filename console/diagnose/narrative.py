@@ -1,6 +1,6 @@
-"""The words of a diagnosis, to be read aloud: what happened, how we know, what clients feel, what the cluster does.
+"""Writes the text of a rule-based diagnosis: what happened, the evidence, the client impact and the cluster's response.
 
-Where two explanations exclude each other, it names both and the test that decides between them.
+If two hypotheses compete, the diagnosis names both, along with a test that decides between them.
 """
 
 from __future__ import annotations
@@ -32,11 +32,11 @@ from .rules import is_stop_unsettled
 from .signatures import Signature, load_signatures
 
 UNKNOWN_FAULT = FaultWord.UNKNOWN
-MIN_RIVAL_CONFIDENCE = 0.1  # a less likely rival does not count
-MIN_CERTAIN_CONFIDENCE = 0.6  # below this the first sentence says that the name is uncertain
-MAX_NAMED = 3  # components in a message
-MAX_REASONS = 2  # sentences on how the console knows
-# Sentences of their own tell these.
+MIN_RIVAL_CONFIDENCE = 0.1  # less likely alternatives are ignored
+MIN_CERTAIN_CONFIDENCE = 0.6  # below this, the headline starts with "Most likely"
+MAX_NAMED = 3  # components listed by name in a sentence
+MAX_REASONS = 2  # sentences of evidence
+# These symptoms are described in separate sentences.
 _DESCRIBED_APART = (
     *list_symptoms(Trait.CLIENT_IMPACT),
     Symptom.LEADERS_LEFT,
@@ -47,14 +47,14 @@ _DESCRIBED_APART = (
     Symptom.STOPPING,
     Symptom.READS_SLOW,
 )
-# These come and go, so what a signal sees at one moment may be wrong at the next.
+# These faults are intermittent, so a symptom seen at one moment may be gone the next.
 _RECURRING_FAULTS = (FaultWord.CRASH_LOOP, FaultWord.FLAPPING)
 _CONNECTION_ERRORS = (Symptom.CLIENT_REFUSED, Symptom.CLIENT_RESET, Symptom.CLIENT_TIMED_OUT)
 _COUNTED_SYMPTOMS = (Symptom.EXITED, Symptom.SILENT, Symptom.UNREACHABLE)
 
 
 def find_ambiguity(hypotheses: Sequence[Hypothesis]) -> Ambiguity | None:
-    """Return the ambiguity between the best explanation and its strongest rival; None without a serious rival."""
+    """Return the ambiguity between the best hypothesis and its strongest alternative, or None if there is none."""
     if not hypotheses or hypotheses[0].fault == UNKNOWN_FAULT:
         return None
     best = hypotheses[0]
@@ -68,12 +68,12 @@ def find_ambiguity(hypotheses: Sequence[Hypothesis]) -> Ambiguity | None:
         None,
     )
     if rival is None or (len(parts) > 1 and rival.component in parts) or best.fault == FaultWord.QUORUM_LOSS:
-        return None  # a common fault of several components consists of their single faults, which are no rivals
+        return None  # the individual faults that make up a joint failure are not alternatives to it
     return _build_ambiguity(best, rival, ("", ""))
 
 
 def compare_diagnoses(rules: Diagnosis, model: Diagnosis) -> Ambiguity | None:
-    """Return the ambiguity between the diagnoses of rules and model; None if they agree, or if one does not know."""
+    """Return the ambiguity between the rule-based and model diagnoses, or None if they agree or either is unknown."""
     if (rules.fault, rules.component) == (model.fault, model.component) or UNKNOWN_FAULT in (
         rules.fault,
         model.fault,
@@ -105,11 +105,11 @@ def diagnose(
     known_start: float | None = None,
     impact: ImpactSummary | None = None,
 ) -> Diagnosis:
-    """Return the diagnosis of an incident at `cluster.t`, from its ranked explanations.
+    """Build the diagnosis of an incident at `cluster.t` from its ranked hypotheses.
 
     Args:
-        known_start: The beginning of an incident from before the session.
-        impact: Its client impact. By default, it is measured as if there were no other incident.
+        known_start: The start time of an incident that predates the session.
+        impact: The client impact. By default, it is measured as if there were no other incidents.
     """
     best, *rivals = hypotheses
     names = sorted(incident.components, key=natural_sort_key) or [best.component]
@@ -126,7 +126,7 @@ def diagnose(
         headline = "Most likely " + (headline if signature.during.startswith("{") else _lower_first(headline))
     if impact is None:
         impact = summarize_span(measure_impact(cluster, list_fault_times([incident])), incident.began, incident.ended)
-    # The speed of clients says nothing about wrong data.
+    # Client performance is irrelevant to a consistency violation.
     clients = [] if fault == FaultWord.INCONSISTENCY else _describe_clients(incident, impact, cluster.t)
     members = list(_describe_domain(names, incident, cluster))
     reasons = list(_describe_reasons(best, explained_names, incident, cluster.traits.noun, signature))
@@ -173,7 +173,7 @@ def _name_cause(signature: Signature, confidence: float) -> str:
 
 
 def _choose_explained(best: Hypothesis, names: list[str], incident: Incident, cluster: Cluster) -> list[str]:
-    """Return the components whose evidence the text quotes. One server stands for a whole zone or host."""
+    """Return the components whose evidence is quoted. One server represents a whole zone or host."""
     if incident.domain is None:
         return names
     role = ROLE_BY_FAMILY.get(best.component, Role.STORE) if best.fault == FaultWord.QUORUM_LOSS else Role.STORE
@@ -181,7 +181,7 @@ def _choose_explained(best: Hypothesis, names: list[str], incident: Incident, cl
 
 
 def _describe_domain(names: list[str], incident: Incident, cluster: Cluster) -> Iterator[str]:
-    """Yield which servers of the zone or host are affected."""
+    """Yield a sentence that lists the affected servers in the zone or host."""
     if incident.domain is None:
         return
     parts = []
@@ -197,10 +197,10 @@ def _describe_domain(names: list[str], incident: Incident, cluster: Cluster) -> 
 def _evaluate_severity(
     best_hypothesis: Hypothesis, incident: Incident, cluster: Cluster, impact: ImpactSummary, baseline: str
 ) -> str:
-    """Return the severity by what clients and data suffer.
+    """Return the severity based on the impact on clients and data.
 
     Args:
-        baseline: The severity of its kind of fault, which stands in where clients were not measured.
+        baseline: The fault type's default severity, used if client impact was not measured.
     """
     if _is_harmless(best_hypothesis, incident, cluster):
         return "info"
@@ -216,8 +216,11 @@ def _evaluate_severity(
 
 
 def _is_harmless(best_hypothesis: Hypothesis, incident: Incident, cluster: Cluster) -> bool:
-    """Return whether nobody has to be woken: for a brief symptom, a stop that may be a restart, load that no client
-    feels, and slowness on a busy host that no fault explains well."""
+    """Return whether an incident needs no attention.
+
+    This covers an unconfirmed symptom, a stop that may be a restart, extra load with no client impact, and unexplained
+    slowness on a busy host.
+    """
     strong = {f.symptom for f in incident.findings if f.alone}
     is_vague = all(SYMPTOMS[s].strength is EvidenceStrength.SPREAD and not s.has(Trait.STALL) for s in strong) and (
         best_hypothesis.fault == FaultWord.UNKNOWN or best_hypothesis.confidence < MIN_CERTAIN_CONFIDENCE
@@ -231,7 +234,7 @@ def _is_harmless(best_hypothesis: Hypothesis, incident: Incident, cluster: Clust
 
 
 def _build_words(names: list[str], incident: Incident, cluster: Cluster, known_start: float | None) -> dict[str, str]:
-    """Return the fields of the signatures' texts."""
+    """Return the placeholder values for signature templates."""
     began = incident.began if known_start is None else known_start
     at_least = "at least " if incident.began_before_session and known_start is None else ""
     duration = at_least + format_duration((cluster.t if incident.cause_ended is None else incident.cause_ended) - began)
@@ -270,10 +273,10 @@ def _lower_first(text: str) -> str:
 def _describe_reasons(
     best_hypothesis: Hypothesis, names: list[str], incident: Incident, noun: str, adapted: Signature
 ) -> Iterator[str]:
-    """Yield how we know: the strongest findings, one of each signal; of several components one each.
+    """Yield sentences of evidence: the strongest finding per signal, or one per component if there are several.
 
     Args:
-        adapted: The signature that provides the headline, whose facts are not repeated.
+        adapted: The signature that provides the headline. Facts in the headline are not repeated.
     """
     signature = load_signatures()[best_hypothesis.fault]
     is_recurring = best_hypothesis.fault in _RECURRING_FAULTS
@@ -286,7 +289,7 @@ def _describe_reasons(
             and not (is_silent_end(f) and adapted.states_silent_end)
             and (f.fault or (f.alone and incident.facts) or signature.weights.get(f.symptom, f.alone) > 0)
         ]
-        if is_recurring:  # the stated turns tell the whole loop
+        if is_recurring:  # the facts already describe the whole loop
             findings = [f for f in findings if f.fault] or findings
         findings.sort(key=lambda f: (SYMPTOMS[f.symptom].strength, -signature.weights.get(f.symptom, 0.0)))
         strongest: dict[object, Finding] = {}
@@ -308,7 +311,7 @@ def _describe_finding(finding: Finding, incident: Incident, noun: str, *, is_nam
 
 
 def _describe_clients(incident: Incident, impact: ImpactSummary, now: float) -> list[str]:
-    """Return sentences on the present and the worst client impact, as far as that was measured."""
+    """Describe the current and worst measured client impact."""
     is_silent = any(f.symptom is Symptom.NO_LINES or f.fault is FaultWord.CLIENT_PAUSED for f in incident.findings)
     if is_silent:
         return ["Throughput at the time is unknown." if incident.cause_ended else "Throughput is unknown."]
@@ -329,7 +332,7 @@ def _describe_clients(incident: Incident, impact: ImpactSummary, now: float) -> 
 def _describe_response(
     best_hypothesis: Hypothesis, names: list[str], incident: Incident, cluster: Cluster
 ) -> Iterator[str]:
-    """Yield what the cluster does about it, and how far it has recovered."""
+    """Yield sentences on the cluster's response and recovery progress."""
     role = find_role(cluster, names[0])
     lasts = incident.cause_ended is None
     finding_by_symptom = {f.symptom: f for f in incident.findings if f.component == names[0] and not f.is_left_over}
@@ -364,7 +367,7 @@ def _describe_store_response(
 
 
 def _describe_pd_response(name: str, findings: Mapping[Symptom, Finding], incident: Incident, cluster: Cluster) -> str:
-    """Return the part that a member had in PD when the incident began, and who leads since."""
+    """Describe a PD member's role when the incident began, and who the leader is now."""
     leader_lost = findings.get(Symptom.LEADER_LOST)
     leader_moved = findings.get(Symptom.LEADER_MOVED)
     successor = leader_moved.other if leader_moved else cluster.leader
@@ -389,7 +392,7 @@ def _describe_pd_response(name: str, findings: Mapping[Symptom, Finding], incide
 
 
 def _describe_pd_failover(names: list[str], incident: Incident, cluster: Cluster) -> str:
-    """Return what happened to the PD leader if it was in the failed zone or host."""
+    """Describe the PD failover, if the leader was in the failed zone or host."""
     for name in names:
         findings = {f.symptom: f for f in incident.findings if f.component == name and not f.is_left_over}
         if Symptom.LEADER_LOST in findings or Symptom.LEADER_MOVED in findings:
@@ -398,17 +401,17 @@ def _describe_pd_failover(names: list[str], incident: Incident, cluster: Cluster
 
 
 def _has_handed_over(name: str, incident: Incident, cluster: Cluster) -> bool:
-    """Return whether PD's latest change of leader took the lead from a member during its incident.
+    """Return whether the latest PD leader change moved leadership away from a member during its incident.
 
-    A finding tells of a change only once it has settled, and never of one that undoes a transfer. A member that is
-    stopped in order hands over before its exit, which may be the first sign of the stop.
+    Findings report a change only after it has settled, and never report the reversal of a transfer. During a graceful
+    stop, a member hands over before it exits, so the change can precede the incident.
     """
     until = cluster.t if incident.cause_ended is None else incident.cause_ended
     return cluster.previous_leader == name and incident.began - MOMENT_S <= cluster.leader_since <= until
 
 
 def _describe_rivals(best_hypothesis: Hypothesis, rivals: Sequence[Hypothesis]) -> str:
-    """Return a message with the other faults that are plausible; empty if there are none."""
+    """Describe the plausible alternative faults, or return an empty string."""
     if best_hypothesis.fault == FaultWord.QUORUM_LOSS or "," in best_hypothesis.component:
         return ""
     plausible = (h for h in rivals if h.confidence >= MIN_RIVAL_CONFIDENCE and h.fault != FaultWord.UNKNOWN)

@@ -1,4 +1,4 @@
-"""Detection and rules over one stream of observations, as sessions, `replay` and the evaluation run them."""
+"""Combines detection and rule-based diagnosis into the pipeline that sessions, `replay` and the evaluation use."""
 
 from __future__ import annotations
 
@@ -21,19 +21,19 @@ from .rules import SURE_CONFIDENCE, rank_hypotheses
 
 
 class DiagnosedIncident(Struct, frozen=True):
-    """An incident with the rules' present diagnosis."""
+    """An incident with its current rule-based diagnosis and client impact."""
 
     incident: Incident
     diagnosis: Diagnosis
     impact: ImpactSummary = ImpactSummary()
 
 
-IMPACT_LOG_PERIOD_S = 300.0  # without an incident; the cluster keeps its samples for three times as long
-CROWD_SIZE = 50  # open incidents; with more, unchanged ones are diagnosed less often
+IMPACT_LOG_PERIOD_S = 300.0  # measurement interval with no incident; samples are kept three times as long
+CROWD_SIZE = 50  # above this many open incidents, unchanged ones are rediagnosed less often
 
 
 def rank_incident(diagnosed_incident: DiagnosedIncident) -> tuple[bool, bool, bool, bool, int, float]:
-    """Return a sort key by gravity: open, sure, its cause lasts, felt by clients, severity, confidence."""
+    """Return a priority sort key: open, confirmed, cause active, client impact, severity, confidence."""
     incident = diagnosed_incident.incident
     diagnosis = diagnosed_incident.diagnosis
     felt = any(f.active and f.symptom.has(Trait.CLIENT_IMPACT) for f in incident.findings)
@@ -42,9 +42,9 @@ def rank_incident(diagnosed_incident: DiagnosedIncident) -> tuple[bool, bool, bo
 
 
 def can_displace(diagnosed_incident: DiagnosedIncident, shown_incident: DiagnosedIncident | None) -> bool:
-    """Return whether the diagnosis of an incident may take the place of the one that is shown.
+    """Return whether an incident's diagnosis can replace the one being displayed.
 
-    A suspicion waits until a firm incident has ended, and even then it needs a name.
+    A suspected incident can replace a confirmed one only after that has ended, and only if its fault is known.
     """
     if shown_incident is None or not _is_suspicion(diagnosed_incident) or _is_suspicion(shown_incident):
         return True
@@ -52,7 +52,7 @@ def can_displace(diagnosed_incident: DiagnosedIncident, shown_incident: Diagnose
 
 
 def _is_suspicion(diagnosed_incident: DiagnosedIncident) -> bool:
-    """Return whether an incident is not sure, or has neither a name nor any harm."""
+    """Return whether an incident is unconfirmed, or is both undiagnosed and harmless."""
     diagnosis = diagnosed_incident.diagnosis
     return not diagnosed_incident.incident.sure or (
         diagnosis.fault == FaultWord.UNKNOWN and diagnosis.severity == "info"
@@ -74,7 +74,7 @@ class DiagnosisPipeline:
     def __init__(self, *, blind: bool = False, sparse: bool = False) -> None:
         self.detection = Detection(blind=blind, sparse=sparse)
         self._diagnosed_incidents: dict[str, DiagnosedIncident] = {}
-        self._open_incidents = 0  # of the evaluated ones
+        self._open_incidents = 0  # as of the last evaluation
         self._unsettled = set[str]()  # incidents that have ended, but whose client impact can still change
         self._periods: tuple[ImpactPeriod, ...] = ()
         self._measured_at = 0.0
@@ -84,7 +84,7 @@ class DiagnosisPipeline:
 
     @property
     def cluster(self) -> Cluster:
-        """The folded cluster, as detection sees it."""
+        """The current cluster snapshot."""
         return self.detection.cluster
 
     @property
@@ -103,18 +103,18 @@ class DiagnosisPipeline:
         return self._evaluate_incidents(has_changed)
 
     def advance(self, t: float) -> bool:
-        """Let time pass to `t`; return whether an incident or its diagnosis changed."""
+        """Advance time to `t`, and return whether an incident or its diagnosis changed."""
         has_changed = self.detection.advance(t)
         return self._evaluate_incidents(has_changed)
 
     def set_known_start(self, incident: str, t: float) -> None:
-        """Tell when an incident began that was there before the session; `t` is negative then."""
+        """Set the start time of an incident that predates the session. `t` is negative."""
         self._known_starts[incident] = t
         self._evaluate_incidents(changed=True)
 
     def _evaluate_incidents(self, changed: bool) -> bool:
         open_ones = self._open_incidents
-        # The figures of an open incident are those of the newest interval and the newest reads, as in the header.
+        # Reevaluate on each new interval or read round, so that open incidents match the header.
         counts = (self.cluster.workload.last_summary, *self.cluster.reads.rounds[-1:])
         is_due = self.cluster.t - self._evaluated_at >= 1.0 or counts != self._last_counts
         if not changed and not (is_due and (open_ones or self._unsettled)):
@@ -124,12 +124,12 @@ class DiagnosisPipeline:
         self._evaluated_at = self.cluster.t
         self._last_counts = counts
         present = {i.id for i in self.detection.incidents}
-        # Incidents that became part of another one.
+        # Drop incidents that were merged into another one.
         merged_ids = [i for i in self._diagnosed_incidents if i not in present]
         for merged_id in merged_ids:
             del self._diagnosed_incidents[merged_id]
         has_changed = bool(merged_ids)
-        # With many open incidents, unchanged ones are diagnosed less often, since only time may add evidence to them.
+        # With many open incidents, rediagnose unchanged ones less often, because only time adds evidence to them.
         everyone = self.cluster.t - self._all_evaluated_at >= open_ones / CROWD_SIZE or open_ones <= CROWD_SIZE
         self._all_evaluated_at = self.cluster.t if everyone else self._all_evaluated_at
         impacts = self._summarize_impacts()
@@ -156,7 +156,7 @@ class DiagnosisPipeline:
         return impact
 
     def _summarize_impacts(self) -> dict[str, ImpactSummary]:
-        """Return the client impact of each incident, and note those whose impact can still change."""
+        """Return the client impact of each incident, and record which ones can still change."""
         now = self.cluster.t
         impact = self._measure_impact()
         spans = [_build_span(incident) for incident in self.detection.incidents]
@@ -170,10 +170,10 @@ class DiagnosisPipeline:
         return summaries | summarize_faults(impact, unsettled, rivals=spans, periods=self._periods)
 
     def _rank_hypotheses(self, incident: Incident, previous_result: DiagnosedIncident | None) -> tuple[Hypothesis, ...]:
-        """Rank the explanations anew.
+        """Rank an incident's hypotheses again.
 
-        An inferred name stays once it is sure, or once its cause is over and no signal has more to say about it: what
-        the cluster shows from then on belongs to other causes.
+        An inferred diagnosis is kept once it has high confidence, or once its cause has ended and there is no new
+        evidence. Later cluster state reflects other causes.
         """
         is_same = (
             previous_result is not None

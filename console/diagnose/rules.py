@@ -1,6 +1,8 @@
-"""The rules' diagnosis: a fact names its incident; for any other, every signature is weighed against the evidence.
+"""Rule-based diagnosis.
 
-The confidence is limited by the number of vantage points, because a single one may be wrong.
+A fact determines the fault directly. Otherwise, each signature is scored against the evidence.
+
+Confidence is capped by the number of sources that saw the incident, because a single source can be wrong.
 """
 
 from __future__ import annotations
@@ -34,23 +36,23 @@ from .signatures import Clue, Signature, load_signatures
 
 MIN_DOUBT = 0.001  # minimum distance of a confidence from 0 and 1
 MAX_PROBABILITY = 0.99
-SURE_CONFIDENCE = 0.9  # a name with this confidence is never replaced
+SURE_CONFIDENCE = 0.9  # a diagnosis with this confidence is not replaced by a weaker one
 MAX_UNSETTLED = 0.85
-MAX_UNSURE_CONFIDENCE = 0.5  # limit for a brief symptom that one vantage point saw
-# Limits by the number of vantage points with a sufficient finding (docs/evaluation.md, "Confidence").
+MAX_UNSURE_CONFIDENCE = 0.5  # cap for a brief symptom seen by one source
+# Confidence caps by the number of sources with a strong finding (docs/evaluation.md, "Confidence").
 _LIMIT_BY_VANTAGES = (0.5, 0.8, 0.95, 0.99)
-UNKNOWN_SCORE = 1.0  # an explanation needs a higher score to be named
-SILENT_CRASH_SCORE = -1.0  # beside a kill, which has 0: most crashes leave a crash log, and no kill does
-MAX_LOOKALIKE_LEAD = 1.0  # one weak clue: the lead of a fault over another that no present signal tells from it
+UNKNOWN_SCORE = 1.0  # a hypothesis must score higher to beat `unknown`
+SILENT_CRASH_SCORE = -1.0  # relative to 0 for a kill; most crashes leave a crash log, but kills never do
+MAX_LOOKALIKE_LEAD = 1.0  # maximum lead over an indistinguishable fault; equal to one weak clue
 MAX_HYPOTHESES = 4
 MAX_LINES = 6
 MIN_SHOWN_CONFIDENCE = 0.01
-HOST_COMPONENT = "host"  # the component of a busy host
-# These say what is well. They help to choose between explanations, and are none by themselves.
+HOST_COMPONENT = "host"  # component name for the busy-host diagnosis
+# These clues show what is healthy. They help to rank hypotheses, but cannot support one on their own.
 REASSURING_CLUES = frozenset(
     (Clue.ANSWERING, Clue.HEARTBEATS_FRESH, Clue.LEADERS_STAYED, Clue.CLIENTS_FINE, Clue.RUNNING)
 )
-MAX_CONTENTION_MS = 1000.0  # a longer delay is not small, even on an overloaded host; scores and percentages are lower
+MAX_CONTENTION_MS = 1000.0  # host contention causes shorter delays; scores and percentages are always lower
 _THIN_LINK_FAULTS = (FaultWord.LOSS, FaultWord.BANDWIDTH)  # both leave a low and nearly constant rate
 _LOSS_FAULTS = (
     FaultWord.KILL,
@@ -64,7 +66,7 @@ _LOSS_FAULTS = (
 
 
 class Platt(Struct, frozen=True):
-    """Platt scaling of log odds, `p' = s(slope * logit(p) + intercept)`; 1 and 0 change nothing."""
+    """Platt scaling, `p' = sigmoid(slope * logit(p) + intercept)`. Slope 1 and intercept 0 is the identity."""
 
     slope: float
     intercept: float
@@ -75,21 +77,21 @@ class Platt(Struct, frozen=True):
 
 
 def calculate_log_odds(p: float) -> float:
-    """Return the log odds of a probability, limited by `MIN_DOUBT`."""
+    """Return the log odds of a probability, clamped by `MIN_DOUBT`."""
     p = min(1 - MIN_DOUBT, max(MIN_DOUBT, p))
     return math.log(p / (1 - p))
 
 
-# Fitted on simulated flights, quiet and busy, and on records of assembled clusters (docs/evaluation.md, "Confidence").
+# Fitted on simulated runs with idle and busy hosts, and on cluster recordings (docs/evaluation.md, "Confidence").
 FITTED_LINE = Platt(1.21, -0.40)
 
 
 def calibrate_confidence(probability: float, incident: Incident, *, is_settled: bool, may_be_contention: bool) -> float:
-    """Return the confidence of an explanation with this share of the evidence.
+    """Convert a hypothesis's raw probability to a calibrated, capped confidence.
 
     Args:
-        is_settled: False means that its name may still change, so it is not sure yet.
-        may_be_contention: The host may cause the symptoms. It slows every source at once, so they count as one.
+        is_settled: False if the diagnosis may still change, which lowers the cap.
+        may_be_contention: Whether host load may explain the symptoms. It affects all sources, so they count as one.
     """
     strong = [f for f in incident.findings if f.alone and not f.is_aftermath]
     is_conclusive = any(SYMPTOMS[f.symptom].timing.needs_s == 0 for f in strong)
@@ -103,7 +105,7 @@ def calibrate_confidence(probability: float, incident: Incident, *, is_settled: 
 
 
 def _may_be_contention(incident: Incident, cluster: Cluster, component: str) -> bool:
-    """Return whether nothing but small delays on an overloaded host points to a component."""
+    """Return whether the only evidence against a component is small delays on an overloaded host."""
     findings = [f for f in list_findings(incident, component) if f.alone and f.component == component]
     are_small_delays = all(f.symptom.has(Trait.DELAY) and (f.value or 0.0) < MAX_CONTENTION_MS for f in findings)
     return is_host_busy(cluster) and bool(findings) and are_small_delays
@@ -120,7 +122,7 @@ class ScoredSignature(Struct, frozen=True):
 
 
 def rank_hypotheses(incident: Incident, cluster: Cluster, *, blind: bool = False) -> tuple[Hypothesis, ...]:
-    """Return the explanations of an incident by the evidence at `cluster.t`, best first."""
+    """Return the hypotheses for an incident based on the evidence at `cluster.t`, best first."""
     if len(incident.components) < 2:
         return _explain_components(list_candidates(incident, cluster), incident, cluster, blind)
     return _explain_joint_failure(incident, cluster, blind)
@@ -155,7 +157,7 @@ def _explain_joint_failure(incident: Incident, cluster: Cluster, blind: bool) ->
 def _explain_components(
     names: tuple[str, ...], incident: Incident, cluster: Cluster, blind: bool
 ) -> tuple[Hypothesis, ...]:
-    # Of several components that failed together, one may have no fact of its own.
+    # When several components fail together, some may have no fact.
     if any(finding.fault for finding in list_findings(incident, names[0])):
         ranked = [_read_facts(incident, read_findings(incident, cluster, names[0]))]
         if ranked[0].signature.fault is FaultWord.KILL and Clue.SILENT_END in ranked[0].evidence.clues:
@@ -185,7 +187,7 @@ def _explain_components(
 
 
 def is_stop_unsettled(incident: Incident, t: float) -> bool:
-    """Return whether a stop may still turn out to be a restart: its process is ending, or has only just ended."""
+    """Return whether a stop may still turn out to be a restart, because the process is stopping or just exited."""
     last = incident.facts[-1] if incident.facts else None
     if last is None or last.fault is not FaultWord.STOP or not last.active:
         return False
@@ -193,7 +195,7 @@ def is_stop_unsettled(incident: Incident, t: float) -> bool:
 
 
 def _read_facts(incident: Incident, evidence: Evidence) -> ScoredSignature:
-    """Return the fault that the facts state: that of the latest, or a crash loop for repeated deaths."""
+    """Return the fault given by the latest fact, or a crash loop if the process exited repeatedly."""
     findings = list_findings(incident, evidence.component)
     facts = sorted((f for f in findings if f.fault), key=lambda f: (f.symptom is Symptom.EXITED, f.seen))
     is_loop = any(f.symptom is Symptom.EXITED and f.times > 1 for f in facts)
@@ -209,7 +211,7 @@ def _read_facts(incident: Incident, evidence: Evidence) -> ScoredSignature:
 
 
 def rank_signatures(evidences: list[Evidence]) -> list[ScoredSignature]:
-    """Return all pairs of fault and component by their score, with `unknown` among them once."""
+    """Score all (fault, component) pairs, plus a single `unknown`, and return them best first."""
     signatures = load_signatures()
     scored_hypotheses = [score_signature(s, e) for e in evidences for s in signatures.values() if s.holds_for(e.role)]
     main_evidence = next((e for e in evidences if e.component == UNKNOWN_COMPONENT), evidences[0])
@@ -225,7 +227,7 @@ def rank_signatures(evidences: list[Evidence]) -> list[ScoredSignature]:
 
 
 def _raise_lookalike(scored_signatures: list[ScoredSignature]) -> list[ScoredSignature]:
-    """Keep loss and a cap close rivals, if one of them is the best and the sign of a cap fits both."""
+    """Keep packet loss and bandwidth cap close in score when one leads and the evidence fits both."""
     best = max(scored_signatures, key=lambda s: s.score)
     clues = best.evidence.clues
     if best.signature.fault not in _THIN_LINK_FAULTS or Symptom.CAPPED not in best.evidence.weak & clues.keys():
@@ -239,9 +241,9 @@ def _raise_lookalike(scored_signatures: list[ScoredSignature]) -> list[ScoredSig
 
 
 def score_signature(signature: Signature, evidence: Evidence) -> ScoredSignature:
-    """Return the score of one signature, with the strongest lines for and against it."""
+    """Score one signature, and collect the strongest evidence for and against it."""
     present = {clue: weight for clue, weight in signature.weights.items() if clue in evidence.clues}
-    # Noise contradicts nothing.
+    # Weak clues count half, and never count against a fault.
     present |= {clue: max(0.0, present[clue] / 2) for clue in evidence.weak & present.keys()}
     missing_clues = {
         f"expected but not observed: {clue.replace('-', ' ')}": weight

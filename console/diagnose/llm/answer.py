@@ -1,4 +1,4 @@
-"""The model's answer as a diagnosis: validated, compared with the evidence it was given, and cleaned."""
+"""Converts a model's answer into a diagnosis by validating it, checking it against the evidence and sanitizing it."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ class _RawAnswer(msgspec.Struct):
 
 
 def format_error(error: BaseException) -> str:
-    """Return the message of an exception on one line, without secrets."""
+    """Return an exception's message on one line, with secrets redacted."""
     return clean_line(error, 160)
 
 
@@ -67,7 +67,7 @@ def check_complete(message: Message) -> None:
 
 
 def parse_answer(text: str, bundle: Bundle) -> DiagnosisAnswer:
-    """Return the answer, with a note on what in it the evidence does not support. Raises DiagnosisError."""
+    """Parse an answer, adding a note if the evidence does not support it. Raises DiagnosisError if it is invalid."""
     try:
         raw = msgspec.json.decode(text, type=_RawAnswer)
     except (msgspec.DecodeError, ValueError, RecursionError) as error:
@@ -89,7 +89,7 @@ def parse_answer(text: str, bundle: Bundle) -> DiagnosisAnswer:
 
 
 def _find_component(name: str, bundle: Bundle) -> str | None:
-    """Return the component or group with this name, as the model was told it; None if there is none."""
+    """Map a name from the prompt to the real component or group name, or None if it is unknown."""
     name = name.strip()
     if name in bundle.components:
         return bundle.components[name].name
@@ -97,7 +97,7 @@ def _find_component(name: str, bundle: Bundle) -> str | None:
 
 
 def _join_components(names_text: str, bundle: Bundle) -> str:
-    """Return the components that exist among the named ones, so that no invented name is shown."""
+    """Join the named components that exist, so that invented names are never shown."""
     component_names = [
         name for part in names_text.split(",")[:20] if (name := _find_component(part, bundle)) is not None
     ]
@@ -147,7 +147,7 @@ def _build_diagnosis(raw_answer: _RawAnswer, bundle: Bundle) -> Diagnosis:
 
 
 def _list_commands(fault: str, name: str, bundle: Bundle) -> tuple[str, ...]:
-    """Return the console's own commands for such a fault; the model's suggestions are kept apart."""
+    """Return the built-in commands for a fault. The model's suggested commands are kept separate."""
     known_component = bundle.components.get(name)
     if known_component is None or fault not in load_signatures():
         return ()

@@ -1,7 +1,8 @@
-"""The evidence bundle: one text for the model, in which every line has an id that an answer may cite.
+"""Builds the evidence bundle, the text sent to the model. Each line has an ID that the answer can cite.
 
-It is built from observations alone. Text from outside (log lines, PD's answers, component names) is cleaned, cut,
-redacted, and fenced by `prompt.py`. The same evidence gives the same text, with a new fence each time.
+The bundle is built only from observations. Untrusted text, such as log lines, PD responses and component names, is
+sanitized, truncated and redacted, and `prompt.py` fences it. The same evidence always produces the same text, but with
+a new fence.
 """
 
 from __future__ import annotations
@@ -29,16 +30,16 @@ from console.model.incident import Incident
 from console.model.observation import Reach
 from console.util.safe_output import clean_line
 
-TOKEN_BUDGET = 2500  # for the whole evidence of an incident
-CHARS_PER_TOKEN = 3.3  # docs/facts/diagnosis.md 2.1: measured average for such text
-FRAME_LENGTH = 400  # characters around the text: the fence and its explanation
+TOKEN_BUDGET = 2500  # for all evidence of one incident
+CHARS_PER_TOKEN = 3.3  # measured average for this kind of text (docs/facts/diagnosis.md 2.1)
+FRAME_LENGTH = 400  # characters reserved for the fence and its explanation
 MAX_FINDINGS = 25
 MAX_NAME = 40
 COMPONENT_GROUPS = ("cluster", "pd", "tikv")
-MAX_CALM_SAMPLES = 600  # one sample is kept each second
-BASELINE_SAMPLES = 30  # the samples of one median
+MAX_CALM_SAMPLES = 600  # one sample per second
+BASELINE_SAMPLES = 30  # samples per median
 MIN_THROTTLED_PCT = 5.0
-MAX_NAMES_SHARE = 0.2  # of the budget, for the list of component names
+MAX_NAMES_SHARE = 0.2  # fraction of the budget for the list of component names
 _LONG_NUMBERS = re.compile(r"\d{4,}")
 _UNSAFE_CHARACTERS = re.compile(r"[^\w.:-]+")
 _BRACKETS_TO_QUOTES = str.maketrans("<>", "‹›")  # so that no text can open or close a tag
@@ -46,8 +47,11 @@ _BRACKETS_TO_QUOTES = str.maketrans("<>", "‹›")  # so that no text can open 
 
 @dataclass(frozen=True, slots=True)
 class Bundle:
-    """`text` goes to the model; `ids` are the evidence it may cite; `components` maps the names it may use to the real
-    ones; `fence` is a random word that text from outside cannot contain."""
+    """The evidence for one model request.
+
+    `text` is sent to the model, and `ids` lists the evidence that it can cite. `components` maps the sanitized names to
+    real components. `fence` is a random token that untrusted text cannot predict.
+    """
 
     text: str
     ids: tuple[str, ...]
@@ -61,13 +65,13 @@ class Bundle:
 
 
 class BaselineHistory:
-    """The figures of the seconds without an open incident; the cluster's own averages include the fault."""
+    """Keeps metric samples from periods with no open incident, because the cluster's averages include the fault."""
 
     def __init__(self) -> None:
         self._samples: deque[tuple[float, dict[str, float]]] = deque(maxlen=MAX_CALM_SAMPLES)
 
     def add_sample(self, cluster: Cluster) -> None:
-        """Note the figures of a calm cluster, at most once a second."""
+        """Sample a healthy cluster's metrics, at most once per second."""
         if self._samples and cluster.t - self._samples[-1][0] < 1:
             return
         figures = {name: p.rtt_ms for name, p in _list_probes(cluster) if p.reach is Reach.OK}
@@ -76,13 +80,13 @@ class BaselineHistory:
         self._samples.append((cluster.t, {name: x for name, x in figures.items() if x is not None}))
 
     def find_baseline(self, began: float) -> dict[str, float]:
-        """Return the median of each figure over the last calm seconds before `began`."""
+        """Return the median of each metric over the last samples before `began`."""
         before = [figures for t, figures in self._samples if t < began][-BASELINE_SAMPLES:]
         return {name: median(f[name] for f in before if name in f) for name in set().union(*before)}
 
 
 def measure_size(text: str) -> int:
-    """Return the size of a text within the budget; a character beyond ASCII counts as its bytes."""
+    """Return the size that a text counts toward the budget, in UTF-8 bytes."""
     return len(text) if text.isascii() else len(text.encode())
 
 
@@ -94,8 +98,11 @@ def build_bundle(
     changes: tuple[str, ...] = (),
     calm: BaselineHistory | None = None,
 ) -> Bundle:
-    """Return the bundle of an incident: timeline, topology, changes from the baseline, probes, regions, gaps, changes
-    in repositories, earlier tickets, logs. Without `calm`, only the throughput has a baseline."""
+    """Build the evidence bundle for an incident.
+
+    It covers the timeline, topology, election settings, load, probes, regions, collection gaps, repository changes,
+    earlier tickets and logs. Without `calm`, only throughput has a baseline.
+    """
     known_components = _map_components(incident, cluster)
     lines = _Lines()
     zero = incident.began
@@ -134,7 +141,7 @@ def build_bundle(
 
 
 def _map_components(incident: Incident, cluster: Cluster) -> dict[str, KnownComponent]:
-    """Return every component by a unique safe name; those of the incident come first, so that a cut spares them."""
+    """Map a unique, safe name to each component. The incident's components come first, to survive truncation."""
     all_names = sorted({*cluster.stores, *cluster.members, *cluster.instances}, key=natural_sort_key)
     known_components: dict[str, KnownComponent] = {}
     for name in sorted(all_names, key=lambda n: n not in incident.components):
@@ -146,7 +153,7 @@ def _map_components(incident: Incident, cluster: Cluster) -> dict[str, KnownComp
 
 
 def _list_names(known_names: Iterable[str], room: int) -> str:
-    """Return the list of component names, as far as there is room, in an order that gives no suspect away."""
+    """List as many component names as fit in `room`, sorted so that the order does not reveal the suspects."""
     head = f"COMPONENTS, as they may be named: {', '.join(COMPONENT_GROUPS)}"
     names = []
     overflow_text = ""
@@ -173,7 +180,7 @@ class _Lines:
         self._lines.append(f"[{name}] {clean_line(text, 300).translate(_BRACKETS_TO_QUOTES)}")
 
     def join_lines(self, limit: int) -> str:
-        """Return all lines, or as many as the budget allows; the most important ones come first."""
+        """Join as many lines as fit in `limit`. Lines are added in order of importance."""
         kept_lines = []
         size = 0
         for line in self._lines:
@@ -231,7 +238,7 @@ def _add_load(lines: _Lines, cluster: Cluster, zero: float, baseline: Mapping[st
     for name in sorted(cluster.instances, key=natural_sort_key):
         stats = cluster.instances[name].stats
         if stats and stats.cpu_pct is not None and cluster.instances[name].state == "running":
-            # The engine sums the throttled time over all threads, so it is no share of the time.
+            # The engine sums throttled time over all threads, so it is not a percentage of wall time.
             throttled_text = ", held back by its CPU quota" if (stats.throttled_pct or 0) >= MIN_THROTTLED_PCT else ""
             cpu = f"CPU {stats.cpu_pct:.0f} % of a core{_format_baseline(baseline.get(f'{name} CPU'))}"
             lines.add_evidence(f"{name}: {cpu}{throttled_text}, memory {stats.mem >> 20} MiB")
@@ -255,7 +262,7 @@ def _add_probes(lines: _Lines, cluster: Cluster, zero: float, baseline: Mapping[
     for name, probe in _list_probes(cluster):
         if probe.reach is Reach.OK and probe.rtt_ms is not None:
             lines.add_evidence(f"{name}: ok in {probe.rtt_ms:.1f} ms{_format_baseline(baseline.get(name))}")
-        else:  # `rtt_ms` is that of the last good answer
+        else:  # `rtt_ms` is from the last successful probe
             since = "" if probe.down_since is None else f" since {probe.down_since - zero:+.1f}"
             lines.add_evidence(f"{name}: {probe.reach.value}{since}")
     for name in sorted(cluster.members, key=natural_sort_key):

@@ -1,6 +1,7 @@
-"""A model's message while it is streamed: decoded into types, limited in size, with its narrative read as it arrives.
+"""Decodes a streamed model response into typed chunks, enforces size limits and extracts the narrative incrementally.
 
-All input is read as text or as JSON of a known form. Wire formats: docs/facts/diagnosis.md 2.2 and 2.7.
+All input is parsed as text or as JSON with a known schema. For the wire formats, see docs/facts/diagnosis.md 2.2 and
+2.7.
 """
 
 from __future__ import annotations
@@ -16,13 +17,13 @@ from msgspec import Struct, field
 from console.model.diagnosis import Diagnosis
 from console.util.safe_output import clean_block, clean_line, clean_structure
 
-MAX_TEXT_LENGTH = 64_000  # characters of a message; 4,000 tokens take a quarter of it
+MAX_TEXT_LENGTH = 64_000  # characters per message; about four times the 4,000-token limit
 MAX_BLOCKS = 50
 _STOP_BY_FINISH_REASON = {"length": "max_tokens", "content_filter": "refusal"}
 
 
 class NarrativeText(Struct, frozen=True):
-    """A further piece of the narrative."""
+    """The next fragment of the narrative."""
 
     text: str
 
@@ -32,7 +33,7 @@ class Thinking(Struct, frozen=True):
 
 
 class TokenUsage(Struct, frozen=True):
-    """Tokens used so far. `cache_written` and `cache_read` are parts of `tokens_in`, with prices of their own."""
+    """Tokens used so far. `cache_written` and `cache_read` are included in `tokens_in`, but are priced differently."""
 
     tokens_in: int
     tokens_out: int
@@ -41,7 +42,7 @@ class TokenUsage(Struct, frozen=True):
 
 
 class ToolCall(Struct, frozen=True):
-    """One tool call of the model, with its result."""
+    """A tool call made by the model, with its result."""
 
     tool: str
     asked: Mapping[str, object]
@@ -49,19 +50,19 @@ class ToolCall(Struct, frozen=True):
 
     @property
     def line(self) -> str:
-        """The tool call as a line for the operator."""
+        """A one-line description of the call, for display."""
         return f"[tool call: {self.tool} {' '.join(str(v) for v in self.asked.values())}]".replace(" ]", "]")
 
 
 class DiagnosisAnswer(Struct, frozen=True):
-    """The complete, validated answer; `note` says which part of it is not reliable."""
+    """The complete, validated answer. `note` describes any parts that are unreliable."""
 
     diagnosis: Diagnosis
     note: str = ""
 
 
 class DiagnosisError(Exception):
-    """There is no valid answer; the message is one line. Text that was streamed before stays."""
+    """The model did not produce a valid answer. Text that was already streamed is kept."""
 
 
 Chunk = NarrativeText | Thinking | TokenUsage | ToolCall | DiagnosisAnswer
@@ -116,7 +117,7 @@ class _Event(_AnyEvent):
 class _ChatDelta(msgspec.Struct):
     content: str | None = None
     reasoning_content: str | None = None  # llama.cpp's name for thinking
-    reasoning: str | None = None  # Ollama's
+    reasoning: str | None = None  # Ollama's name for thinking
 
 
 class _ChatChoice(msgspec.Struct):
@@ -150,7 +151,7 @@ def _decode_event(data: str, form: type[_EventT]) -> _EventT:
 
 
 def read_error_text(body: bytes) -> str:
-    """Return the message in the body of a refused request; empty if it has none."""
+    """Return the error message from a response body, or an empty string if there is none."""
     try:
         error = msgspec.json.decode(body, type=_AnyEvent).error
     except (msgspec.DecodeError, ValueError, RecursionError):
@@ -159,18 +160,18 @@ def read_error_text(body: bytes) -> str:
 
 
 class Block(Struct):
-    """One part of the message."""
+    """One content block of a message."""
 
     kind: str
     id: str = ""
     name: str = ""
-    parts: list[str] = field(default_factory=list)  # pieces of its text, its thinking or the JSON of its tool arguments
+    parts: list[str] = field(default_factory=list)  # fragments of text, thinking or tool argument JSON
     signature: str = ""
-    data: str = ""  # of thinking that only the model can read
+    data: str = ""  # opaque content of a redacted thinking block
 
     @property
     def arguments(self) -> dict[str, Any]:
-        """The arguments of a tool call; empty if they cannot be read."""
+        """The arguments of a tool call, or an empty dict if they are invalid."""
         try:
             tool_input = clean_structure(msgspec.json.decode("".join(self.parts) or "{}"))
         except (msgspec.DecodeError, ValueError, RecursionError):
@@ -178,7 +179,7 @@ class Block(Struct):
         return tool_input if isinstance(tool_input, dict) else {}
 
     def build_request_block(self) -> dict[str, Any]:
-        """Return the block as the next request repeats it."""
+        """Return the block in the format for sending it back in the next request."""
         text = "".join(self.parts)
         if self.kind == "tool_use":
             return {"type": self.kind, "id": self.id, "name": self.name, "input": self.arguments}
@@ -190,12 +191,12 @@ class Block(Struct):
 
 
 class Message:
-    """A message that grows with each event."""
+    """A model response that is assembled from stream events."""
 
     def __init__(self) -> None:
         self.blocks: dict[int, Block] = {}
-        self.stop_reason: str | None = None  # None if it is not complete
-        self.tokens_in = self.tokens_out = self.cache_written = self.cache_read = 0  # `tokens_in`: beside the cache
+        self.stop_reason: str | None = None  # None until the message is complete
+        self.tokens_in = self.tokens_out = self.cache_written = self.cache_read = 0  # `tokens_in` excludes cache
         self._narrative = Narrative()
         self._written_length = 0
         self._is_thinking = self._has_text = False
@@ -207,7 +208,7 @@ class Message:
 
     @property
     def calls(self) -> list[Block]:
-        """The tool calls of the model."""
+        """The tool call blocks."""
         return [b for b in self.blocks.values() if b.kind == "tool_use"]
 
     @property
@@ -217,11 +218,11 @@ class Message:
 
     @property
     def is_thinking(self) -> bool:
-        """Whether the newest block is one of thinking, which the API may send without any text."""
+        """Whether the latest block is a thinking block, which the API may send without any text."""
         return bool(self.blocks) and next(reversed(self.blocks.values())).kind.endswith("thinking")
 
     def add_event(self, data: str) -> list[Chunk]:
-        """Add one event, as JSON, and return the chunks to be shown. Raises DiagnosisError with one line."""
+        """Apply one Messages API event and return the chunks to display. Raises DiagnosisError."""
         event = _decode_event(data, _Event)
         self._add_usage(event.message.usage if event.message is not None else event.usage)
         if event.content_block is not None:
@@ -232,7 +233,7 @@ class Message:
         return self._add_delta(event.index, event.delta)
 
     def add_chat_event(self, data: str) -> list[Chunk]:
-        """Add one event of Chat Completions, as `add_event` does for the Messages API."""
+        """Apply one Chat Completions event and return the chunks to display. Raises DiagnosisError."""
         event = _decode_event(data, _ChatEvent)
         chunks = []
         self._add_usage(event.usage)
@@ -287,10 +288,10 @@ class Message:
 
 
 class Narrative:
-    """The first field of a JSON answer, read while it is written; plain text is its own narrative."""
+    """Incrementally extracts the `narrative` field from a streamed JSON answer. Plain text is passed through."""
 
     _begin = re.compile(r'\s*+\{\s*+"narrative"\s*+:\s*+"')
-    # Whole characters of a JSON string: an escape may arrive in two pieces, and so may a pair of surrogates.
+    # Matches only complete characters of a JSON string, because escapes and surrogate pairs can span fragments.
     _whole = re.compile(
         r'(?>[^"\\]|\\[^u]|\\u(?![dD][89abAB])[0-9a-fA-F]{4}|\\u[dD][89abAB][0-9a-fA-F]{2}\\u[dD][c-fC-F][0-9a-fA-F]{2})*+'
     )
@@ -300,7 +301,7 @@ class Narrative:
         self._state = "before"
 
     def add_text(self, text: str) -> str:
-        """Add a piece of the answer, and return the part of the narrative in it."""
+        """Add a fragment of the answer and return any new narrative text."""
         if self._state == "plain":
             return text
         if self._state == "after":
@@ -326,7 +327,7 @@ class Narrative:
         return match is not None
 
     def _read_plain_text(self) -> str:
-        """Return the whole text if it is not JSON; empty while that is unknown, and for JSON in another form."""
+        """Return the buffered text if it is not JSON. Returns an empty string if it is JSON or still undetermined."""
         begun = self._pending_text.lstrip()
         if not begun:
             return ""

@@ -1,7 +1,7 @@
-"""The client of the language model: one streaming request with a structured answer whose narrative comes first.
+"""The language model client, which streams a structured answer that starts with the narrative.
 
-It speaks Anthropic's Messages API through the SDK, and Chat Completions to a server such as llama.cpp, Ollama or vLLM.
-Facts about both: docs/facts/diagnosis.md 2. The SDK is imported on first use only (0.8 s, 66 MB).
+It supports Anthropic's Messages API through the SDK, and Chat Completions for servers such as llama.cpp, Ollama and
+vLLM (docs/facts/diagnosis.md 2). The SDK is imported on first use, because it costs 0.8s and 66 MB.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from .message import Chunk, DiagnosisError, Message, TokenUsage, ToolCall, read_
 from .prompt import MODEL_TOOLS, Looker, build_answer_schema, build_system_prompt, build_user_text, fence_text
 
 DEFAULT_MODEL = DiagnoseSettings().model
-UNNAMED_LOCAL_MODEL = "local-model"  # llama.cpp answers to any name
+UNNAMED_LOCAL_MODEL = "local-model"  # llama.cpp accepts any model name
 ANTHROPIC_URL = "https://api.anthropic.com"
 NO_MODEL_REASON = "ANTHROPIC_API_KEY is not set and diagnose.base_url is not a local model"
 MAX_ANSWER_S = 240.0  # the API may take 180s to compile a new schema
@@ -37,36 +37,36 @@ MAX_EVENT_GAP_S = 15.0  # seconds without an event; pings do not count
 MAX_LOCAL_EVENT_GAP_S = 60.0
 CONNECT_TIMEOUT_S = 5.0
 CLOSE_TIMEOUT_S = 1.0
-LOCAL_TEMPERATURE = 0.2  # the servers' defaults are meant for conversation
+LOCAL_TEMPERATURE = 0.2  # server defaults are tuned for chat
 _GATEWAY_REMEDY = "a gateway to Claude needs ANTHROPIC_API_KEY"
 _LOCAL_REMEDY_BY_STATUS = {
     401: f"set its API key in diagnose.headers; {_GATEWAY_REMEDY}",
     404: f"check diagnose.model and diagnose.base_url; {_GATEWAY_REMEDY}",
 }
-# USD per million tokens of input and output; only for the estimate in the diagnosis pane.
+# USD per million (input, output) tokens. Used only for cost estimates.
 PRICE_BY_MODEL: dict[str, tuple[float, float]] = {
     "claude-haiku-5-5": (0.10, 0.50),
     "claude-sonnet-5-5": (2.0, 10.0),
     "claude-opus-5-5": (4.0, 20.0),
 }
-HIGHEST_PRICE = (10.0, 50.0)  # of any of Anthropic's models
-CACHE_WRITE_FACTOR = 1.25  # of the price of input
-CACHE_READ_FACTOR = 0.1  # of the price of input
-_MODEL_WITHOUT_EFFORT = re.compile(r"claude-(3|haiku-4|sonnet-4-(0|5|2025)|opus-4-(0|1|2025))")  # they refuse the field
+HIGHEST_PRICE = (10.0, 50.0)  # across all Anthropic models
+CACHE_WRITE_FACTOR = 1.25  # relative to the input price
+CACHE_READ_FACTOR = 0.1  # relative to the input price
+_MODEL_WITHOUT_EFFORT = re.compile(r"claude-(3|haiku-4|sonnet-4-(0|5|2025)|opus-4-(0|1|2025))")  # these reject `effort`
 MODEL_BY_TIER = {name.split("-")[1]: name for name in PRICE_BY_MODEL}
 
 
 class ModelSettings(Struct, frozen=True):
-    """Model and address to use. Durations in real seconds."""
+    """The model, endpoint and timeouts to use. Durations are wall-clock seconds."""
 
     model: str = DEFAULT_MODEL
     base_url: str = ANTHROPIC_URL
     whole_s: float = MAX_ANSWER_S
     gap_s: float = MAX_EVENT_GAP_S
     headers: Mapping[str, str] | None = None
-    looks: int = 0  # maximum number of tool calls; 0: the model evaluates only the given evidence
-    is_local: bool = False  # the server speaks Chat Completions, and never gets Anthropic's key
-    has_key: bool = False  # the environment holds a credential for Anthropic
+    looks: int = 0  # maximum number of tool calls; 0 disables tools
+    is_local: bool = False  # uses Chat Completions, and never receives the Anthropic key
+    has_key: bool = False  # an Anthropic credential is set in the environment
 
     @property
     def root_url(self) -> str:
@@ -75,17 +75,17 @@ class ModelSettings(Struct, frozen=True):
 
     @property
     def is_available(self) -> bool:
-        """Whether there is a model to ask."""
+        """Whether a model is configured."""
         return self.is_local or self.has_key
 
     @property
     def is_free(self) -> bool:
-        """Whether answers cost nothing: a server that gets no credential has nobody to bill."""
+        """Whether requests are free, which is assumed for a local server that needs no credentials."""
         return self.is_local and not self.headers and "@" not in self.base_url
 
 
 def build_model_settings(settings: DiagnoseSettings, environ: Mapping[str, str] = os.environ) -> ModelSettings:
-    """Return the model's settings from file and environment. Secrets in either are redacted from then on."""
+    """Build model settings from the config and environment, and register their secrets for redaction."""
     register_environment_secrets()
     url = register_credentials(settings.base_url or environ.get("ANTHROPIC_BASE_URL") or ANTHROPIC_URL).rstrip("/")
     headers = {name: environ.get(v[4:], "") if v.startswith("env:") else v for name, v in settings.headers.items()}
@@ -107,14 +107,17 @@ def build_model_settings(settings: DiagnoseSettings, environ: Mapping[str, str] 
 
 
 def estimate_cost(model: str, usage: TokenUsage, unknown_price: tuple[float, float] | None = None) -> float | None:
-    """Return the estimated cost in USD; None for a model whose price is unknown, unless `unknown_price` gives one."""
+    """Estimate the cost in USD. Unknown models use `unknown_price`, or return None if it is not given."""
     price = PRICE_BY_MODEL.get(model, unknown_price)
     surcharge = usage.cache_written * (CACHE_WRITE_FACTOR - 1) + usage.cache_read * (CACHE_READ_FACTOR - 1)
     return None if price is None else ((usage.tokens_in + surcharge) * price[0] + usage.tokens_out * price[1]) / 1e6
 
 
 class ModelClient:
-    """The client of one process; it keeps the connection pool. Requests are built in the form of the Messages API."""
+    """Sends requests to the model and owns the connection pool. Use one client per process.
+
+    Requests are built in Messages API format, and `to_wire_format` converts them for local servers.
+    """
 
     def __init__(self, settings: ModelSettings) -> None:
         self.settings = settings
@@ -122,17 +125,17 @@ class ModelClient:
         self._sdk_client: Any = None
 
     def build_request(self, bundle: Bundle, faults: Mapping[str, Fault]) -> dict[str, Any]:
-        """Return the request for a diagnosis.
+        """Build the request for a diagnosis.
 
         Args:
-            faults: The catalogue, which defines the words of the answer.
+            faults: The fault catalog, which defines the fault names in the answer.
         """
         schema = build_answer_schema(bundle if self.settings.is_local else None)
         request = self._build_question(build_system_prompt(faults), build_user_text(bundle), schema)
         if self.settings.looks:
             request["tools"] = list(MODEL_TOOLS)
         elif "haiku" in self.settings.model:  # with a JSON format and no thinking, Haiku may skip tool calls
-            request["thinking"] = {"type": "disabled"}  # the first text comes sooner; larger models do not allow it
+            request["thinking"] = {"type": "disabled"}  # faster first token; larger models do not allow this
         return request
 
     def _build_question(self, system: str, text: str, schema: Mapping[str, Any]) -> dict[str, Any]:
@@ -145,7 +148,7 @@ class ModelClient:
         }
 
     def to_wire_format(self, request: Mapping[str, Any]) -> dict[str, Any]:
-        """Return a request exactly as it is sent."""
+        """Convert a request to the exact payload that is sent."""
         if not self.settings.is_local:
             payload = {**request, "stream": True}
             if _MODEL_WITHOUT_EFFORT.search(request["model"]):
@@ -169,28 +172,28 @@ class ModelClient:
     async def stream_diagnosis(
         self, bundle: Bundle, faults: Mapping[str, Fault], look: Looker | None = None
     ) -> AsyncIterator[Chunk]:
-        """Yield the narrative as it is written, then the validated answer; `look` runs the model's tool calls.
+        """Stream the narrative, then yield the validated answer. `look` executes the model's tool calls.
 
-        Raises DiagnosisError with one line.
+        Raises DiagnosisError if there is no valid answer.
         """
         async for progress in self.stream_conversation(self.build_request(bundle, faults), bundle.fence, look):
             yield parse_answer(progress.text, bundle) if isinstance(progress, Message) else progress
 
     async def answer(self, system: str, text: str, schema: Mapping[str, Any]) -> str:
-        """Ask one question that is no diagnosis, and return the answer's JSON. Raises DiagnosisError with one line."""
+        """Ask a general question and return the answer as JSON text. Raises DiagnosisError."""
         stream = self.stream_conversation(self._build_question(system, text, schema), "")
         return "".join([part.text async for part in stream if isinstance(part, Message)])
 
     async def stream_conversation(
         self, request: dict[str, Any], fence: str, look: Looker | None = None
     ) -> AsyncGenerator[Chunk | Message, None]:
-        """Send any request.
-
-        Yields the parts to be shown while the answer is written, then the complete last message. Raises DiagnosisError
-        with one line.
+        """Send a request, yield display chunks as they arrive, then yield the final message.
 
         Args:
-            fence: The word in the marks around tool results.
+            fence: The token used in the delimiters around tool results.
+
+        Raises:
+            DiagnosisError: The request failed or timed out.
         """
         httpx = await asyncio.to_thread(importlib.import_module, "httpx2")
         try:
@@ -211,7 +214,7 @@ class ModelClient:
     async def _stream_rounds(
         self, request: dict[str, Any], fence: str, look: Looker | None
     ) -> AsyncIterator[Chunk | Message]:
-        """Send the request; after each tool call of the model send another one, up to the limit."""
+        """Send the request, then a follow-up after each round of tool calls, up to the limit."""
         tool_call_count = 0
         usage = TokenUsage(0, 0)
         if look is None:
@@ -254,7 +257,7 @@ class ModelClient:
         gap_s = self.settings.gap_s
         add_event = message.add_chat_event if is_local else message.add_event
         read_events = self._read_chat if is_local else self._read_messages
-        # A local server is silent while it reads the request, and Anthropic's API while it compiles a new schema.
+        # A local server is silent while it processes the prompt, as is Anthropic's API while it compiles a schema.
         may_start_late = is_local or "format" in wire_request.get("output_config", {})
         async with contextlib.aclosing(read_events(wire_request)) as events:
             while True:
@@ -271,7 +274,7 @@ class ModelClient:
                     yield chunk
 
     async def _read_chat(self, wire_request: dict[str, Any]) -> AsyncGenerator[str, None]:
-        """Yield the events of Chat Completions, as JSON. The SDK has no part in it, so no key of Anthropic is sent."""
+        """Yield Chat Completions events as JSON. This bypasses the SDK, so the Anthropic key is never sent."""
         url = f"{self.settings.root_url}/v1/chat/completions"
         headers = {**http_body.PLAIN_ONLY, **(self.settings.headers or {})}
         async with self._http.stream("POST", url, json=wire_request, headers=headers) as response:
@@ -287,7 +290,7 @@ class ModelClient:
                     yield data
 
     async def _read_messages(self, wire_request: dict[str, Any]) -> AsyncGenerator[str, None]:
-        """Yield the events of the Messages API that are no pings, as JSON."""
+        """Yield Messages API events as JSON, skipping pings."""
         import anthropic
 
         create = self._sdk_client.messages.with_streaming_response.create
@@ -320,11 +323,11 @@ class ModelClient:
         return f"the model is unreachable at {address} ({reason}); check its server and diagnose.base_url"
 
     async def _open(self, httpx: Any) -> None:
-        """Open the connection pool. It follows no redirect, which would take the evidence to another server."""
+        """Open the connection pool. Redirects are not followed, because they could send evidence to another server."""
         settings = self.settings
         if self._http is None:
             self._http = httpx.AsyncClient(
-                timeout=httpx.Timeout(None, connect=CONNECT_TIMEOUT_S),  # the deadlines of the settings limit the rest
+                timeout=httpx.Timeout(None, connect=CONNECT_TIMEOUT_S),  # the settings provide the other timeouts
                 event_hooks={"response": [_build_size_hook(httpx)]},
                 trust_env=not (settings.is_local and settings.base_url.startswith("http:")),  # no proxy within a lab
             )
@@ -332,14 +335,14 @@ class ModelClient:
             sdk = await asyncio.to_thread(importlib.import_module, "anthropic")
             self._sdk_client = sdk.AsyncAnthropic(
                 base_url=settings.root_url,
-                max_retries=0,  # one request per key press; the operator decides whether to ask again
+                max_retries=0,  # one request per key press; the user decides whether to retry
                 timeout=self._http.timeout,
                 http_client=self._http,
                 default_headers=http_body.PLAIN_ONLY,
             )
 
     async def close(self) -> None:
-        """Close the connection pool; a connection that hangs is abandoned."""
+        """Close the connection pool, giving up after `CLOSE_TIMEOUT_S`."""
         http = self._http
         self._http = None
         self._sdk_client = None
@@ -358,14 +361,14 @@ def _get_api_message(error: Any) -> str:
 
 
 def _describe_status_error(error: Any) -> str:
-    """Return the API's own message; an error within a running stream has status 200."""
+    """Describe an API error. An error that occurs mid-stream has status 200."""
     kind = getattr(error, "type", None) or "error"
     detail = "mid-response" if error.status_code == 200 else f"status {error.status_code}"
     return clean_line(f"{kind}, {detail}: {_get_api_message(error)}", 200)
 
 
 def _build_size_hook(httpx: Any) -> Callable[[Any], Awaitable[None]]:
-    """Return a response hook that limits the size of every answer, because answers are read into memory."""
+    """Return a response hook that limits the body size, because responses are read into memory."""
 
     class LimitedStream(httpx.AsyncByteStream):  # type: ignore[misc]
         def __init__(self, stream: Any) -> None:

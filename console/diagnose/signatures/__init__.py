@@ -1,9 +1,11 @@
 """Fault signatures loaded from TOML: clues, narrative templates and recommended actions.
 
-A present clue adds its weight; a clue that a working signal does not show after some seconds adds its `missing`.
-Weights are log-likelihood ratios: 1 weak, 2 strong, 4 decisive, -8 a contradiction. Sources: docs/facts/tikv.md
-5.1-5.4, docs/facts/diagnosis.md 3.2 and 5.2, the recorded faults, and `chaos-console dev eval`. A fault that only a
-fact names has no weights.
+A clue that is present adds its weight. A clue that is still absent after a delay, although its signal is available,
+adds its `missing` weight. Weights are log-likelihood ratios: 1 is weak, 2 strong, 4 decisive and -8 a contradiction.
+Faults that are identified only by facts have no weights.
+
+The weights are based on docs/facts/tikv.md 5.1-5.4, docs/facts/diagnosis.md 3.2 and 5.2, the recorded faults, and
+`chaos-console dev eval`.
 """
 
 from __future__ import annotations
@@ -24,12 +26,12 @@ from console.util.structs import replace
 
 
 class Clue(StrEnum):
-    """Evidence beside the symptoms themselves: their trend, what is well, and the role of the component."""
+    """Evidence other than symptoms: patterns over time, healthy signs, and the component's role."""
 
     RUNNING = "running"
     ALIVE_BUT_REFUSED = "alive-but-refused"
-    CAME_BACK = "came-back"  # its port answered again within seconds
-    SILENT_END = "silent-end"  # its process has ended, and nothing tells how
+    CAME_BACK = "came-back"  # the port responded again within seconds
+    SILENT_END = "silent-end"  # the process exited with no known reason
     LONG_SILENCE = "long-silence"
     TWICE = "twice"
     FLAPS = "flaps"
@@ -37,7 +39,7 @@ class Clue(StrEnum):
     HEARTBEATS_FRESH = "heartbeats-fresh"
     LEADERS_STAYED = "leaders-stayed"
     CLIENTS_FINE = "clients-fine"
-    # The shape of the throughput that is left.
+    # Patterns in the remaining throughput.
     NEXT_TO_NOTHING = "next-to-nothing"
     TRICKLE = "trickle"
     EVEN = "even"
@@ -50,19 +52,22 @@ class Clue(StrEnum):
 
 
 CLUE_WORDS = frozenset((*Symptom, *Clue))
-TYPICAL_CLUES = (Symptom.THROTTLED, Symptom.EXITED)  # for the texts of a fault that has not happened
+TYPICAL_CLUES = (Symptom.THROTTLED, Symptom.EXITED)  # selects template text when there is no real evidence
 
 
 class Signature(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The signs and the texts of one fault.
+    """The clue weights and text templates of one fault. `narrative.py` defines the template placeholders.
 
-    Its texts are templates; `narrative.py` names their fields.
-
-    `during`, `after`: the first sentence, while the cause lasts and afterwards. `noun`: the fault as a rival.
-    `commands` are for copying, and never run. `confirm`: how a person can check it; `probe`: the read-only check with
-    which the console can. `pod_action`, `pod_confirm`: on Kubernetes, where the others do not fit. `settle_s`: for so
-    long an inferred name may still change. `pd_sees` False: PD has no way to notice it. `when`: fields that differ if a
-    clue is present; the last such entry wins.
+    Attributes:
+        noun: The fault's name in a sentence, as in a list of alternatives.
+        during: The headline while the cause is active.
+        after: The headline after the cause has ended.
+        commands: Commands for the user to copy. They are never run.
+        confirm: How to confirm the diagnosis manually.
+        probe: The read-only check that the console can run to confirm it.
+        settle_s: How long an inferred diagnosis may still change.
+        pd_sees: False if PD cannot notice the fault.
+        when: Field overrides that apply if a clue is present. The last match wins.
     """
 
     fault: FaultWord
@@ -73,24 +78,24 @@ class Signature(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     roles: tuple[Role, ...] = ()
     prior: float = 0.0
     weights: Mapping[str, float] = {}
-    missing: Mapping[str, tuple[float, float]] = {}  # weight, and the seconds after which the clue is missed
+    missing: Mapping[str, tuple[float, float]] = {}  # (weight, seconds until the clue counts as missing)
     severity: Literal["info", "warning", "critical"] = "warning"
-    commands: tuple[str, ...] = ()  # each an `Action`, or a command of pd-ctl
+    commands: tuple[str, ...] = ()  # each is an `Action` or a pd-ctl command
     risks: tuple[str, ...] = ()
     confirm: str = ""
     probe: Literal["", "state", "port", "metrics", "pd", "log"] = ""
-    topic: str = ""  # under which a platform may word `action` and `confirm` in its own terms
+    topic: str = ""  # key for platform-specific `action` and `confirm` text
     settle_s: float = 15.0
     pd_sees: bool = True
     states_silent_end: bool = False  # the headline reports the silent exit, so the evidence does not repeat it
     when: Mapping[str, Mapping[str, Any]] = {}
 
     def holds_for(self, role: Role) -> bool:
-        """Return whether the fault can be that of a role. One of both stores and PD can be that of any server."""
+        """Return whether the fault applies to a role. A fault for both stores and PD applies to all servers."""
         return role in self.roles or (role in PLAIN_ROLES and Role.STORE in self.roles and Role.PD in self.roles)
 
     def adapt_to(self, clues: Container[str], traits: Traits | None = None) -> Signature:
-        """Return the signature with the texts that fit these clues and a platform, or the default one."""
+        """Return a copy with the text and commands for these clues and a platform, by default Docker."""
         changes = {k: v for clue, fields in self.when.items() if clue in clues for k, v in fields.items()}
         adapted_signature = msgspec.convert({**msgspec.structs.asdict(self), **changes}, Signature) if changes else self
         traits = traits or load_traits()
@@ -102,10 +107,10 @@ class Signature(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 def parse_signature(fault: str, table: Mapping[str, Any], groups: Mapping[str, Any]) -> Signature:
-    """Return the signature of one table. Raises ValueError.
+    """Parse the signature in one TOML table. Raises ValueError if it is invalid.
 
     Args:
-        groups: The weights that its `like` may name.
+        groups: The shared weight groups that the table's `like` key can refer to.
     """
     fields = {name: value for name, value in table.items() if name != "like"}
     try:
@@ -123,13 +128,13 @@ def parse_signature(fault: str, table: Mapping[str, Any], groups: Mapping[str, A
 
 @cache
 def load_tables() -> dict[str, Any]:
-    """Return the tables of all files."""
+    """Load and merge the top-level tables of all signature files."""
     paths = sorted((p for p in files(__package__).iterdir() if p.name.endswith(".toml")), key=lambda p: p.name)
     return {name: table for path in paths for name, table in tomllib.loads(path.read_text("utf-8")).items()}
 
 
 @cache
 def load_signatures() -> Mapping[str, Signature]:
-    """Return every signature by its fault."""
+    """Return all signatures, keyed by fault name."""
     tables = load_tables()
     return {n: parse_signature(n, t, tables["groups"]) for n, t in tables.items() if n not in ("groups", "outranks")}
