@@ -1,4 +1,4 @@
-"""Writes the report of a campaign (Markdown), and decides the exit code over all its runs."""
+"""Builds a campaign's Markdown report and determines its overall exit code."""
 
 from __future__ import annotations
 
@@ -22,21 +22,21 @@ from console.util.safe_output import escape_markdown, escape_markdown_cell
 CONFIRMED_STATUS = "HYPOTHESIS_CONFIRMED"
 REJECTED_STATUS = "HYPOTHESIS_REJECTED"
 FAILED_STATUS = "EXPERIMENT_FAILED"
-SAME_SHARE = 0.1  # medians count as the same if they differ by less than this share, or by less than half a second
+SAME_SHARE = 0.1  # medians are equal if they differ by less than this fraction, or by less than SAME_S
 SAME_S = 0.5
 
 
 class CampaignRecord(Struct, frozen=True):
-    """A campaign with all its data."""
+    """A stored campaign with its items, its runs and the earlier runs used for trends."""
 
     campaign: StoredCampaign
     items: Sequence[StoredItem]
-    runs: Mapping[str, StoredRun]  # by id
-    earlier: Sequence[StoredRun] = ()  # runs from before it began, oldest first
+    runs: Mapping[str, StoredRun]  # by ID
+    earlier: Sequence[StoredRun] = ()  # runs from before the campaign, oldest first
 
     @property
     def spent(self) -> CampaignSpending:
-        """The cost of all attempts together."""
+        """The total budget spent by all attempts."""
         return sum((i.spent for i in self.items), CampaignSpending())
 
     @property
@@ -45,12 +45,12 @@ class CampaignRecord(Struct, frozen=True):
         return list({i.seq: i for i in self.items}.values())
 
     def find_run(self, item: StoredItem) -> StoredRun | None:
-        """Return the run of an item, if it came to its end."""
+        """Return the item's run, or None if it has no finished run."""
         return self.runs.get(item.run)
 
     @property
     def outage(self) -> str:
-        """The sentence about the longest outage of all attempts, with the name of its experiment; empty without one."""
+        """A description of the longest outage and its experiment, or an empty string if there was none."""
         hit = [(run, i.label) for i in self.items if (run := self.find_run(i)) and run.outage]
         if not hit:
             return ""
@@ -59,7 +59,7 @@ class CampaignRecord(Struct, frozen=True):
 
 
 async def load_campaign_record(db: Database, campaign: str) -> CampaignRecord | None:
-    """Load all stored data of a campaign, by its id or the beginning of it; None if there is none."""
+    """Load a campaign by ID or ID prefix, or return None if it does not exist."""
     stored_campaign = await campaigns.find_campaign(db, campaign)
     if stored_campaign is None:
         return None
@@ -71,12 +71,15 @@ async def load_campaign_record(db: Database, campaign: str) -> CampaignRecord | 
 
 
 def choose_exit_code(record: CampaignRecord) -> ExitCode:
-    """Return 4 for a rollback that is not COMPLETE, 130 interrupted, 6 some failed, 3 some refused, 1 some rejected or
-    the campaign stopped by its budget or a rule, 0 all confirmed."""
+    """Return the campaign's exit code.
+
+    In order of precedence: 4 if any rollback is incomplete, 130 if the campaign was interrupted, 6 if a run failed, 3
+    if a run was refused, 1 if a hypothesis was rejected or the budget or a rule stopped the campaign, and 0 otherwise.
+    """
     if any(get_exit_code(r) == ExitCode.ROLLBACK for i in record.items if (r := record.find_run(i)) is not None):
         return ExitCode.ROLLBACK
     codes = [get_exit_code(r) for i in record.latest if (r := record.find_run(i)) is not None]
-    is_refused = record.campaign.reason.partition(":")[0].isupper()  # the code of a refusal that would meet any run
+    is_refused = record.campaign.reason.partition(":")[0].isupper()  # a refusal code that would block every run
     if record.campaign.state.resumable:
         return ExitCode.REFUSED if is_refused else ExitCode.INTERRUPTED
     worst_first = (ExitCode.NOT_RUN, ExitCode.REFUSED, ExitCode.CHECK_FAILED)
@@ -91,7 +94,7 @@ def get_exit_code(run: StoredRun) -> ExitCode:
 
 
 def to_data(record: CampaignRecord) -> dict[str, Any]:
-    """Return the report as data for JSON."""
+    """Return the report as a JSON-serializable dict."""
     c = record.campaign
     budget = record.campaign.budget
     return {
@@ -140,22 +143,22 @@ def _build_item_data(record: CampaignRecord, i: StoredItem) -> dict[str, Any]:
 
 
 class BudgetSpending(Struct, frozen=True):
-    """One part of the budget."""
+    """The amount spent and allowed for one part of the campaign budget."""
 
     what: BudgetPart
     spent: float
-    allowed: float | None  # None if it was measured but not limited
+    allowed: float | None  # None if there is no limit
     unit: str
     how: str
 
     @property
     def share(self) -> str:
-        """The used share of what is allowed."""
+        """The percentage of the limit that was used, as text."""
         return "no limit" if self.allowed is None else f"{100 * self.spent / self.allowed:.0f}%"
 
 
 def list_spending(record: CampaignRecord) -> list[BudgetSpending]:
-    """Return every part of the budget, with its numbers."""
+    """Return the spending on time, blast radius and, if there is an SLO, error budget."""
     budget = record.campaign.budget
     spent = record.spent
     slo = record.campaign.budget.slo
@@ -182,7 +185,7 @@ def list_spending(record: CampaignRecord) -> list[BudgetSpending]:
 
 
 def build_report(record: CampaignRecord) -> str:
-    """Return the whole report."""
+    """Return the campaign report as Markdown."""
     parts = (_build_head, _build_budget, _build_matrix, _build_trend, _list_not_run, _build_rerun_section)
     return "\n".join(line for part in parts for line in part(record)) + "\n"
 
@@ -265,8 +268,7 @@ def _build_row(record: CampaignRecord, i: StoredItem, axes: Sequence[str]) -> st
 
 
 def _build_trend(record: CampaignRecord) -> list[str]:
-    """Compare with earlier runs of the same title and mode: results of simulated and live clusters are not
-    comparable."""
+    """Compare with earlier runs of the same experiment and mode. Simulated and live results are not comparable."""
     measured_runs = [r for i in record.latest if (r := record.find_run(i)) is not None]
     head = ["experiment", "of", "earlier", "first", "last", "median", "this campaign", "trend"]
     rows = []
@@ -305,7 +307,7 @@ def _compare_times(earlier_times: Sequence[float], latest_times: Sequence[float]
 
 
 def describe_trend(before: float, now: float) -> str:
-    """Compare two times in seconds; a shorter one is better."""
+    """Return `better`, `worse` or `unchanged` for two durations in seconds. Shorter is better."""
     if abs(now - before) < max(SAME_S, SAME_SHARE * before):
         return "unchanged"
     return "better" if now < before else "worse"

@@ -84,7 +84,7 @@ def _build_next_steps(scenarios: list[ScenarioResult]) -> Element | None:
 
 
 def _format_code(text: str) -> list[Element | str]:
-    """Return the text with its `quoted` commands as code."""
+    """Convert the backtick-quoted parts of the text to `<code>` elements."""
     return [tag("code", part) if index % 2 else part for index, part in enumerate(text.split("`"))]
 
 

@@ -41,7 +41,7 @@ def summarize_counts(report: ClusterReport) -> str:
 
 
 def format_verdict(result: ScenarioResult) -> str:
-    """Return the verdict, unless the revert needs attention."""
+    """Return the verdict, or the revert status if the revert was incomplete."""
     return result.verdict.value if result.rollback is Outcome.COMPLETE else f"REVERT {result.rollback.value}"
 
 
@@ -78,7 +78,7 @@ def _format_rejoin(measurement: ScenarioMeasurement) -> str:
 
 
 def list_details(result: ScenarioResult) -> list[str]:
-    """Return what does not fit a table cell: errors by code, and the impact of rejoining."""
+    """Return notes that are too long for a table cell: errors by code, and the impact of rejoining."""
     measurement = result.measurement
     details = []
     if measurement is not None and (codes := describe_error_codes(measurement.error_codes)):

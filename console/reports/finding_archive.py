@@ -1,4 +1,4 @@
-"""Packs a rejected run into one archive for the maintainers of TiKV. It is redacted, and only written to this disk."""
+"""Packs a rejected run into a redacted archive for a TiKV bug report. The archive is saved locally, never uploaded."""
 
 from __future__ import annotations
 
@@ -23,33 +23,33 @@ from console.util.safe_output import clean_line, clean_lines, clean_structure, e
 
 ARCHIVE_NAME = "finding.tar.gz"
 EXPERIMENT_FILE = "experiment.yaml"
-MAX_LOG_LINE_LENGTH = 20_000  # A panic has its backtrace on its line.
+MAX_LOG_LINE_LENGTH = 20_000  # A panic logs its whole backtrace on one line.
 _STEP_MARKS = (RunEvent.INJECTED, RunEvent.STEP_REVERTED, RunEvent.REVERT_STARTED, RunEvent.CRASHED)
 _ADDRESS = re.compile(r"(?<![\w.])\d{1,3}(?:\.\d{1,3}){3}(?!\w|\.\d)|(?<=\[)[0-9a-fA-F]*:[0-9a-fA-F:]+(?=\]:\d)")
 _HOME_FOLDER = re.compile(r"/(?:home|Users)/[^/\s\"']+|/root(?=/)")
 
 
 class Evidence(Struct, frozen=True):
-    """What the servers say about themselves at the end of a run, by component."""
+    """The configuration and logs collected from the servers at the end of a run, by component."""
 
     settings: Mapping[str, Any]
-    logs: Mapping[str, str]  # the end of each
-    hosts: tuple[str, ...] = ()  # the names of their machines, which the archive hides
-    gaps: tuple[str, ...] = ()  # what could not be read, and why
+    logs: Mapping[str, str]  # the tail of each log
+    hosts: tuple[str, ...] = ()  # host names to redact
+    gaps: tuple[str, ...] = ()  # data that could not be collected, with the reason
 
 
 class Pseudonyms:
-    """Replaces names of machines, addresses and home folders. The same one always gets the same stand-in."""
+    """Redacts host names, IP addresses and home directories. Each host or address gets a consistent pseudonym."""
 
     def __init__(self, hosts: Iterable[str], kept: Iterable[str] = ()) -> None:
-        """Hide `hosts` and this machine, but for the names in `kept`."""
+        """Redact `hosts` and the local host name, except for the names in `kept`."""
         names = {*hosts, socket.gethostname()} - {"", "localhost", *kept}
         alternatives = "|".join(map(re.escape, sorted(names, key=len, reverse=True))) or "(?!)"
         self._host_pattern = re.compile(rf"(?<![\w.-])(?:{alternatives})(?![\w-])")
         self._stand_ins: dict[str, str] = {}
 
     def hide(self, text: str) -> str:
-        """Return the text with stand-ins."""
+        """Return the redacted text."""
         text = _HOME_FOLDER.sub("~", text.replace(f"{getpass.getuser()}@", "user@"))
         text = self._host_pattern.sub(lambda match: self._choose_stand_in(match[0]), text)
         return _ADDRESS.sub(self._hide_address, text)
@@ -66,11 +66,14 @@ class Pseudonyms:
 
 
 def write_archive(folder: Path, run: Run, experiment: Mapping[str, Any], command: str, evidence: Evidence) -> None:
-    """Write the archive into the folder of a run, whose report and histories are there. Raises OSError.
+    """Write the archive to the run directory, which must already contain the report and any histories.
 
     Args:
-        experiment: Its file, without secrets.
-        command: It repeats the run from the unpacked archive.
+        experiment: The experiment definition, without secrets.
+        command: The command that reproduces the run from the unpacked archive.
+
+    Raises:
+        OSError: If a file cannot be read or written.
     """
     texts = {
         "README.md": build_summary(run, command, evidence),
@@ -89,14 +92,14 @@ def write_archive(folder: Path, run: Run, experiment: Mapping[str, Any], command
     with tarfile.open(folder / ARCHIVE_NAME, "w:gz") as archive:
         for name, text in texts.items():
             content = pseudonyms.hide(text).encode()
-            entry = tarfile.TarInfo(f"finding-{run.id}/{name}")  # It names no owner.
+            entry = tarfile.TarInfo(f"finding-{run.id}/{name}")  # This has no owner metadata.
             entry.size = len(content)
             entry.mtime = int(run.ended_wall)
             archive.addfile(entry, io.BytesIO(content))
 
 
 def build_summary(run: Run, command: str, evidence: Evidence) -> str:
-    """Return the text that a maintainer reads first (Markdown)."""
+    """Return the archive's README as Markdown."""
     lines = [
         f"# {escape_markdown(run.experiment.title)}",
         "",

@@ -1,4 +1,4 @@
-"""Lists the real incidents of a period for whoever was not there: name, length, cost, cause, and what was learnt."""
+"""Summarizes a period's unplanned incidents: duration, impact, cause, response times and lessons learned."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ NOTHING_LEARNT = "no notes yet: `chaos-console tickets note {ticket} TEXT`"
 
 
 def list_incidents(outages: Sequence[UnplannedOutage], until: float) -> list[str]:
-    """Return a Markdown list, the most costly tickets first. Occurrences of one ticket stand together."""
+    """Return a Markdown list of incidents, grouped by ticket, with the highest impact first."""
     by_ticket = sorted(outages, key=lambda o: (o.ticket, o.began))
     groups = [list(group) for _, group in groupby(by_ticket, key=lambda o: (o.ticket, o.component, o.symptom))]
     groups.sort(key=lambda g: (-sum(o.lost or 0.0 for o in g), -_sum_seconds(g)))
@@ -29,7 +29,7 @@ def list_incidents(outages: Sequence[UnplannedOutage], until: float) -> list[str
 
 
 def summarize_outages(outages: Sequence[UnplannedOutage]) -> str:
-    """Return number, length and cost in a few words, as in `2 incidents, 14min, about 41,300 missed operations`."""
+    """Return a summary such as `2 incidents, 14min total, about 41,300 missed operations`."""
     if not outages:
         return "no incidents"
     lost_ops = sum(o.lost or 0.0 for o in outages)
@@ -38,7 +38,7 @@ def summarize_outages(outages: Sequence[UnplannedOutage]) -> str:
 
 
 def describe_response(outages: Sequence[UnplannedOutage], until: float) -> list[str]:
-    """Return a Markdown list on how fast people answered and the incidents ended, and how many came out of hours."""
+    """Return a Markdown list of acknowledgment times, durations and off-hours incident counts."""
     acknowledge_times = [o.acknowledged - o.began for o in outages if o.acknowledged is not None]
     durations = [o.ended - o.began for o in outages if o.ended < until]
     starts = [datetime.datetime.fromtimestamp(o.began, datetime.UTC).astimezone() for o in outages]
@@ -59,14 +59,14 @@ def describe_response(outages: Sequence[UnplannedOutage], until: float) -> list[
 
 
 def format_length(seconds: float) -> str:
-    """Return a length of time as people say it: `43 s`, `14 min`, `3.5 h`."""
+    """Format a duration, such as `43s`, `14min` or `3.5h`."""
     if seconds < 100:
         return f"{seconds:.0f}s"
     return f"{seconds / 60:.0f}min" if seconds < 7200 else f"{seconds / 3600:.1f}h"
 
 
 def format_count(value: float) -> str:
-    """Return a large number with three digits that say something."""
+    """Format a count rounded to three significant digits, such as `41,300`."""
     digits = max(0, len(str(int(value))) - 3)
     return f"{round(value, -digits):,.0f}"
 

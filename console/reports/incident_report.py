@@ -1,4 +1,4 @@
-"""Evaluates a flight record anew, and reports one incident: who detected it and when, its diagnosis, and its effect."""
+"""Reanalyzes a recording to report one incident's detection times, diagnosis and client impact."""
 
 from __future__ import annotations
 
@@ -20,12 +20,12 @@ from console.observe.record import FlightRecord
 from console.observe.record_truth import list_injections
 
 _PROBE_KINDS = ("status", "direct", "tcp", "ping", "metrics", "sql-metrics")
-MAX_RECOVERY_S = 120.0  # the longest time for clients to return to their usual throughput
-SAME_INCIDENT_S = 30.0  # the times of a ticket and of its record differ by less
+MAX_RECOVERY_S = 120.0  # how long after an incident to look for client recovery
+SAME_INCIDENT_S = 30.0  # maximum difference between the start times in a ticket and in the recording
 
 
 def find_vantage(obs: Observation) -> Vantage | None:
-    """Return the vantage point of an observation; None if it has none (the injector, the console)."""
+    """Return an observation's vantage point, or None if it comes from the injector or the console."""
     if obs.src == DOCKER:
         return Vantage.DOCKER
     if obs.src in (YCSB, OWN_LOAD, LOAD_TOOL, READER, APPLICATION):
@@ -47,9 +47,10 @@ def evaluate_record(
     passed: Callable[[float], None] = _ignore_time,
     until: float | None = None,
 ) -> DiagnosisPipeline:
-    """Run detection and rules over a record, or over its beginning up to `until` (seconds of the record).
+    """Run detection and rule-based diagnosis on a recording, optionally only up to `until` seconds.
 
-    They never see the injector's observations. `passed` is called with the time of each observation.
+    The injector's observations and the vantage points in `without` are excluded. `passed` is called with the time of
+    each processed observation.
     """
     hidden = set(without)
     pipeline = DiagnosisPipeline(blind=blind, sparse=record.sparse)
@@ -68,28 +69,29 @@ def evaluate_record(
 
 
 class IncidentReport(Struct, frozen=True):
-    """The report of an incident."""
+    """The detection times, findings, diagnosis and impact of one incident."""
 
     began_wall: float  # Unix seconds
     lasted_s: float | None
-    detected: tuple[tuple[str, float], ...]  # the same by vantage point
-    findings: tuple[tuple[float, Finding], ...]  # with their detection times, in seconds after the beginning
+    detected: tuple[tuple[str, float], ...]  # (vantage point, seconds since the incident began)
+    findings: tuple[tuple[float, Finding], ...]  # (seconds since the incident began, finding)
     diagnosis: Diagnosis
     impact: ImpactSummary
-    injector: tuple[tuple[float, str], ...] = ()  # the injector's own records of that time, with the same times
-    platform: str = DOCKER  # the name of the platform's vantage point
+    injector: tuple[tuple[float, str], ...] = ()  # (seconds since the incident began, injector event)
+    platform: str = DOCKER  # display name of the platform source
 
 
 class NotRecordedError(Exception):
-    """No flight record shows the incident; the message says why."""
+    """The incident cannot be found in a recording."""
 
 
 def build_incident_report(
     record: FlightRecord, began_wall: float, over_wall: float | None, components: Sequence[str]
 ) -> IncidentReport:
-    """Return the report of the incident of these components with these times (Unix seconds; None: still open).
+    """Build the report for the incident that affected `components` at the given time.
 
-    Raises NotRecordedError.
+    Times are Unix seconds, and `over_wall` is None for an open incident. Raises `NotRecordedError` if the recording
+    does not contain the incident.
     """
     started = _read_start_time(record)
     if started is None:

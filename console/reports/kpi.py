@@ -1,6 +1,6 @@
-"""Calculates the key figures of a lab for a period, each with its target: PASS, FAIL or NO DATA. Pure.
+"""Calculates a lab's KPIs for a period and rates each against its target as PASS, FAIL or NO DATA.
 
-Injected faults are no outages: they count neither against uptime nor as incidents.
+Injected faults do not count as downtime or as incidents. This module does no I/O.
 """
 
 from __future__ import annotations
@@ -22,36 +22,36 @@ from console.util.formatting import format_quantity, pluralize
 
 DOWN_SYMPTOMS = list_symptoms(Trait.DOWNTIME)
 TARGET_UPTIME = 99.9  # percent
-MIN_WATCHED_S = 3600.0  # the shortest watched time that allows a statement on uptime
-TARGET_DETECTION_S = 20.0  # PD itself reports a store as Disconnected after this time
+MIN_WATCHED_S = 3600.0  # minimum monitored time for reporting uptime
+TARGET_DETECTION_S = 20.0  # PD reports a store as Disconnected after this long
 TARGET_RECOVERY_S = 60.0
 TARGET_INTERVAL_H = 24.0
-TARGET_CONFIRMED = 80.0  # percent of the runs that confirmed or rejected their hypothesis
+TARGET_CONFIRMED = 80.0  # percent of conclusive runs that confirm their hypothesis
 
 
 class UnplannedOutage(Struct, frozen=True):
-    """One occurrence of a ticket that no injection caused. Unix seconds."""
+    """One occurrence of a ticket that was not caused by an injection. Times are Unix seconds."""
 
     component: str
     symptom: str
     began: float
     ended: float
     ticket: str = ""
-    lost: float | None = None  # operations, None if not measured
-    fault: str = ""  # as diagnosed
-    cause: str = ""  # as diagnosed
-    notes: tuple[str, ...] = ()  # what people wrote on the ticket
-    acknowledged: float | None = None  # when a person first acknowledged it
+    lost: float | None = None  # missed operations; None if not measured
+    fault: str = ""  # the diagnosed fault type
+    cause: str = ""  # the diagnosis narrative
+    notes: tuple[str, ...] = ()  # operator notes on the ticket
+    acknowledged: float | None = None  # time of the first acknowledgment
 
 
 History = tuple[Ticket, Sequence[TicketEntry]]
 
 
 def list_outages(histories: Iterable[History], until: float, faults: Sequence[FaultTime] = ()) -> list[UnplannedOutage]:
-    """Return every occurrence in the histories of the tickets; an open one ends with the period.
+    """Return every unplanned outage in the ticket histories. Open outages end at `until`.
 
     Args:
-        faults: Injections of any process, whose effects are left out.
+        faults: Injections by any process. Outages that they caused are excluded.
     """
     return [
         outage
@@ -62,7 +62,7 @@ def list_outages(histories: Iterable[History], until: float, faults: Sequence[Fa
 
 
 def _list_occurrences(ticket: Ticket, entries: Sequence[TicketEntry], until: float) -> Iterator[UnplannedOutage]:
-    """Yield the occurrences of a ticket that its history ascribes to no injection."""
+    """Yield the ticket's occurrences, except those that its history marks as injected."""
     notes = tuple(e.text for e in entries if e.what == TicketAct.NOTE)
     fault, cause = (str(ticket.diagnosis.get(name) or "") for name in ("fault", "narrative"))
     began: float | None = None
@@ -101,7 +101,7 @@ def _list_occurrences(ticket: Ticket, entries: Sequence[TicketEntry], until: flo
 
 
 def _is_injected(ticket: Ticket, faults: Sequence[FaultTime]) -> bool:
-    """Return whether the newest occurrence of a ticket is an effect of an injection."""
+    """Return whether the ticket's latest occurrence was caused by an injection."""
     return bool(ticket.injection) or find_fault(faults, ticket.lab, ticket.component, ticket.began_wall) is not None
 
 
@@ -113,7 +113,7 @@ def calculate_kpis(
     watched_times: Sequence[WatchedTime],
     faults: Sequence[FaultTime] = (),
 ) -> list[Kpi]:
-    """Return all key figures of a period, given in Unix seconds."""
+    """Return the uptime, detection, recovery, ticket and experiment KPIs for a period in Unix seconds."""
     in_window = [o for o in list_outages(histories, until, faults) if o.began < until and o.ended > since]
     rows = [
         _calculate_uptime(c, [o for o in in_window if c in o.component.split(",")], watched_times, (since, until))
@@ -135,7 +135,7 @@ def calculate_kpis(
             0.0,
             pluralize(len(histories), "ticket"),
         ),
-        # Without any incident the mean is at least as long as the watched time.
+        # With no incidents, the monitored time is a lower bound for the mean.
         build_kpi(
             "mean time between incidents",
             hours / max(1, begun) if _is_conclusive(hours, begun) else None,
@@ -156,7 +156,7 @@ def calculate_kpis(
 
 
 def _is_conclusive(hours: float, begun_count: int) -> bool:
-    """Return whether the watched time allows a statement: an hour without incidents says nothing about a day."""
+    """Return whether there is enough data: at least one incident, or monitoring for the whole target interval."""
     return hours > 0 and (begun_count > 0 or hours >= TARGET_INTERVAL_H)
 
 
@@ -170,7 +170,7 @@ def _calculate_uptime(
     watched_periods: Sequence[WatchedTime],
     window: tuple[float, float],
 ) -> Kpi:
-    """Return the uptime of a component, as a share of the time in which it was watched."""
+    """Return a component's uptime as a percentage of the time it was monitored."""
     watched_times = (w for w in watched_periods if component in w.components)
     spans = _merge_spans((max(window[0], w.began_wall), min(window[1], w.until_wall)) for w in watched_times)
     down_spans = _merge_spans((o.began, o.ended) for o in outages if o.symptom in DOWN_SYMPTOMS)
@@ -187,15 +187,15 @@ def _build_percentile_kpis(name: str, values: Iterable[float | None], limit: flo
 
 
 def find_percentile(sorted_values: Sequence[float], p: int) -> float | None:
-    """Return the percentile by nearest rank, which is always a measured value."""
+    """Return the nearest-rank percentile, or None if there are no values."""
     return sorted_values[math.ceil(len(sorted_values) * p / 100) - 1] if sorted_values else None
 
 
 def build_kpi(name: str, value: float | None, unit: str, target: float, n: str, *, at_least: bool = False) -> Kpi:
-    """Return a figure with its target, and whether it was reached.
+    """Build a KPI and rate it against `target`, which is a maximum unless `at_least` is set.
 
     Args:
-        n: The number of cases.
+        n: The sample size as display text, such as `3 runs`.
     """
     is_reached = value is not None and (value >= target if at_least else value <= target)
     if value is None:
@@ -215,12 +215,12 @@ def build_kpi(name: str, value: float | None, unit: str, target: float, n: str, 
 
 
 def sum_watched_seconds(watched_times: Iterable[WatchedTime], since: float, until: float) -> float:
-    """Return for how long any console watched within a period."""
+    """Return the seconds in a period during which at least one console was monitoring."""
     return _sum_spans(_merge_spans((max(since, w.began_wall), min(until, w.until_wall)) for w in watched_times))
 
 
 def _merge_spans(spans: Iterable[tuple[float, float]]) -> list[tuple[float, float]]:
-    """Merge overlapping spans: two consoles that watch the same hour count as one hour."""
+    """Merge overlapping time spans, so that concurrent monitoring is not counted twice."""
     joined_spans: list[tuple[float, float]] = []
     for began, ended in sorted(s for s in spans if s[1] > s[0]):
         if joined_spans and began <= joined_spans[-1][1]:

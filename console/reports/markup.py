@@ -1,4 +1,7 @@
-"""Builds XML, SVG and HTML as trees, so that outside text never becomes markup, and plain tables for chats and mail."""
+"""Helpers for building XML, SVG and HTML element trees, and for aligning Markdown tables for chat and email.
+
+Building trees instead of strings ensures that untrusted text is never interpreted as markup.
+"""
 
 from __future__ import annotations
 
@@ -11,17 +14,17 @@ from console.util.safe_output import clean_block, strip_unprintable
 
 _RULE_LINE = re.compile(r"[|\s:-]+")
 _CELL_BORDER = re.compile(r"(?<!\\)\|")
-_NOT_IN_XML = dict.fromkeys((0xFFFE, 0xFFFF))  # XML 1.0 forbids them, and they are no control characters
+_NOT_IN_XML = dict.fromkeys((0xFFFE, 0xFFFF))  # invalid in XML 1.0, but not removed as control characters
 
 
 def format_plain_text(text: str) -> str:
-    """Return a Markdown text for readers without Markdown: its tables have straight columns, and nothing is bold."""
+    """Convert Markdown to plain text by aligning tables and removing bold markers."""
     lines = [line if line.startswith("|") else line.replace("**", "") for line in text.splitlines()]
     return align_tables("\n".join(lines), fence=())
 
 
 def align_tables(text: str, fence: Sequence[str] = ("```",)) -> str:
-    """Return the text with its tables aligned, each between two fences: a chat keeps the columns of a code block."""
+    """Align the Markdown tables in a text and wrap each in `fence`, so that chat clients preserve the columns."""
     parts: list[str] = []
     for table, group in groupby(text.splitlines(), key=lambda line: line.startswith("|")):
         lines = list(group)
@@ -38,13 +41,13 @@ def _align_table(lines: list[str]) -> list[str]:
 
 
 class OwnText(str):
-    """Text that is not searched for secrets: the criterion `logged_secrets = 0` would be taken for one."""
+    """Trusted text that is exempt from secret redaction, such as the criterion `logged_secrets = 0`."""
 
 
 def build_element(tag: str, /, *content: Element | str | None, **attributes: object) -> Element:
-    """Return an element with cleaned texts.
+    """Build an element with sanitized text and attributes.
 
-    None is left out; `class_` and `text_anchor` name `class` and `text-anchor`.
+    None children are skipped. In attribute names, `class_` becomes `class` and `text_anchor` becomes `text-anchor`.
     """
     element = Element(tag, {k.rstrip("_").replace("_", "-"): _clean_text(v) for k, v in attributes.items()})
     for part in content:

@@ -1,6 +1,6 @@
-"""Calculates the key figures of a period from the database: runs, tickets, answer times, people and use.
+"""Loads a period's data from the database and calculates KPIs for runs, tickets, latency, drills and usage.
 
-Minutes with an injected fault do not count for the answer times.
+Minutes affected by an injected fault are excluded from the latency KPIs.
 """
 
 from __future__ import annotations
@@ -43,11 +43,11 @@ from console.util.structs import replace
 from .kpi import UnplannedOutage, build_kpi, calculate_kpis, find_percentile, list_outages, sum_watched_seconds
 
 TARGET_PASSED = 80.0  # percent of the attempts
-TARGET_ANSWER_MS = 50.0  # in nineteen of twenty minutes
+TARGET_ANSWER_MS = 50.0  # p95 of the per-minute latency
 TARGET_FAILED = 0.1  # percent of the requests
 TARGET_MS_BY_SERVICE = {PD_SERVICE: 500.0, CHAT_SERVICE: 2000.0}
 Measurement = TypeVar("Measurement", ClientMinute, ResponseTime)
-# The actions of the audit log that a person asks for, with their names for a reader.
+# User-initiated audit log actions and their display names.
 _USES = {
     "session": "session",
     "inject": "injection",
@@ -62,7 +62,7 @@ DEMO_TYPE = "demo"
 
 
 def count_people(since: float, until: float, logins: Sequence[LoginHour], attempts: Sequence[Attempt]) -> list[Kpi]:
-    """Return the figures of a period, given in Unix seconds. A number of people is no success and no failure."""
+    """Return the drill and user KPIs for a period in Unix seconds. Only the drill pass rate has a target."""
     active = [login for login in logins if since <= login.at_wall < until]
     people = {login.login for login in active}
     drill_results = [a.passed for a in attempts if since <= a.at_wall < until]
@@ -111,7 +111,7 @@ def count_people(since: float, until: float, logins: Sequence[LoginHour], attemp
 
 
 def select_quiet_minutes(minutes: Sequence[Measurement], faults: Sequence[FaultTime]) -> list[Measurement]:
-    """Return the measurements of minutes in which no injected fault had an effect on their lab."""
+    """Return the measurements from minutes in which no injected fault affected their lab."""
     busy = {
         (lab, minute)
         for lab in {m.lab for m in minutes if m.lab}
@@ -125,7 +125,7 @@ def select_quiet_minutes(minutes: Sequence[Measurement], faults: Sequence[FaultT
 
 
 def measure_service(since: float, until: float, minutes: Sequence[ClientMinute]) -> list[Kpi]:
-    """Return the figures of a period, given in Unix seconds."""
+    """Return the client latency and error rate KPIs for a period in Unix seconds."""
     period_minutes = [m for m in minutes if since <= m.at_wall < until]
     request_count = sum(m.operations + m.failed for m in period_minutes)
     failed = sum(m.failed for m in period_minutes)
@@ -143,7 +143,7 @@ def measure_service(since: float, until: float, minutes: Sequence[ClientMinute])
 
 
 def measure_answers(since: float, until: float, answers: Sequence[ResponseTime]) -> list[Kpi]:
-    """Return the answer times of PD and of chat commands in a period, given in Unix seconds."""
+    """Return the p99 response times of PD and chat commands for a period in Unix seconds."""
     figures = []
     for service, target_ms in TARGET_MS_BY_SERVICE.items():
         times = sorted(a.answer_ms for a in answers if a.service == service and since <= a.at_wall < until)
@@ -153,7 +153,7 @@ def measure_answers(since: float, until: float, answers: Sequence[ResponseTime])
 
 
 def count_use(since: float, until: float, counts: Sequence[AuditCount]) -> list[Kpi]:
-    """Return the figures of a period, given in Unix seconds. They have no targets."""
+    """Return the usage counts from the audit log for a period in Unix seconds. They have no targets."""
     totals = Counter[str]()
     for count in counts:
         totals[count.name] += count.number if since <= count.at_wall < until else 0
@@ -171,10 +171,10 @@ def count_use(since: float, until: float, counts: Sequence[AuditCount]) -> list[
 
 
 class PeriodFigures(Struct, frozen=True):
-    """The data and figures of a period, in Unix seconds.
+    """The data and KPIs for a reporting period. Times are Unix seconds.
 
-    `outages`: those that no injection caused; `demos`: how many were played, which are no runs; `minutes`: how clients
-    were served while no injected fault had an effect.
+    Create it with `load_period_figures`. `demos` is the number of demos, which are not included in `runs`. `minutes`
+    holds the client measurements from minutes without an injected fault.
     """
 
     since: float
@@ -194,26 +194,26 @@ class PeriodFigures(Struct, frozen=True):
 
     @property
     def missed_targets(self) -> list[Kpi]:
-        """The figures that failed."""
+        """The KPIs that missed their targets."""
         return [k for k in self.kpis if k.result == "FAIL"]
 
     @property
     def outages(self) -> list[UnplannedOutage]:
-        """The outages that overlap the period."""
+        """The unplanned outages that overlap the period."""
         return self.list_outages_between(self.since, self.until)
 
     @property
     def watched_s(self) -> float:
-        """For how long any console watched."""
+        """The seconds during which at least one console was monitoring."""
         return sum_watched_seconds(self.watched, self.since, self.until)
 
     def list_outages_between(self, since: float, until: float) -> list[UnplannedOutage]:
-        """Return the outages that overlap a time. It may be before the period: the tickets' histories are whole."""
+        """Return the unplanned outages that overlap a time range, which may be earlier than the period."""
         outages = list_outages(self.histories, until, self.faults)
         return [o for o in outages if o.began < until and o.ended > since]
 
     def list_trends(self, parts: int) -> list[Kpi]:
-        """Return the figures, each with its values in `parts` equal parts of the period."""
+        """Return the KPIs with their values for each of `parts` equal subperiods."""
         step = (self.until - self.since) / parts
         of_parts: list[dict[str, float | None]] = []
         for n in range(parts):
@@ -238,7 +238,7 @@ class PeriodFigures(Struct, frozen=True):
 
 
 async def load_period_figures(db: Database, since: float, until: float, mode: str) -> PeriodFigures:
-    """Load the figures for clusters of one mode (`LIVE`, `SIMULATED`). Raises StorageError."""
+    """Load a period's data and KPIs for one cluster mode (`LIVE` or `SIMULATED`). Raises `StorageError`."""
     mode_tickets = [t for t in await tickets.list_tickets(db, most=-1) if t.mode == mode]
     histories = [(t, await tickets.list_entries(db, t.id)) for t in mode_tickets]
     listed_runs = [r for r in await runs.list_runs(db, since, until) if r.mode == mode]
@@ -277,7 +277,7 @@ async def load_period_figures(db: Database, since: float, until: float, mode: st
 
 
 def format_kpi_table(rows: Sequence[Kpi]) -> str:
-    """Return the figures as a Markdown table."""
+    """Format the KPIs as a Markdown table."""
     cells = [(r.result.label, r.label, r.value_text or "-", r.target, r.n) for r in rows]
     lines = format_table_head("result", "kpi", "value", "target", "of")
     return (

@@ -1,4 +1,4 @@
-"""Writes the report of a period (Markdown): its experiments, findings and recommendations, and a plot of incidents."""
+"""Builds a period's Markdown report of experiments, findings and recommendations, and its incident chart."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ _SEVERITY_BY_ROLLBACK = {"FAILED": "critical", "PARTIAL": "critical"}
 
 
 def draw_plot(outages: Sequence[UnplannedOutage], since: float, until: float) -> str:
-    """Return the plot. A bar is the number of incidents that began that day, with their total minutes above it."""
+    """Return an SVG bar chart of incidents per day. Each bar is labeled with their total duration in minutes."""
     days = max(1, min(MAX_DAYS, math.ceil((until - since) / DAY_S)))
     counts = [0] * days
     minutes = [0.0] * days
@@ -77,15 +77,15 @@ def build_period_report(
     missed_targets: Sequence[Kpi] = (),
     is_simulated: bool = False,
 ) -> str:
-    """Return the report; it can also cover a period without any run.
+    """Return the Markdown report for a period, which may have no runs.
 
     Args:
-        outages: The real incidents, which no injection caused.
-        earlier: Those of the period before.
-        demos: How many were played, which count nowhere else.
-        known_until: The end that open outages are given, if it is not `until`.
-        watched_s: By any console.
-        is_simulated: Whether all of it is of simulated clusters.
+        outages: The period's unplanned outages.
+        earlier: The previous period's unplanned outages, for comparison.
+        demos: The number of demos, which are excluded from all other counts.
+        known_until: The end time assigned to open outages, if it differs from `until`.
+        watched_s: The seconds during which any console was monitoring.
+        is_simulated: Whether the report covers only simulated clusters.
     """
     open_from = until if known_until is None else known_until
     confirmed_runs = [r for r in runs if r.status == "HYPOTHESIS_CONFIRMED"]
@@ -170,7 +170,7 @@ def _list_findings(run: StoredRun) -> list[tuple[str, str]]:
 
 
 def _build_checklist(runs: Sequence[StoredRun], outages: Sequence[UnplannedOutage]) -> list[str]:
-    """Return what follows from the period: what the runs advise, incidents that came back, and those without a note."""
+    """Return action items for run recommendations, recurring incidents and tickets without notes."""
     advice: dict[str, list[str]] = {}
     for run in runs:
         for text in _list_advice(run):
@@ -191,7 +191,7 @@ def _build_checklist(runs: Sequence[StoredRun], outages: Sequence[UnplannedOutag
 
 
 def _list_advice(run: StoredRun) -> list[str]:
-    """Return what a run advises. One that found something and has no advice, as older ones, says what it found."""
+    """Return a run's recommendations. Older runs have none stored, so fall back to describing their finding."""
     given = run.facts.get("advice")
     advice = [str(text) for text in given[:MAX_ADVICE]] if isinstance(given, list) else []
     return advice or ([f"{run.experiment}: {run.why}"] if _list_findings(run) else [])

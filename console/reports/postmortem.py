@@ -1,7 +1,7 @@
-"""Drafts a post-mortem (Markdown) from the recorded facts of an incident, with proposals and open questions.
+"""Drafts a Markdown post-mortem from an incident's recorded data, with action items and open questions.
 
-The draft is blameless: it describes acts without names. It invents nothing: a fact that is in no ticket, record or note
-becomes an open question.
+The draft is blameless, so it describes actions without naming people. Anything that is not in a ticket, recording or
+note is listed as an open question.
 """
 
 from __future__ import annotations
@@ -42,29 +42,29 @@ _AUTOMATIC_ENTRIES = {
 
 
 class PostmortemCase(Struct, frozen=True):
-    """The facts from which the post-mortem of an incident is drafted."""
+    """The ticket, history and incident report that a post-mortem is based on."""
 
     ticket: Ticket
     history: Sequence[TicketEntry]
-    report: IncidentReport | None  # from the flight record
+    report: IncidentReport | None  # built from the recording
     why_no_report: str = ""
 
     @property
     def injector(self) -> list[tuple[float, str]]:
-        """The injector's acts by wall time. Empty until the injection is revealed, because a game may still be on."""
+        """The injector's events with Unix times. Empty until the injection is revealed, to avoid spoiling a game."""
         if not self.ticket.injection or self.report is None:
             return []
         return [(self.report.began_wall + t, text) for t, text in self.report.injector]
 
     @property
     def occurrence(self) -> list[TicketEntry]:
-        """The ticket's history since the newest occurrence began."""
+        """The ticket's history since its latest occurrence began."""
         since = self.ticket.began_wall - 1
         return [e for e in self.history if e.at_wall >= since and e.what != TicketAct.POSTMORTEM]
 
 
 def build_postmortem(case: PostmortemCase) -> str:
-    """Return the whole draft."""
+    """Return the post-mortem draft as Markdown."""
     parts = (
         _build_head,
         _build_summary,
@@ -151,7 +151,7 @@ def _build_timeline(case: PostmortemCase) -> list[str]:
 
 
 def _describe_entry(entry: TicketEntry) -> str:
-    """Return an entry without its author. The texts of people are quoted as they wrote them."""
+    """Describe a ticket entry without naming its author. Operator text is quoted verbatim."""
     head = _OPERATOR_ACTS.get(entry.what) or _AUTOMATIC_ENTRIES.get(entry.what, entry.what)
     return f"{head}: {entry.text}" if entry.text else head
 
@@ -190,14 +190,14 @@ def _format_hypothesis(h: Hypothesis) -> list[str]:
 
 
 def _build_actions(case: PostmortemCase) -> list[str]:
-    """List the acts in the ticket and of the injector; the console cannot know what else was done."""
+    """List the operator actions recorded in the ticket, and the injector's events."""
     acts = case.injector + [(e.at_wall, _describe_entry(e)) for e in case.occurrence if e.what in _OPERATOR_ACTS]
     rows = [f"- {format_utc_clock(wall)} {escape_markdown(text)}" for wall, text in sorted(acts)]
     return ["## Response", "", *(rows or ["No response is recorded in the ticket."]), ""]
 
 
 def _build_proposals(case: PostmortemCase) -> list[str]:
-    """Propose changes, and only those that follow from the facts above."""
+    """Propose action items that follow directly from the recorded data."""
     proposals = []
     if case.report is not None:
         detection_times = dict(case.report.detected)

@@ -1,4 +1,4 @@
-"""Writes results as one HTML page with verdict, chart and timeline. It has no script and loads nothing."""
+"""Renders results as a self-contained HTML page with verdict, chart and timeline, and no scripts or external files."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ _CONTENT_POLICY = OwnText("default-src 'none'; style-src 'unsafe-inline'")
 
 
 def build_page(results: Results) -> str:
-    """Return the page: a single run alone, anything else with an overview before the runs."""
+    """Return the HTML page. Anything other than a single run gets an overview before the run details."""
     is_single = len(results.runs) == 1 and results.campaign is None and results.tuning is None and not results.problem
     articles = [_build_run(run, n, "h1" if is_single else "h2") for n, (_, run) in enumerate(results.runs, 1)]
     head = tag(

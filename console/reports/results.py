@@ -1,4 +1,4 @@
-"""The results of a command that runs experiments, and their JUnit XML: a suite a run, a test a verdict."""
+"""Collects the results of a command that runs experiments, and exports them as JUnit XML with one suite per run."""
 
 from __future__ import annotations
 
@@ -37,9 +37,10 @@ class RunCheck(Struct, frozen=True):
 
 
 class Results(Struct):
-    """All that a command has run, for its page of results.
+    """The runs and reports that one command produced.
 
-    `runs` and `left_out` are by name, the latter with the reason.
+    A command adds to it with `add_run` or `add_campaign`, and then passes it to `build_junit` or `build_page`. `runs`
+    holds (name, run) pairs, and `left_out` holds (name, reason) pairs for items without a result.
     """
 
     title: str
@@ -48,12 +49,12 @@ class Results(Struct):
     campaign: CampaignRecord | None = None
     tuning: TuningReport | None = None
     cluster: ClusterReport | None = None
-    problem: str = ""  # why the command did not come to its end, with `problem_code` as its exit code
+    problem: str = ""  # why the command did not finish; `problem_code` is its exit code
     problem_code: int = ExitCode.NOT_RUN
     _names: Counter[str] = field(default_factory=Counter)
 
     def add_run(self, run: StoredRun, name: str = "") -> None:
-        """Add a run, under its title unless it has a name."""
+        """Add a run. `name` defaults to the experiment title."""
         self.runs.append((self._number_name(name or run.experiment), run))
 
     def add_campaign(self, record: CampaignRecord) -> None:
@@ -74,7 +75,7 @@ class Results(Struct):
             self.problem_code = choose_exit_code(record)
 
     def _number_name(self, name: str) -> str:
-        """Return a name that no other run has: CI merges tests of the same name."""
+        """Return a unique name by numbering duplicates, because CI systems merge tests with the same name."""
         self._names[name] += 1
         return name if self._names[name] == 1 else f"{name} ({self._names[name]})"
 
@@ -85,12 +86,12 @@ def list_criteria(run: StoredRun) -> list[RunCheck]:
 
 
 def list_mandatory_gates(run: StoredRun) -> list[RunCheck]:
-    """Return the gates that decide whether a run counts."""
+    """Return the mandatory gates, which determine whether a run is valid."""
     return [RunCheck(g["gate"], g["said"], g["passed"]) for g in run.facts.get("gates", ()) if g["mandatory"]]
 
 
 def build_junit(results: Results) -> str:
-    """Return the file. It has a failure or an error whenever the exit code of the runs is not 0."""
+    """Return the JUnit XML document. It contains a failure or error whenever the exit code is nonzero."""
     suites = [_build_run_suite(name, run) for name, run in results.runs]
     if results.cluster is not None:
         suites.append(_build_cluster_suite(results.title, results.cluster))
@@ -159,7 +160,7 @@ def _build_check_case(suite: str, check: RunCheck) -> Element:
 
 
 def _build_problem(code: int, message: str) -> Element | None:
-    """Return a failure for what was tested and did not hold, and an error for what could not be tested."""
+    """Return a JUnit `failure` for a failed check, an `error` for any other problem, or None on success."""
     if code == ExitCode.OK:
         return None
     return tag("failure" if code == ExitCode.CHECK_FAILED else "error", message, message=message, type=f"exit {code:d}")

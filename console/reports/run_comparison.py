@@ -1,4 +1,4 @@
-"""Compares two series of runs, as before and after an upgrade. A difference counts only beyond their own noise."""
+"""Compares two series of runs, such as before and after an upgrade. Differences within the noise are ignored."""
 
 from __future__ import annotations
 
@@ -22,9 +22,9 @@ from console.util.structs import replace
 
 from .significance import is_beyond_noise
 
-MIN_RUNS = 3  # on each side, before their noise is known
-SAMPLE_PERIOD_S = 1.0  # A time of a run is known no better.
-NOISE_SHARE = 0.05  # of any other figure, however well it repeats
+MIN_RUNS = 3  # minimum runs per side for estimating noise
+SAMPLE_PERIOD_S = 1.0  # the resolution of measured durations
+NOISE_SHARE = 0.05  # the resolution of other metrics, as a fraction of their value
 _PASS_WORDS = {True: "PASS", False: "FAIL", None: "?"}
 _MORE_IS_BETTER: dict[str, bool] = {
     MeasureKey.THROUGHPUT: True,
@@ -36,16 +36,16 @@ Series = Sequence[StoredRun]
 
 
 class Figure(Struct, frozen=True):
-    """A number that every run may have."""
+    """A metric that can be read from a stored run."""
 
     name: str
     read: Callable[[StoredRun], float | None]
     unit: str = ""
-    more_is_better: bool | None = None  # None if it is not evaluated
+    more_is_better: bool | None = None  # None if the metric is informational
     is_headline: bool = False
 
     def list_values(self, runs: Series) -> list[float]:
-        """Return the figure of each run that measured it."""
+        """Return the metric's value for each run that measured it."""
         return [value for value in map(self.read, runs) if value is not None]
 
 
@@ -62,7 +62,7 @@ WRITE_STALL_FIGURE = Figure(
 
 
 def compare_runs(first: Series, second: Series) -> Comparison:
-    """Compare everything that both series have. The difference is the second minus the first."""
+    """Compare the outcomes, metrics and criteria of two series. Differences are second minus first."""
     sides = (first, second)
     texts = partial(_compare_texts, first, second)
     rows = [
@@ -91,7 +91,7 @@ def compare_runs(first: Series, second: Series) -> Comparison:
 
 
 def build_entry(run: StoredRun) -> ReportEntry:
-    """Return the list entry of a run."""
+    """Return a run's summary for report lists."""
     return ReportEntry(
         id=run.id,
         experiment=clean_line(run.experiment, 200),
@@ -119,7 +119,7 @@ def to_markdown(comparison: Comparison, *, with_details: bool = False) -> str:
 
 
 def find_obstacle(first: Series, second: Series) -> str:
-    """Return why the figures of the two series cannot be evaluated; empty if they can."""
+    """Return why the two series cannot be compared, or an empty string if they can."""
     runs = [*first, *second]
     if len({run.experiment for run in runs}) > 1:
         return "these are runs of different experiments"
@@ -152,7 +152,7 @@ def _describe_difference(row: ComparisonRow) -> str:
 
 
 def _describe_versions(run: StoredRun) -> str:
-    """Return `TiKV 8.5.7, PD 8.5.7`; empty for a run that was stored without them."""
+    """Return text such as `TiKV 8.5.7, PD 8.5.7`, or an empty string if no versions were stored."""
     versions = run.facts.get("versions") or {}
     stores = {effect.get("store") for effect in run.facts.get("stores") or ()}
     programs = {f"{'TiKV' if name in stores else 'PD'} {version}" for name, version in versions.items()}
@@ -169,7 +169,7 @@ def _compare_texts(
 def _compare_outcomes(
     name: str, sides: Sequence[Series], read_text: Callable[[StoredRun], str], good_outcome: str
 ) -> ComparisonRow:
-    """Compare words. One side is better if it always has the good one, and the other has not."""
+    """Compare categorical outcomes. A side is better if only that side has `good_outcome` in every run."""
     one, two = (Counter(map(read_text, side)) for side in sides)
     is_first_good = one.keys() == {good_outcome}
     is_second_good = two.keys() == {good_outcome}
@@ -185,13 +185,13 @@ def _format_counts(counts: Counter[str]) -> str:
 
 
 def list_figures(run: StoredRun) -> list[Figure]:
-    """Return the figures by which runs like this one are compared."""
+    """Return the metrics to compare for runs of this experiment."""
     figures = [
         OUTAGE_FIGURE,
         WRITE_STALL_FIGURE,
         TSO_STALL_FIGURE,
         Figure("time to recover", lambda each: each.recovery_s, "s", more_is_better=False, is_headline=True),
-        Figure("time to detect", lambda each: each.detection_s, "s"),  # It is the console's merit, not the cluster's.
+        Figure("time to detect", lambda each: each.detection_s, "s"),  # This measures the console, not the cluster.
         Figure("throughput during the fault vs. baseline", _read_kept_share, "%", more_is_better=True),
     ]
     for behaviour in run.facts.get("behaviour") or ():
@@ -199,7 +199,7 @@ def list_figures(run: StoredRun) -> list[Figure]:
         label = MeasureKey.find_label(measure)
         unit = f", {behaviour['unit']}" if behaviour.get("unit") else ""
         for phase in PHASES:
-            # The throughput itself is that of the load, and is evaluated as a share above.
+            # Absolute throughput depends on the workload, so it is evaluated above relative to the baseline.
             is_evaluated = phase == "fault" and measure != MeasureKey.THROUGHPUT
             read = partial(_read_behaviour, measure=measure, phase=phase)
             figures.append(
@@ -231,7 +231,7 @@ def _compare_figure(figure: Figure, sides: Sequence[Series]) -> ComparisonRow:
 def compare_values(
     name: str, one: Sequence[float], two: Sequence[float], *, unit: str, more_is_better: bool | None
 ) -> ComparisonRow:
-    """Compare the values of two series. The row is a detail unless they differ beyond their noise."""
+    """Compare two sets of values. The row is marked as a detail unless the difference is significant."""
     cells = [_format_values(values, unit) for values in (one, two)]
     if not one or not two:
         return ComparisonRow(name, cells[0], cells[1], is_detail=True)
@@ -247,12 +247,12 @@ def compare_values(
 
 
 def find_resolution(unit: str, values: Sequence[float]) -> float:
-    """Return the smallest difference that counts for a figure with these values."""
+    """Return the smallest meaningful difference for a metric with these values."""
     return SAMPLE_PERIOD_S if unit == "s" else NOISE_SHARE * max(map(abs, values))
 
 
 def _format_values(values: Sequence[float], unit: str) -> str:
-    """Return the median, and the range if there is one."""
+    """Format the median, followed by the range if the values vary."""
     if not values:
         return "not measured"
 

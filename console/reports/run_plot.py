@@ -1,4 +1,4 @@
-"""Draws a run (SVG): throughput over time, the shaded time of the fault, the level of the cluster, marks."""
+"""Draws SVG charts of a run: throughput over time, the fault period, the health level and event markers."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from console.model.run_values import RunEvent
 from .markup import OwnText
 from .markup import build_element as tag
 
-# Heights are pixels. Widths are percentages, so that letters keep their size on a narrow page.
+# Heights are in pixels. Widths are percentages, so that text keeps its size on a narrow page.
 HEIGHT = 290
 TOP = 54
 BOTTOM = 236
@@ -32,7 +32,7 @@ _SECONDS_PER_TICK = (1, 2, 5, 10, 20, 30, 60, 120, 300, 600, 1800, 3600)
 
 
 def draw_plot(title: str, facts: RunFacts) -> str:
-    """Return the chart as a file of its own."""
+    """Return the chart as a standalone SVG document."""
     picture = tag(
         "svg",
         tag("rect", width=900, height=HEIGHT + 40, fill="#ffffff"),
@@ -46,7 +46,7 @@ def draw_plot(title: str, facts: RunFacts) -> str:
 
 
 def draw_chart(facts: RunFacts) -> Element:
-    """Return the chart, as wide as its parent. Runs that were stored without phases and marks get only the curve."""
+    """Return a chart that fills its parent's width. Runs stored without phases or events get only the curve."""
     series = facts.get("series", {})
     times = series.get("t", ())
     ops = series.get("ops", ())
@@ -103,7 +103,7 @@ def draw_fault_chart(samples: Sequence[tuple[float, float]], reverted_s: float, 
 
 
 def _round_up(value: float) -> float:
-    """Return the next round number whose half is round too."""
+    """Round up to an axis maximum whose half is also a round number."""
     unit = 10.0 ** math.floor(math.log10(value))
     return next(step * unit for step in (2, 3, 4, 6, 8, 10, 12) if step * unit >= 1.05 * value)
 
@@ -146,7 +146,7 @@ def _draw_axes(end: float, top: float) -> Iterator[Element]:
 
 
 def _draw_marks(marks: Sequence[tuple[float, str]]) -> Iterator[Element]:
-    """Draw a line for each mark, and name the first of each kind; the names alternate between two rows."""
+    """Draw a line for each event, and label the first of each type. Labels alternate between two rows."""
     labels: list[str] = []
     for share, event in marks:
         label = RunEvent.find_label(event)

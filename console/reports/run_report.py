@@ -1,4 +1,4 @@
-"""Writes the report of a run (Markdown), for readers who did not see it."""
+"""Builds the Markdown report of an experiment run."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ _PASS_WORDS = {True: "PASS", False: "FAIL", None: "NOT CHECKED"}
 
 
 def build_stores_section(run: Run) -> list[str]:
-    """Return the stores' utilisation, and where lost replicas could go. Of many stores the busiest are listed."""
+    """Return the section on store utilization and spare capacity. In a large cluster, only the busiest are listed."""
     stores = run.effects.stores
     short_regions = run.effects.short_regions
     if not stores:
@@ -76,7 +76,7 @@ def _format_store(effect: StoreEffect) -> str:
 
 
 def build_connections_section(run: Run) -> list[str]:
-    """Return the client's errors by component and class, and whether its log held secrets."""
+    """Return the section on client connection errors and possible secrets in the client log."""
     effects = run.effects
     head = ["## Client Connections", ""]
     if not effects.stores:
@@ -104,7 +104,7 @@ def build_connections_section(run: Run) -> list[str]:
 
 
 def summarize_check(run: Run) -> dict[str, Any] | None:
-    """Return the consistency check as data, with its lanes as lines of text; None if the run had none."""
+    """Return the consistency check as a dict with a text timeline per client, or None if the run had no check."""
     if (check := run.check) is None:
         return None
     cell_s = max((check.ticks[-1].ended if check.ticks else 0.0) - check.began, 1.0) / LANE_CELLS
@@ -147,7 +147,7 @@ def _build_consistency(run: Run) -> list[str]:
 
 
 def _build_crashes(run: Run) -> list[str]:
-    """Return each crash with the end of its log, which is indented: outside text could close a fence."""
+    """List each crash with its log excerpt. The excerpt is indented, because untrusted text could close a fence."""
     if not run.crashes:
         return []
     lines = ["## Crashes", ""]
@@ -160,7 +160,7 @@ def _build_crashes(run: Run) -> list[str]:
 
 
 def build_report(run: Run) -> str:
-    """Return the whole report."""
+    """Return the run report as Markdown."""
     parts = (
         _build_head,
         _build_execution,
@@ -211,7 +211,7 @@ def _build_head(run: Run) -> list[str]:
 
 
 def _describe_fault_duration(run: Run) -> str:
-    """Return how long the fault was in effect."""
+    """Return the opening of the report's duration note, such as `fault active for 30s, `."""
     times = {m.what: m.t for m in reversed(run.marks)}
     if RunEvent.INJECTED not in times or RunEvent.REVERT_STARTED not in times:
         return "fault "
@@ -246,7 +246,7 @@ def _build_results(run: Run) -> list[str]:
 
 
 def _build_load_steps(run: Run) -> list[str]:
-    """Return the load steps: the offered load, the throughput of all clients, and the results of the watched client."""
+    """Return a table of load steps with offered load, total throughput, and the monitored client's results."""
     if not run.loads:
         return []
     rows = []
@@ -275,7 +275,7 @@ def _format_number(value: float | None, digits: int) -> str:
 
 
 def _build_detection(run: Run) -> list[str]:
-    """Return the detection times by vantage point, and the diagnosis that was made without knowing the fault."""
+    """Return the detection times by source, and the diagnosis made without knowledge of the injection."""
     if not run.intended:
         return []
     rows = [f"| {_VANTAGE_NAMES.get(v, v)} | {seconds:.2f}s |" for v, seconds in run.seen]
@@ -309,7 +309,7 @@ def _build_behaviour(run: Run) -> list[str]:
 
 
 def _describe_gap(run: Run) -> list[str]:
-    """Return what a median hides: the lowest throughput, if a client counted."""
+    """Report the lowest client-measured throughput during the fault, which the median would hide."""
     fault = [s for s in run.samples if s.phase == "fault" and s.ops is not None]
     if not fault or not all(sample.counted_by != Source.STORES for sample in fault):
         return []
@@ -346,7 +346,7 @@ def _build_blast_radius(run: Run) -> list[str]:
 
 
 def _describe_radius(run: Run, unintended_components: Sequence[str]) -> str:
-    """Return whether the affected components stayed within the intended ones."""
+    """Describe whether the affected components stayed within the intended blast radius."""
     scope_text = (
         f"intended {escape_markdown(', '.join(run.intended))}; affected "
         f"{escape_markdown(', '.join(run.deviated)) or 'nothing'}"

@@ -1,4 +1,4 @@
-"""The result of `experiment tune`: the verdict, what the candidate costs, and its config snippet."""
+"""Builds the `experiment tune` report: the verdict, the candidate's costs and its config snippet."""
 
 from __future__ import annotations
 
@@ -91,7 +91,7 @@ def _count_words(words: Sequence[str]) -> str:
 
 
 def _compare_settings(sides: Sequence[TuningSide]) -> list[ComparisonRow]:
-    """Return the timeouts that the servers reported, which shows whether the candidate took effect."""
+    """Compare the timeouts that the servers reported, to show whether the candidate's settings took effect."""
     elections = list[str]()
     failovers = list[str]()
     for side in sides:

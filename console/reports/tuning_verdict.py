@@ -58,7 +58,7 @@ class TuningSide(Struct, frozen=True):
     """
 
     name: str
-    settings: tuple[str, ...]  # of the candidate, only those that it adds to the baseline
+    settings: tuple[str, ...]  # for the candidate, only the settings added to the baseline
     runs: Sequence[StoredRun]
     costs: Sequence[TuningCost]
 
@@ -108,13 +108,13 @@ def evaluate_candidate(baseline: TuningSide, candidate: TuningSide) -> Evaluatio
         if _may_be_worse(figure, baseline, candidate):
             reason = f"the candidate is better in {improved[0].name}, but may be worse in {figure.name}"
             return Evaluation(TuningVerdict.INCONCLUSIVE, reason, is_unclear=True)
-    # Samples of one second can understate a short outage, so the smallest gain is reported.
+    # One-second samples can understate a short outage, so report the smallest gain.
     gains = [_describe_gain(figure, baseline, candidate) for figure in improved]
     return min(gains, key=lambda gain: gain.speedup or math.inf)
 
 
 def find_danger(candidate: TuningSide) -> str:
-    """Return why the candidate is unsafe, or an empty string. One run is enough to show that."""
+    """Return why the candidate is unsafe, or an empty string. A single unsafe run is sufficient."""
     if Verdict.VIOLATED in candidate.consistency:
         return "the candidate violated consistency"
     if any(run.facts.get("crashes") for run in candidate.runs) or any(cost.crashes for cost in candidate.costs):
@@ -148,7 +148,7 @@ def _may_differ(figure: Figure, baseline: TuningSide, candidate: TuningSide) -> 
 
 
 def _may_be_worse(figure: Figure, baseline: TuningSide, candidate: TuningSide) -> bool:
-    """Return whether a figure is nearly significantly worse, or its median is much worse despite the noise."""
+    """Return whether a metric is worse with borderline significance, or its median is much worse."""
     before = figure.list_values(baseline.runs)
     after = figure.list_values(candidate.runs)
     if figure.more_is_better is None or min(len(before), len(after)) < MIN_RUNS:

@@ -1,4 +1,4 @@
-"""Builds the weekly summary as an e-mail (RFC 5322): plain text, HTML and the plot, to be sent or saved as `.eml`."""
+"""Builds the weekly summary as an RFC 5322 email with plain text, HTML and a chart, to send or save as `.eml`."""
 
 from __future__ import annotations
 
@@ -38,15 +38,15 @@ _PAGE_STYLE = (
 
 
 class WeekContext(Struct, frozen=True):
-    """The data from outside its week that the weekly letter needs."""
+    """Data from previous weeks that the weekly email needs for its trend section."""
 
-    runs: Sequence[StoredRun] = ()  # of all weeks of the trend
-    watched: Sequence[WatchedTime] = ()  # of all weeks of the trend
-    trials: Sequence[TrialResult] = ()  # the newest result of each failure mode
+    runs: Sequence[StoredRun] = ()  # covers all trend weeks
+    watched: Sequence[WatchedTime] = ()  # covers all trend weeks
+    trials: Sequence[TrialResult] = ()  # the latest result for each failure mode
 
 
 async def load_week_context(db: Database, week: PeriodFigures, mode: str) -> WeekContext:
-    """Load the context for clusters of one mode (`LIVE`, `SIMULATED`). Raises StorageError."""
+    """Load the trend data for one cluster mode (`LIVE` or `SIMULATED`). Raises `StorageError`."""
     since = week.since - (TREND_WEEKS - 1) * WEEK_S
     return WeekContext(
         [r for r in await runs.list_runs(db, since, week.until) if r.mode == mode and r.type != DEMO_TYPE],
@@ -56,7 +56,7 @@ async def load_week_context(db: Database, week: PeriodFigures, mode: str) -> Wee
 
 
 def format_week_context(week: PeriodFigures, context: WeekContext) -> str:
-    """Return the sections as Markdown."""
+    """Return the open tickets and trend sections as Markdown."""
     notes = [*_list_changed_results(week, context.runs), _describe_trials(context.trials)]
     trend = [*_build_trend(week, context), "", *(f"- {escape_markdown_cell(note, 400)}" for note in notes)]
     tickets = _list_open_tickets(week) or ["none"]
@@ -89,7 +89,7 @@ def _build_trend(week: PeriodFigures, context: WeekContext) -> list[str]:
 
 
 def _list_changed_results(week: PeriodFigures, all_runs: Sequence[StoredRun]) -> list[str]:
-    """Name each experiment whose newest verdict differs from its last one before the week."""
+    """List the experiments whose latest verdict differs from their last verdict before this week."""
     decided_runs = [(r, _WORD_BY_STATUS[r.status]) for r in all_runs if r.status in _WORD_BY_STATUS]
     before = {r.experiment: word for r, word in decided_runs if r.began_wall < week.since}
     newest = {r.experiment: word for r, word in decided_runs}
@@ -106,7 +106,7 @@ def _describe_trials(results: Sequence[TrialResult]) -> str:
 
 
 def build_subject(figures: PeriodFigures) -> str:
-    """Return the subject. A week that nobody watched is not called free of incidents."""
+    """Return the subject line. An unmonitored week is reported as such, not as having no incidents."""
     day = datetime.datetime.fromtimestamp(figures.until - 1, datetime.UTC).strftime("%Y-%m-%d")
     missed_count = len(figures.missed_targets)
     is_evaluated = any(k.result == "PASS" for k in figures.kpis)
@@ -123,10 +123,10 @@ def build_subject(figures: PeriodFigures) -> str:
 def build_text(
     figures: PeriodFigures, earlier_outages: Sequence[UnplannedOutage] | None = None, context: WeekContext | None = None
 ) -> str:
-    """Return the summary (Markdown).
+    """Return the weekly summary as Markdown.
 
     Args:
-        earlier_outages: The outages of the period before, to compare with.
+        earlier_outages: The previous period's outages, for comparison.
     """
     targets = format_kpi_table([k for k in figures.kpis if k.value is not None]) if figures.kpis else ""
     unmeasured_names = [k.label for k in figures.kpis if k.value is None]
@@ -153,7 +153,7 @@ def build_letter(
     earlier: Sequence[UnplannedOutage] | None = None,
     context: WeekContext | None = None,
 ) -> EmailMessage:
-    """Return the whole message. Sender and recipient may be left empty, for a mail program to fill in."""
+    """Build the email. The sender and recipient can be left empty for a mail client to fill in."""
     from markdown_it import MarkdownIt
 
     message = EmailMessage(policy=SMTP)
@@ -164,7 +164,7 @@ def build_letter(
         message["To"] = to
     message["Date"] = format_datetime(datetime.datetime.fromtimestamp(figures.until, datetime.UTC))
     message["Message-ID"] = make_msgid("chaos-console", domain="localhost")
-    message["X-Unsent"] = "1"  # mail programs open it as a draft
+    message["X-Unsent"] = "1"  # makes mail clients open it as a draft
     markdown = build_text(figures, earlier, context)
     message.set_content(format_plain_text(markdown))
     shown = MarkdownIt("commonmark", {"html": False}).enable("table").render(markdown)
