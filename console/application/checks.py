@@ -1,4 +1,4 @@
-"""Runs `--check` and `--verify` commands, with a limit on how many exist at once.
+"""Runs `--check` and `--verify` commands, with a limit on concurrent processes.
 
 A process that is blocked on a dead FUSE or NFS mount survives SIGKILL. A check therefore keeps its slot until all its
 processes have exited, even after its probe has timed out or the app has been restarted.
@@ -16,7 +16,7 @@ from .program import Program, ProgramError, start_program
 
 MAX_CHECKS = 10
 SLOT_TIMEOUT_S = 1.0  # a check that has just timed out needs a moment to exit
-OUTPUT_CPU_SHARE = 0.05  # of one core, for the output of all checks together
+OUTPUT_CPU_SHARE = 0.05  # fraction of one core for processing the output of all checks
 
 
 class CheckRunner:
@@ -34,7 +34,7 @@ class CheckRunner:
     async def start(
         self, command: Sequence[str], variables: Mapping[str, str], log: CappedLog | None = None
     ) -> Program:
-        """Start one check, which the caller must terminate. Raises ProgramError."""
+        """Start a check, which the caller must terminate. Raises `ProgramError` if it cannot start."""
         try:
             async with asyncio.timeout(SLOT_TIMEOUT_S):
                 await self._slots.acquire()

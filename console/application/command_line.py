@@ -1,4 +1,4 @@
-"""Placeholders in the user's commands, and detection of syntax that only a shell would understand."""
+"""Fills placeholders in the user's commands, and detects shell syntax in commands that run without a shell."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _PLACEHOLDER = re.compile(
     rf"\$\{{({_VARIABLES})\}}|\$({_VARIABLES})\b|(?<![${{])\{{({'|'.join(_VARIABLE_BY_PLACEHOLDER)})\}}"
 )
 _QUOTED = re.compile(r"""'[^']*'|"(?:\\.|[^"\\])*"|\\.""", re.DOTALL)
-# An operator inside a word is left alone where it is ordinary text, such as `&` and `;` in a URL.
+# `&` and `;` inside a word are not matched, because they are common in URLs.
 _SHELL_SYNTAX = re.compile(
     r"\n|\|+|&&|[<>]+|`|[;&](?=\s|$)|\$[\w{(]+\}?|^\s*\w+=|(?<!\S)~(?=/)|^\s*(?:cd|source)(?=\s)"
 )
@@ -70,7 +70,7 @@ def find_shell_mistake(command: str) -> str:
 
 
 def find_command_mistake(*, check: str, verify: str) -> str:
-    """Return the first shell mistake in these settings, after the name of the setting, or an empty string."""
+    """Return the first shell syntax error, prefixed with the setting's name, or an empty string."""
     mistakes = {"check": find_shell_mistake(check), "verify": find_shell_mistake(verify)}
     return next((f"{name}: {mistake}" for name, mistake in mistakes.items() if mistake), "")
 

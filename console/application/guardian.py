@@ -1,12 +1,12 @@
-"""Runs a program, and ends it with all its descendants as soon as the standard input closes.
+"""Runs a program, and terminates it and all its descendants when standard input closes.
 
-The console holds the other end of that pipe, so the kernel closes it however the console ends. The guardian exits with
-the program's exit code, or with 128 + n after signal n.
+The console holds the other end of that pipe, so the kernel closes it even if the console crashes. The guardian exits
+with the program's exit code, or with 128 + n after signal n.
 
     python -I -S guardian.py USER MODE PROGRAM [ARGUMENT ...]
 
 USER is `UID:GID:GROUP,GROUP` or empty. MODE is `service` or `command`. A service behaves as in a terminal: its standard
-input stays open, and it may daemonize. Each check starts a guardian, so keep its imports small.
+input stays open, and it may daemonize. Each check starts a guardian, so keep this module's imports small.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ import time
 import warnings  # noqa: F401 - `os.execvp` needs it, and the user may have no right to read the modules of this Python
 
 GRACE_S = 2.0  # from SIGTERM to SIGKILL
-FIRST_RETRY_S = 0.02  # between two rounds of SIGKILL; it doubles each time
+FIRST_RETRY_S = 0.02  # initial delay between SIGKILL attempts, which doubles each time
 MAX_RETRY_S = 30.0
 NOT_STARTED = 127
 SERVICE_MODE = "service"
@@ -31,8 +31,8 @@ _ENDING_SIGNALS = (signal.SIGTERM, signal.SIGHUP, signal.SIGINT)
 
 
 def run_guarded(user: str, command: list[str], *, is_service: bool) -> int:
-    """Run a command until it ends or has to, and return its exit code."""
-    _control_process(_PR_SET_CHILD_SUBREAPER, 1)  # an orphan becomes a child of this process, also after `setsid`
+    """Run a command until it exits or must be terminated, and return its exit code."""
+    _control_process(_PR_SET_CHILD_SUBREAPER, 1)  # adopt orphaned descendants, even after `setsid`
     signals, wakeup = os.pipe()
     os.set_blocking(wakeup, False)
     signal.set_wakeup_fd(wakeup)
@@ -44,7 +44,7 @@ def run_guarded(user: str, command: list[str], *, is_service: bool) -> int:
     program = os.fork()
     if program == 0:
         _become_program(user, command, stdin)
-    with contextlib.suppress(OSError):  # the program has done it already
+    with contextlib.suppress(OSError):  # the child may have set its process group already
         os.setpgid(program, program)
     code = _wait_for_end(program, signals, is_service=is_service)
     _end_descendants(program, signals)
@@ -52,7 +52,7 @@ def run_guarded(user: str, command: list[str], *, is_service: bool) -> int:
 
 
 def _control_process(option: int, value: int) -> None:
-    """Call `prctl`. Without it, as on macOS, only the program's own process group is ended."""
+    """Call `prctl` on Linux. On other systems, only the program's process group can be terminated."""
     if sys.platform == "linux":
         ctypes.CDLL(None).prctl(option, value, 0, 0, 0)
 
@@ -61,13 +61,13 @@ def _become_program(user: str, command: list[str], stdin: int) -> None:
     try:
         os.setpgid(0, 0)
         os.dup2(stdin, 0)
-        signal.signal(signal.SIGPIPE, signal.SIG_DFL)  # Python ignores it, and a program would inherit that
+        signal.signal(signal.SIGPIPE, signal.SIG_DFL)  # Python ignores SIGPIPE, and the program would inherit that
         if user:
             uid, gid, groups = user.split(":")
             os.setgroups([int(group) for group in groups.split(",") if group])
             os.setgid(int(gid))
             os.setuid(int(uid))
-        _control_process(_PR_SET_PDEATHSIG, signal.SIGKILL)  # a change of the user would clear it
+        _control_process(_PR_SET_PDEATHSIG, signal.SIGKILL)  # set last, because changing the user clears it
         os.execvp(command[0], command)  # noqa: S606 - the user's own command, without a shell
     except OSError as error:
         os.write(2, f"{command[0]}: {error.strerror}\n".encode(errors="replace"))
@@ -76,7 +76,7 @@ def _become_program(user: str, command: list[str], stdin: int) -> None:
 
 
 def _wait_for_end(program: int, signals: int, *, is_service: bool) -> int:
-    """Return the program's exit code. A service that exits with 0 runs on until its last descendant exits."""
+    """Return the program's exit code. If a service exits with 0, wait for its last descendant instead."""
     is_daemonized = False
     code = 0
     while True:
@@ -118,7 +118,7 @@ def _wait_for_children(signals: int, timeout_s: float) -> None:
 
 
 def _has_children() -> bool:
-    """Reap the children that have ended, and return whether any is left."""
+    """Reap exited children, and return whether any remain."""
     try:
         while os.waitpid(-1, os.WNOHANG)[0]:
             continue
@@ -129,7 +129,7 @@ def _has_children() -> bool:
 
 def _signal_all(program: int, number: int) -> None:
     for target in _list_descendants() if sys.platform == "linux" else [-program]:
-        with contextlib.suppress(OSError):  # it has ended meanwhile
+        with contextlib.suppress(OSError):  # the process has already exited
             os.kill(target, number)
 
 

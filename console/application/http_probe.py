@@ -61,7 +61,7 @@ class HttpProbe:
             _register_named_secrets(text)
         self._tls = ssl.create_default_context() if self._url.lower().startswith("https:") else None
         self._pool = HttpPool(idle_s=0)  # A reused connection could make the pool repeat a request with the same ID.
-        self.has_app_responded = False  # to the latest probe, as opposed to nothing, or a gateway without a backend
+        self.has_app_responded = False  # whether the latest probe got a response other than a gateway error
 
     async def close(self) -> None:
         """Close all connections. The probe remains usable."""
@@ -100,7 +100,7 @@ def _load_body(data: str) -> str:
 
 def _parse_header(header: str) -> tuple[str, str]:
     name, colon, value = (part.strip() for part in header.partition(":"))
-    if not colon or not TOKEN.fullmatch(name):  # The text is not quoted, because it may be a bare token.
+    if not colon or not TOKEN.fullmatch(name):  # Do not echo the text, because it may be a bare token.
         raise ValueError("header must have the form 'Name: value'")
     if name.lower() in _MANAGED_HEADERS:
         raise ValueError(f"header {name} is set automatically; remove it")

@@ -13,7 +13,7 @@ MAX_HUNG_REQUESTS = 3  # each holds a connection, or one of the ten slots for ch
 
 
 class HungRequests:
-    """The requests that outlived their probe.
+    """Tracks requests that are still pending after their probe timed out.
 
     A pool without timeouts can look healthy while a server hangs: one request blocks forever, and the next ones open
     new connections. Closing the probe's connection would hide this, and many frameworks would then cancel the query.
@@ -26,7 +26,7 @@ class HungRequests:
 
     @property
     def oldest_age_s(self) -> float:
-        """The age of the oldest unanswered request; 0 without one."""
+        """The age of the oldest pending request, or 0 if there is none."""
         now = self._clock.now()
         return now - min(self._sent_at.values(), default=now)
 
@@ -45,7 +45,7 @@ class HungRequests:
             raise
 
     async def close(self) -> None:
-        """Cancel the hung requests, and keep no more."""
+        """Cancel the hung requests and stop tracking new ones."""
         self._is_closed = True
         tasks = list(self._sent_at)
         for task in tasks:

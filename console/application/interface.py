@@ -1,4 +1,4 @@
-"""Tells from an app's settings whether it asks for the SQL endpoint or for PD."""
+"""Determines from an app's settings whether it uses the SQL endpoint or the PD endpoints."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from .command_line import PD_VARIABLE, SQL_VARIABLES, fill_placeholders, uses_sq
 
 
 def asks_for_sql(settings: ApplicationSettings) -> bool:
-    """Return whether a command or request has a SQL placeholder. `$SQL_HOST` is none if the user has set it."""
+    """Return whether a command or request has a SQL placeholder, ignoring variables that the user has set."""
     text = _join_texts(settings)
     for variable in filter(os.environ.__contains__, SQL_VARIABLES.values()):
         text = text.replace(f"${variable}", "").replace(f"${{{variable}}}", "")

@@ -1,4 +1,4 @@
-"""The command line of `--load`: which tool it runs, which passwords it contains, and which flags it lacks."""
+"""Parses the `--load` command line to identify the tool, find passwords and check for required flags."""
 
 from __future__ import annotations
 
@@ -27,10 +27,11 @@ _ASSIGNMENT = re.compile(r"(?<![\w.-])([\w.-]++)=")
 
 
 class LoadCommand:
-    """A command that runs without a shell. Raises ValueError, whose message includes the fix and no password.
+    """A parsed load command, which runs without a shell.
 
-    Its passwords are redacted here, and not registered as secrets of the whole process: a benchmark's password is often
-    a word like `tidb`, which would then disappear from every component name.
+    An invalid command raises `ValueError` with a suggested fix and no passwords. Passwords are redacted locally rather
+    than registered as process-wide secrets, because a benchmark password is often a word like `tidb`, which would then
+    be redacted from every component name.
     """
 
     def __init__(self, text: str) -> None:
@@ -51,7 +52,7 @@ class LoadCommand:
 
     @property
     def redacted(self) -> str:
-        """The command for logs and reports."""
+        """The command with secrets redacted, for logs and reports."""
         return shlex.join(redact_secrets(self.redact(word)) for word in self.words)
 
     def redact(self, text: str) -> str:
@@ -59,7 +60,7 @@ class LoadCommand:
         return text if self._passwords is None else self._passwords.sub(REDACTED_TEXT, text)
 
     def suggest_flags(self) -> str:
-        """Return the flags with which the tool prints reports that the console can read."""
+        """Suggest the flags that make the tool print reports that the console can parse."""
         if self._tool:
             return f"use its `run` command with `{_REPORT_FLAGS_BY_TOOL[self._tool]}`"
         choices = ", ".join(f"{tool} with `{flags}`" for tool, flags in _REPORT_FLAGS_BY_TOOL.items())
@@ -72,7 +73,7 @@ class LoadCommand:
 
 
 def _flatten(words: Sequence[str]) -> Iterator[str]:
-    """Yield the words, and then those inside each, as in `sh -c 'sysbench ...'`."""
+    """Yield the arguments, and then any arguments nested in them, as in `sh -c 'sysbench ...'`."""
     yield from words
     for word in words:
         with contextlib.suppress(ValueError):
@@ -99,7 +100,7 @@ def _find_passwords(previous: str, word: str, tool: str) -> Iterator[str]:
     if tool == "go-tpc" and word.startswith("-p"):
         yield word.removeprefix("-p").removeprefix("=")
     if previous.startswith("-") and previous.endswith("c") and not previous.startswith("--"):
-        return  # It is a shell script, whose own words follow.
+        return  # This is a shell script, whose arguments are checked separately.
     for match in _ASSIGNMENT.finditer(word):
         if is_secret_name(match[1]):
             yield word[match.end() :]

@@ -1,4 +1,4 @@
-"""Follows the output of one process of a load tool, to tell when it works and why it failed."""
+"""Monitors a load tool's output to detect when it starts reporting throughput and why it fails."""
 
 from __future__ import annotations
 
@@ -16,18 +16,18 @@ from .load_command import LoadCommand
 from .output import MAX_LINE_BYTES, SHOWN_LENGTH
 
 KEPT_LINES = 8
-# sysbench then waits for its other threads, which may hang. go-tpc continues without the worker, and exits with code 0.
+# After a worker fails, sysbench waits for its other threads, which may hang. go-tpc continues and exits with 0.
 _WORKER_FAILED = re.compile(r"FATAL: `\w+' function failed|execute \w+ failed, err ")
 _GO_STACK_FRAME = re.compile(r"\t|goroutine \d+ |created by |[\w./-]+\.[\w.()*\[\]-]+\(.*\)$")
 _CRASH = re.compile(r"FATAL: |panic: |fatal error: ")
 
 
 class LoadOutput:
-    """Takes each line of the process.
+    """Processes the output lines of one load tool process.
 
     Args:
-        on_first_report: Called once, before the line of the first throughput report is passed on.
-        on_line: Receives every line, without the command's passwords.
+        on_first_report: Called once, before the first throughput report is passed to `on_line`.
+        on_line: Receives every line, with the command's passwords redacted.
     """
 
     def __init__(
@@ -43,14 +43,14 @@ class LoadOutput:
         self.worker_failed = asyncio.Event()
 
     def add_line(self, line: str) -> None:
-        """Take the next line."""
+        """Redact and forward a line, and check it for a throughput report or worker failure."""
         if self._is_closed:
             return
         line = strip_line(line)
         if not is_throughput_report(line):
             line = self._command.redact(line)
         elif self.worker_failed.is_set():
-            return  # It shows the loss of the worker, not the state of the cluster.
+            return  # This report reflects the lost worker, not the cluster's state.
         elif not self.has_reported:
             self.has_reported = True
             self._on_first_report()
@@ -66,7 +66,7 @@ class LoadOutput:
         self._is_closed = True
 
     def build_failure(self, summary: str) -> ToolFailure:
-        """Return a failure with the last lines."""
+        """Build a failure with the last output lines and the line that most likely shows the cause."""
         lines = tuple(elide_middle(line, SHOWN_LENGTH) for line in clean_lines(self._lines, MAX_LINE_BYTES))
         errors = (line for line in lines if parse_error_code(line))
         crashes = (line for line in lines if _CRASH.match(line) or _WORKER_FAILED.match(line))

@@ -28,7 +28,7 @@ _OUTCOMES = tuple(ProbeOutcome)
 
 
 class CappedLog:
-    """Keeps the first and the last lines of a log. A crash is explained at its end, and a failed start at its top."""
+    """Keeps the first and last lines of a log, where startup errors and crashes appear."""
 
     def __init__(self) -> None:
         self._head: list[str] = []
@@ -76,7 +76,7 @@ class ProbeLog:
 
     @property
     def is_complete(self) -> bool:
-        """Whether it holds the outcome of every probe."""
+        """Whether the log holds the outcome of every probe."""
         return self._count <= MAX_PROBES
 
     def format_id(self, number: int) -> str:
@@ -84,7 +84,7 @@ class ProbeLog:
         return str(_FIRST_ID + (self._offset + number * _ID_STRIDE) % _ID_COUNT)
 
     def set_result(self, number: int, result: ProbeResult) -> None:
-        """Record how a probe ended."""
+        """Record a probe's outcome and any error."""
         if number < MAX_PROBES:
             self._outcomes[number] = _OUTCOMES.index(result.outcome)
         if result.error:
@@ -99,7 +99,7 @@ class ProbeLog:
 
 
 class ApplicationLogs:
-    """The logs of one session."""
+    """The app output, verify output and probe logs of one session."""
 
     def __init__(self) -> None:
         self.output = CappedLog()

@@ -1,4 +1,4 @@
-"""The output of a program: its last lines, and those that tell of a panic. All of it is untrusted text."""
+"""Captures a program's most recent output lines and any panic messages. All output is treated as untrusted."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ from console.util.formatting import elide_middle
 from console.util.safe_output import clean_line, clean_lines
 
 MAX_LINE_BYTES = 8000
-KEPT_LINES = 200  # more than are shown, so that a secret of many lines is still whole when it is redacted
-MAX_REDACTED_LENGTH = 40_000  # characters of those lines, because redaction runs on the event loop
+KEPT_LINES = 200  # more than are shown, so that multiline secrets are intact when redacted
+MAX_REDACTED_LENGTH = 40_000  # maximum characters to redact, because redaction runs on the event loop
 SHOWN_LINES = 15
 SHOWN_LENGTH = 300
-MAX_NEW_PANICS = 3  # between two calls of `take_panics`
-# A panic that is caught, or that a logger has put behind its own prefix: of Rust, of Go, of PyO3, of Java's threads.
+MAX_NEW_PANICS = 3  # maximum panics kept between calls to `take_panics`
+# Matches Rust, Go, PyO3 and Java thread panics, including caught ones and those after a logger prefix.
 _PANIC = re.compile(r"panicked at |\bpanic(?:: | serving )|PanicException|Exception in thread ")
 
 
@@ -27,17 +27,17 @@ class LineSink(Protocol):
 
 
 class ProgramOutput:
-    """Takes the bytes of standard output and error as they come, and copies each line to `log`."""
+    """Splits a program's stdout and stderr into lines, keeps the latest ones and forwards each to `log`."""
 
     def __init__(self, log: LineSink | None = None) -> None:
         self._log = log
         self._lines: deque[str] = deque(maxlen=KEPT_LINES)
         self._partial_line = b""
         self._panics: list[str] = []
-        self._awaits_message = False  # Rust writes the message of a panic on the line after its place
+        self._awaits_message = False  # Rust prints the panic message on the line after its location
 
     def add_bytes(self, piece: bytes) -> None:
-        """Add a piece of the output. Of a long line only the beginning is kept."""
+        """Add a chunk of output. Long lines are truncated to `MAX_LINE_BYTES`."""
         *lines, rest = (self._partial_line + piece).split(b"\n")
         self._partial_line = rest[:MAX_LINE_BYTES]
         for line in lines:
@@ -57,14 +57,14 @@ class ProgramOutput:
             self._awaits_message = line.endswith(":")
 
     def take_panics(self) -> tuple[str, ...]:
-        """Return the lines about panics since the last call, printable and without secrets."""
+        """Return the panic lines since the last call, sanitized and redacted."""
         panics = tuple(clean_line(line, SHOWN_LENGTH) for line in self._panics)
         self._panics.clear()
         self._awaits_message = False
         return panics
 
     def list_last_lines(self, max_length: int = SHOWN_LENGTH) -> tuple[str, ...]:
-        """Return the end of the output, printable and without secrets."""
+        """Return the last lines of output, sanitized and redacted."""
         lines = [*self._lines, self._partial_line.decode(errors="replace")]
         size = 0
         for count, line in enumerate(reversed(lines)):

@@ -1,7 +1,7 @@
-"""Probes an application at a bounded rate, and reports each second of that.
+"""Probes an application at a bounded rate and reports the results once per second.
 
-Probes are sent four times a second, and once a second while one is open. So one that hangs delays no other, and an
-application that hangs never has more than ten of them to answer.
+Probes are sent four times per second, or once per second while any probe is pending. A hung probe therefore does not
+delay the others, and a hung application has at most ten pending probes.
 """
 
 from __future__ import annotations
@@ -32,49 +32,49 @@ from .hung_requests import HungRequests
 from .logs import ProbeLog
 
 PROBE_PERIOD_S = 1 / PROBES_PER_S
-REPORT_PERIOD_S = 1.0  # and that of the probes while one is open
+REPORT_PERIOD_S = 1.0  # also the probe interval while a probe is pending
 PROBE_DEADLINE_S = 10.0
 AGE_DIGITS = 3
 REPORTED_ERROR_LENGTH = 160  # the probe log has the full error
 
 
 class Application(Protocol):
-    """A real application, or one of the simulator."""
+    """The interface to a real or simulated application under test."""
 
     @property
     def can_restart(self) -> bool:
-        """Whether the console starts its process."""
+        """Whether the console manages the app's process."""
 
     @property
     def end(self) -> str:
-        """How its process has ended by itself; empty while it runs, or if the console has not started it."""
+        """How the process exited, or an empty string if it is running or not managed by the console."""
 
     async def start(self, pd_endpoints: Sequence[str], sql_endpoint: str = "") -> None:
-        """Start its process. Raises ProgramError."""
+        """Start the app. Raises `ProgramError` if it cannot start."""
 
     async def stop(self) -> None:
-        """End its process."""
+        """Stop the app."""
 
     async def probe(self, probe_id: str) -> ProbeResult:
-        """Have it do one piece of work. The error is sanitized. The call may never return."""
+        """Send one request to the app. Any error in the result is sanitized. This call may hang indefinitely."""
 
     def find_start_hint(self) -> str:
         """Return the likely mistake in the command line of a program that did not become ready, if any."""
 
     def take_panics(self) -> tuple[str, ...]:
-        """Return the lines of its output about panics since the last call."""
+        """Return the panic lines in the app's output since the last call."""
 
     def list_last_lines(self) -> tuple[str, ...]:
-        """Return the end of its output."""
+        """Return the last lines of the app's output."""
 
 
 @dataclass
 class _Tally:
-    """The probes that have ended since the last report."""
+    """The probes that have completed since the last report."""
 
     began: float
-    passed: list[float] = field(default_factory=list)  # when each was answered
-    failed: list[float] = field(default_factory=list)  # when each was sent
+    passed: list[float] = field(default_factory=list)  # response times
+    failed: list[float] = field(default_factory=list)  # send times
     spent_s: float = 0.0
     last_failure: ProbeResult = field(default_factory=ProbeResult)
     is_paused: bool = False
@@ -96,7 +96,11 @@ async def send_probe(
 
 
 class Prober:
-    """Probes one process of an application."""
+    """Probes one application process and emits an `ApplicationReport` observation every second.
+
+    Run `run` as a background task and cancel it to stop. While it runs, use `pause` to suspend probing and
+    `watch_hangs` to measure hung requests.
+    """
 
     def __init__(
         self,
@@ -111,14 +115,14 @@ class Prober:
         self._within_s = within_s
         self._clock = clock
         self._emit = emit
-        self._open: set[float] = set()  # when each open probe was sent
+        self._open: set[float] = set()  # send times of the pending probes
         self._tally = _Tally(clock.now())
         self._has_passed = False
         self._is_pause_requested = False
         self._hung_requests: HungRequests | None = None
 
     async def run(self) -> None:
-        """Probe and report until cancelled."""
+        """Probe and report until canceled."""
         due = self._clock.now()
         report_due = self._clock.get_next_due(due, REPORT_PERIOD_S)
         async with asyncio.TaskGroup() as probes:

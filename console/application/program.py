@@ -1,4 +1,4 @@
-"""Runs a command of the user: without a shell, without the rights of `sudo`, and no longer than the console."""
+"""Runs a user's command without a shell or `sudo` privileges, and ensures that it does not outlive the console."""
 
 from __future__ import annotations
 
@@ -19,15 +19,15 @@ GUARDIAN_FILE = Path(__file__).with_name("guardian.py")
 STOP_DEADLINE_S = 6.0  # more than the guardian's grace period
 PIECE_BYTES = 8192
 MAX_OUTPUT_BYTES_PER_S = 1_300_000
-OUTPUT_CPU_SHARE = 0.1  # of one core; many short lines cost more than their size suggests
+OUTPUT_CPU_SHARE = 0.1  # fraction of one core; many short lines cost more than their size suggests
 
 
 class ProgramError(Exception):
-    """A command cannot be run; the message is one line."""
+    """A user command could not be started."""
 
 
 class Program:
-    """One process of a command, below its guardian. `start_program` makes it."""
+    """A running command, supervised by a guardian process. Create it with `start_program`."""
 
     def __init__(
         self, guardian: asyncio.subprocess.Process, output_pipe: int, output_budget: CpuBudget, log: LineSink | None
@@ -39,24 +39,24 @@ class Program:
 
     @property
     def exit_code(self) -> int | None:
-        """Its exit code, once it has ended and all its output is read."""
+        """The exit code, or None until the program has exited and all its output has been read."""
         return self._guardian.returncode if self._ending.done() else None
 
     async def wait(self) -> None:
-        """Wait until it has ended."""
+        """Wait until the program has exited."""
         await asyncio.wait({self._ending})
 
     def call_on_exit(self, callback: Callable[[Program], None]) -> None:
-        """Call back once it and all its descendants have exited."""
+        """Call `callback` once the program and all its descendants have exited."""
         self._ending.add_done_callback(lambda _: callback(self))
 
     def terminate(self) -> None:
-        """Tell the guardian to kill it with all its descendants."""
+        """Ask the guardian to terminate the program and all its descendants."""
         assert self._guardian.stdin is not None
         self._guardian.stdin.close()
 
     async def stop(self) -> None:
-        """Terminate it and wait a limited time. The guardian stays behind with any process that survives SIGKILL."""
+        """Terminate the program and wait up to `STOP_DEADLINE_S`. The guardian keeps retrying any survivors."""
         self.terminate()
         await asyncio.wait({self._ending}, timeout=STOP_DEADLINE_S)
 
@@ -82,10 +82,13 @@ async def start_program(
     log: LineSink | None = None,
     is_service: bool = False,
 ) -> Program:
-    """Start a command in the working directory, with these variables beside the user's own. Raises ProgramError.
+    """Start a command in the working directory, with `variables` added to the user's environment.
 
     Args:
-        is_service: Keep its standard input open, and let it daemonize.
+        is_service: Keep standard input open, and allow the program to daemonize.
+
+    Raises:
+        ProgramError: If the command cannot be started.
     """
     user, environment = choose_user(os.environ)
     try:
@@ -118,7 +121,10 @@ def give_to_user(descriptor: int) -> None:
 
 
 def choose_user(environment: Mapping[str, str]) -> tuple[str, dict[str, str]]:
-    """Return the guardian's USER and the environment of whoever has called `sudo`. Raises ProgramError."""
+    """Return the guardian's USER argument and the environment of the user who invoked `sudo`.
+
+    USER is empty without `sudo`. Raises `ProgramError` if privileges cannot be dropped.
+    """
     caller = environment.get("SUDO_UID", str(os.geteuid()))
     if caller == str(os.geteuid()):
         return "", dict(environment)
@@ -136,7 +142,7 @@ def choose_user(environment: Mapping[str, str]) -> tuple[str, dict[str, str]]:
 
 
 def describe_exit(code: int) -> str:
-    """Return `exit code 1`, or the name of the signal that a code above 128 stands for."""
+    """Describe an exit code, such as `exit code 1`, or `signal SIGKILL` for 137."""
     with contextlib.suppress(ValueError):
         return f"signal {signal.Signals(code - 128 if code > 0 else -code).name}"
     return f"exit code {code}"

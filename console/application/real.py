@@ -1,4 +1,4 @@
-"""A real application: its program, if the console starts it, and its probe by a URL or by a command."""
+"""Starts a real application, if configured, and probes it with an HTTP request or a check command."""
 
 from __future__ import annotations
 
@@ -23,12 +23,12 @@ from .logs import ApplicationLogs
 from .probes import PROBE_DEADLINE_S, send_probe
 from .program import Program, ProgramError, describe_exit, start_program
 
-RELEASE_TIMEOUT_S = 10.0  # for the previous process to release its port
+RELEASE_TIMEOUT_S = 10.0  # time for the previous process to release its port
 RELEASE_POLL_S = 1.0
 
 
 class RealApplication:
-    """Implements `Application`."""
+    """The `Application` implementation for the user's own app."""
 
     def __init__(self, settings: ApplicationSettings, logs: ApplicationLogs) -> None:
         self._checks = CheckRunner()

@@ -1,4 +1,4 @@
-"""Reads from TiDB's system tables which statements run where, which tables they use, and with which driver."""
+"""Queries TiDB's system tables for the app's statements per server, its tables and its SQL driver."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ _OWN_CLIENT_NAME = "aiomysql"
 
 
 async def count_statements(session: SqlSession) -> Counter[StatementGroup]:
-    """Return the executions by clients other than the console. Transaction control and `SET` are left out."""
+    """Count the statements run by clients other than the console, excluding transaction control and `SET`."""
     counts = Counter[StatementGroup]()
     for server, window, digest, names, count in await session.execute(_STATEMENTS, f"%{OWN_ALIAS}%", MAX_ROWS):
         tables = [name for name in str(names).split(",") if name]
@@ -45,7 +45,7 @@ async def count_statements(session: SqlSession) -> Counter[StatementGroup]:
 
 
 async def find_tables(session: SqlSession, names: Iterable[str]) -> list[SqlTable]:
-    """Return the tables with these lowercase `schema.table` names, in order. Views and dropped tables are left out."""
+    """Look up tables by lowercase `schema.table` name, preserving order. Views and dropped tables are skipped."""
     tables = []
     for name in list(names)[:MAX_TABLES]:
         schema, _, table = name.partition(".")
@@ -61,6 +61,6 @@ def _quote(identifier: str) -> str:
 
 
 async def list_drivers(session: SqlSession) -> set[SqlDriver]:
-    """Return the drivers that are connected to this one server, as they named themselves at login."""
+    """Return the drivers connected to this server, based on their `_client_name` attribute."""
     names = {str(row[0]) for row in await session.execute(_CLIENT_NAMES)} - {_OWN_CLIENT_NAME}
     return {_DRIVER_BY_CLIENT_NAME.get(name, SqlDriver.UNKNOWN) for name in names}

@@ -41,7 +41,7 @@ from console.util.structs import replace
 OWN_ALIAS = "chaos_console_probe"  # identifies these statements in TiDB's statement summary
 ROUND_PERIOD_S = 1.0
 ROUND_TIMEOUT_S = 2.0  # the same limit as for an outage of the app
-LOGIN_TIMEOUT_S = 1.5  # at one server; a slower server counts as failed, and is then the proxy's to avoid
+LOGIN_TIMEOUT_S = 1.5  # per server; a slower server counts as failed, and the proxy should avoid it
 INSPECTION_TIMEOUT_S = 20.0
 MAX_PROBED_SERVERS = 16
 MAX_ERROR_LENGTH = 160
@@ -54,10 +54,10 @@ async def find_server_address(lab: Lab, server: InstanceFacts) -> str:
 
 
 class SqlProbe:
-    """The console's SQL connections in a session with a SQL app.
+    """Manages the console's own SQL connections in a session with a SQL app.
 
     Args:
-        settings: With the app's endpoint as `address`, which is empty if it is unknown.
+        settings: The connection settings. `address` is the app's endpoint, or empty if it is unknown.
     """
 
     def __init__(self, lab: Lab, settings: SqlSettings) -> None:
@@ -66,16 +66,16 @@ class SqlProbe:
         self._lab = lab
         self._settings = settings
         self._servers: list[InstanceFacts] = []
-        self._pools: dict[str, SqlPool] = {}  # by address; each reads the login once
+        self._pools: dict[str, SqlPool] = {}  # by address; each pool loads the credentials once
 
     async def check_login(self) -> None:
-        """Raise PlatformError with a fix unless the console can log in, at a TiDB server of this cluster."""
+        """Check that the console can log in to a TiDB server of this cluster. Raises `PlatformError` with a fix."""
         async with self.inspect() as session:
             await verify_cluster(session, self._lab.pd)
 
     @contextlib.asynccontextmanager
     async def inspect(self, server: InstanceFacts | None = None) -> AsyncIterator[SqlSession]:
-        """Yield a connection to a server, or else through the endpoint, for a limited time. Raises PlatformError."""
+        """Yield a time-limited connection to `server`, or to the endpoint by default. Raises `PlatformError`."""
         address = self.endpoint if server is None else await find_server_address(self._lab, server)
         try:
             async with asyncio.timeout(INSPECTION_TIMEOUT_S), self._connect(address) as session:
@@ -94,7 +94,7 @@ class SqlProbe:
 
     @contextlib.contextmanager
     def suspend_reads(self) -> Iterator[None]:
-        """Read no table during a block, so that the stores receive only the requests of other clients."""
+        """Suspend table reads during a block, so that the stores receive only other clients' requests."""
         table = self.table
         self.table = ""
         try:
@@ -133,12 +133,12 @@ class SqlProbe:
         try:
             async with asyncio.timeout(ROUND_TIMEOUT_S), self._connect(self.endpoint) as session:
                 await self._read_row(session)
-        except Exception as error:  # noqa: BLE001 - the driver raises whatever its parser meets
+        except Exception as error:  # noqa: BLE001 - the driver can raise any exception on malformed input
             return f"new connections to {self.endpoint} fail: {describe_error(error)}"
         return ""
 
     async def _probe_server(self, server: InstanceFacts) -> str | None:
-        """Return the error of the query, an empty string if it passed, or None if the server accepted no login."""
+        """Return the query error, an empty string on success, or None if the login failed."""
         has_logged_in = False
         try:
             async with asyncio.timeout(LOGIN_TIMEOUT_S) as limit:
@@ -146,7 +146,7 @@ class SqlProbe:
                     has_logged_in = True
                     limit.reschedule(asyncio.get_running_loop().time() + ROUND_TIMEOUT_S)
                     await self._read_row(session)
-        except Exception as error:  # noqa: BLE001 - the driver raises whatever its parser meets
+        except Exception as error:  # noqa: BLE001 - the driver can raise any exception on malformed input
             return f"queries on {server.service} fail: {describe_error(error)}" if has_logged_in else None
         return ""
 
@@ -155,12 +155,12 @@ class SqlProbe:
         try:
             await session.execute(f"SELECT 1 AS {OWN_ALIAS}{source}")
         except aiomysql.Error as error:
-            if classify_error(error) not in (*DENIED_CODES, *MISSING_TABLE_CODES):  # These are answers, not outages.
+            if classify_error(error) not in (*DENIED_CODES, *MISSING_TABLE_CODES):  # These are not outages.
                 raise
 
     @contextlib.asynccontextmanager
     async def _connect(self, address: str) -> AsyncIterator[SqlSession]:
-        """Yield a new connection. With an empty address, it goes to any server that accepts it."""
+        """Yield a new connection. If the address is empty, connect to any available server."""
         if address not in self._pools:
             if len(self._pools) > 2 * MAX_PROBED_SERVERS:  # Forwarded ports change with each restart.
                 self._pools.clear()
