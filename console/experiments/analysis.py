@@ -1,4 +1,4 @@
-"""Evaluates a run: its criteria and gates, the components that deviated, its status with the reason, and advice."""
+"""Turns the final state of a run into its result: criteria, gates, blast radius, status and advice."""
 
 from __future__ import annotations
 
@@ -24,7 +24,8 @@ from .run_conditions import describe_blindness
 from .run_state import RunState
 
 MANUAL_MARK = "manual:"
-# The console reverts its injections, verifies that, and waits for the steady state; nothing else.
+# Matches the rollback steps that the console performs itself: reverting its injections, verifying the revert and
+# waiting for the steady state.
 _OWN_STEP = re.compile(
     r"(?i)(revert|undo|remove|end|lift|put)\b.*\b(injections?|faults?|steps?|it|everything|all)\b"
     r"|(revert|unpause|reconnect)$|(unpause|thaw|reconnect|(re)?start)\b.*\b(it|store|member|container|target|tikv|pd)\d*\b"
@@ -33,30 +34,30 @@ _OWN_STEP = re.compile(
 
 
 def is_marked_manual(step: str) -> bool:
-    """Return whether the file itself says that a person does this step."""
+    """Return whether a rollback step is marked as manual in the experiment file."""
     return step.lower().startswith(MANUAL_MARK)
 
 
 def list_manual_steps(experiment: Experiment) -> list[str]:
-    """Return the steps that neither the console nor one of the file's rollbacks, by its name, carries out."""
+    """Return the rollback plan steps that are not performed by the console or by a rollback with the same name."""
     names = {rollback.name.lower() for rollback in experiment.rollbacks}
     return [step for step in experiment.rollback_plan if step.lower() not in names and not _OWN_STEP.match(step)]
 
 
 class RunSetting(Struct, frozen=True):
-    """The place and time of a run. Wall times are Unix seconds."""
+    """Where and when a run took place. Wall times are Unix timestamps."""
 
     id: str
     project: str
     mode: str
     began_wall: float
     ended_wall: float
-    environments: Sequence[str]  # environment labels of every touched instance
-    rerun_command: str = ""  # the command that repeats the run on a cluster of the same kind
-    how: str = ""  # seed, speed and version, for comparisons
+    environments: Sequence[str]  # Environment labels of all affected instances.
+    rerun_command: str = ""  # The command that repeats the run on an equivalent cluster.
+    how: str = ""  # Seed, speed and version, for comparing runs.
     record: str = ""
     elections: ElectionSettings = ElectionSettings()
-    tso_stall_s: float | None = None  # the longest time since the first injection in which transactions were blocked
+    tso_stall_s: float | None = None  # The longest transaction stall since the first injection.
 
 
 def evaluate_run(state: RunState, setting: RunSetting) -> Run:
@@ -118,7 +119,7 @@ def evaluate_run(state: RunState, setting: RunSetting) -> Run:
 
 
 def measure_run(state: RunState) -> tuple[float | None, float | None, tuple[CriterionVerdict, ...]]:
-    """Return the seconds to detection and to recovery, and every criterion evaluated on the samples so far."""
+    """Return the detection time and recovery time in seconds, and the criteria verdicts for the samples so far."""
     incidents = list(state.incidents.values())
     detection_times = [detected_at for i in incidents for detected_at in i.find_detection_times().values()]
     detection = max(0.0, min(detection_times) - state.began) if detection_times and state.began is not None else None
@@ -149,9 +150,9 @@ def measure_run(state: RunState) -> tuple[float | None, float | None, tuple[Crit
 
 
 def _measure_store_fault(state: RunState) -> float | None:
-    """Return the seconds from the first fault until the revert or the newest sample; None if no store was a target.
+    """Return the seconds from the first fault to the revert or latest sample, or None if no store was targeted.
 
-    The targets of a file's own actions are not known, so these count.
+    Custom actions have unknown targets, so they are assumed to target a store.
     """
     services = {t.service for i in state.injections for t in i.targets}
     if state.began is None or (services and not services & state.stores):
@@ -161,7 +162,7 @@ def _measure_store_fault(state: RunState) -> float | None:
 
 
 def _find_detection_times(state: RunState) -> tuple[tuple[str, float], ...]:
-    """Return the first detection by each vantage point, in seconds after the first injection; the earliest first."""
+    """Return each source's first detection time, in seconds after the first injection, earliest first."""
     first: dict[str, float] = {}
     for incident in state.incidents.values():
         for vantage, detected_at in incident.find_detection_times().items():
@@ -173,7 +174,7 @@ def _find_detection_times(state: RunState) -> tuple[tuple[str, float], ...]:
 
 
 def _describe_diagnoses(state: RunState) -> str:
-    """Return the diagnoses beside the injected faults."""
+    """Describe the diagnoses together with the faults that were actually injected."""
     if not state.explanations:
         return ""
     injected_texts = sorted({f"{i.kind} of {i.component}{format_answer_word(i.kind)}" for i in state.injections})
@@ -183,7 +184,7 @@ def _describe_diagnoses(state: RunState) -> str:
 
 
 def _find_refusal_code(state: RunState) -> str:
-    if state.crashes or state.failed_verification:  # the guard refuses further faults once a server is down
+    if state.crashes or state.failed_verification:  # The guard refuses further faults once a server is down.
         return ""
     if state.began is not None and state.check is not None and any(result.violations for result in state.check.oracles):
         return ""
@@ -195,7 +196,7 @@ def _find_refusal_code(state: RunState) -> str:
 def _evaluate_status(
     state: RunState, verdicts: Sequence[CriterionVerdict], gates: Sequence[GateResult]
 ) -> tuple[Status, str]:
-    if state.check is not None and state.check.analysis.verdict is Verdict.VIOLATED:  # however the run has ended
+    if state.check is not None and state.check.analysis.verdict is Verdict.VIOLATED:  # Overrides any other outcome.
         return Status.REJECTED, f"consistency violation: {state.check.analysis.reason.removesuffix('.')}"
     if (verification := state.failed_verification) is not None:
         faults = ", ".join(dict.fromkeys(f"{i.kind} on {i.component}" for i in state.injections)) or "the method"
@@ -222,7 +223,7 @@ def _evaluate_status(
 
 
 def _find_rejection(state: RunState, verdicts: Sequence[CriterionVerdict]) -> str:
-    """Return the part of the hypothesis that did not hold; empty if all of it did."""
+    """Return the reason the hypothesis was rejected, or an empty string if it held."""
     if state.limit:
         return f"stopped by {state.aborted}"
     if state.failed_fast:
@@ -250,7 +251,7 @@ def _describe_confirmation(state: RunState) -> str:
 
 
 def _find_stop_reason(state: RunState) -> str:
-    """Return why the method did not come to its end; empty if it did."""
+    """Return why the method stopped early, or an empty string if it completed."""
     if state.steady_before is False:
         return "no steady state before injection: " + "; ".join(state.unsteady)
     if state.refusal is not None:

@@ -1,4 +1,4 @@
-"""Advice after `app test`. It names a cause only where the probe errors or the control support one."""
+"""Builds the advice shown after `app test`. A cause is named only if probe errors or the control run support it."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ _PANIC_ADVICE = "the app panicked. If the panic is in the client library, upgrad
 
 
 def list_advice(trials: Sequence[FaultTrial]) -> list[str]:
-    """Return what to try, with the faults that each suggestion applies to."""
+    """Return the suggestions, each prefixed with the faults that it applies to."""
     faults_by_advice = defaultdict[str, list[str]](list)
     for trial in trials:
         for sentence in _advise(trial):
@@ -41,7 +41,7 @@ def list_advice(trials: Sequence[FaultTrial]) -> list[str]:
 
 
 def advise_on_data(failure: Verification) -> str:
-    """Return the next step after a failed verification."""
+    """Return the suggested next step after a failed data verification."""
     if failure.was_app_down:
         return "the app was down during verification. Check the data directly, to rule out corruption."
     if failure.has_timed_out:

@@ -1,4 +1,4 @@
-"""Names the connection pool setting that a SQL app lacks, where its behavior under a TiDB fault shows which one."""
+"""Suggests missing connection pool settings for a SQL app, based on its behavior during TiDB faults."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def advise_on_pool(trial: FaultTrial) -> str:
 
 
 def _name_settings(driver: SqlDriver, settings: Mapping[SqlDriver, str]) -> str:
-    """Return the settings of the app's driver, or those of all known drivers as examples."""
+    """Return the settings for the app's driver. If it is unknown, list those of all known drivers as examples."""
     if driver in settings:
         return f"{driver}: {settings[driver]}"
     return "for example, " + "; ".join(f"{name}: {text}" for name, text in settings.items())

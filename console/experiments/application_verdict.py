@@ -1,4 +1,7 @@
-"""The faults of `app test`, and the verdict on the application under each (docs/applications.md). It has no I/O."""
+"""Defines the faults of `app test` and judges how the application handled each one. This module performs no I/O.
+
+See docs/applications.md.
+"""
 
 from __future__ import annotations
 
@@ -32,11 +35,11 @@ from console.model.vocabulary import FaultWord
 from console.util.formatting import format_duration
 from console.util.structs import replace
 
-BUSIEST_STORE = ""  # stands for the store that counts most requests, which leads the application's keys
-APP_SQL_SERVER = "app-sql-server"  # stands for the TiDB server that holds the app's active connections
+BUSIEST_STORE = ""  # Placeholder for the store with the most requests, which leads the app's regions.
+APP_SQL_SERVER = "app-sql-server"  # Placeholder for the TiDB server with the app's active connections.
 MAX_QUOTED_PANICS = 3
-MIN_ERROR_WINDOW_S = 15.0  # a shorter period of errors is a burst
-MAX_SERIAL_LATENCY_S = 1.0  # slower probes overlap, so an outage leaves a backlog of them
+MIN_ERROR_WINDOW_S = 15.0  # Shorter error periods count as bursts.
+MAX_SERIAL_LATENCY_S = 1.0  # Slower probes overlap, so an outage creates a backlog.
 _PROBE_IGNORES_CLUSTER = (
     "the probe kept passing while the whole cluster was down, so either it does not use the cluster, or the app "
     "acknowledges writes before they commit"
@@ -48,23 +51,23 @@ _REJECTION_BY_ERROR_KIND = {
 
 
 class ApplicationFault(Struct, frozen=True):
-    """One of the faults that break clients."""
+    """A fault that `app test` runs against the application."""
 
     name: str
-    title: str  # identifies stored runs; model/experiment_titles.py maps former titles
+    title: str  # Identifies stored runs. model/experiment_titles.py maps former titles.
     kind: FaultWord
     selector: str
-    fails_over: bool = True  # the cluster serves again while the fault lasts
-    needs_scratch: bool = False  # it takes every server away
+    fails_over: bool = True  # The cluster resumes serving while the fault is still active.
+    needs_scratch: bool = False  # The fault stops every server, so it requires a scratch lab.
 
     @property
     def needs_sql(self) -> bool:
-        """Whether it applies only to SQL apps."""
+        """Whether the fault applies only to SQL apps."""
         return self.selector == APP_SQL_SERVER
 
 
 APPLICATION_FAULTS = (
-    # It runs first because it shows whether the probe depends on the cluster, which every other verdict assumes.
+    # Runs first because it shows whether the probe depends on the cluster, which all other verdicts assume.
     ApplicationFault(
         "cluster-restart",
         title="cluster restart",
@@ -89,7 +92,7 @@ APPLICATION_FAULTS = (
 
 
 class Survival(LabeledEnum):
-    """The verdict on the application under one fault."""
+    """The verdict on how the application handled one fault."""
 
     SURVIVED = "survived"
     LATE = "late"
@@ -97,62 +100,62 @@ class Survival(LabeledEnum):
     NEVER = "never"
     CRASHED = "crashed"
     VERIFY_FAILED = "verify failed"
-    NOT_JUDGED = "not judged", "inconclusive"  # the cluster did not recover, or the fault did not last
+    NOT_JUDGED = "not judged", "inconclusive"  # The cluster did not recover, or the fault ended early.
     NOT_PLAYED = "not played", "skipped"
 
     @property
     def is_blame(self) -> bool:
-        """Whether the application has failed the test."""
+        """Whether this verdict counts as an application failure."""
         return self not in (Survival.SURVIVED, Survival.NOT_JUDGED, Survival.NOT_PLAYED)
 
 
 class ProbeBaseline(Struct, frozen=True):
-    """The probes before the first fault."""
+    """App probe statistics from before the first fault."""
 
     counts: ProbeCounts = ProbeCounts()
     latency_s: float = 0.0
-    are_stores_idle: bool = False  # no store counted a client request
+    are_stores_idle: bool = False  # No store reported any client requests.
 
 
 NO_BASELINE = ProbeBaseline()
 
 
 class FaultTrial(Struct, frozen=True):
-    """One row of the result. Times are seconds since the fault began."""
+    """The result of testing the application against one fault. Times are in seconds since the fault began."""
 
-    fault: str  # its name
+    fault: str  # The fault name.
     verdict: Survival
-    reason: str = ""  # one clause
+    reason: str = ""  # A single clause.
     target: str = ""
     began_wall: float | None = None
     reverted_s: float | None = None
-    cluster_back_s: float | None = None  # 0 if it did not stall, None if it did not come back
-    application_back_s: float | None = None  # likewise
-    lag_s: float | None = None  # the longest time in which the cluster served and the application did not
-    stalls: tuple[Period, ...] = ()  # in which no probe passed
-    error: str = ""  # of the last probe that has failed
+    cluster_back_s: float | None = None  # 0 if the cluster did not stall, None if it did not recover.
+    application_back_s: float | None = None  # 0 if the app did not stall, None if it did not recover.
+    lag_s: float | None = None  # The longest time that the app was down while the cluster was serving.
+    stalls: tuple[Period, ...] = ()  # Periods in which no probe passed.
+    error: str = ""  # The error of the last failed probe.
     panics: tuple[str, ...] = ()
-    output: tuple[str, ...] = ()  # its end, if the app crashed or stayed down
-    control: str = ""  # what a new process did, if one was started
-    refused: str = ""  # the guard's code
+    output: tuple[str, ...] = ()  # The last output lines, if the app crashed or stayed down.
+    control: str = ""  # The result of the control run with a restarted app, if there was one.
+    refused: str = ""  # The guard's refusal code.
     rollback: Outcome = Outcome.COMPLETE
-    run: str = ""  # the id under which it is stored
-    error_kind: ProbeErrorKind = ProbeErrorKind.OTHER  # of `error`
-    control_output: tuple[str, ...] = ()  # the last lines of a restarted process that failed
+    run: str = ""  # The stored run ID.
+    error_kind: ProbeErrorKind = ProbeErrorKind.OTHER  # The category of `error`.
+    control_output: tuple[str, ...] = ()  # The last output lines of a failed control run.
     data: Verification = NOT_VERIFIED
-    probe_uses_cluster: bool | None = None  # None if this fault does not show it
-    logs: tuple[str, ...] = ()  # paths
-    hung_s: float = 0.0  # how long a request remained unanswered after its probe timed out; only under TiDB faults
-    driver: SqlDriver | None = None  # None unless it is a SQL app
+    probe_uses_cluster: bool | None = None  # None if this fault gives no evidence either way.
+    logs: tuple[str, ...] = ()  # Log file paths.
+    hung_s: float = 0.0  # How long a request hung after its probe timed out. TiDB faults only.
+    driver: SqlDriver | None = None  # Set only for SQL apps.
 
     @property
     def longest_stall_s(self) -> float:
-        """The length of the longest stall; 0 without any."""
+        """The duration of the longest stall, or 0 if there was none."""
         return max((stall.seconds for stall in self.stalls), default=0.0)
 
     @property
     def exit_code(self) -> ExitCode:
-        """The exit code of a test of this fault alone."""
+        """The exit code if this were the only fault tested."""
         if self.rollback is not Outcome.COMPLETE:
             return ExitCode.ROLLBACK
         if self.refused:
@@ -163,7 +166,7 @@ class FaultTrial(Struct, frozen=True):
 
 
 def choose_exit_code(trials: Sequence[FaultTrial]) -> ExitCode:
-    """Return the gravest code. A test in which no fault was played has shown nothing."""
+    """Return the most severe exit code. A test in which no fault was judged counts as not run."""
     codes = {trial.exit_code for trial in trials}
     ranking = (ExitCode.ROLLBACK, ExitCode.CHECK_FAILED, ExitCode.REFUSED, ExitCode.NOT_RUN)
     has_survived = any(trial.verdict is Survival.SURVIVED for trial in trials)
@@ -179,12 +182,12 @@ def evaluate_trial(
     baseline: ProbeBaseline = NO_BASELINE,
     cluster_down: Period | None = None,
 ) -> FaultTrial:
-    """Return the row of a fault that was reverted, and watched until now.
+    """Judge the application after a fault has been reverted, using the observations up to now.
 
     Args:
-        injected: From the injection until the revert began.
-        doubt: Why the application cannot be judged; empty if the cluster has recovered.
-        cluster_down: When every server was stopped, if the fault did that.
+        injected: The period from the injection to the start of the revert.
+        doubt: Why the application cannot be judged. Empty if the cluster recovered.
+        cluster_down: The period in which all servers were stopped, if the fault stopped them.
     """
     measured = cluster.application
     assert measured is not None, "no fault is injected before the application is ready"
@@ -196,7 +199,7 @@ def evaluate_trial(
     lease_s = find_lease(cluster)
     lags = {outage: find_lag(cluster_outages, outage, lease_s) for outage in outages}
     lag_s = max((lag.seconds for lag in lags.values()), default=0.0)
-    # The row tells of the longest outage, of the late ones if there are any.
+    # Report the longest outage, preferring outages from which the app recovered late.
     outage = max(outages, key=lambda each: (lags[each].seconds > application.within_s, each.seconds), default=None)
     cluster_back = _find_matching_return(cluster_outages, outage, lease_s)
     verdict, reason = _judge(fault, replace(cluster, application=application), injected, lag_s)
@@ -235,9 +238,10 @@ def evaluate_trial(
 
 
 def _find_matching_return(cluster_outages: Sequence[Period], outage: Period | None, lease_s: float) -> float:
-    """Return the cluster's return that goes with an outage of the application; without one, after its longest outage.
+    """Return the cluster recovery time that corresponds to an app outage, or 0 if the cluster had no outage.
 
-    That is the last return before the application's lag, or before its own return. It is 0 if there was none.
+    This is the last cluster recovery before the app's lag ended, or before the app recovered. If `outage` is None, it
+    is the end of the longest cluster outage.
     """
     if outage is None:
         return max(cluster_outages, key=lambda each: each.seconds, default=Period(0.0, 0.0)).ended
@@ -269,7 +273,7 @@ def _judge(fault: ApplicationFault, cluster: Cluster, injected: Period, lag_s: f
 def _judge_hang(
     fault: ApplicationFault, hang: Period, lag_s: float, injected: Period, within_s: float
 ) -> tuple[Survival, str]:
-    """Return the verdict on a request that remained unanswered for too long, although later ones may have passed."""
+    """Return the verdict for a request that hung for too long, even if later requests succeeded."""
     duration = format_duration(hang.seconds)
     if fault.fails_over and hang.ended >= injected.ended - MAX_APP_SILENCE_S:
         return (
@@ -286,7 +290,7 @@ def _judge_hang(
 def _judge_error_rate(
     fault: ApplicationFault, cluster: Cluster, injected: Period, baseline: ProbeCounts
 ) -> tuple[Survival, str] | None:
-    """Return the verdict on errors that are too sparse to be an outage, or None if they did not persist."""
+    """Return the verdict for errors that are too sparse to be an outage, or None if they did not persist."""
     application = cluster.application
     assert application is not None
     phases = [(Survival.NEVER, Period(injected.ended, application.decided_until), "after the cluster recovered")]
@@ -319,15 +323,15 @@ def _find_dependence(
     cluster_outages: Sequence[Period],
     cluster_down: Period | None,
 ) -> bool | None:
-    """Return whether the probe depends on the cluster, or None if this fault does not show it."""
+    """Return whether the probe depends on the cluster, or None if this fault gives no evidence."""
     if cluster_down is not None and cluster_down.seconds > MAX_APP_SILENCE_S:
-        # A response that was already on its way may arrive just after the servers stop.
+        # An in-flight response may arrive just after the servers stop.
         return not count_probes(application, Period(cluster_down.began + MAX_APP_SILENCE_S, cluster_down.ended)).passed
     return any(clip_periods(cluster_outages, outage) for outage in outages) or None
 
 
 def withhold_untested_pass(trial: FaultTrial, *, uses_cluster: bool | None, are_stores_idle: bool) -> FaultTrial:
-    """Make a pass inconclusive if the evidence so far says that the probe does not depend on the cluster."""
+    """Change a pass to inconclusive if the evidence suggests that the probe does not depend on the cluster."""
     if trial.verdict is not Survival.SURVIVED or uses_cluster or (uses_cluster is None and not are_stores_idle):
         return trial
     reason = "the probe passed, but the stores received no requests; use a probe that reads or writes data"
@@ -337,7 +341,7 @@ def withhold_untested_pass(trial: FaultTrial, *, uses_cluster: bool | None, are_
 
 
 def add_verification(trial: FaultTrial, verification: Verification) -> FaultTrial:
-    """Return the trial with the result of the verify command. Known damage is not attributed to this fault."""
+    """Add the verify command's result to a trial. Existing data damage is not attributed to this fault."""
     trial = replace(trial, data=verification)
     if verification.status is DataStatus.FAILED:
         failure = f"the verify command failed after the recovery ({verification.reason})"

@@ -1,4 +1,4 @@
-"""Writes an experiment as a brief that another engineer can carry out without further knowledge."""
+"""Renders an experiment as a self-contained Markdown brief that another engineer can follow."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from console.util.finite_number import read_finite
 from console.util.formatting import format_utc, pluralize
 from console.util.safe_output import clean_line, strip_unprintable
 
-DEFAULT_ABORT = "monitoring is stale (always)"  # the condition of an experiment that names none of its own
+DEFAULT_ABORT = "monitoring is stale (always)"  # Shown if the experiment defines no abort conditions.
 
 NOBODY_ON_CALL = "nobody is named in the file"
 NOTHING_KNOWN = "none known"
@@ -28,16 +28,16 @@ _BASELINE_MEASURES = (MeasureKey.THROUGHPUT, MeasureKey.LATENCY, MeasureKey.ERRO
 
 
 class KnownState(NamedTuple):
-    """The state of the lab as this machine has recorded it."""
+    """Locally recorded context for a brief: the baseline, known issues, recent changes and earlier runs."""
 
     baseline: str = ""
     issues: Sequence[str] = ()
     changes: Sequence[str] = ()
-    previous: Sequence[str] = ()  # lines about earlier runs
+    previous: Sequence[str] = ()  # Summary lines for earlier runs.
 
 
 def build_brief(e: Experiment, known_state: KnownState | None) -> str:
-    """Return the brief (Markdown)."""
+    """Return the brief as Markdown."""
     known_state = known_state or KnownState()
 
     def format_context(name: str, recorded: Sequence[str] = ()) -> str:
@@ -88,25 +88,34 @@ def build_brief(e: Experiment, known_state: KnownState | None) -> str:
         "## Expected Output",
         "report.md, report.json, behaviour.jsonl, recovery.json, plot.svg, ci.sh, and PASS or FAIL for each of:",
     ]
-    # A valid criterion is a metric and a number; redaction would take the number of `logged_secrets` for a secret.
+    # Criteria skip redaction, which would mistake the number after `logged_secrets` for a secret. A valid criterion
+    # contains only a metric and a number.
     criteria = [f"- {strip_unprintable(c)}" for c in e.criteria] or ["- steady state holds again after the revert"]
     previous = ["", "## Previous Run", *known_state.previous] if known_state.previous else []
     return "\n".join([*map(clean_line, lines), *criteria, *map(clean_line, previous)]) + "\n"
 
 
 def _list_parameters(step: Step) -> dict[str, float]:
-    """Return the parameters in the file. A share of the peak has no rate until the peak is known."""
+    """Return a step's parameters.
+
+    A rate given as a percentage of peak is omitted, because the peak is not known yet.
+    """
     return {k: v for k, v in step.params.items() if step.percent is None or k != "rate"}
 
 
 class UnknownRunError(LookupError):
-    """No run of this machine has the id."""
+    """No local run has this ID."""
 
 
 async def load_known_state(db: Database, experiment: Experiment, previous_run: str | None) -> KnownState:
-    """Return the newest baseline, unresolved tickets and repository events, with the runs that the file and
-    `previous_run` name. Live clusters come before simulated ones. Raises UnknownRunError for `previous_run`, and
-    StorageError."""
+    """Load the latest baseline, unresolved tickets, repository events and referenced runs.
+
+    Runs are referenced by the experiment file or by `previous_run`. Live clusters take precedence over simulated ones.
+
+    Raises:
+        UnknownRunError: `previous_run` does not exist.
+        StorageError: The database cannot be read.
+    """
     earlier_runs: list[str] = []
     names = list(experiment.context.get("previous_runs", ()))
     if previous_run:

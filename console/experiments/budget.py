@@ -1,4 +1,4 @@
-"""The cost of experiments: time, targets under a fault, and seconds outside a service level objective. Pure."""
+"""Pure functions that calculate an experiment's cost in time, target-seconds and seconds outside the SLO."""
 
 from __future__ import annotations
 
@@ -12,27 +12,27 @@ from console.model.experiment import Experiment, Sample
 from .criteria import measure_baseline
 from .run_state import RunState
 
-MAX_GAP_S = 5.0  # a longer time between two samples counts as unknown
+MAX_GAP_S = 5.0  # Any time beyond this between two samples counts as unknown.
 
 
 def calculate_min_seconds(e: Experiment) -> float:
-    """Return the shortest duration of a run that nothing ends early, in seconds: baseline and fault, no recovery."""
+    """Return the minimum seconds for a run that is not stopped early: baseline plus fault, excluding recovery."""
     method = sum(s.before_s + s.after_s for s in e.method)
     return e.baseline_s + max(method, e.duration_s if any(s.injects for s in e.method) else 0.0)
 
 
 def calculate_max_seconds(e: Experiment) -> float:
-    """Return the longest duration of a run in seconds, without its reverts."""
+    """Return the maximum duration of a run in seconds, excluding the time to revert."""
     return calculate_min_seconds(e) + e.recovery_s
 
 
 def calculate_max_target_seconds(e: Experiment) -> float:
-    """Return the most target-seconds of a run: its maximum number of targets times the duration of its fault."""
+    """Return a run's maximum target-seconds, which is its target limit times its fault duration."""
     return e.max_targets * e.duration_s
 
 
 def find_budget_excess(budget: Budget, spending: CampaignSpending, next_experiment: Experiment) -> str:
-    """Return why the next run must not begin, with the numbers; empty if it may."""
+    """Return why the next run would exceed the budget, or an empty string if it fits."""
     name = next_experiment.name
     min_s = calculate_min_seconds(next_experiment)
     targets = calculate_max_target_seconds(next_experiment)
@@ -55,17 +55,17 @@ def find_budget_excess(budget: Budget, spending: CampaignSpending, next_experime
 def calculate_spending(
     state: RunState, began: float, now: float, slo: Slo | None, speed: float = 1.0
 ) -> CampaignSpending:
-    """Return the cost of a run that began at `began`, running or ended, as of `now` (session seconds).
+    """Return the cost so far of a running or finished run. `began` and `now` are session times.
 
     Args:
-        speed: Session seconds per real second; faults expire on real time.
+        speed: Session seconds per real second. Needed because faults expire in real time.
     """
     bad, blind = calculate_seconds_outside(state.samples, slo) if slo is not None else (0.0, 0.0)
     return CampaignSpending(now - began, calculate_target_seconds(state, now, speed), bad, blind)
 
 
 def calculate_target_seconds(state: RunState, now: float, speed: float = 1.0) -> float:
-    """Return the target-seconds under a fault: from the injecting call until the revert began or the fault expired."""
+    """Return the target-seconds used, counting each injection until its revert began or it expired."""
     end = state.revert_began if state.revert_began is not None else now
     total = 0.0
     for injection in state.injections:
@@ -76,9 +76,9 @@ def calculate_target_seconds(state: RunState, now: float, speed: float = 1.0) ->
 
 
 def calculate_seconds_outside(samples: Sequence[Sample], slo: Slo) -> tuple[float, float]:
-    """Return the seconds outside the SLO, and the seconds for which that is unknown.
+    """Return the seconds spent outside the SLO and the seconds for which compliance is unknown.
 
-    A sample stands for the time since the sample before it, because it describes an interval that has just ended.
+    Each sample covers the time since the previous sample.
     """
     lowest = None if (before := measure_baseline(samples)) is None else before * slo.throughput_percent / 100
     bad = blind = 0.0
@@ -93,7 +93,7 @@ def calculate_seconds_outside(samples: Sequence[Sample], slo: Slo) -> tuple[floa
 
 
 def _is_within_slo(s: Sample, slo: Slo, lowest_ops: float | None) -> bool | None:
-    """Return whether a sample keeps to the SLO; one exceeded limit makes it False. None if nothing was measured."""
+    """Return whether a sample meets every measured SLO limit, or None if nothing was measured."""
     answers = [
         None if s.latency_ms is None else s.latency_ms <= slo.limits.latency_ms,
         None if s.errors_percent is None else s.errors_percent <= slo.limits.errors_percent,

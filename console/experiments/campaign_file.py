@@ -1,4 +1,4 @@
-"""Checks a campaign file: a list of experiments, a matrix, a budget. Every problem names file, line and field."""
+"""Validates a campaign file and expands its matrix into runs. Each problem reports its file, line and field."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ Matrix = dict[str, list[Any]]
 
 
 class AxisError(ValueError):
-    """An axis that the experiment does not have, or a value that it cannot take; the message is one line."""
+    """A matrix axis does not apply to the experiment, or its value is invalid."""
 
     def __init__(self, message: str, exit_code: ExitCode = ExitCode.USAGE, code: str = "INVALID") -> None:
         super().__init__(message)
@@ -43,18 +43,22 @@ class AxisError(ValueError):
 
 
 def list_combinations(matrix: Mapping[str, Sequence[Any]]) -> list[dict[str, Any]]:
-    """Return every combination, the last axis changing fastest; a single empty one if there are no axes."""
+    """Return every combination of axis values, with the last axis varying fastest.
+
+    No axes yield one empty combination.
+    """
     return [dict(zip(matrix, values, strict=True)) for values in itertools.product(*matrix.values())]
 
 
 def build_variant(e: Experiment, axes: Axes) -> Experiment:
-    """Return the experiment with these axes set. Raises AxisError."""
+    """Return the experiment with these axis values applied. Raises AxisError if one is invalid."""
     if not axes:
         return e
     raw: dict[str, Any] = copy.deepcopy(dict(e.raw))
     for axis, value in axes.items():
         _set_axis(e, raw, axis, value)
-    # The title is its own: the result of a variant must not count for the whole experiment, in trends or for widening.
+    # Give the variant a distinct title, so that its result does not count for the base experiment in trends or when
+    # widening the blast radius.
     raw["title"] = f"{e.title} [{format_item_name('', axes).strip()}]"
     result = check_experiment(ExperimentDocument(e.source, raw))
     if isinstance(result, Experiment):
@@ -100,7 +104,7 @@ def _set_parameter(e: Experiment, injecting_steps: list[dict[str, Any]], axis: s
 
 
 def check_campaign(document: ExperimentDocument, digest: str = "") -> Campaign | list[FileProblem]:
-    """Return the campaign, or every problem of the file in the order of its lines."""
+    """Return the validated campaign, or all problems sorted by line number."""
     checker = _Validator(document)
     campaign = checker.build_campaign(digest)
     if checker.problems:
@@ -109,7 +113,7 @@ def check_campaign(document: ExperimentDocument, digest: str = "") -> Campaign |
 
 
 class _Validator:
-    """Collects problems; a wrong field does not hide the next one."""
+    """Builds a campaign and collects all validation problems instead of stopping at the first."""
 
     def __init__(self, document: ExperimentDocument) -> None:
         self.document = document
@@ -143,7 +147,7 @@ class _Validator:
         )
 
     def _check_fields(self, path: str, table: Any, allowed_fields: Sequence[str]) -> Mapping[str, Any]:
-        """Return the mapping after a check of its field names; an empty one, with a problem, if it is no mapping."""
+        """Report unknown field names and return the mapping. If `table` is not a mapping, report that and return {}."""
         if not isinstance(table, dict):
             self.add_problem(path, f"expected a mapping with any of {', '.join(allowed_fields)}")
             return {}
@@ -156,7 +160,7 @@ class _Validator:
                 self.add_problem(f"{path}/{name}".lstrip("/"), f"unknown field; {hint}")
         return table
 
-    # -- experiments ------------------------------------------------------------------------------------------------
+    # Experiments
 
     def _read_items(self, budget: Budget) -> list[CampaignItem]:
         entries = self.data.get("experiments")
@@ -216,7 +220,7 @@ class _Validator:
         return items
 
     def _find_experiment(self, path: str, name: str, *, library_only: bool) -> Experiment | None:
-        """Find an experiment by its name in the library, or by its path relative to the campaign's folder."""
+        """Find an experiment by library name, or by path relative to the campaign file."""
         beside = Path(self.document.source).parent / name
         file = library.find_experiment(name) or (None if library_only else beside)
         if file is None or not text_file.has_file(file):
@@ -255,7 +259,7 @@ class _Validator:
                 axes[axis] = values
         return axes
 
-    # -- budget -----------------------------------------------------------------------------------------------------
+    # Budget
 
     def _read_budget(self) -> Budget:
         budget_fields = self._check_fields("budget", self.data.get("budget", {}), BUDGET_FIELDS)
@@ -317,13 +321,13 @@ class _Validator:
 
 
 def load_campaign(path: Path) -> Campaign | list[FileProblem]:
-    """Read and check a campaign file. Raises ReadingError if it cannot be read at all."""
+    """Read and validate a campaign file. Raises ReadingError if it is unreadable."""
     import hashlib
 
     document = read_document(path, "a campaign")
     try:
         digest = hashlib.sha256(text_file.read_file(path, caps.EXPERIMENT_FILE)).hexdigest()
-    except (OSError, caps.ExcessError) as error:  # the file changed since `read_document`
+    except (OSError, caps.ExcessError) as error:  # The file changed after `read_document`.
         raise ReadingError(f"{path}: {error}") from error
     return check_campaign(document, digest)
 
@@ -333,7 +337,7 @@ def _is_whole_number(value: Any) -> bool:
 
 
 def order_items(items: Sequence[CampaignItem]) -> list[CampaignItem]:
-    """Return the same items in order. Two experiments that widen each other stay where they are."""
+    """Order items so that each experiment runs after the one it widens. Items in a cycle keep their order."""
     remaining = list(items)
     campaign_items = list[CampaignItem]()
     while remaining:

@@ -1,7 +1,7 @@
-"""Checks an experiment file by Chaos Toolkit's own rules, and lists all complaints with the path of each field.
+"""Validates an experiment file with Chaos Toolkit's rules, and reports every error with its field path.
 
-The library stops at the first complaint, so each part is checked alone, and the whole file at the end. The checks
-import the modules that the file names, so they run in a process of their own (`chaoslib_child.py`).
+chaoslib stops at the first error, so each part is validated separately, followed by the whole file. Validation imports
+the modules that the file references, so it runs in a subprocess (see `chaoslib_child.py`).
 """
 
 from __future__ import annotations
@@ -15,16 +15,16 @@ from typing import Any
 from console.boundary.shapes import read_list, read_mapping
 from console.util.safe_output import clean_line
 
-FieldProblem = tuple[str, str]  # the field's path, as in `method/0/provider`, and a message
+FieldProblem = tuple[str, str]  # (field path such as `method/0/provider`, message)
 
 
 def list_complaints(experiment: Mapping[str, Any], variables: Mapping[str, Any]) -> list[FieldProblem]:
-    """Return every complaint of the library, in the file's order.
+    """Return all chaoslib validation errors, in file order.
 
-    No activity is run, but the modules that the file names are imported.
+    No activity is run, but the modules that the file references are imported.
 
     Args:
-        variables: `configuration` and `secrets` given with the command.
+        variables: The `configuration` and `secrets` passed on the command line.
     """
     problems = [
         *_check_top_level(experiment),
@@ -37,10 +37,10 @@ def list_complaints(experiment: Mapping[str, Any], variables: Mapping[str, Any])
 
 
 def _run_check(path: str, check: Callable[[], Any]) -> Iterator[FieldProblem]:
-    """Yield the exception of a check as a complaint. A file may hold anything, so a check may raise anything."""
+    """Run a check and yield any exception as a problem. Arbitrary input can make chaoslib raise any exception type."""
     try:
         check()
-    except Exception as error:  # noqa: BLE001 - the library does not expect null in place of an object
+    except Exception as error:  # noqa: BLE001 - chaoslib does not expect null instead of an object
         yield path, _describe_error(error)
 
 
@@ -155,12 +155,12 @@ def _check_activity(path: str, activity: Any) -> Iterator[FieldProblem]:
     yield from wrong
     limit = read_mapping(activity.get("provider")).get("timeout")
     if not wrong and limit is not None and not isinstance(limit, (int, float, list)):
-        # The library would only notice this while it runs the activity, during the fault.
+        # chaoslib would not detect this until it runs the activity, during the fault.
         yield f"{path}/provider/timeout", f"provider timeout must be a number of seconds, not {limit!r}"
 
 
 def _find_field(message: str, activity: Mapping[str, Any]) -> str:
-    """Return the field that a complaint is about, as far as its words tell, so that the line number is right."""
+    """Guess from an error message which field it refers to, so that the reported line number is accurate."""
     for words, field in (
         ("timeout", "timeout"),
         ("pause", "pauses"),
@@ -218,20 +218,20 @@ def _check_control(path: str, control: Any, names: list[Any]) -> Iterator[FieldP
     if provider.get("type") != "python":
         yield f"{path}/provider", f"unsupported control type {provider.get('type')!r}; only python is supported"
         return
-    # The library would run without the control, but its author relies on it.
+    # chaoslib would skip a control that fails to import, but the experiment's author relies on it.
     for _, message in _run_check(path, lambda: importlib.import_module(str(provider.get("module")))):
         yield f"{path}/provider/module", f"failed to import: {message}"
 
 
 def _check_whole(experiment: Mapping[str, Any], variables: Mapping[str, Any]) -> Iterator[FieldProblem]:
-    """Check the whole file, for complaints that no part has raised."""
+    """Validate the whole file, to catch errors that the per-part checks miss."""
     from chaoslib.experiment import ensure_experiment_is_valid
 
     given_configuration = variables.get("configuration") or {}
     kept_configuration = {
         k: v for k, v in read_mapping(experiment.get("configuration")).items() if k not in given_configuration
     }
-    # In a file null means that a field is absent, but the library would iterate over it.
+    # Null means that a field is absent, but chaoslib would try to iterate over it.
     whole_experiment = {k: v for k, v in experiment.items() if v is not None} | {
         "configuration": kept_configuration,
         "secrets": {},

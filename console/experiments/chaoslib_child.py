@@ -1,8 +1,8 @@
-"""Runs Chaos Toolkit's library over one experiment, in a process of its own that `chaoslib_runner.py` controls.
+"""The subprocess that runs chaoslib for one experiment, controlled by `chaoslib_runner.py`.
 
-Questions arrive on standard input and answers leave on standard output, one JSON object per line, each answer with the
-number of its question. Every question has its own thread, because activities may run in parallel. The process lives as
-long as the run, so that the experiment's modules and controls can keep their state between calls.
+It reads requests from stdin and writes responses to stdout, one JSON object per line, matched by ID. Requests run in
+separate threads because activities may run in parallel. The process lasts for the whole run, so the experiment's
+modules and controls keep their state between calls.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from .chaoslib_secrets import REDACTED_TEXT, ExperimentSecrets
 from .runtime_block import is_dry
 
 OWN_PROBES_MODULE = "console.experiments.chaostoolkit.probes"
-MAX_TEXT_LENGTH = 20_000  # characters of one text in an answer
+MAX_TEXT_LENGTH = 20_000  # Limit for each string in a response, in characters.
 _ERROR_NAMES = re.compile(r"^(?:[\w.]*(?:Error|Exception|Failed)\w*: )+")
 _SAMPLE_FIELDS = {
     "stores_up": "stores",
@@ -35,7 +35,7 @@ _SAMPLE_FIELDS = {
 
 
 def given(value: Any = None) -> Any:
-    """Return a measurement of the console. Raises ActivityFailed if there is none."""
+    """Return a value that the console has already measured. Raises ActivityFailed if it is None."""
     if value is None:
         from chaoslib.exceptions import ActivityFailed
 
@@ -44,7 +44,7 @@ def given(value: Any = None) -> Any:
 
 
 class OpenedExperiment:
-    """An opened experiment: its configuration, its secrets, its controls."""
+    """An experiment with its configuration, secrets and controls loaded."""
 
     def __init__(self, experiment: dict[str, Any], variables: Mapping[str, Any], dry: str) -> None:
         from chaoslib.caching import cache_activities
@@ -70,13 +70,11 @@ class OpenedExperiment:
         cache_activities(self.experiment)
 
     def start_controls(self) -> None:
-        """Configure the controls."""
         from chaoslib.control import initialize_controls
 
         initialize_controls(self.experiment, self.configuration, self.secrets, event_registry=self._events)
 
     def clean_up_controls(self) -> None:
-        """Let the controls clean up."""
         from chaoslib.control import cleanup_controls
 
         cleanup_controls(self.experiment)
@@ -88,7 +86,7 @@ class OpenedExperiment:
 
         resolved_activity = self._resolve_reference(activity)
         bare_activity = {k: v for k, v in resolved_activity.items() if k != "dry"}
-        # The protocol makes the pauses, because it can end one early.
+        # The protocol handles pauses itself, so that it can end them early.
         dry_mode = self.dry.value if self.dry else ""
         dry = self.dry if is_dry(resolved_activity, dry_mode) else Dry.PAUSE
         run = execute_activity(
@@ -97,7 +95,7 @@ class OpenedExperiment:
         return self._build_result(run, resolved_activity)
 
     def evaluate_hypothesis(self, sample: Mapping[str, Any], phase: str) -> dict[str, Any]:
-        """Run every probe with its own tolerance; the console's own probes are answered from `sample`."""
+        """Check every probe against its tolerance. Built-in probes take their values from `sample`."""
         from chaoslib.hypothesis import run_steady_state_hypothesis
 
         block = self.experiment["steady-state-hypothesis"]
@@ -117,7 +115,7 @@ class OpenedExperiment:
         return {"steady_state_met": state["steady_state_met"], "probes": results}
 
     def apply_controls(self, level: str, scope: str, path: str, state: Any) -> dict[str, Any]:
-        """Apply the controls of one level, before or after it."""
+        """Apply the `before` or `after` controls for one level."""
         from chaoslib.control import Control
 
         context = self._resolve_reference(find_activity(self.experiment, path)) if path else self.experiment
@@ -154,7 +152,7 @@ def find_activity(experiment: Mapping[str, Any], path: str) -> Any:
 
 
 def _redact_output(output: Any) -> Any:
-    """Redact an output except its exit code or HTTP status, which says whether the action succeeded."""
+    """Redact an output, but keep the exit code or HTTP status that shows whether the action succeeded."""
     if isinstance(output, Mapping) and isinstance(output.get("status"), int):
         return {k: v if k == "status" else REDACTED_TEXT for k, v in output.items()}
     return None if output is None else REDACTED_TEXT
@@ -174,7 +172,7 @@ def _answer_from_sample(probe: Any, sample: Mapping[str, Any]) -> Any:
 
 
 def _shorten_texts(value: Any) -> Any:
-    """Cut every text in a value at `MAX_TEXT_LENGTH`."""
+    """Recursively truncate every string in a value to `MAX_TEXT_LENGTH`."""
     if isinstance(value, str):
         return value[:MAX_TEXT_LENGTH]
     if isinstance(value, Mapping):
@@ -182,11 +180,11 @@ def _shorten_texts(value: Any) -> Any:
     return [_shorten_texts(v) for v in value] if isinstance(value, (list, tuple)) else value
 
 
-# -- questions and answers ------------------------------------------------------------------------------------------
+# Request handling
 
 
 class ToolkitServer:
-    """Answers questions about one experiment at a time."""
+    """Handles requests from the parent process for one experiment at a time."""
 
     def __init__(self, output: TextIO) -> None:
         self._output = output
@@ -194,7 +192,7 @@ class ToolkitServer:
         self._opened_experiment: OpenedExperiment | None = None
 
     def handle_question(self, question: Mapping[str, Any]) -> None:
-        """Answer a question, in a thread of its own unless all others must wait for it."""
+        """Handle a request. `check`, `open` and `close` block later requests, and all others run in a new thread."""
         if question["op"] in ("check", "open", "close"):
             self._handle_request(question)
         else:
@@ -208,7 +206,7 @@ class ToolkitServer:
             answer = operation(question)
         except InterruptExecution as error:
             answer = {"interrupted": str(error) or "a control interrupted the execution"}
-        except BaseException as error:  # noqa: BLE001 - an activity may raise SystemExit, and still needs an answer
+        except BaseException as error:  # noqa: BLE001 - a response is needed even if an activity raises SystemExit
             answer = {"error": _ERROR_NAMES.sub("", f"{error}") or type(error).__name__}
         line = json.dumps({"id": question["id"], **_shorten_texts(answer)}, default=str)
         with self._lock:
@@ -250,8 +248,8 @@ class ToolkitServer:
 
 
 def main() -> None:
-    """Answer until standard input ends. Activities print to standard error and have an empty standard input."""
-    sys.path.append(os.getcwd())  # for the modules beside the file; installed ones come first
+    """Serve requests until stdin closes. Activities get an empty stdin, and their stdout is redirected to stderr."""
+    sys.path.append(os.getcwd())  # Find local modules, but prefer installed ones.
     with os.fdopen(os.dup(0)) as questions, os.fdopen(os.dup(1), "w") as answers:
         null_fd = os.open(os.devnull, os.O_RDONLY)
         os.dup2(null_fd, 0)
@@ -259,7 +257,7 @@ def main() -> None:
         server = ToolkitServer(answers)
         for line in questions:
             server.handle_question(json.loads(line))
-    os._exit(0)  # ends threads that activities have left running
+    os._exit(0)  # Do not wait for threads that activities left running.
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""Builds Chaos Toolkit's journal of a run, with exactly its keys (chaostoolkit-lib 1.44), for its reports."""
+"""Builds a run's journal in the format of chaostoolkit-lib 1.44, so that Chaos Toolkit's report tools can read it."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ from console.reports.run_report import summarize_check
 
 from .chaoslib_secrets import remove_inline_secrets
 
-LIB_VERSION = "1.44.0"  # the version whose format is written
+LIB_VERSION = "1.44.0"  # The version whose journal format is written.
 
 
 def build_journal(run: Run) -> dict[str, Any]:
-    """Return the journal as data."""
+    """Return the journal as a JSON-serializable dict."""
     runtime = run.experiment.runtime
     before = run.steady_before if runtime.asks_before else None
     zero = run.samples[0].t if run.samples else 0.0
@@ -113,7 +113,7 @@ def _build_facts(run: Run) -> RunFacts:
 
 
 def _find_status(run: Run) -> str:
-    """Return the status in Chaos Toolkit's words, which call a failed gate or an unmeasured criterion `failed`."""
+    """Return the Chaos Toolkit status. A failed gate or an unmeasured criterion maps to `failed`."""
     state_before = run.hypothesis[0]
     is_gated = run.steady_before is False and state_before is not None and not state_before.met
     if run.refused and not is_gated:
@@ -124,7 +124,7 @@ def _find_status(run: Run) -> str:
 
 
 def _is_hypothesis_met(run: Run) -> bool | None:
-    """Return whether the hypothesis held after the method; None if it could not be tested."""
+    """Return whether the hypothesis held after the method, or None if it could not be tested."""
     if run.steady_before is not True or run.toolkit_status == "interrupted":
         return None
     state_after = run.hypothesis[1]
@@ -140,7 +140,7 @@ def _round_value(value: float | None) -> float | None:
 def _build_hypothesis_state(
     run: Run, is_met: bool | None, probed_state: HypothesisState | None
 ) -> dict[str, Any] | None:
-    """Return the steady state as the protocol measured it, with the answer of each probe in the file."""
+    """Return the journal entry for a steady-state check, including the result of each probe in the file."""
     if is_met is None:
         return None
     hypothesis = run.experiment.raw.get("steady-state-hypothesis")
@@ -162,7 +162,7 @@ def _build_hypothesis_state(
 
 
 def _build_revert_activity(mark: RunMark) -> PlayedActivity:
-    """Return the console's own revert as the rollback activity that the library's files have for it."""
+    """Represent the console's own revert as the `revert_all` rollback activity that library experiments declare."""
     provider = {"type": "python", "module": "console.experiments.chaostoolkit.actions", "func": "revert_all"}
     activity = {"type": "action", "name": mark.what, "provider": provider}
     return PlayedActivity(

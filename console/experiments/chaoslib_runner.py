@@ -1,8 +1,7 @@
-"""Runs other providers' activities, controls and hypotheses with Chaos Toolkit's library, in a process of its own.
+"""Runs third-party activities, controls and hypotheses with chaoslib in a subprocess (`chaoslib_child.py`).
 
-Nothing that an activity does or prints can block, break or impersonate the console; `chaoslib_child.py` is the other
-side. One process serves a run. If it does not answer in time, it is killed with all its children, and the next question
-starts a new one.
+The isolation keeps an activity from blocking, crashing or impersonating the console. Each run uses one subprocess. If a
+request times out, the subprocess and its children are killed, and the next request starts a new one.
 """
 
 from __future__ import annotations
@@ -27,18 +26,17 @@ from console.util.secrets import register_secret
 from .run_state import RunInterruptedError
 
 DEADLINE_S = 30.0
-START_TIMEOUT_S = 60.0  # for importing the library and the modules that the file names
-KILL_TIMEOUT_S = 2.0  # a process that is blocked on a dead mount survives SIGKILL
+START_TIMEOUT_S = 60.0  # Time to import chaoslib and the modules that the file references.
+KILL_TIMEOUT_S = 2.0  # A process blocked on a dead mount can survive SIGKILL.
 MAX_STDERR_BYTES_PER_S = 10_000_000
 CHILD_MODULE = f"{__package__}.chaoslib_child"
 _MAX_ANSWER_BYTES = 1 << 26
 
 
 class ToolkitProcess:
-    """One experiment in the other process.
+    """A client for the chaoslib subprocess of one experiment.
 
-    Args:
-        runtime: The options of the run.
+    The subprocess starts on the first request. Call `close` at the end of the run to stop it.
     """
 
     def __init__(self, experiment: Mapping[str, Any], runtime: Runtime | None = None) -> None:
@@ -53,16 +51,16 @@ class ToolkitProcess:
         self._is_open = False
 
     async def list_complaints(self) -> list[tuple[str, str]]:
-        """Return the library's complaints about the file, each with the path of its field. Raises RuntimeError."""
+        """Return chaoslib's validation errors as (field path, message) pairs. Raises RuntimeError on failure."""
         answer = await self._request(
             START_TIMEOUT_S, op="check", experiment=self._experiment, variables=self._get_variables()
         )
         return [(clean_line(path, 200), _format_line(message)) for path, message in answer["complaints"]]
 
     async def open(self) -> tuple[str, ...]:
-        """Load configuration, secrets and controls; the secrets are redacted from then on.
+        """Load the configuration, secrets and controls, and register the secrets for redaction.
 
-        Returns the configuration keys that could not be loaded. Raises RuntimeError.
+        Returns the configuration keys that could not be loaded. Raises RuntimeError on failure.
         """
         async with self._open_lock:
             if self._is_open and self._alive:
@@ -79,12 +77,14 @@ class ToolkitProcess:
             return tuple(clean_line(key, 120) for key in answer["lost"])
 
     async def perform_activity(self, activity: Mapping[str, Any], path: str = "") -> str:
-        """Run one activity and return its output as one line.
-
-        Raises RuntimeError with the reason if it failed, RunInterruptedError if a control ended it.
+        """Run one activity and return its output as a single line.
 
         Args:
-            path: Its place in the file, as in `method/0`.
+            path: The activity's location in the file, such as `method/0`.
+
+        Raises:
+            RuntimeError: The activity failed.
+            RunInterruptedError: A control interrupted the run.
         """
         _refuse_missing_command(activity.get("provider"))
         await self.open()
@@ -96,12 +96,12 @@ class ToolkitProcess:
         return _format_line(run.get("output"))
 
     async def evaluate_hypothesis(self, sample: Sample, phase: str = "before") -> HypothesisState | None:
-        """Run every probe of the file's own steady-state hypothesis; return None if it has none.
+        """Run the probes of the file's steady-state hypothesis, or return None if it has none.
 
-        The console's own probes are answered from `sample`, the latest measurements. Raises RuntimeError.
+        Built-in probes take their values from `sample`. Raises RuntimeError on failure.
 
         Args:
-            phase: Before, during or after the method.
+            phase: `before`, `during` or `after` the method.
         """
         declared_hypothesis = self._experiment.get("steady-state-hypothesis")
         probes = declared_hypothesis.get("probes") if isinstance(declared_hypothesis, Mapping) else None
@@ -117,15 +117,15 @@ class ToolkitProcess:
     async def apply_controls(
         self, level: str, scope: str, path: str = "", state: Mapping[str, Any] | None = None
     ) -> None:
-        """Apply the file's controls of a level (experiment, method, rollback, activity), `before` or `after` it.
+        """Apply the `before` or `after` controls for a level: experiment, method, rollback or activity.
 
-        Raises RuntimeError, or its subclass Interrupted.
+        Raises RuntimeError on failure, or RunInterruptedError if a control interrupts the run.
         """
         await self.open()
         await self._request(DEADLINE_S, op="control", level=level, scope=scope, path=path, state=state)
 
     async def close(self) -> None:
-        """Let the controls clean up, and end the process with all its children."""
+        """Run the controls' cleanup, then kill the subprocess and its children."""
         if self._alive:
             with contextlib.suppress(RuntimeError):
                 await self._request(DEADLINE_S / 3, op="close")
@@ -145,8 +145,8 @@ class ToolkitProcess:
         assert process.stdin is not None, "it was started with a pipe"
         try:
             process.stdin.write(json.dumps({"id": number, **question}, default=str).encode() + b"\n")
-            async with asyncio.timeout(seconds + 5):  # the library enforces the activity's own deadline
-                with contextlib.suppress(ConnectionError):  # the process has ended, which `_read_responses` reports
+            async with asyncio.timeout(seconds + 5):  # chaoslib enforces the activity's own timeout.
+                with contextlib.suppress(ConnectionError):  # `_read_responses` reports the process exit.
                     await process.stdin.drain()
                 reply: Mapping[str, Any] = await answer
         except TimeoutError as error:
@@ -185,17 +185,17 @@ class ToolkitProcess:
     async def _read_responses(self, process: asyncio.subprocess.Process) -> None:
         assert process.stdout is not None, "it was started with a pipe"
         async for line in process.stdout:
-            with contextlib.suppress(ValueError, TypeError, AttributeError):  # an activity may print to this pipe too
+            with contextlib.suppress(ValueError, TypeError, AttributeError):  # An activity may also write to this pipe.
                 reply = json.loads(line)
                 waiting_request = self._pending_requests.get(reply.get("id"))
                 if waiting_request is not None and not waiting_request.done():
                     waiting_request.set_result(reply)
         await process.wait()
-        if self._process is process:  # no new process has replaced it
+        if self._process is process:  # The process has not been replaced.
             self._fail_all(_format_line(self._last_error_line) or f"exit code {process.returncode}")
 
     async def _read_errors(self, process: asyncio.subprocess.Process) -> None:
-        """Read standard error, so that the process never blocks on it; its last line may say why the process ended."""
+        """Drain stderr so that the subprocess never blocks on it. Keep the last line, which may explain an exit."""
         assert process.stderr is not None, "it was started with a pipe"
         while chunk := await process.stderr.read(1 << 16):
             words = chunk.decode(errors="replace").strip().rpartition("\n")[2]
@@ -208,7 +208,7 @@ class ToolkitProcess:
                 future.set_result({"error": reason})
 
     async def _end_process(self, reason: str) -> None:
-        """End the process with all its children."""
+        """Kill the subprocess and its children, and fail all pending requests with `reason`."""
         process = self._process
         self._process = None
         self._is_open = False
@@ -228,26 +228,26 @@ class ToolkitProcess:
 
 
 async def perform_activity(experiment: Mapping[str, Any], activity: Mapping[str, Any]) -> str:
-    """Run one activity in a process of its own; see `ToolkitProcess.perform_activity`."""
+    """Run one activity in a temporary subprocess. See `ToolkitProcess.perform_activity`."""
     _refuse_missing_command(activity.get("provider"))
     async with contextlib.aclosing(_ClosingToolkit(ToolkitProcess(experiment))) as alone:
         return await alone.toolkit.perform_activity(activity)
 
 
 async def evaluate_hypothesis(experiment: Mapping[str, Any], sample: Sample) -> HypothesisState | None:
-    """Evaluate the file's hypothesis in a process of its own; see `ToolkitProcess.evaluate_hypothesis`."""
+    """Evaluate the hypothesis in a temporary subprocess. See `ToolkitProcess.evaluate_hypothesis`."""
     async with contextlib.aclosing(_ClosingToolkit(ToolkitProcess(experiment))) as alone:
         return await alone.toolkit.evaluate_hypothesis(sample)
 
 
 async def list_complaints(experiment: Mapping[str, Any], runtime: Runtime | None = None) -> list[tuple[str, str]]:
-    """Return the library's complaints about a file; see `ToolkitProcess.list_complaints`."""
+    """Validate an experiment in a temporary subprocess. See `ToolkitProcess.list_complaints`."""
     async with contextlib.aclosing(_ClosingToolkit(ToolkitProcess(experiment, runtime))) as alone:
         return await alone.toolkit.list_complaints()
 
 
 class _ClosingToolkit:
-    """A toolkit process for `aclosing`."""
+    """Adapts a `ToolkitProcess` for use with `contextlib.aclosing`."""
 
     def __init__(self, toolkit: ToolkitProcess) -> None:
         self.toolkit = toolkit
@@ -275,21 +275,21 @@ def _get_timeout(activity: Mapping[str, Any]) -> float:
 
 
 def _sum_pauses(activity: Mapping[str, Any]) -> float:
-    """Return the seconds that a probe of the hypothesis may pause; an unresolved variable counts as `DEADLINE_S`."""
+    """Return a probe's total pause time in seconds. An unresolved variable counts as `DEADLINE_S`."""
     pauses = activity.get("pauses")
     all_pauses: Sequence[Any] = list(pauses.values()) if isinstance(pauses, Mapping) else ()
     return sum(float(p) if isinstance(p, (int, float)) else DEADLINE_S for p in all_pauses)
 
 
 def _refuse_missing_command(provider: Any) -> None:
-    """Raise RuntimeError for a command that does not exist; the library would run a command named `None` instead."""
+    """Raise RuntimeError if the command does not exist. chaoslib would try to run a command named `None`."""
     path = provider.get("path") if isinstance(provider, Mapping) and provider.get("type") == "process" else None
     if isinstance(path, str) and "${" not in path and shutil.which(os.path.expanduser(path)) is None:
         raise RuntimeError(f"{_format_line(path)}: command not found")
 
 
 def _refuse_errors(activity: Mapping[str, Any], output: Any) -> None:
-    """Raise RuntimeError for a failed action; the library accepts any HTTP status and any exit code as a success."""
+    """Raise RuntimeError for a failed action. chaoslib treats any HTTP status or exit code as success."""
     if activity.get("type") != "action" or not isinstance(output, Mapping):
         return
     status = output.get("status")
@@ -302,6 +302,6 @@ def _refuse_errors(activity: Mapping[str, Any], output: Any) -> None:
 def _format_line(value: Any) -> str:
     if value is None:
         return ""
-    if isinstance(value, Mapping) and "status" in value:  # output of a process or an HTTP request
+    if isinstance(value, Mapping) and "status" in value:  # The output of a process or HTTP request.
         value = value.get("stdout") or f"status {value['status']}"
     return clean_line(" ".join(str(value).split()), 300)

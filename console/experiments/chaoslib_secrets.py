@@ -1,7 +1,7 @@
-"""Finds the secrets in an experiment's configuration and secrets, and the activities that receive them.
+"""Finds the secrets in an experiment and the activities that receive them.
 
-A secret of at least `MIN_SECRET_LENGTH` characters is redacted wherever it is written. Redacting a shorter one would
-destroy unrelated text, so the whole output of an activity that receives it is withheld instead.
+A secret of at least `MIN_SECRET_LENGTH` characters is redacted wherever it appears. Redacting a shorter one would
+mangle unrelated text, so the entire output of any activity that receives it is withheld instead.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ _VARIABLE_PATTERN = re.compile(r"\$\{(\w+)\}|\$(\w+)")
 
 
 class ExperimentSecrets:
-    """The values of `secrets`, and of the keys in `configuration` with a secret's name in the file."""
+    """An experiment's secret values: everything in `secrets`, plus `configuration` entries with secret-like names."""
 
     def __init__(
         self, configuration: Mapping[str, Any], secrets: Mapping[str, Any], declared_configuration: Mapping[str, Any]
@@ -38,13 +38,13 @@ class ExperimentSecrets:
         self._has_short_configuration = bool(self._short_names & {str(n) for n in configuration})
 
     def has_short_secret(self, activity: Any) -> bool:
-        """Return whether an activity receives a secret that is too short to be found in its output."""
+        """Return whether an activity receives a secret that is too short to redact from its output."""
         provider = activity.get("provider") if isinstance(activity, Mapping) else None
         if not self._short_names or not isinstance(provider, Mapping):
             return False
         groups = provider.get("secrets")
         requested_groups = {str(g) for g in groups} if isinstance(groups, (list, tuple)) else set()
-        python = provider.get("type") == "python"  # a Python activity may take the whole configuration
+        python = provider.get("type") == "python"  # Python activities can read the entire configuration.
         return bool(
             self._short_names & _find_variable_names(activity)
             or requested_groups & self._short_groups
@@ -53,7 +53,7 @@ class ExperimentSecrets:
 
 
 def remove_inline_secrets(experiment: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the file as it may be stored: without the secrets that are written in it as plain values."""
+    """Return a copy of the experiment that is safe to store, with plain-text secrets redacted."""
     whole_experiment = dict(experiment)
     if isinstance(whole_experiment.get("secrets"), Mapping):
         whole_experiment["secrets"] = {k: _hide_value(v) for k, v in whole_experiment["secrets"].items()}
@@ -66,9 +66,9 @@ def remove_inline_secrets(experiment: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def restore_inline_secrets(written_document: Mapping[str, Any], file: Mapping[str, Any]) -> dict[str, Any]:
-    """Return a stored file with the secrets that `remove_inline_secrets` removed, taken from the original file.
+    """Restore the secrets redacted by `remove_inline_secrets`, using the original file.
 
-    Raises KeyError if that does not have them any more.
+    Raises KeyError if the original no longer contains them.
     """
     return {
         k: _restore_value(v, file, k) if k in ("secrets", "configuration") else v for k, v in written_document.items()
@@ -84,13 +84,13 @@ def _restore_value(value: Any, holder: Any, key: str) -> Any:
 def _hide_value(value: Any) -> Any:
     if not isinstance(value, Mapping):
         return REDACTED_TEXT
-    if "type" in value:  # a reference to the secret, not the secret itself
+    if "type" in value:  # A reference to a secret, not the secret itself.
         return {k: REDACTED_TEXT if k == "default" else v for k, v in value.items()}
     return {k: _hide_value(v) for k, v in value.items()}
 
 
 def is_secret(name: str, value: Any) -> bool:
-    """Return whether a configuration key, or the environment variable it comes from, has the name of a secret."""
+    """Return whether a configuration key, or the environment variable it is read from, has a secret-like name."""
     key = str(value.get("key", "")) if isinstance(value, Mapping) else ""
     return bool(_SECRET_NAME_PATTERN.search(name) or _SECRET_NAME_PATTERN.search(key))
 
@@ -107,7 +107,7 @@ def _iterate_leaves(value: Any) -> Iterator[str]:
 
 
 def _find_variable_names(value: Any) -> set[str]:
-    """Return the name of every `${name}` in a value."""
+    """Return the names of all `${name}` and `$name` references in a value."""
     if isinstance(value, str):
         return {a or b for a, b in _VARIABLE_PATTERN.findall(value)}
     if isinstance(value, Mapping):

@@ -1,4 +1,4 @@
-"""Evaluates measurements: samples by the steady-state limits, and a run by criteria such as `throughput >= 60%`."""
+"""Checks samples against steady-state limits, and evaluates success criteria such as `throughput >= 60%`."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ _FAILURES_BY_DATA_STATUS = {DataStatus.PASSED: 0.0, DataStatus.FAILED: 1.0}
 
 
 def take_sample(cluster: Cluster, t: float, phase: str, incidents: Sequence[Incident], level: str) -> Sample:
-    """Return the present measurements of the cluster."""
+    """Take a sample of the cluster's current metrics."""
     stores = measures.measure_cluster("stores", cluster)
     members = measures.measure_cluster("members", cluster)
     names = {c for i in incidents if i.ended is None for c in i.components}
@@ -62,9 +62,9 @@ def take_sample(cluster: Cluster, t: float, phase: str, incidents: Sequence[Inci
 
 
 def list_deviations(samples: Sequence[Sample], limits: SteadyStateLimits) -> list[str]:
-    """Return why these samples are not a steady state, a message each; empty if they are.
+    """Return the reasons why these samples are not a steady state, or an empty list if they are.
 
-    A measure without any value is one of the reasons: without a baseline there is no experiment.
+    A metric with no values counts as a reason, because an experiment needs a baseline.
     """
     deviations = [message for m in measures.SAMPLED_MEASURES if (message := m.describe_deviation(samples, limits))]
     open_ones = sorted({c for s in samples[-1:] for c in s.deviating})
@@ -72,43 +72,41 @@ def list_deviations(samples: Sequence[Sample], limits: SteadyStateLimits) -> lis
 
 
 class CriterionError(ValueError):
-    """The criterion cannot be parsed; the message is one line."""
+    """A success criterion is invalid."""
 
 
 class RunMeasures(Struct, frozen=True):
-    """All quantities for criteria. Times in seconds since the injection; shares in percent of the baseline."""
+    """The run data that criteria are evaluated against. Durations are in seconds."""
 
     samples: Sequence[Sample]
     detection_s: float | None
     recovery_s: float | None
     incidents: int
-    affected: int  # components that deviated without being a target
+    affected: int  # Number of non-target components that deviated.
     loads: Sequence[MeasuredLoad] = ()
     effects: RunEffects = _NO_EFFECTS
-    revert_began: float | None = None  # on the clock of the samples
-    store_fault_s: float | None = None  # how long the fault has lasted, if it may have hit a store
+    revert_began: float | None = None  # Uses the same clock as the samples.
+    store_fault_s: float | None = None  # The fault's duration so far, if it may have hit a store.
     check: CheckState | None = None
     application_lag_s: float | None = None
     verification: Verification = NOT_VERIFIED
     impact: ImpactSummary = ImpactSummary()
-    raft: RaftSettings | None = None  # of the store with the longest election; None if they were not read
+    raft: RaftSettings | None = None  # From the store with the longest election timeout. None if not read.
 
 
 class CriterionMetric(Struct, frozen=True):
-    """A quantity that criteria can compare, with its unit and the function that reads it.
-
-    Without such a stall, only a client's own count lets the criterion pass.
-    """
+    """A metric that criteria can refer to, with its unit and the function that computes it."""
 
     unit: str
     help: str
     read_value: Callable[[RunMeasures], float | str | None]
-    # For a coverage, the samples in which PD must be up to date for a criterion to pass.
+    # For coverage metrics: returns the samples in which PD's data must be current for a criterion to pass.
     list_decisive: Callable[[RunMeasures], Sequence[Sample]] | None = None
-    # For the worst that a client felt, its value if the console's own reads stalled for so many seconds.
+    # For worst-case client metrics: returns the value implied by a read probe stall of the given seconds. Without such
+    # a stall, a criterion can pass only on numbers reported by a client.
     read_stall: Callable[[float], float] | None = None
-    explain: Callable[[RunMeasures], str] | None = None  # says what was found in this run, in place of `help`
-    # For a client metric, whether the load tool was down for too long to let a criterion pass.
+    explain: Callable[[RunMeasures], str] | None = None  # Describes this run's result, replacing `help`.
+    # For client metrics: returns whether the load tool was down for too long for a criterion to pass.
     lacks_load: Callable[[RunMeasures], bool] | None = None
 
 
@@ -125,14 +123,14 @@ def _build_fault_reader(field: str, pick: Callable[[Sequence[float]], float]) ->
 
 
 def _list_late_samples(m: RunMeasures) -> list[Sample]:
-    """Return the samples of the second half of the fault, after the first reactions.
+    """Return the samples from the second half of the fault, after the initial failover.
 
-    The phase of the fault lasts until its revert is verified. Samples since the revert began are left out, because
-    they show a cluster that recovers, with clients that catch up.
+    The fault phase lasts until the revert is verified. Samples taken after the revert began are excluded, because they
+    show the cluster recovering and clients catching up.
     """
     fault = [s for s in m.samples if s.phase == "fault"]
     injected_samples = _list_injected_samples(m)
-    # A revert may outlast a short fault.
+    # The revert may take longer than a short fault.
     return injected_samples[len(fault) // 2 :] or injected_samples[len(injected_samples) // 2 :]
 
 
@@ -154,7 +152,7 @@ def _is_tool_mostly_down(m: RunMeasures) -> bool:
 
 
 def measure_baseline(samples: Sequence[Sample]) -> float | None:
-    """Return the median throughput before the injection in operations per second."""
+    """Return the median throughput before the injection, in operations per second."""
     values = [s.ops for s in samples if s.phase == "baseline" and s.ops is not None]
     return statistics.median(values) if values else None
 
@@ -169,7 +167,7 @@ def _build_share_reader(read_value: Callable[[RunMeasures], float | None]) -> Ca
 
 
 def _build_last_reader(field: str) -> Callable[[RunMeasures], float | None]:
-    """Build a reader for the last sample of the recovery."""
+    """Build a reader that returns a field's last value in the recovery phase."""
 
     def read_value(m: RunMeasures) -> float | None:
         values = [v for s in m.samples if s.phase == "recovery" and (v := getattr(s, field)) is not None]
@@ -179,14 +177,14 @@ def _build_last_reader(field: str) -> Callable[[RunMeasures], float | None]:
 
 
 def _find_longest_move(m: RunMeasures) -> float | None:
-    """Return the longest move that began with the fault or later; balancing goes on after the revert."""
+    """Return the longest rebalancing period since the fault began, including any that continues after the revert."""
     later_samples = [s for s in m.samples if s.phase != "baseline" and s.moving_s is not None]
     by_operators = [min(s.moving_s or 0.0, s.t - later_samples[0].t) for s in later_samples]
     return max([*by_operators, *_list_placement_changes(m.samples)], default=None)
 
 
 def _list_placement_changes(samples: Sequence[Sample]) -> list[float]:
-    """Return for how many seconds the stores' counts had been changing, at each sample after the baseline."""
+    """Return, for each sample after the baseline, how many seconds the stores' counts had been changing."""
     durations = list[float]()
     series = MoveSeries()
     phase = "baseline"
@@ -209,7 +207,7 @@ def _find_worst_level(m: RunMeasures) -> str | None:
 def _build_steps_reader(
     read_load: Callable[[MeasuredLoad], float | None], pick: Callable[[Sequence[float]], float]
 ) -> Callable[[RunMeasures], float | None]:
-    """Build a reader for the load steps except the peak; it returns None if one of them was not measured."""
+    """Build a reader over all load steps except the peak. The reader returns None if any step was not measured."""
 
     def read_steps(m: RunMeasures) -> float | None:
         values = [read_load(load) for load in m.loads if load.percent is not None]
@@ -246,7 +244,7 @@ def _build_oracle_metric(oracle: Oracle) -> CriterionMetric:
     )
 
 
-CHECK_METRICS: Mapping[str, CriterionMetric] = {  # a criterion on one of these starts the consistency check
+CHECK_METRICS: Mapping[str, CriterionMetric] = {  # A criterion on any of these starts the consistency check.
     "violations": CriterionMetric("", "1 if the consistency check found a violation", _count_violations),
     "write_gap": CriterionMetric(
         "s",
@@ -324,7 +322,7 @@ CRITERION_METRICS: Mapping[str, CriterionMetric] = {
         "%",
         "minimum leader coverage of regions, second half of the fault",
         _build_late_reader("coverage_percent", min),
-        lambda m: _list_injected_samples(m)[-1:],  # elections may reach into the second half
+        lambda m: _list_injected_samples(m)[-1:],  # Elections may extend into the second half.
     ),
     "rebalance": CriterionMetric(
         "%",
@@ -361,7 +359,7 @@ CRITERION_METRICS: Mapping[str, CriterionMetric] = {
 
 
 class Criterion(Struct, frozen=True):
-    """A comparison: `metric`, `op` and `value`."""
+    """A success criterion that compares a metric with a value, such as `recovery < 30s`."""
 
     metric: str
     op: str
@@ -394,11 +392,11 @@ class Criterion(Struct, frozen=True):
         return CriterionVerdict(str(self), _format_value(actual, metric.unit), passed, meaning)
 
     def _find_noise_reason(self, measures: RunMeasures) -> str:
-        """Return why a coverage that passes may be PD's state from before the fault; empty if it can be trusted."""
+        """Return why a passing coverage value may be based on stale PD data, or an empty string if it is reliable."""
         list_decisive = CRITERION_METRICS[self.metric].list_decisive
-        if list_decisive is None or self.op in ("<", "<="):  # outdated leaders only make a coverage too high
+        if list_decisive is None or self.op in ("<", "<="):  # Stale leaders can only make coverage too high.
             return ""
-        election_s = (measures.raft or RaftSettings()).max_election_s  # a new leader reports to PD at once
+        election_s = (measures.raft or RaftSettings()).max_election_s  # A new leader reports to PD immediately.
         if measures.store_fault_s is not None and measures.store_fault_s < election_s:
             return f"PD takes up to {election_s:g}s to detect lost leaders, and the fault was shorter"
         for sample in list_decisive(measures):
@@ -417,18 +415,18 @@ _DATA_CRITERION = Criterion(VERIFY_METRIC, "=", 0.0)
 
 
 def is_counted_by_client(samples: Sequence[Sample]) -> bool:
-    """Return whether every throughput in these samples can show the worst that a client saw."""
+    """Return whether all throughput values come from clients. Store metrics cannot show worst-case client impact."""
     return all(sample.counted_by != Source.STORES for sample in samples if sample.ops is not None)
 
 
 def _find_deciding_stall(measures: RunMeasures) -> float | None:
-    """Return the longest stall of the read probes, which counts only where client traffic can miss one."""
+    """Return the longest read probe stall. Such stalls are recorded only where client traffic could miss them."""
     stalls = measures.impact.select(ImpactType.STALLED)
     return max((stall.seconds for stall in stalls if stall.source is Source.PROBES), default=None)
 
 
 def parse_criterion(text: str) -> Criterion:
-    """Parse one criterion. Raises CriterionError with the reason."""
+    """Parse a criterion. Raises CriterionError if it is invalid."""
     match = _CRITERION_PATTERN.fullmatch(str(text).strip())
     if match is None:
         raise CriterionError(f"{text!r}: expected METRIC <, <=, >, >= or = VALUE")
@@ -450,14 +448,14 @@ def parse_criterion(text: str) -> Criterion:
 
 
 def add_application_criteria(texts: Sequence[str], within_s: float, *, verifies: bool) -> tuple[str, ...]:
-    """Add criteria on the app's lag and data, unless the file has its own. Raises CriterionError."""
+    """Add default criteria for app lag and data verification, unless already present. Raises CriterionError."""
     defaults = [Criterion(LAG_METRIC, "<=", within_s), *([_DATA_CRITERION] if verifies else [])]
     metrics = {parse_criterion(text).metric for text in texts}
     return (*texts, *(str(criterion) for criterion in defaults if criterion.metric not in metrics))
 
 
 def evaluate_verification(verification: Verification) -> CriterionVerdict:
-    """Return the result of the verify command as a criterion, for reports and JUnit."""
+    """Convert the verify command's result to a criterion verdict, for reports and JUnit."""
     meaning = CRITERION_METRICS[VERIFY_METRIC].help
     if (failures := _FAILURES_BY_DATA_STATUS.get(verification.status)) is None:
         return CriterionVerdict(str(_DATA_CRITERION), verification.status.label, None, meaning)
@@ -487,6 +485,7 @@ def _compare(actual: float | str, op: str, limit: float | str) -> bool:
 def _format_value(value: float | str, unit: str) -> str:
     if isinstance(value, str):
         return value
-    # Runs store this text and are compared by it, so the space stays. `compact_units` removes it for display.
+    # Keep the space before the unit, because stored runs are compared by this text. `compact_units` removes it for
+    # display.
     text = f"{value:.1f}".removesuffix(".0")
     return f"{text}{unit}" if unit == "%" else f"{text} {unit}".strip()

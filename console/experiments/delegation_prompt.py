@@ -1,7 +1,7 @@
-"""Drafts an experiment file from a written request (Markdown). It takes over what the text says, lists what is missing,
-and guesses nothing. Headings and fields may come in any order; `brief.py` writes such a text.
+"""Drafts an experiment file from a request written in Markdown, such as a brief from `brief.py`.
 
-People write a field as a heading, as `**Name:** value`, as `- Name: value`, or as a name with a list below it.
+The draft uses what the text states and lists missing fields instead of guessing them. Fields may appear in any order,
+as a heading, as `**Name:** value`, as `- Name: value`, or as a name followed by a list.
 """
 
 from __future__ import annotations
@@ -38,12 +38,12 @@ MAX_LINE_LENGTH = 2000
 _HEADING = re.compile(r"\s{0,3}#{1,6}\s+(.+)")
 _ITEM_MARK = re.compile(r"(\s*)(?:[-*+]|\d+[.)])\s+(?:\[[ xX]\]\s+)?")
 _LABEL = re.compile(r"([A-Za-z][\w-]*(?: [\w-]+){0,4}):(?:\s+|$)")
-_NEXT_LABEL = re.compile(r"(?<=\.)\s+(?=[A-Z][a-z]+(?: [a-z]+)?: )")  # in `Type: Data. Scope: load.`
+_NEXT_LABEL = re.compile(r"(?<=\.)\s+(?=[A-Z][a-z]+(?: [a-z]+)?: )")  # Splits `Type: Data. Scope: load.`
 _SECTION_NAME = re.compile(
     r"(?i)context|background|objective|hypothesis|failure injection|safety(?: constraints)?|files|expected output"
     r"|success criteria|rollback(?: plan)?|abort(?: if| conditions)|blast radius|duration|environment|monitoring"
 )
-_ONE_LINE_LABEL = re.compile(r"(?i)on[ _-]call(?: contact)?")  # a line below it is no part of the name
+_ONE_LINE_LABEL = re.compile(r"(?i)on[ _-]call(?: contact)?")  # These labels never continue on the next line.
 _TITLE_PREFIX = re.compile(r"(?i)^(brief|task|(chaos )?experiment)\s*:\s*")
 _HYPOTHESIS_PATTERN = re.compile(r"\bwhen\b[^.]{0,500}\bshould\b(?:[^.]|\.\d)*", re.IGNORECASE)
 _SECONDS_PATTERN = re.compile(r"\b(\d{1,4}(?:\.\d+)?)[\s-]*(s|sec|seconds?|min|minutes?)\b", re.IGNORECASE)
@@ -70,7 +70,7 @@ _COUNT_BY_WORD = {"single": 1, "one": 1, "two": 2, "three": 3, "four": 4, "five"
 _SPELT_TIME = re.compile(rf"(?i)(?<!ty[ -])\b({'|'.join(_COUNT_BY_WORD)})(?= (?:second|minute))")
 _COUNT_PATTERN = re.compile(rf"(?i)(?:at most |only |an? )*({'|'.join(_COUNT_BY_WORD)}|\d{{1,3}})\b(?!\s*%)")
 _AFTER_RESTORE = re.compile(r"(?i)\s+(?:after|once) (?:the )?(?:\w+ (?:is |was )?)?(?:restor\w+|revert|rollback)")
-# Plain words in a condition, and the console's own for them.
+# Patterns for plain-English phrases in a condition, and their replacements in criterion syntax.
 _PLAIN_WORDS = (
     (r"^the ", ""),
     (r"error rate", "errors"),
@@ -89,14 +89,14 @@ _PLAIN_WORDS = (
     (r"at least", ">="),
 )
 _INJECTION_FIELD = r".*injection.*"
-_FIGURE_PATTERN = re.compile(r"[<>=]|(?<![\w-])\d")  # an expected output without one is a deliverable
+_FIGURE_PATTERN = re.compile(r"[<>=]|(?<![\w-])\d")  # An expected output with no match is a deliverable.
 _TASK_PATTERN = re.compile(r"(?i)\s*(?:as [\w -]{1,40}, )?((?:test|validate|verify) .+?)(?: by |\.\s|\.?$)")
 _BUSIEST_PATTERN = re.compile(r"(?i)\b(?:busiest|(?:highest|most)[ -](?:utili[sz]ed|loaded))\b")
 _INFRASTRUCTURE_FAMILIES = ("process", "network", "resource")
 
 
 def find_in_sentences(field: str, text: str) -> list[str]:
-    """Return the part of each sentence that states a field: injection, abort, expectation or environment."""
+    """Return the sentence fragments that state a field: injection, abort, expectation or environment."""
     sentences = (s.strip(" -*.!") for s in _SENTENCE_END.split(text[:MAX_TEXT_LENGTH]))
     matches = (re.match(_PATTERN_BY_FIELD[field], message, re.IGNORECASE) for message in sentences)
     return [match[1] for match in matches if match]
@@ -104,30 +104,30 @@ def find_in_sentences(field: str, text: str) -> list[str]:
 
 @dataclass
 class PromptField:
-    """A heading or a label."""
+    """A heading or label in a request, with the text under it."""
 
     name: str
-    heading: PromptField | None = None  # of a label, the heading above it
-    # All text that belongs to it, `items`: those lines that are entries of a list.
+    heading: PromptField | None = None  # For a label, the heading above it.
+    # `lines` holds all of the field's text, and `items` only the list entries.
     lines: list[str] = field(default_factory=list)
     items: list[str] = field(default_factory=list)
-    used: bool = False  # whether anybody has asked for it
+    used: bool = False  # Whether the draft has consumed this field.
 
     @property
     def text(self) -> str:
-        """All of its lines as one."""
+        """All lines joined into one string."""
         return " ".join(self.lines)
 
 
 class PromptFields:
-    """The title and the fields of a request."""
+    """Parses a request into its title and fields."""
 
     def __init__(self, text: str) -> None:
         self.title = ""
         self.text = text
         self._heading = PromptField("")
         self._fields = [self._heading]
-        self._label: PromptField | None = None  # the label that the next lines may continue
+        self._label: PromptField | None = None  # The label that the next lines may continue.
         self._label_depth = -1
         lines = text.splitlines()
         self.is_cut = len(lines) > MAX_LINES
@@ -166,7 +166,7 @@ class PromptFields:
                     self._label_depth = depth
 
     def _find_fields(self, pattern: str, keep: bool = False) -> list[PromptField]:
-        """Return the fields whose whole name matches, in any letter case."""
+        """Return the fields whose full name matches the pattern, ignoring case."""
         matching_fields = [
             f for f in self._fields if f.lines and re.fullmatch(pattern, re.sub("[_-]", " ", f.name.lower()))
         ]
@@ -175,20 +175,20 @@ class PromptFields:
         return matching_fields
 
     def find_text(self, pattern: str, *, keep: bool = False) -> str:
-        """Return the text of the fields of such a name.
+        """Return the text of the fields whose name matches the pattern.
 
         Args:
-            keep: Only a word is taken, so they still count as unused.
+            keep: Leave the fields marked as unused, because the caller needs only part of the text.
         """
         return " ".join(f.text for f in self._find_fields(pattern, keep))
 
     def list_entries(self, pattern: str) -> list[str]:
-        """Return the lists in the fields of such a name, or else their parts between semicolons."""
+        """Return the list items of the matching fields. A field without a list is split at semicolons."""
         entries = (entry for f in self._find_fields(pattern) for entry in f.items or f.text.split(";"))
         return list(dict.fromkeys(filter(None, (clean_line(entry, 300).strip(" .") for entry in entries))))
 
     def list_unused(self) -> list[str]:
-        """Return the lines that belong to no field that was asked for, each after the name of its heading."""
+        """Return the text that no lookup has consumed, prefixed with its heading."""
         used_fields = [f for f in self._fields if f.used]
         taken_lines = {line for f in used_fields for line in (*f.lines, f"{f.name}:", f"{f.name}: {f.lines[0]}")}
         unused_fields = []
@@ -200,17 +200,17 @@ class PromptFields:
 
 
 class ExperimentDraft(Struct, frozen=True):
-    """A drafted experiment."""
+    """A drafted experiment file, with its gaps and notes for the author."""
 
     data: dict[str, Any]
-    gaps: tuple[str, ...]  # one line per field that is missing or was not understood
-    # One per part of the request that stands in the description because it has no field, and per derived field.
+    gaps: tuple[str, ...]  # One line per field that is missing or was not understood.
+    # One line per inferred field, and per part of the request that was moved to the description.
     notes: tuple[str, ...] = ()
 
 
 def draft_experiment(text: str) -> ExperimentDraft:
-    """Return the experiment that a request describes."""
-    text = strip_unprintable(text).replace("\N{NO-BREAK SPACE}", " ")  # as pasted from a terminal or a chat
+    """Draft an experiment from the text of a request."""
+    text = strip_unprintable(text).replace("\N{NO-BREAK SPACE}", " ")  # Common in text pasted from a terminal or chat.
     prompt = PromptFields(text)
     own_block = _read_required_fields(prompt, " ".join(text[:50_000].split()))
     kind = _find_kind(prompt)
@@ -258,7 +258,7 @@ def draft_experiment(text: str) -> ExperimentDraft:
 
 
 def _derive_fields(own_block: dict[str, Any], kind: str | None) -> dict[str, Any]:
-    """Return the fields that follow from others: the type of a fault that changes no data, and the smallest radius."""
+    """Infer the experiment type for faults that change no data, and the minimum blast radius."""
     derived_fields: dict[str, Any] = {}
     if kind is not None and FAULTS[kind].family in _INFRASTRUCTURE_FAMILIES:
         derived_fields["experiment_type"] = "Infrastructure"
@@ -268,7 +268,7 @@ def _derive_fields(own_block: dict[str, Any], kind: str | None) -> dict[str, Any
 
 
 def _read_required_fields(prompt: PromptFields, full_text: str) -> dict[str, Any]:
-    """Return the required fields of the console's block, FILL IN where the request is silent."""
+    """Return the required extension fields, with FILL IN for those that the request does not specify."""
     match = _HYPOTHESIS_PATTERN.search(full_text)
     hypothesis = prompt.find_text("hypothesis").strip('"') or (match[0] if match else "")
     environment = prompt.find_text(r"(\w+ )?environment") or " ".join(find_in_sentences("environment", prompt.text))
@@ -286,11 +286,11 @@ def _read_required_fields(prompt: PromptFields, full_text: str) -> dict[str, Any
 
 
 def _read_optional_fields(prompt: PromptFields, gaps: list[str]) -> dict[str, Any]:
-    """Return the optional fields, and add a gap for each condition that cannot be checked."""
+    """Return the optional fields. Each condition that cannot be parsed is added to `gaps`."""
 
     def parse_all(name: str, entries: list[str], parse: Callable[[str], object]) -> list[str]:
         understood = []
-        joint = r",? or " if name == "abort_if" else r",? and "  # each part then holds by itself
+        joint = r",? or " if name == "abort_if" else r",? and "  # Each part is then an independent condition.
         for entry in (part for entry_text in entries for part in _split_conditions(entry_text, joint)):
             condition = _translate_condition(entry)
             try:
@@ -328,7 +328,7 @@ def _read_optional_fields(prompt: PromptFields, gaps: list[str]) -> dict[str, An
 
 
 def _split_conditions(text: str, joint: str) -> list[str]:
-    """Split a text into conditions if each part has a figure."""
+    """Split text into separate conditions, but only if every part contains a number."""
     parts = re.split(joint, text)
     return parts if all(re.search(r"\d", _write_times_in_digits(part)) for part in parts) else [text]
 
@@ -338,7 +338,7 @@ def _find_injection(prompt: PromptFields) -> str:
 
 
 def _find_params(kind: str, text: str) -> dict[str, int]:
-    """Return the strength of the fault, if the text has exactly one figure in the unit of its first parameter."""
+    """Return the fault's first parameter if the text contains exactly one number with that parameter's unit."""
     for param in FAULTS[kind].params[:1]:
         unit = re.escape(param.unit.partition(" ")[0])
         if (
@@ -350,7 +350,7 @@ def _find_params(kind: str, text: str) -> dict[str, int]:
 
 
 def _translate_condition(text: str) -> str:
-    """Return a condition in the console's words: `Recovery time < 2 minutes` is `recovery < 120s`."""
+    """Translate a condition to criterion syntax, so `Recovery time < 2 minutes` becomes `recovery < 120s`."""
     text = _write_times_in_digits(text)
     for plain_word, console_word in _PLAIN_WORDS:
         text = re.sub(rf"(?i)\b(?:{plain_word})\b", console_word, text)
@@ -367,13 +367,13 @@ def _to_seconds(time: re.Match[str]) -> float:
 
 
 def _find_choice(text: str, choices: tuple[str, ...]) -> str:
-    """Return the choice that a text begins with, or the only one that it names."""
+    """Return the choice that the text starts with, or the only one that it mentions."""
     places = {choice: at for choice in choices if (at := _find_word(choice.lower(), text.lower())) >= 0}
     return next((choice for choice, position in places.items() if position == 0 or len(places) == 1), "")
 
 
 def _find_duration(prompt: PromptFields, full_text: str) -> float | None:
-    """Return the seconds of the fault. A field for them decides alone: other times are limits of other things."""
+    """Return the fault duration in seconds. A duration field takes precedence over any other time in the text."""
     duration_match = re.search(r"(?i)\b(?:for|lasts) \d.{0,20}|\d+ ?s of fault", _write_times_in_digits(full_text))
     stated_duration = prompt.find_text(r"(\w+ )?duration")
     first_lasting = duration_match[0] if duration_match else ""
@@ -390,22 +390,22 @@ def _find_target_count(prompt: PromptFields, full_text: str) -> int | None:
 
 
 def _find_kind(prompt: PromptFields) -> str | None:
-    """Return the first fault kind that is named in the field, sections or title about the fault."""
+    """Return the first fault type mentioned in the fault field, injection section, title or objective."""
     names = {**{name: name for name in FAULTS}, **_KIND_BY_SYNONYM}
-    # The failure types `latency` and `crash` are classes of faults, so any other word about the fault says more.
+    # The failure types `latency` and `crash` are broad categories, so prefer any more specific term.
     injection = _find_injection(prompt)
     without_class = re.sub(r"(?i)failure type: (latency|crash)\b", "", injection)
     for text in (prompt.find_text("fault"), without_class, injection, prompt.title, prompt.find_text("objective")):
         if places := [(at, kind) for name, kind in names.items() if (at := _find_word(name, text.lower())) >= 0]:
-            return str(min(places)[1])  # a plain str, because it is written to a file
+            return str(min(places)[1])  # A plain str, because it is written to a file.
     return None
 
 
 def _find_target(prompt: PromptFields) -> str:
-    """Return a selector or a component, from its field or else from the section about the fault."""
+    """Return the target selector or component from the target field, or else from the injection section."""
     text = prompt.find_text("target|(target )?component", keep=True) or _find_injection(prompt)
     component = _COMPONENT_PATTERN.search(text)
-    # `the store with the most leaders`.
+    # Also match natural phrasing, such as `the store with the most leaders`.
     spoken = _BUSIEST_PATTERN.sub("hottest store", text.lower()).replace(" the ", " ")
     named_roles = [r for r in ROLES_BY_SELECTOR if _find_word(r, spoken) >= 0]
     if not named_roles and not component:

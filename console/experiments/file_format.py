@@ -1,4 +1,4 @@
-"""The console's extension to the Chaos Toolkit file format: its fields, and functions that write its parts."""
+"""Defines the console's extension to the Chaos Toolkit file format, and helpers that build parts of a file."""
 
 from __future__ import annotations
 
@@ -48,15 +48,15 @@ KNOWN_FIELDS = {
     "lab",
     "set_online",
 }
-FILL_IN = "FILL IN"  # the value of fields that an import could not fill
-STALE_READS = "stale-reads"  # a value of `consistency`
-# The phases of an abort condition.
+FILL_IN = "FILL IN"  # Placeholder for fields that an import could not fill.
+STALE_READS = "stale-reads"  # A value for the `consistency` field.
+# The phases in which an abort condition can apply.
 FAULT_PHASE = "fault"
 RESTORE_PHASE = "after_restore"
 
 
 def add_approval(document: ExperimentDocument, approver: str) -> ExperimentDocument:
-    """Return the file with the name of the person who approves this run, added to any name in the file."""
+    """Return the document with `approver` appended to its `approved_by` field."""
     extensions = document.data.get("extensions")
     if not approver or not isinstance(extensions, list):
         return document
@@ -69,7 +69,7 @@ def add_approval(document: ExperimentDocument, approver: str) -> ExperimentDocum
 
 
 def add_lab(data: Mapping[str, Any], spec: ScratchSpec) -> dict[str, Any]:
-    """Return a checked file so that it describes this scratch lab."""
+    """Return a validated experiment with a `lab` block that describes this scratch lab."""
     lab = {"stores": spec.stores, "version": spec.version, "set": list(spec.settings)}
     lab |= {key: count for key, count in (("tidb", spec.tidb), ("zones", spec.zones)) if count}
     blocks = map(read_mapping, data["extensions"])

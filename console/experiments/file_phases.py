@@ -1,6 +1,6 @@
-"""Plays a file's own hypothesis and rollbacks as its strategies demand.
+"""Runs an experiment file's own hypothesis and rollbacks according to its runtime strategies.
 
-The console's injections are not among the rollbacks: the console always reverts those first.
+The console's injections are handled separately, and are always reverted before these rollbacks.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ MarkListener = Callable[[str, str], None]
 
 
 class FileHypothesis:
-    """Evaluates the hypothesis and stores the results in the run's state. `stop` ends the method."""
+    """Evaluates the file's hypothesis and records the results in the run state. Calls `stop` to end the method."""
 
     def __init__(self, state: RunState, context: RunContext, stop: Callable[[], None]) -> None:
         self._state = state
@@ -30,12 +30,12 @@ class FileHypothesis:
         self._runtime = state.experiment.runtime
 
     async def evaluate_before(self) -> list[str]:
-        """Return why the hypothesis does not hold before the method; empty if it does, is absent or is not tested."""
+        """Return why the hypothesis fails before the method. Empty if it holds, is absent or is skipped."""
         self._state.hypothesis_due = True
         return await self._evaluate_once(BEFORE_METHOD) if self._runtime.asks_before else []
 
     async def evaluate_repeatedly(self) -> None:
-        """Evaluate the hypothesis repeatedly until cancelled; with `fail_fast` the first failure ends the method."""
+        """Evaluate the hypothesis periodically until canceled. With `fail_fast`, the first failure stops the method."""
         run_state = self._state
         while True:
             try:
@@ -55,8 +55,8 @@ class FileHypothesis:
     async def evaluate_after(self) -> None:
         """Evaluate the hypothesis after the method and before the file's rollbacks.
 
-        If the console has just reverted a fault of its own, the cluster may need time to recover, so `evaluate_again`
-        does it later.
+        If the console has just reverted a fault and the file has no rollbacks, the evaluation is left to
+        `evaluate_again`, which gives the cluster time to recover.
         """
         state = self._state
         due = self._runtime.asks_after and state.hypothesis_due and state.steady_before is True
@@ -67,7 +67,7 @@ class FileHypothesis:
         state.deviated = "; ".join(await self._evaluate_once(AFTER_METHOD))
 
     async def evaluate_again(self) -> list[str]:
-        """Return why the hypothesis does not hold after the revert; empty once it holds or is not to be evaluated."""
+        """Return why the hypothesis fails after the revert. Empty once it holds, or if it is skipped."""
         state = self._state.hypothesis[AFTER_METHOD]
         if not self._runtime.asks_after or not self._injects or (state is not None and state.met):
             return []
@@ -89,10 +89,10 @@ class FileHypothesis:
 
 
 def must_play(strategy: str, status: str, deviated: bool) -> bool:
-    """Return whether rollbacks are played, by Chaos Toolkit's rule.
+    """Return whether to run the rollbacks, following Chaos Toolkit's rollback strategies.
 
     Args:
-        status: As in `RunState.toolkit_status`.
+        status: The value of `RunState.toolkit_status`.
     """
     if strategy == "deviated":
         return deviated
@@ -100,7 +100,7 @@ def must_play(strategy: str, status: str, deviated: bool) -> bool:
 
 
 class FileRollbacks:
-    """Plays the rollbacks, and stores the result of each in the run's state."""
+    """Runs the file's rollbacks and records each result in the run state."""
 
     def __init__(self, state: RunState, context: RunContext, mark: MarkListener) -> None:
         self._state = state
@@ -108,7 +108,7 @@ class FileRollbacks:
         self._mark = mark
 
     async def play_all(self) -> None:
-        """Play all rollbacks in turn, or none; a failed one does not stop the next."""
+        """Run all rollbacks in order if the strategy requires it. A failed rollback does not stop the others."""
         state = self._state
         strategy = state.experiment.runtime.rollbacks
         steps = state.experiment.rollbacks

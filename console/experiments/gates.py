@@ -1,7 +1,7 @@
-"""The gates of a run, with one set of functions for the running state and for the final evaluation.
+"""Evaluates a run's gates, both while it is in progress and when it ends.
 
-A gate that cannot be evaluated yet is None. At the end (`ending` given), any mandatory gate that has not passed fails
-the run.
+A gate that cannot be evaluated yet has the result None. At the end, when `run_ending` is given, any mandatory gate that
+has not passed fails the run.
 """
 
 from __future__ import annotations
@@ -21,18 +21,18 @@ _GateVerdict = tuple[bool | None, str]
 
 
 class RunEnding(Struct, frozen=True):
-    """The facts that are only known at the end."""
+    """Information that is available only when a run has ended."""
 
-    environments: Sequence[str]  # environment labels of every instance
-    stopped: str  # why the method did not come to its end
-    rerun_command: str  # the command that repeats the run
-    record: str  # the flight record
+    environments: Sequence[str]  # Environment labels of all instances.
+    stopped: str  # Why the method stopped early.
+    rerun_command: str
+    record: str  # Path of the recording.
 
 
 def evaluate_mandatory_gates(
     state: RunState, verdicts: Sequence[CriterionVerdict], run_ending: RunEnding | None = None
 ) -> tuple[GateResult, ...]:
-    """Return the five gates that decide whether a run counts."""
+    """Evaluate the five gates that a run must pass to be valid."""
     results = {
         Gate.ROLLBACK_COMPLETE: _evaluate_rollback(state, run_ending),
         Gate.NO_DATA_CORRUPTION: _evaluate_data(state, run_ending),
@@ -48,7 +48,7 @@ def evaluate_mandatory_gates(
 def evaluate_all_gates(
     state: RunState, verdicts: Sequence[CriterionVerdict], run_ending: RunEnding
 ) -> tuple[GateResult, ...]:
-    """Return all gates at the end of a run: the mandatory ones and those that are for information."""
+    """Evaluate the mandatory and informational gates at the end of a run."""
     experiment = state.experiment
     return (
         *evaluate_mandatory_gates(state, verdicts, run_ending),
@@ -69,9 +69,9 @@ def evaluate_all_gates(
 
 
 def find_blast_radius(state: RunState) -> tuple[tuple[str, ...], tuple[str, ...]]:
-    """Return the intended components and those that deviated so far.
+    """Return the targeted components and the components that have deviated so far.
 
-    If the file's own actions are the fault, its target is the intended component.
+    If the fault comes from custom actions, the experiment's declared target counts as targeted.
     """
     intended_components = tuple(sorted({i.component for i in state.injections}))
     if not intended_components and state.began is not None:
@@ -80,7 +80,7 @@ def find_blast_radius(state: RunState) -> tuple[tuple[str, ...], tuple[str, ...]
 
 
 def describe_blast_radius(state: RunState) -> str:
-    """Return the intended and the affected components in one line."""
+    """Describe the intended and affected components in one line."""
     intended, deviated = find_blast_radius(state)
     return f"intended {', '.join(intended)}; affected {', '.join(deviated) or 'nothing'}"
 
@@ -135,7 +135,7 @@ def _evaluate_hypothesis(
 def _evaluate_measurement(state: RunState, run_ending: RunEnding | None) -> _GateVerdict:
     if run_ending is not None:
         if state.began is None:
-            # A method that changes nothing has nothing to measure; one that never began was not measured.
+            # A method that changes nothing passes. A method that never started is unmeasured.
             harmless = not state.experiment.breaks and not run_ending.stopped
             return harmless or None, "not measured: nothing was injected"
         has_fault_phase = any(s.phase == "fault" for s in state.samples)

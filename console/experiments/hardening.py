@@ -1,4 +1,4 @@
-"""Hardening advice: changes that reduce the effect of the same fault, the most urgent first."""
+"""Recommends changes that would reduce the impact of a fault, most urgent first."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ def list_advice(
     unintended_components: Sequence[str],
     elections: ElectionSettings,
 ) -> tuple[str, ...]:
-    """Return recommendations; empty if everything held."""
+    """Return hardening recommendations for a run, or an empty list if there are none."""
     impact = state.impact or ImpactSummary()
     recommendations = _advise_on_crashes(state) or _advise_on_stop(state)
     if state.failed_verification is not None:
@@ -80,14 +80,14 @@ def list_advice(
 
 
 def advise_on_outage(impact: ImpactSummary, elections: ElectionSettings) -> list[str]:
-    """Return what shortens the outage or slowdown, or an empty list if there was none."""
+    """Return advice on shortening the outage or slowdown, or an empty list if there was none."""
     if (outage := find_outage(impact)) is not None:
         return [_advise_on_stall(outage, elections)]
     return [_ADVICE_BY_METRIC["throughput"]] if impact.select(ImpactType.DEGRADED) else []
 
 
 def _advise_on_stall(outage: ImpactPeriod | None, elections: ElectionSettings) -> str:
-    """Return advice on a stall. Settings are recommended only if the current ones account for it."""
+    """Return advice on a stall. New election settings are recommended only if the current ones explain it."""
     store = elections.slowest_store
     if store is None:
         return "a stall after a store failure lasts one election; `chaos-console experiment tune` tests shorter ones"
@@ -108,17 +108,17 @@ def _advise_on_stall(outage: ImpactPeriod | None, elections: ElectionSettings) -
 
 
 def advise_on_tso_stall(stall_s: float | None, elections: ElectionSettings) -> list[str]:
-    """Return settings that shorten the time in which transactions were blocked, if a PD failover accounts for it."""
+    """Recommend PD settings that shorten a transaction stall, if a PD failover explains it."""
     pd = elections.pd
     recommendation = recommend_for_pd(elections)
-    # A PD leader that did not lead etcd is replaced as soon as its lease expires.
+    # A PD leader that was not also the etcd leader is replaced as soon as its lease expires.
     if pd is None or recommendation is None or not pd.effective_lease_s <= (stall_s or 0.0) <= pd.max_outage_s:
         return []
     return [f"{recommendation.describe()}. {_TUNE_HINT}"]
 
 
 def _advise_on_run_outage(state: RunState, given_advice: Sequence[str], elections: ElectionSettings) -> list[str]:
-    """Return advice on an outage, unless a criterion has already led to it."""
+    """Return advice on an outage, skipping any that a failed criterion has already produced."""
     recommendations = advise_on_outage(state.impact or ImpactSummary(), elections)
     if not recommendations:
         return []
@@ -137,7 +137,7 @@ def _advise_on_crashes(state: RunState) -> list[str]:
 
 
 def _advise_on_stop(state: RunState) -> list[str]:
-    """Return advice on a run that did not come to its end."""
+    """Return advice for a run that stopped early."""
     if state.steady_before is False:
         return [f"restore steady state, then rerun: {'; '.join(state.unsteady)}"]
     if state.refusal is not None:

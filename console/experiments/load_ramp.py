@@ -1,8 +1,9 @@
-"""Measures load steps: the throughput of all clients together, and rates as shares of the measured peak.
+"""Measures the total throughput of load steps, and converts percentages of the measured peak to rates.
 
-The second client's log is not kept, so the request counters of the stores are read. Requests are not operations
-(go-ycsb reads before it updates: workload A sends three requests for two operations), so the requests per operation are
-measured first, while only the watched client runs. A value that cannot be measured is reported as such, never guessed.
+The second client's log is not kept, so throughput is derived from the stores' request counters. One operation can take
+several requests: go-ycsb reads before it updates, so workload A sends three requests per two operations. The ratio is
+therefore calibrated first, while only the monitored client runs. A value that cannot be measured is reported as such
+and never estimated.
 """
 
 from __future__ import annotations
@@ -20,26 +21,26 @@ from console.util.structs import replace
 
 OVERLOAD_KIND = FaultWord.OVERLOAD
 PERCENT_ARGUMENT = "percent_of_peak"
-MIN_RATE = 1.0  # operations/s; 0 would mean unlimited
-SETTLE_S = 2.0  # until a second client has its connections
-MEASURE_GRACE_S = 16.0  # after a step's own time: stores are read every 5 s, and a client may print only every 10 s
+MIN_RATE = 1.0  # In ops/s. A rate of 0 would mean unlimited.
+SETTLE_S = 2.0  # Time for the second client to connect.
+MEASURE_GRACE_S = 16.0  # Extra time after a step. Stores are scraped every 5s, and a client may report every 10s.
 POLL_S = 0.5
 _REQUEST_COUNT = "grpc_n"
 _START_TIME = "process_start_time_seconds"
 
 
 class LoadNotMeasuredError(Exception):
-    """A load step could not be measured; the message is one line with the reason."""
+    """A load step could not be measured."""
 
     def __init__(self, reason: str) -> None:
         super().__init__(f"could not be measured: {reason}")
 
 
-# -- the file -------------------------------------------------------------------------------------------------------
+# Validation
 
 
 def read_percent(kind: str, arguments: Mapping[str, Any]) -> tuple[float | None, str]:
-    """Return an injection's percentage of the peak, and what is wrong with it."""
+    """Return an injection's `percent_of_peak`, and an error message if it is invalid."""
     value = arguments.get(PERCENT_ARGUMENT)
     if value is None:
         return None, ""
@@ -54,7 +55,7 @@ def read_percent(kind: str, arguments: Mapping[str, Any]) -> tuple[float | None,
 
 
 def mark_peaks(steps: Sequence[Step | None]) -> tuple[list[Step | None], dict[int, str]]:
-    """Mark the steps that measure a peak; return all steps, and the errors in their order by step number."""
+    """Mark the steps that measure a peak. Return all steps, and any ordering errors keyed by step index."""
     shares = [n for n, s in enumerate(steps) if s is not None and s.percent is not None]
     if not shares:
         return list(steps), {}
@@ -80,11 +81,11 @@ def _is_unthrottled(step: Step) -> bool:
     return step.kind == OVERLOAD_KIND and step.percent is None and not step.params.get("rate")
 
 
-# -- measuring ------------------------------------------------------------------------------------------------------
+# Measurement
 
 
 class ClientMeasures(Struct, frozen=True):
-    """The results of the watched client, over complete intervals."""
+    """The monitored client's metrics, computed over complete intervals."""
 
     ops: float
     latency_ms: float | None
@@ -92,14 +93,14 @@ class ClientMeasures(Struct, frozen=True):
 
 
 class LoadMeter:
-    """Counts requests from `since` (session seconds) on, in the clusters that it is given."""
+    """Measures request rates from successive cluster snapshots, starting at session time `since`."""
 
     def __init__(self, since: float) -> None:
         self._since = since
-        self._metrics_by_store: dict[str, tuple[StoreMetrics, StoreMetrics]] = {}  # first and last
+        self._metrics_by_store: dict[str, tuple[StoreMetrics, StoreMetrics]] = {}  # First and last scrape.
 
     def add_metrics(self, cluster: Cluster) -> None:
-        """Add the newest metrics of every store."""
+        """Record the latest metrics of every store."""
         for name, store in cluster.stores.items():
             newest = store.metrics
             if newest is None or newest.at < self._since or _REQUEST_COUNT not in newest.values:
@@ -107,11 +108,11 @@ class LoadMeter:
             first, last = self._metrics_by_store.get(name, (newest, newest))
             has_restarted = first.values.get(_START_TIME) != newest.values.get(_START_TIME)
             if has_restarted or newest.values[_REQUEST_COUNT] < last.values[_REQUEST_COUNT]:
-                first = newest  # a restarted store counts from zero
+                first = newest  # A restart resets the counter.
             self._metrics_by_store[name] = (first, newest)
 
     def find_missing(self, cluster: Cluster) -> str:
-        """Return which measurement is missing; empty if none is."""
+        """Describe a missing measurement, or return an empty string if all are available."""
         serving_stores = list_serving_stores(cluster)
         none = [n for n in serving_stores if n not in self._metrics_by_store and not _has_request_count(cluster, n)]
         if none or not serving_stores:
@@ -126,12 +127,12 @@ class LoadMeter:
         return "" if self._list_intervals(cluster) else "the workload reported no interval"
 
     def measure_requests(self, cluster: Cluster) -> float:
-        """Return the requests/s of all serving stores, each over its own time. Call it only if nothing is missing."""
+        """Return the total requests per second of all serving stores. Requires `find_missing` to be empty."""
         pairs = [self._metrics_by_store[n] for n in list_serving_stores(cluster)]
         return sum((b.values[_REQUEST_COUNT] - a.values[_REQUEST_COUNT]) / (b.at - a.at) for a, b in pairs)
 
     def measure_client(self, cluster: Cluster) -> ClientMeasures:
-        """Return the results of the watched client in that time. Call it only if nothing is missing."""
+        """Return the monitored client's metrics for the measured period. Requires `find_missing` to be empty."""
         intervals = self._list_intervals(cluster)
         count = sum(i.count for i in intervals)
         errors = sum(i.errors for i in intervals)
@@ -144,7 +145,7 @@ class LoadMeter:
         )
 
     def _list_intervals(self, cluster: Cluster) -> list[Interval]:
-        """Return the intervals that lie completely within the measured time."""
+        """Return the intervals that lie entirely within the measured period."""
         return [i for i in cluster.workload.intervals if i.seconds > 0 and i.t - i.seconds >= self._since]
 
 
@@ -153,13 +154,15 @@ def _has_request_count(cluster: Cluster, name: str) -> bool:
     return metrics is not None and _REQUEST_COUNT in metrics.values
 
 
-# -- a run ----------------------------------------------------------------------------------------------------------
+# Running
 
 
 class LoadRamp:
-    """The load steps of one run.
+    """Calibrates, sizes and measures the load steps of one run.
 
-    `wait` sleeps for some seconds and returns False if the run was stopped; the results are added to `loads`.
+    Args:
+        wait: Sleeps for the given seconds, and returns False if the run was stopped.
+        loads: The list that results are appended to.
     """
 
     def __init__(
@@ -174,21 +177,21 @@ class LoadRamp:
         self._wait = wait
         self._loads = loads
         self._meter = LoadMeter(now())
-        self._client_ops = 0.0  # operations/s of the watched client while no other client runs
-        self._requests_per_operation = 0.0  # requests to the stores per operation
-        self._peak = 0.0  # operations/s
+        self._client_ops = 0.0  # The monitored client's ops/s with no other client running.
+        self._requests_per_operation = 0.0
+        self._peak = 0.0  # In ops/s.
         self._offered_ops = 0.0
 
     def begin(self, settle_s: float = 0.0) -> None:
-        """Begin to count after this many seconds."""
+        """Start a new measurement after `settle_s` seconds."""
         self._meter = LoadMeter(self._now() + settle_s)
 
     def add_metrics(self) -> None:
-        """Add the newest metrics of the cluster."""
+        """Record the cluster's latest metrics."""
         self._meter.add_metrics(self._cluster())
 
     async def calibrate(self) -> bool:
-        """Measure the watched client's throughput and the requests per operation, before any other load.
+        """Measure the monitored client's throughput and the requests per operation, before adding any load.
 
         Returns False if the run was stopped. Raises LoadNotMeasuredError.
         """
@@ -204,14 +207,14 @@ class LoadRamp:
         return True
 
     def choose_rate(self, step: Step) -> float:
-        """Return the second client's operations/s, so that all clients together offer the step's share of the peak."""
+        """Return the second client's ops/s that brings the total offered load to the step's percentage of peak."""
         share = (step.percent or 0.0) / 100 * self._peak
         rate = max(MIN_RATE, float(round(share - self._client_ops)))
         self._offered_ops = self._client_ops + rate
         return rate
 
     async def measure_step(self, step: Step) -> MeasuredLoad | None:
-        """Return the load reached since `begin`; None if the run was stopped. Raises LoadNotMeasuredError."""
+        """Return the load reached since `begin`, or None if the run was stopped. Raises LoadNotMeasuredError."""
         if not await self._wait_until_measured():
             return None
         cluster = self._cluster()
@@ -234,9 +237,9 @@ class LoadRamp:
         return load
 
     async def _wait_until_measured(self) -> bool:
-        """Wait until every counter was read twice.
+        """Wait until every counter has been read twice.
 
-        Returns False if the run was stopped. Raises LoadNotMeasuredError.
+        Returns False if the run was stopped. Raises LoadNotMeasuredError on timeout.
         """
         end = self._now() + MEASURE_GRACE_S
         self.add_metrics()

@@ -1,4 +1,4 @@
-"""Words the client impact of a run: its outage, the sentence beside its verdict, and the operations missed."""
+"""Describes a run's client impact: the longest outage, a one-line summary, and the number of missed operations."""
 
 from __future__ import annotations
 
@@ -10,9 +10,9 @@ from console.model.run_behaviour import format_number
 
 
 def find_outage(impact: ImpactSummary) -> ImpactPeriod | None:
-    """Return the longest stall. Without one, a brief drop below half of the baseline is the outage.
+    """Return the longest stall, or else the longest brief drop below half of the baseline.
 
-    With short elections, some regions return before others have stalled every client thread.
+    Drops count because, with short elections, some regions recover before the rest have stalled every client thread.
     """
     if (stall := impact.find_longest(ImpactType.STALLED)) is not None:
         return stall
@@ -22,10 +22,12 @@ def find_outage(impact: ImpactSummary) -> ImpactPeriod | None:
 
 
 def summarize_outage(impact: ImpactSummary | None) -> tuple[float | None, str]:
-    """Return the seconds of the longest outage (None if it was not measured) and the text beside the verdict.
+    """Return the longest outage in seconds, or None if it was not measured, and a one-line summary.
+
+    The summary is empty if clients were unaffected or nothing was injected.
 
     Args:
-        impact: None if nothing was injected. The text is then empty, as it is if clients were unaffected.
+        impact: None if nothing was injected.
     """
     if impact is None:
         return None, ""
@@ -38,7 +40,7 @@ def summarize_outage(impact: ImpactSummary | None) -> tuple[float | None, str]:
 
 
 def describe_outage(impact: ImpactSummary | None) -> list[str]:
-    """Return one line on what the outage cost, or an empty list."""
+    """Return a line with the outage's duration and missed operations, or an empty list if there was no outage."""
     if impact is None:
         return []
     outage = find_outage(impact) or impact.find_longest(ImpactType.DEGRADED)

@@ -1,6 +1,6 @@
-"""Reads an experiment file, YAML or JSON, with the line of every field, and recognises the files of other tools.
+"""Parses YAML and JSON experiment files, tracking each field's line number, and detects files from other chaos tools.
 
-docs/facts/other-tools.md describes those files.
+The other tools' formats are described in docs/facts/other-tools.md.
 """
 
 from __future__ import annotations
@@ -21,13 +21,13 @@ CHAOS_MESH = "Chaos Mesh"
 LITMUS_CHAOS = "LitmusChaos"
 TOXI_PROXY = "Toxiproxy"
 _TOOL_BY_API_GROUP = {"chaos-mesh.org": CHAOS_MESH, "litmuschaos.io": LITMUS_CHAOS}
-MAX_PATH_LENGTH = 300  # characters; a deeper field is reported with the line of the field that contains it
+MAX_PATH_LENGTH = 300  # Fields with longer paths are reported at the line of their parent.
 USAGE_CODE = ExitCode.USAGE
 REFUSED_CODE = ExitCode.REFUSED
 
 
 def recognize_tool(data: Any) -> str:
-    """Return the tool whose file this is; empty for any other content."""
+    """Return the name of the other chaos tool that this content belongs to, or an empty string."""
     if list_proxies(data):
         return TOXI_PROXY
     objects = list_objects(data)
@@ -35,27 +35,29 @@ def recognize_tool(data: Any) -> str:
 
 
 def describe_content(data: Any) -> str:
-    """Return the tool with the kinds of its objects, as in `Chaos Mesh (PodChaos)`; empty for any other content."""
+    """Return the tool name and object kinds, such as `Chaos Mesh (PodChaos)`, or an empty string."""
     tool = recognize_tool(data)
     kinds = [str(thing.get("kind")) for _, thing in list_objects(data) if find_tool_of_object(thing)]
     return f"{tool} ({', '.join(dict.fromkeys(kinds))})" if kinds else tool
 
 
 def find_tool_of_object(thing: Any) -> str:
-    """Return the tool to which a Kubernetes object belongs; empty for any other."""
+    """Return the chaos tool that a Kubernetes object belongs to, or an empty string."""
     return _TOOL_BY_API_GROUP.get(str(read_mapping(thing).get("apiVersion")).partition("/")[0], "")
 
 
 def list_objects(data: Any) -> list[tuple[str, Any]]:
-    """Return the Kubernetes objects of a document with their paths: itself, or the items of a `List`."""
+    """Return (path, object) for a Kubernetes document, or for each item if it is a `List`."""
     if str(read_mapping(data).get("kind")).endswith("List"):
         return [(f"items/{n}", item) for n, item in enumerate(read_list(data.get("items")))]
     return [("", data)]
 
 
 def list_proxies(data: Any) -> list[tuple[str, Any]]:
-    """Return Toxiproxy's proxies with their paths: of a configuration file, an answer of its interface, or a single
-    proxy. Empty if the document is anything else."""
+    """Return (path, proxy) pairs from a Toxiproxy config file, API response or single proxy.
+
+    Returns an empty list for any other document.
+    """
     if isinstance(data, list):
         proxies = [(str(n), proxy) for n, proxy in enumerate(data)]
     elif isinstance(read_mapping(data).get("proxies"), list):
@@ -72,23 +74,23 @@ def _is_proxy(data: Any) -> bool:
 
 
 class ReadingError(Exception):
-    """The file cannot be read as an experiment; the message is one line with file and line number."""
+    """A file cannot be read as an experiment. The message includes the file name and, if known, the line."""
 
 
 class OtherToolError(ReadingError):
-    """The file is one of another chaos tool; the message names the command that converts it."""
+    """The file belongs to another chaos tool. The message gives the command that converts it."""
 
 
 class FileDocument(Struct, frozen=True):
-    """One document of a file."""
+    """One parsed YAML or JSON document, with the line numbers of its fields."""
 
     source: str
     data: Any
-    # Line number, from 1, by the path of a field (`extensions/0/duration`).
+    # Maps a field path, such as `extensions/0/duration`, to its 1-based line number.
     lines: Mapping[str, int] = field(default_factory=dict)
 
     def locate_field(self, path: str = "") -> str:
-        """Return file and line of a field, or of the nearest field that contains it."""
+        """Return `file:line` for a field, or for its nearest ancestor that has a known line."""
         while path and path not in self.lines:
             path = path.rpartition("/")[0]
         return f"{self.source}:{self.lines.get(path, 1)}"
@@ -101,21 +103,21 @@ class ExperimentDocument(FileDocument, frozen=True):
 
 
 def read_document(path: Path, document_kind: str = "an experiment") -> ExperimentDocument:
-    """Read a file. Raises ReadingError.
+    """Read a single-document file. Raises ReadingError.
 
     Args:
-        document_kind: The expected content, for error messages.
+        document_kind: What the file should contain, for error messages.
     """
     return select_experiment(read_documents(path, document_kind), document_kind)
 
 
 def parse_document(raw_bytes: bytes, source: str, document_kind: str = "an experiment") -> ExperimentDocument:
-    """Parse the bytes of a file. Raises ReadingError."""
+    """Parse a single-document file from bytes. Raises ReadingError."""
     return select_experiment(parse_documents(raw_bytes, source, document_kind), document_kind)
 
 
 def select_experiment(documents: Sequence[FileDocument], document_kind: str = "an experiment") -> ExperimentDocument:
-    """Return the only document. Raises ReadingError for several, for another tool's file, and for other data."""
+    """Return the single document. Raises ReadingError for multiple documents, another tool's file or a non-mapping."""
     source = documents[0].source
     descriptions = (describe_content(document.data) for document in documents)
     if other_description := next(filter(None, descriptions), ""):
@@ -133,7 +135,7 @@ def select_experiment(documents: Sequence[FileDocument], document_kind: str = "a
 
 
 def read_documents(path: Path, document_kind: str = "an experiment") -> list[FileDocument]:
-    """Read every document of a file; at least one. Raises ReadingError."""
+    """Read all documents in a file. The result is never empty. Raises ReadingError."""
     try:
         raw = text_file.read_file(path, caps.EXPERIMENT_FILE)
     except OSError as error:
@@ -144,7 +146,7 @@ def read_documents(path: Path, document_kind: str = "an experiment") -> list[Fil
 
 
 def parse_documents(raw_bytes: bytes, source: str, document_kind: str = "an experiment") -> list[FileDocument]:
-    """Parse every document in the bytes of a file. Raises ReadingError."""
+    """Parse all documents in a file from bytes. Raises ReadingError."""
     try:
         decoded_documents = _decode_documents(text_file.decode_text(raw_bytes, caps.EXPERIMENT_FILE))
     except caps.ExcessError as error:
@@ -163,7 +165,7 @@ def parse_documents(raw_bytes: bytes, source: str, document_kind: str = "an expe
 
 
 def _decode_documents(text: str) -> list[tuple[Any, Any]]:
-    """Return each content with YAML's nodes. JSON that is not valid YAML has no nodes, and so no line numbers."""
+    """Return (data, YAML node) for each document. JSON that is not valid YAML has no node, and so no line numbers."""
     try:
         data = json_text.decode_json(text, caps.EXPERIMENT_FILE)
     except caps.ExcessError:
@@ -195,12 +197,12 @@ def _note_lines(node: Any, path: str, lines: dict[str, int]) -> None:
 
 
 class FileProblem(Struct, frozen=True):
-    """A reason why an experiment's file cannot be run, with its place."""
+    """A validation problem in an experiment file, with its location."""
 
     where: str
     field: str
     message: str
-    # 2 for a mistake in the file, 3 for the refusal of a safety rule, which `code` names.
+    # 2 for an error in the file, or 3 for a refusal by the safety rule named in `code`.
     exit_code: ExitCode = USAGE_CODE
     code: str = "INVALID"
 
@@ -209,15 +211,17 @@ class FileProblem(Struct, frozen=True):
 
 
 def sort_by_line(problems: Sequence[FileProblem]) -> list[FileProblem]:
-    """Return the problems in the order of their lines."""
+    """Sort problems by line number."""
     return sorted(problems, key=lambda p: int(p.where.rpartition(":")[2] or 0))
 
 
 def add_complaints(
     document: ExperimentDocument, check_result: Experiment | list[FileProblem], complaints: Sequence[tuple[str, str]]
 ) -> Experiment | list[FileProblem]:
-    """Return the result of `check_experiment` with Chaos Toolkit's complaints about the same file (path of a field,
-    message) added, except for fields that already have a problem."""
+    """Merge chaoslib's validation errors into the result of `check_experiment`.
+
+    `complaints` holds (field path, message) pairs. Fields that already have a problem are skipped.
+    """
     own_problems = [] if isinstance(check_result, Experiment) else list(check_result)
     named_fields = [p.field for p in own_problems]
     toolkit_problems = [
@@ -229,5 +233,5 @@ def add_complaints(
 
 
 def _is_nested(path: str, field: str) -> bool:
-    """Return whether one of the two fields contains the other."""
+    """Return whether either field path equals or contains the other."""
     return path == field or path.startswith(f"{field}/") or field.startswith(f"{path}/")

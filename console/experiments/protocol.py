@@ -1,6 +1,6 @@
-"""The protocol of a run: steady state, inject, observe, revert, verify recovery. `analysis.py` evaluates the result.
+"""Runs the phases of an experiment: steady state, injection, observation, revert and recovery.
 
-The protocol reaches the cluster only through `RunContext`; it has no clock, no engine and no screen.
+The clock and the cluster are accessed only through `RunContext`. `analysis.py` evaluates the result.
 """
 
 from __future__ import annotations
@@ -36,11 +36,11 @@ from .run_state import RunContext, RunInterruptedError, RunState
 from .runtime_block import get_pauses, is_dry
 
 POLL_S = 1.0
-MAX_WARM_UP_S = 40.0  # a client may print only every 10 s, and a rate needs two lines
-MAX_SETTLING_S = 120.0  # that a baseline waits for a steady rate, beyond its own length
-ABORT_GRACE_S = 1.0  # real time for an aborted method to end before its faults are reverted anyway
-CALM_SAMPLES = 3  # consecutive steady samples that count as recovered
-MONITORING_METRIC = "stale"  # the only metric that measures the console and not the cluster
+MAX_WARM_UP_S = 40.0  # A client may report only every 10s, and a rate needs two reports.
+MAX_SETTLING_S = 120.0  # Extra time that the baseline may wait for a stable rate.
+ABORT_GRACE_S = 1.0  # Real time that an aborted method gets to stop before its faults are reverted.
+CALM_SAMPLES = 3  # Consecutive steady samples required for recovery.
+MONITORING_METRIC = "stale"  # The only metric that measures the console rather than the cluster.
 DEFAULT_ABORT_CONDITIONS = (f"{MONITORING_METRIC} > 20s",)
 
 
@@ -70,7 +70,7 @@ class Execution:
         self._context = context
         self._emit = emit
         self._on_sample = on_sample
-        self._watches: dict[str, abort_conditions.AbortWatch] = {}  # by phase
+        self._watches: dict[str, abort_conditions.AbortWatch] = {}  # Keyed by phase.
         self._stop = asyncio.Event()
         self._file = FileHypothesis(self.state, context, self._stop_method)
         self._rollbacks = FileRollbacks(self.state, context, self._add_mark)
@@ -79,7 +79,7 @@ class Execution:
         self._ramp = LoadRamp(context.now, context.cluster, self._wait_for, self.state.loads)
 
     async def run(self) -> RunState:
-        """Run all phases. Injections are reverted whatever happens, also after a cancellation."""
+        """Run all phases. Injections are always reverted, even on cancellation."""
         is_completed = False
         async with run_meanwhile("experiment samples", self._sample_repeatedly()):
             try:
@@ -92,10 +92,10 @@ class Execution:
         return self.state
 
     async def _revert_and_recover(self, completed: bool) -> None:
-        """Revert the injections at once and always; then evaluate the file's hypothesis and play its own rollbacks.
+        """Revert the injections, then evaluate the file's hypothesis, run its rollbacks and wait for recovery.
 
         Args:
-            completed: False if the process was ended before the method did.
+            completed: False if the run was interrupted before the method finished.
         """
         state = self.state
         if not completed:
@@ -110,7 +110,7 @@ class Execution:
             self._add_mark(RunEvent.REVERT_FINISHED, state.rollback.value)
         if completed and state.began is not None and not state.has_destroyed_lab:
             await self._recover()
-        if completed and state.check is not None:  # otherwise it ends with the session
+        if completed and state.check is not None:  # Otherwise the check stops with the session.
             await self._stop_check(state.check)
         if completed:
             await self._note_crashes()
@@ -131,9 +131,10 @@ class Execution:
             self._add_mark(RunEvent.NOT_CHECKED if result.violations is None else RunEvent.CHECKED, result.message)
 
     async def _note_crashes(self) -> None:
-        """Note the servers that have crashed.
+        """Record any unexpected server crashes.
 
-        The file's own actions, and a fault that was applied in part, may have killed any of them.
+        Kills are not counted if the file has custom actions or a fault was partly applied, since either may have killed
+        any server.
         """
         state = self.state
         steps = (*state.experiment.method, *state.experiment.rollbacks)
@@ -145,10 +146,10 @@ class Execution:
             self._add_mark(RunEvent.CRASHED, crash.summary)
 
     async def _apply_controls(self, level: str, scope: str, step: Step | None = None, message: str = "") -> bool:
-        """Apply the file's controls; return False if they ended the run or failed.
+        """Apply the file's controls. Return False if they failed or interrupted the run.
 
         Args:
-            message: Why a step failed.
+            message: The step's failure message, if it failed.
         """
         after = step is not None and scope == "after"
         status = "failed" if message else "succeeded"
@@ -163,7 +164,7 @@ class Execution:
         return True
 
     def _stop_method(self) -> None:
-        """End the method, because the file's hypothesis failed."""
+        """Stop the method because the file's hypothesis failed."""
         self._add_mark(RunEvent.STOPPED, self.state.failed_fast or self.state.broken)
         self._stop.set()
 
@@ -171,7 +172,7 @@ class Execution:
         self.state.marks.append(RunMark(self._context.now(), event, detail))
         self._emit(event, detail)
 
-    # -- samples ----------------------------------------------------------------------------------------------------
+    # Sampling
 
     async def _sample_repeatedly(self) -> None:
         while True:
@@ -183,7 +184,8 @@ class Execution:
     def _take_sample(self) -> None:
         state = self.state
         context = self._context
-        # A violation is evaluated by itself: its incident lasts as long as the check, also on a cluster that is steady.
+        # Consistency violations are evaluated separately. Their incident stays open for the whole check, even if the
+        # cluster is steady.
         incidents = [i for i in context.list_incidents() if i.components != (CHECKED_COMPONENT,)]
         cluster = context.cluster()
         if (
@@ -218,7 +220,7 @@ class Execution:
             self._stop.set()
 
     def _find_abort_reason(self, tripped_condition: abort_conditions.TrippedCondition | None) -> str:
-        """Return the met abort condition of this phase, or why the session was halted; empty if the run may go on."""
+        """Return the tripped abort condition or the session's halt reason, or an empty string to continue."""
         if self.state.phase == "recovery":
             return f"abort condition after the restore: {tripped_condition}" if tripped_condition is not None else ""
         return (
@@ -228,16 +230,16 @@ class Execution:
         )
 
     async def _wait_for(self, seconds: float) -> bool:
-        """Wait for some seconds; return False if the run was stopped."""
+        """Sleep for `seconds`. Return False early if the run is stopped."""
         end = self._context.now() + seconds
         while not self._stop.is_set() and (remaining_s := end - self._context.now()) > 0:
             await self._context.sleep(min(remaining_s, POLL_S / 2))
         return not self._stop.is_set()
 
-    # -- phases -----------------------------------------------------------------------------------------------------
+    # Phases
 
     async def _start_check(self) -> bool:
-        """Start the consistency check if it is asked for; return False if it cannot. Its load is in the baseline."""
+        """Start the consistency check if requested, so the baseline includes its load. Return False if refused."""
         state = self.state
         if not (state.experiment.consistency and state.experiment.breaks):
             return True
@@ -251,7 +253,7 @@ class Execution:
         return True
 
     async def _measure_baseline(self) -> bool:
-        """Measure the baseline. Nothing is injected unless the cluster is steady all that time."""
+        """Measure the baseline. Return False, which prevents injection, unless the cluster was steady throughout."""
         state = self.state
         experiment = self.state.experiment
         self._add_mark(RunEvent.STEADY_STATE, f"measuring for {experiment.baseline_s:g}s")
@@ -279,7 +281,7 @@ class Execution:
         return not (experiment.canary and experiment.breaks) or await self._write_canary()
 
     async def _wait_for_unsure_incidents(self) -> None:
-        """Wait while the newest sample has an incident that is not sure. Most end at once, and the others get sure."""
+        """Wait while the latest sample has an unconfirmed incident. These soon end or become confirmed."""
         deadline = self._context.now() + MAX_SETTLING_S
         while any(sample.deviating for sample in self.state.samples[-1:]) and self._context.now() < deadline:
             is_sure = any(incident.sure and incident.ended is None for incident in self._context.list_incidents())
@@ -287,7 +289,7 @@ class Execution:
                 return
 
     async def _wait_for_steady_rate(self, first_index: int) -> int:
-        """Move the baseline on until its rate is steady, or the time for that is over. Returns its first sample."""
+        """Slide the baseline window until throughput is stable or time runs out. Return its first sample index."""
         samples = self.state.samples
         length = len(samples) - first_index
         deadline = self._context.now() + MAX_SETTLING_S
@@ -305,9 +307,9 @@ class Execution:
         return first_index
 
     async def _write_canary(self) -> bool:
-        """Write the canary records; return False if the run may not go on without them.
+        """Write the canary records. Return False if that fails and the run requires them.
 
-        Clients elsewhere are no reason for that, unless the file asks for the records.
+        If no client is available to write them, the run continues unless the file explicitly requests the canary.
         """
         state = self.state
         written, missing = await self._context.write_canary()
@@ -326,7 +328,7 @@ class Execution:
     async def _run_fault_phase(self) -> None:
         state = self.state
         experiment = self.state.experiment
-        before = self._context.cluster()  # throughput limits are shares of this, also after the revert
+        before = self._context.cluster()  # Throughput limits are relative to this, even after the revert.
         self._watches["fault"] = abort_conditions.start_watch(experiment.abort_if, before, DEFAULT_ABORT_CONDITIONS)
         if experiment.abort_after:
             self._watches["recovery"] = abort_conditions.start_watch(experiment.abort_after, before)
@@ -340,13 +342,13 @@ class Execution:
         try:
             await self._run_method()
         finally:
-            abort_task.cancel()  # a revert that it has begun continues, and the final revert joins it
+            abort_task.cancel()  # A revert already in progress continues, and the final revert waits for it.
             if probe_task is not None:
                 probe_task.cancel()
                 await asyncio.gather(probe_task, return_exceptions=True)
 
     async def _revert_when_stopped(self) -> None:
-        """Revert after an abort, even while a slow activity or control keeps the method from ending."""
+        """Revert after an abort, even if a slow activity or control is still blocking the method."""
         await self._stop.wait()
         await asyncio.sleep(ABORT_GRACE_S)
         if self.state.injections:
@@ -374,22 +376,23 @@ class Execution:
         return True
 
     async def _run_steps(self, background_tasks: asyncio.TaskGroup) -> None:
-        """Run every step in turn. A step with `background` runs beside the following ones, until the end at most."""
+        """Run the steps in order. `background` steps run concurrently and are awaited at the end of the method."""
         for step in self.state.experiment.method:
             if not await self._wait_for(get_pauses(step, self._dry)[0]):
                 return
             if step.raw.get("background") and not step.injects:
                 background_tasks.create_task(self._perform_activity(step))
-                await asyncio.sleep(0)  # let it begin before the next step
+                await asyncio.sleep(0)  # Let it start before the next step.
             elif not await self._run_step(step):
                 return
             if not await self._hold_step(step):
                 return
 
     async def _perform_activity(self, step: Step) -> bool:
-        """Run another provider's activity; an action may be the fault itself.
+        """Run a third-party activity. An action may itself be the fault.
 
-        A failed probe is noted, and the method goes on; a failed action ends it, because its effect is missing.
+        A failed probe is recorded and the method continues. A failed action stops the method, because later steps would
+        lack its effect.
         """
         state = self.state
         dry = is_dry(step.raw, self._dry)
@@ -419,7 +422,7 @@ class Execution:
         )
 
     async def _run_step(self, step: Step) -> bool:
-        """Run one step; return False if the method cannot go on."""
+        """Run one step. Return False if the method cannot continue."""
         if not step.injects and not step.reverts:
             return await self._perform_activity(step)
         if not await self._apply_controls("activity", "before", step):
@@ -443,14 +446,14 @@ class Execution:
         return False
 
     async def _calibrate(self) -> bool:
-        """Measure the watched client alone, before a peak. If that fails, nothing is injected."""
+        """Calibrate with only the monitored client running, before a peak step. On failure, nothing is injected."""
         try:
             return await self._ramp.calibrate()
         except LoadNotMeasuredError as error:
             return self._report_failure("load before the peak", str(error))
 
     async def _revert_between(self, step: Step) -> bool:
-        """Revert the present injections, or those of one kind, and verify that before the method goes on."""
+        """Revert and verify the active injections, or those of one fault type, before the method continues."""
         self.state.reverts = await self._context.revert(f"experiment step {step.name!r}", step.reverted_kind)
         for revert in self.state.reverts:
             self.state.reverted_at.setdefault(revert.injection, self._context.now())
@@ -460,7 +463,7 @@ class Execution:
         return is_reverted or self._report_failure(step.name, f"rollback {self.state.rollback.value}")
 
     async def _hold_step(self, step: Step) -> bool:
-        """Wait as long as the step demands, and until a load step is measured."""
+        """Wait for the step's pause, and for its measurement if it is a load step."""
         if not await self._wait_for(get_pauses(step, self._dry)[1]) or not step.measured or is_dry(step.raw, self._dry):
             return not self._stop.is_set()
         try:
@@ -499,7 +502,7 @@ class Execution:
         return True
 
     async def _revert(self) -> bool:
-        """Revert the injections of this run; return False if there was nothing to revert."""
+        """Revert this run's injections. Return False if there was nothing to revert."""
         state = self.state
         # The fault may be partly applied.
         partly_applied = state.refusal is not None and state.refusal.code == RefusalCode.NOT_APPLIED
@@ -515,14 +518,14 @@ class Execution:
         return True
 
     def _describe_open_incidents(self) -> list[str]:
-        """Return the diagnosis of each open incident: the cause may be none of the run's faults."""
+        """Describe the diagnosis of each open incident, since its cause may be unrelated to the run's faults."""
         diagnoses = (self._context.find_diagnosis(i.id) for i in self._context.list_incidents() if i.ended is None)
         return [f"the diagnosis is {fault} of {component}" for fault, component, _ in filter(None, diagnoses)]
 
     async def _recover(self) -> None:
-        """Wait until the steady state has held for some samples.
+        """Wait until the steady state holds for `CALM_SAMPLES` consecutive samples.
 
-        Stop when the time for recovery is over, or when an abort condition of this phase is met.
+        Gives up when the recovery time runs out or a recovery-phase abort condition trips.
         """
         state = self.state
         experiment = self.state.experiment

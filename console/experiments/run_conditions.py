@@ -1,4 +1,4 @@
-"""Whether the measurements of a run can be trusted: the load had settled, and the console could see."""
+"""Checks whether a run's measurements are reliable: the load was stable and monitoring was not degraded."""
 
 from __future__ import annotations
 
@@ -17,12 +17,12 @@ from console.model.health.cluster_level import (
 )
 from console.util.finite_number import parse_int
 
-EDGE_SAMPLES = 3  # the fewest whose median is not one odd second
-MAX_RATE_RATIO = 1.25  # between two rates that count as the same
+EDGE_SAMPLES = 3  # The fewest samples whose median ignores one outlier.
+MAX_RATE_RATIO = 1.25  # Two rates within this ratio count as equal.
 
 
 def describe_drift(samples: Sequence[Sample]) -> str | None:
-    """Return how the throughput changed from the first of these samples to the last, if it did."""
+    """Describe a significant throughput change between the first and last samples, or return None."""
     rates = [sample.ops for sample in samples if sample.ops is not None]
     if not rates:
         return None
@@ -34,9 +34,9 @@ def describe_drift(samples: Sequence[Sample]) -> str | None:
 
 
 def describe_catch_up(samples: Sequence[Sample], load: Workload) -> str | None:
-    """Return how far a client was above its usual rate.
+    """Describe a client that is running well above its normal rate, or return None.
 
-    After a stall go-ycsb runs flat out until it has caught up, which can look steady for a long time.
+    After a stall, go-ycsb runs unthrottled until it has caught up, which can look like a steady state for a long time.
     """
     baseline = _find_baseline_rate(load)
     rates = [sample.ops for sample in samples if sample.ops is not None]
@@ -49,7 +49,7 @@ def describe_catch_up(samples: Sequence[Sample], load: Workload) -> str | None:
 
 
 def _find_baseline_rate(load: Workload) -> float | None:
-    """Return the client's target. Where its first lines were not heard, the average of its run stands in."""
+    """Return the client's target rate. If its startup output was missed, use its average rate instead."""
     if load.by_stores:
         return None
     if load.properties:
@@ -59,7 +59,7 @@ def _find_baseline_rate(load: Workload) -> float | None:
 
 
 def describe_bad_sight(cluster: Cluster) -> str:
-    """Return why the console's view of the cluster cannot be trusted now; empty if it can."""
+    """Return why the console's view of the cluster is currently unreliable, or an empty string."""
     if is_console_starved(cluster):
         return describe_console_delay(cluster)
     if is_unobservable(cluster):
@@ -68,11 +68,11 @@ def describe_bad_sight(cluster: Cluster) -> str:
 
 
 def describe_blindness(samples: Sequence[Sample]) -> str | None:
-    """Return for how long and why the console saw badly during a run, unless that was only a moment."""
+    """Describe how long and why monitoring was degraded during a run, or return None if it was only brief."""
     seconds = 0.0
     for index in range(1, len(samples)):
         gap_s = samples[index].t - samples[index - 1].t
-        # A console that stood still may take one sample before it learns of its own delay.
+        # After a stall, the console may take one sample before it detects its own delay.
         stood_still = gap_s >= STARVED_S and any(sample.bad_sight for sample in samples[index : index + 2])
         if samples[index].bad_sight or stood_still:
             seconds += gap_s
@@ -83,7 +83,7 @@ def describe_blindness(samples: Sequence[Sample]) -> str | None:
 
 
 def list_lost_majorities(samples: Sequence[Sample], baseline: Sequence[Sample]) -> list[str]:
-    """Return why samples are no recovery, whatever the clients do: they were not seen, or most servers are not well."""
+    """Return reasons to reject a recovery regardless of client metrics: degraded monitoring or no healthy majority."""
     reasons = [sample.bad_sight for sample in samples if sample.bad_sight][:1]
     for field, words in (("stores", "stores"), ("members", "PD members")):
         before = max((getattr(sample, field) or 0 for sample in baseline), default=0)

@@ -1,4 +1,4 @@
-"""The state of a run with its effects on stores and connections, and the interface by which it reaches the session."""
+"""The mutable state of a run, and the `RunContext` interface through which a run uses the session."""
 
 from __future__ import annotations
 
@@ -44,15 +44,15 @@ from console.util.structs import replace
 
 
 class EffectWatch:
-    """The cluster right before the fault, at the end of the fault and now, and the client's errors in between."""
+    """Tracks a fault's effects, using cluster snapshots from before it, at its end and now, plus client errors."""
 
     def __init__(self) -> None:
         self._cluster_before = self._cluster_under_fault = self._latest_cluster = Cluster()
-        # A cluster holds only the newest burst of errors, so the earlier ones are kept here, by their start.
+        # A snapshot holds only the latest error burst, so earlier bursts are kept here, keyed by start time.
         self._bursts = defaultdict[tuple[str, ClientErrorKind], dict[float, ClientErrorBurst]](dict)
 
     def add_cluster(self, cluster: Cluster, *, injected: bool, reverted: bool) -> None:
-        """Add the cluster of one sample."""
+        """Record the cluster snapshot for one sample."""
         self._latest_cluster = cluster
         if not injected:
             self._cluster_before = cluster
@@ -85,7 +85,7 @@ class EffectWatch:
             stores=_compare_stores(self._cluster_before, self._cluster_under_fault),
             connections=tuple(sorted(connections, key=lambda errors: errors.first_s)),
             secret_lines=load.secret_lines - self._cluster_before.workload.secret_lines if is_log_read else None,
-            # A region can be in both of PD's lists.
+            # A region can appear in both PD lists.
             short_regions=max((counts[check] for check in ("miss-peer", "down-peer") if check in counts), default=None),
             lost_replicas=_count_lost_replicas(self._cluster_before, self._cluster_under_fault),
         )
@@ -105,7 +105,7 @@ def _compare_stores(cluster_before: Cluster, cluster_under_fault: Cluster) -> tu
             StoreEffect(
                 store=health.name,
                 before=_measure_use(cluster_before.stores.get(health.name)),
-                under_fault=_measure_use(None if health.condition is Condition.LOST else store),  # its figures are old
+                under_fault=_measure_use(None if health.condition is Condition.LOST else store),  # Stale if lost.
                 condition=health.condition.value,
                 spare=health.well and has_room and health.name not in with_problems,
             )
@@ -134,11 +134,11 @@ def _measure_use(store: Store | None) -> StoreUse:
 
 
 class RunInterruptedError(RuntimeError):
-    """A control of the file ended the experiment; the message is one line with the reason."""
+    """A control in the experiment file interrupted the run."""
 
 
 class RunContext(Protocol):
-    """The part of a session that an experiment uses. Seconds are session seconds."""
+    """The session operations that an experiment needs. All times are session seconds."""
 
     def now(self) -> float: ...
 
@@ -147,122 +147,121 @@ class RunContext(Protocol):
     def list_incidents(self) -> Sequence[Incident]: ...
 
     async def list_crashes(self, ordered: Sequence[OrderedEnd], *, allows_kills: bool) -> tuple[Crash, ...]:
-        """Return the crashes of servers since the run began."""
+        """Return the server crashes since the run began."""
 
     def find_diagnosis(self, incident: str) -> tuple[str, str, float] | None:
-        """Return the present diagnosis of an incident: fault, component, confidence."""
+        """Return an incident's current diagnosis as (fault, component, confidence), or None."""
 
     def level(self) -> str: ...
 
     def find_halt_reason(self) -> str:
-        """Return why the run must stop (the kill switch was pressed); empty if it may go on."""
+        """Return why the run must stop, such as the kill switch, or an empty string to continue."""
 
     async def sleep(self, seconds: float) -> None: ...
 
     async def inject(self, request: InjectionRequest) -> tuple[Injection, ...] | Refusal: ...
 
     async def revert(self, reason: str, kind: str = "") -> tuple[Revert, ...]:
-        """Revert and verify the injections of this experiment.
+        """Revert and verify this experiment's injections.
 
         Args:
-            reason: What ends them.
-            kind: Only those of this kind.
+            reason: Why they are being reverted.
+            kind: If set, revert only this fault type.
         """
 
     def is_still_injected(self, injections: Sequence[Injection]) -> bool:
-        """Return whether all of these are still in effect: none has expired or was reverted."""
+        """Return whether all of these injections are still active, and have not expired or been reverted."""
 
     async def perform_activity(self, step: Step) -> str:
-        """Run another provider's activity; return one line of result.
+        """Run a third-party activity and return its output as a single line.
 
-        Raises RuntimeError, or its subclass Interrupted if a control ended it.
+        Raises RuntimeError on failure, or RunInterruptedError if a control interrupts the run.
         """
 
     async def evaluate_hypothesis(self, sample: Sample, phase: str) -> HypothesisState | None:
-        """Evaluate the file's own hypothesis: before, during or after the method; return None if it has none.
+        """Evaluate the file's hypothesis before, during or after the method. Return None if it has none.
 
-        Raises RuntimeError, or its subclass Interrupted.
+        Raises RuntimeError on failure, or RunInterruptedError if a control interrupts the run.
         """
 
     async def apply_controls(
         self, level: str, scope: str, step: Step | None = None, state: Mapping[str, Any] | None = None
     ) -> None:
-        """Apply the file's controls of a level (experiment, method, rollback; activity, of `step`), `before` or `after`
-        it.
+        """Apply the file's `before` or `after` controls for a level: experiment, method, rollback or activity.
 
-        Raises RuntimeError, or its subclass Interrupted.
+        Raises RuntimeError on failure, or RunInterruptedError if a control interrupts the run.
 
         Args:
+            step: The activity, if `level` is `activity`.
             state: The result of that level.
         """
 
     async def write_canary(self) -> tuple[bool | None, str]:
-        """Write checksummed records; return whether they are written (None: there is no client that could), and why
-        not."""
+        """Write checksummed canary records. Return (written, reason if not), with None if no client can write them."""
 
     async def read_canary(self) -> tuple[bool | None, str]:
-        """Read the records back; return whether all are as written (None: not checkable), and a message."""
+        """Verify the canary records. Return (intact, message), with None if they cannot be checked."""
 
     async def start_check(self) -> CheckState | Refusal:
-        """Start the consistency check, and wait until it records."""
+        """Start the consistency check and wait until it is recording."""
 
     def set_stale_reads(self, on: bool) -> None: ...
 
     async def set_online(self, setting: ServerSetting) -> None:
-        """Change a raftstore setting of running stores in the run's own scratch lab. Raises PlatformError."""
+        """Change a raftstore setting on the running stores of the run's scratch lab. Raises PlatformError."""
 
     async def stop_check(self) -> CheckState | None:
-        """End the check, and return its state once it has read and removed its keys."""
+        """Stop the check, and return its state after it has read and deleted its keys."""
 
 
 @dataclass
 class RunState:
-    """Everything that has happened in a run so far."""
+    """The record of a run in progress. `Execution` updates it, and `evaluate_run` turns it into the result."""
 
     experiment: Experiment
     samples: list[Sample] = field(default_factory=list)
     marks: list[RunMark] = field(default_factory=list)
     loads: list[MeasuredLoad] = field(default_factory=list)
-    played: dict[int, PlayedActivity] = field(default_factory=dict)  # by number, in the order of their beginning
+    played: dict[int, PlayedActivity] = field(default_factory=dict)  # Keyed by start order.
     numbers: Iterator[int] = field(default_factory=itertools.count)
     injections: list[Injection] = field(default_factory=list)
-    stores: frozenset[str] = frozenset()  # the names of the stores when the method began
+    stores: frozenset[str] = frozenset()  # Store names at the start of the method.
     incidents: dict[str, Incident] = field(default_factory=dict)
-    explanations: list[tuple[str, str, float]] = field(default_factory=list)  # diagnoses right before the revert
-    hypothesis: list[HypothesisState | None] = field(default_factory=lambda: [None, None])  # before, after
-    during: list[HypothesisState] = field(default_factory=list)  # the checks made while the method ran
-    hypothesis_due: bool = False  # True once the file's hypothesis was due for the first time
-    deviated: str = ""  # why the file's hypothesis did not hold after the method
-    failed_fast: str = ""  # why it did not hold during the method, if that was to end the method
-    interrupted: str = ""  # by a control of the file, or by the end of the process
-    # Failed probes of the method, and other failures that end nothing.
+    explanations: list[tuple[str, str, float]] = field(default_factory=list)  # Diagnoses just before the revert.
+    hypothesis: list[HypothesisState | None] = field(default_factory=lambda: [None, None])  # Before and after.
+    during: list[HypothesisState] = field(default_factory=list)  # Hypothesis results during the method.
+    hypothesis_due: bool = False  # Whether the run has reached the first hypothesis check.
+    deviated: str = ""  # Why the file's hypothesis failed after the method.
+    failed_fast: str = ""  # Why the hypothesis failed during the method, if `fail_fast` is set.
+    interrupted: str = ""  # Why a control or a process exit interrupted the run.
+    # Non-fatal failures, such as failed probes in the method.
     minor_failures: list[str] = field(default_factory=list)
     reverts: tuple[Revert, ...] = ()
-    reverted_at: dict[str, float] = field(default_factory=dict)  # by injection, if a step of the method reverted it
+    reverted_at: dict[str, float] = field(default_factory=dict)  # By injection ID, for reverts by a method step.
     phase: str = "baseline"
     refusal: Refusal | None = None
     unsteady: list[str] = field(default_factory=list)
     unsteady_after: list[str] = field(default_factory=list)
     aborted: str = ""
-    limit: bool = False  # an abort condition on the cluster ended the run, not an operator or missing measurements
-    broken: str = ""  # the activity that failed, and why
+    limit: bool = False  # Whether the abort came from a cluster metric, not an operator or stale monitoring.
+    broken: str = ""  # The activity that failed, and why.
     steady_before: bool | None = None
     steady_after: bool | None = None
-    began: float | None = None  # time of the first injection
+    began: float | None = None  # Time of the first injection.
     revert_began: float | None = None
     recovered: float | None = None
     canary: tuple[bool | None, str] = (None, "no canary was written")
-    unchecked: str = ""  # why no canary was written although the file leaves it open
+    unchecked: str = ""  # Why the optional canary was not written.
     effect_watch: EffectWatch = field(default_factory=EffectWatch)
-    check: CheckState | None = None  # the consistency check of this run
-    raft: RaftSettings | None = None  # of the store with the longest election; None if they were not read
-    impact: ImpactSummary | None = None  # since the first injection; None before it
-    application_lag_s: float | None = None  # the longest so far; None unless both it and the cluster are measured
-    verification: Verification | None = None  # of the app's data after the recovery; None without an app
-    crashes: tuple[Crash, ...] = ()  # known at the end of the run
+    check: CheckState | None = None  # This run's consistency check.
+    raft: RaftSettings | None = None  # From the store with the longest election timeout. None if not read.
+    impact: ImpactSummary | None = None  # Client impact since the first injection.
+    application_lag_s: float | None = None  # The longest so far. None unless both app and cluster are measured.
+    verification: Verification | None = None  # The app's data check after recovery. None without an app.
+    crashes: tuple[Crash, ...] = ()  # Set at the end of the run.
 
     def list_ordered_ends(self) -> list[OrderedEnd]:
-        """Return when the faults of this run may end processes: each from its call until its revert is verified."""
+        """Return the periods in which process exits are expected: from each injection until its revert is verified."""
         put_back = next((mark.t for mark in self.marks if mark.what == RunEvent.REVERT_FINISHED), math.inf)
         ordered_ends = []
         for injection in self.injections:
@@ -275,7 +274,7 @@ class RunState:
 
     @property
     def has_destroyed_lab(self) -> bool:
-        """Whether the revert of this run is a fresh lab, which shows nothing of the run's cluster any more."""
+        """Whether reverting this run recreates the lab, so that recovery cannot be measured."""
         return any(FAULTS[injection.kind].destroys_data for injection in self.injections)
 
     @property
@@ -285,7 +284,7 @@ class RunState:
         return self.verification if has_failed else None
 
     def evaluate_check(self) -> CheckState | None:
-        """Return the check with its verdict on the time of the fault, which needs operations that met it."""
+        """Return the check with its verdict for the fault period. A verdict requires operations in that period."""
         if self.check is None:
             return None
         analysis = self.check.evaluate_window(
@@ -295,12 +294,12 @@ class RunState:
 
     @property
     def effects(self) -> RunEffects:
-        """The effects on stores and connections so far; none where nothing was injected."""
+        """The effects on stores and connections so far. Empty if nothing was injected."""
         return RunEffects() if self.began is None else self.effect_watch.summarize_effects(self.began)
 
     @property
     def toolkit_status(self) -> str:
-        """Chaos Toolkit's word for the end of this run: completed, failed, aborted or interrupted."""
+        """The run's Chaos Toolkit status: completed, failed, aborted or interrupted."""
         if self.interrupted:
             return "interrupted"
         if self.aborted or self.refusal is not None:
@@ -311,7 +310,7 @@ class RunState:
         return "failed" if self.failed_fast and not self.deviated else "completed"
 
     def describe_end(self) -> str:
-        """Say in one line why the faults of this run are reverted."""
+        """Return a one-line reason for reverting this run's faults."""
         if self.interrupted:
             return f"the run was interrupted: {self.interrupted}"
         if self.refusal is not None:
@@ -322,6 +321,6 @@ class RunState:
 
     @property
     def rollback(self) -> Outcome:
-        """The worst outcome of all reverts; COMPLETE if there was nothing to revert."""
+        """The worst outcome of all reverts, or COMPLETE if there was nothing to revert."""
         outcomes = [r.outcome for r in self.reverts]
         return next((o for o in (Outcome.FAILED, Outcome.PARTIAL) if o in outcomes), Outcome.COMPLETE)

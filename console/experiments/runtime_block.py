@@ -1,4 +1,4 @@
-"""Reads a file's `runtime` block, with the strategies of hypothesis and rollbacks; command line options override it."""
+"""Reads the hypothesis and rollback strategies from a file's `runtime` block, and applies command-line overrides."""
 
 from __future__ import annotations
 
@@ -9,15 +9,15 @@ from console.model.experiment import HYPOTHESIS_STRATEGIES, ROLLBACK_STRATEGIES,
 from console.util.formatting import find_nearest
 
 FieldProblem = tuple[str, str]
-_BY_OLD_NAME = {"continously": "continuously"}  # the released command still accepts this spelling
+_BY_OLD_NAME = {"continously": "continuously"}  # Chaos Toolkit still accepts this misspelling.
 _FREQUENCY_S = (0.1, 600.0)
 
 
 def read_runtime(data: Mapping[str, Any], overrides: Mapping[str, Any]) -> tuple[Runtime, list[FieldProblem]]:
-    """Return how a file is to be run, and the errors in its block.
+    """Return the runtime settings and any errors in the `runtime` block.
 
     Args:
-        overrides: Fields of `Runtime` from the command line, which override the file.
+        overrides: `Runtime` fields from the command line, which take precedence over the file.
     """
     wrong: list[FieldProblem] = []
     block = _read_mapping(data.get("runtime"), "runtime", wrong)
@@ -64,16 +64,16 @@ def _read_strategy(
 
 
 def is_dry(activity: Mapping[str, Any], dry: str) -> bool:
-    """Return whether a dry run leaves this activity out.
+    """Return whether a dry run skips this activity.
 
     Args:
-        dry: As for `chaos run --dry`, empty for a real run.
+        dry: The mode, as for `chaos run --dry`. Empty for a real run.
     """
-    if "dry" in activity:  # the library compares it with a type that no file can hold, so a dry run never leaves it out
+    if "dry" in activity:  # chaoslib compares this to a type that no file can hold, so it is never skipped.
         return False
     return dry == "activities" or (dry in ("actions", "probes") and dry == f"{activity.get('type')}s")
 
 
 def get_pauses(step: Step, dry: str) -> tuple[float, float]:
-    """Return the seconds to wait before and after a step: none if the dry run leaves out the step or the pauses."""
+    """Return the seconds to pause before and after a step. Both are 0 if a dry run skips the step or pauses."""
     return (0.0, 0.0) if dry == "pause" or is_dry(step.raw, dry) else (step.before_s, step.after_s)

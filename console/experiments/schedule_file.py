@@ -1,4 +1,4 @@
-"""Writes a schedule of faults as an experiment file: background faults from the start, and the others in turn."""
+"""Converts a fault schedule to an experiment file. Background faults start first, and the others run in sequence."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ from console.model.oracles import Oracle
 from .file_format import EXTENSION_NAME, STALE_READS, build_action
 
 BASELINE_S = 5
-REST_S = 5  # between two faults
-STEADY_LATENCY_MS = 1000  # An exploration looks for wrong answers, also in a lab that is slow.
+REST_S = 5  # Pause between faults.
+STEADY_LATENCY_MS = 1000  # Lenient, because an exploration looks for wrong results, even in a slow lab.
 EXPIRY_MARGIN_S = 30  # The method reverts a fault before it would expire.
-LONE_BACKGROUND_S = 30  # for which background faults run if no other fault follows
+LONE_BACKGROUND_S = 30  # How long background faults run if no other fault follows.
 
 
 def describe_schedule(schedule: Sequence[InjectionRequest]) -> str:
-    """Return `kill on tikv1 for 12 s, pause on tikv0 for 20 s, above random-merge`."""
+    """Describe a schedule, such as `kill on tikv1 for 12s, pause on tikv0 for 20s, during random-merge`."""
     in_turn = [f"{f.kind} on {f.selector} for {f.duration_s:g}s" for f in schedule if f.kind not in BACKGROUND_KINDS]
     background = " and ".join(fault.kind for fault in schedule if fault.kind in BACKGROUND_KINDS)
     if in_turn and background:
@@ -31,7 +31,7 @@ def describe_schedule(schedule: Sequence[InjectionRequest]) -> str:
 def build_file(
     title: str, schedule: Sequence[InjectionRequest], oracles: Sequence[Oracle], *, stale_reads: bool
 ) -> dict[str, Any]:
-    """Return the experiment file of a schedule. Each fault above the background is reverted before the next."""
+    """Build the experiment file for a schedule. Each foreground fault is reverted before the next one starts."""
     method = _build_method(schedule)
     block = {
         "name": EXTENSION_NAME,

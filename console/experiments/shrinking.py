@@ -1,7 +1,7 @@
-"""Cuts a failing schedule down by delta debugging: `ddmin` of Zeller and Hildebrandt, IEEE TSE 28(2), 2002.
+"""Shrinks a failing fault schedule by delta debugging (`ddmin`, Zeller and Hildebrandt, IEEE TSE 28(2), 2002).
 
-The result fails, and keeps the order of the faults. If failures repeat reliably, it also passes without any one of its
-faults. A failure that shows only now and then can make the result longer, but never wrong.
+The result still fails and preserves the fault order. If failures are reproducible, removing any single fault from it
+makes it pass. A flaky failure can make the result longer, but never wrong.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ _Indexes = tuple[int, ...]
 
 
 async def shrink(faults: Sequence[FaultT], still_fails: Callable[[list[FaultT]], Awaitable[bool]]) -> list[FaultT]:
-    """Return the fewest of these faults that were found to fail. No choice is tried twice, and none is empty."""
+    """Return the smallest failing subset found. No subset is tried twice, and the empty set is never tried."""
     kept_indexes = tuple(range(len(faults)))
     passed: set[_Indexes] = set()
 

@@ -29,10 +29,9 @@ class StepReader:
     data: Mapping[str, Any]
     default_target: str
     substitution: Substitution
-    add_problem: Callable[[str, str], None]  # takes the field path and the message
+    add_problem: Callable[[str, str], None]  # Called with the field path and the message.
 
     def read_method(self) -> tuple[Step, ...]:
-        """Return the steps of the method."""
         method = self.data.get("method")
         read_steps = [
             self._read_step(n, raw_step) for n, raw_step in enumerate(method if isinstance(method, list) else ())
@@ -75,7 +74,7 @@ class StepReader:
         return replace(step, reverts=True, reverted_kind=kind)
 
     def _resolve_reference(self, path: str, raw_step: Any) -> Any:
-        """Return the activity that `{ref: NAME}` refers to, in the method or the hypothesis."""
+        """Resolve `{ref: NAME}` to the named activity in the method or the hypothesis."""
         if not isinstance(raw_step, dict) or "ref" not in raw_step:
             return raw_step
         hypothesis = self.data.get("steady-state-hypothesis")
@@ -89,7 +88,7 @@ class StepReader:
         return {**activity, **{k: v for k, v in raw_step.items() if k != "ref"}}
 
     def read_rollbacks(self) -> tuple[Step, ...]:
-        """Return the rollbacks of other providers; the protocol itself reverts the console's injections."""
+        """Return the third-party rollbacks. The protocol reverts the console's injections itself."""
         listed_rollbacks = self.data.get("rollbacks")
         steps = [
             self._read_step(n, raw_step, "rollbacks")
@@ -129,13 +128,13 @@ class StepReader:
             self.add_problem(f"{at}/{load_ramp.PERCENT_ARGUMENT}", message)
         given_params = params if isinstance(params, dict) else {}
         if percent is not None:
-            given_params = {**given_params, "rate": load_ramp.MIN_RATE}  # until the peak is known
+            given_params = {**given_params, "rate": load_ramp.MIN_RATE}  # Placeholder until the peak is known.
         seconds = None if duration is None else float(duration)
         return replace(step, kind=fault.kind, target=target, params=given_params, duration_s=seconds, percent=percent)
 
 
 def read_quantity(value: Any, unit: str) -> Any:
-    """Return the number of a text with a unit; any other value as it is, to be evaluated by its check."""
+    """Parse a string with a unit into a number. Other values are returned unchanged for later validation."""
     try:
         return parse_quantity(value, unit) if isinstance(value, str) else value
     except ValueError:
@@ -145,7 +144,7 @@ def read_quantity(value: Any, unit: str) -> Any:
 def _read_seconds(value: Any) -> float | None:
     if value is None:
         return 0.0
-    if isinstance(value, str):  # from an environment variable
+    if isinstance(value, str):  # For example, from an environment variable.
         try:
             value = float(value)
         except ValueError:

@@ -1,4 +1,4 @@
-"""Substitution of `${name}` variables while an experiment file is validated."""
+"""Substitutes `${name}` variables while an experiment file is validated."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ from .chaoslib_secrets import is_secret
 
 
 class Substitution:
-    """A file's configuration and secrets, loaded when the first `${` is found.
+    """Substitutes variables from a file's configuration and secrets, which are loaded on first use.
 
     Args:
-        variables: As in `Runtime`.
+        variables: The command-line values from `Runtime.variables`.
     """
 
     def __init__(self, data: Mapping[str, Any], variables: Mapping[str, Any]) -> None:
@@ -24,7 +24,7 @@ class Substitution:
         self._variables = variables
 
     def __call__(self, value: Any) -> Any:
-        """Return the value with its variables filled in; unchanged if it has none or they cannot be loaded."""
+        """Return the value with variables substituted. Variables that cannot be loaded are left unchanged."""
         if not _has_variable(value):
             return value
         from chaoslib import substitute
@@ -33,7 +33,7 @@ class Substitution:
         return substitute(value, configuration, secrets)
 
     def fill_title(self, value: str) -> str:
-        """Fill in the variables of a title, which everybody can read, without any secrets."""
+        """Substitute variables in a title. Secrets are excluded because titles are visible to everyone."""
         if not _has_variable(value):
             return value
         from chaoslib import substitute
@@ -44,7 +44,7 @@ class Substitution:
 
     @cached_property
     def _values(self) -> tuple[dict[str, Any], dict[str, Any]]:
-        """The variables that can be loaded without running anything; the whole check reports the others."""
+        """The configuration and secrets that can be loaded without running anything. chaoslib validates the rest."""
         from chaoslib.configuration import load_configuration
         from chaoslib.secret import load_secrets
 
@@ -56,7 +56,7 @@ class Substitution:
             configuration |= _try_load(load_configuration, {key: copy.deepcopy(value)}, dict(given_configuration))
         configuration = {k: v for k, v in configuration.items() if read_mapping(v).get("type") != "probe"}
         for key, value in read_mapping(self._data.get("secrets")).items():
-            if isinstance(value, Mapping) and value.get("type") != "vault":  # a check sends no requests to a vault
+            if isinstance(value, Mapping) and value.get("type") != "vault":  # Validation must not contact Vault.
                 secrets |= _try_load(load_secrets, {key: value}, configuration, dict(kept))
         return configuration, {k: v for k, v in secrets.items() if isinstance(v, Mapping)}
 
@@ -64,7 +64,7 @@ class Substitution:
 def _try_load(load: Any, *arguments: Any) -> dict[str, Any]:
     try:
         return dict(load(*arguments))
-    except Exception:  # noqa: BLE001 - the whole check reports it, with its field
+    except Exception:  # noqa: BLE001 - chaoslib validation reports the error with its field
         return {}
 
 

@@ -1,4 +1,4 @@
-"""Checks an experiment file. Every problem names file, line and field, and is either a mistake or a refusal."""
+"""Validates an experiment file. Each problem is a file error or a safety refusal, with its file, line and field."""
 
 from __future__ import annotations
 
@@ -32,19 +32,19 @@ from .runtime_block import read_runtime
 from .step_reader import StepReader, read_quantity
 from .substitution import Substitution
 
-_UNIT_BY_ENDING = {"_ms": "ms", "_percent": "%", "_s": "s"}  # of the names of steady-state limits
+_UNIT_BY_ENDING = {"_ms": "ms", "_percent": "%", "_s": "s"}  # By suffix of a steady-state limit name.
 _HYPOTHESIS_PATTERN = re.compile(r"\bwhen\b.+\bshould\b.+", re.IGNORECASE | re.DOTALL)
 
 
 def check_experiment(
     document: ExperimentDocument, overrides: Mapping[str, Any] | None = None
 ) -> Experiment | list[FileProblem]:
-    """Return the experiment, or every problem of the file in the order of its lines.
+    """Return the validated experiment, or all problems sorted by line number.
 
-    `chaoslib_runner.list_complaints` checks the activities of other providers.
+    Third-party activities are validated separately by `chaoslib_runner.list_complaints`.
 
     Args:
-        overrides: Fields of `Runtime` from the command line.
+        overrides: `Runtime` fields from the command line.
     """
     checker = _Validator(document, overrides or {})
     experiment = checker.check_file()
@@ -54,7 +54,7 @@ def check_experiment(
 
 
 class _Validator:
-    """Collects problems; a wrong field does not hide the next one."""
+    """Builds an experiment and collects all validation problems instead of stopping at the first."""
 
     def __init__(self, document: ExperimentDocument, overrides: Mapping[str, Any]) -> None:
         self.document = document
@@ -157,7 +157,7 @@ class _Validator:
                 self.add_problem("files", f"entry {n + 1}: {file} does not exist")
 
     def _check_known(self, field_path: str, block: Mapping[Any, Any], known_fields: Collection[str]) -> None:
-        """Report unknown fields: they are misspelt, and would have no effect."""
+        """Report unknown fields, which are probably misspelled and would be ignored."""
         for name in block:
             if name not in known_fields:
                 nearest_name = find_nearest(str(name), known_fields)
@@ -288,7 +288,7 @@ class _Validator:
 
 
 def _convert_quantities(own_block: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the block with `5m`, `100ms` and `10%` as the numbers of their fields."""
+    """Return the block with values such as `5m`, `100ms` and `10%` converted to numbers in each field's unit."""
     times = ("duration", "baseline_s", "recovery_s")
     block = {name: read_quantity(v, "s") if name in times else v for name, v in own_block.items()}
     limits = block.get("steady_state")
@@ -303,7 +303,7 @@ def _get_or_default(value: Any, otherwise: float) -> float:
 
 
 def _read_condition(entry: Any) -> tuple[str, str]:
-    """Return an abort condition and its phase. Raises ValueError for anything else."""
+    """Return an `abort_if` entry's condition and phase. Raises ValueError if the entry is invalid."""
     if isinstance(entry, str) and entry.strip():
         return entry, FAULT_PHASE
     if not isinstance(entry, dict) or not set(entry) <= {"if", "phase"} or not isinstance(entry.get("if"), str):

@@ -1,7 +1,7 @@
-"""The Chaos Toolkit extension: the console's faults and probes for `chaos run`, through the same guard and journal.
+"""A Chaos Toolkit extension that makes the console's faults and probes available to `chaos run`.
 
-Activities call the console's own command line, each in a process of its own. So the guard checks every injection of
-`chaos run`, the journal records it, and the watchdog reverts it if `chaos` is killed.
+Each activity runs the console CLI in a subprocess. Every injection is therefore checked by the guard, recorded in the
+journal, and reverted by the watchdog if `chaos` is killed.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ __all__ = ["discover"]
 
 
 def discover(discover_system: bool = True) -> Any:
-    """Return the activities, for `chaos discover console.experiments.chaostoolkit --no-install`."""
+    """List the activities for `chaos discover console.experiments.chaostoolkit --no-install`."""
     del discover_system
     from chaoslib.discovery.discover import discover_actions, discover_probes, initialize_discovery_result
 

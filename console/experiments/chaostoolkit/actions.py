@@ -1,4 +1,4 @@
-"""Actions for Chaos Toolkit: inject one of the console's faults, revert one kind or everything."""
+"""Chaos Toolkit actions that inject and revert the console's faults."""
 
 from __future__ import annotations
 
@@ -19,9 +19,10 @@ def inject(
     configuration: Mapping[str, Any] | None = None,
     secrets: Mapping[str, Any] | None = None,
 ) -> Any:
-    """Inject `kind` on `target` for at most `duration`, unless the guard refuses. Numbers may have a unit (`5m`).
+    """Inject a `kind` fault into `target` for at most `duration`, unless the guard refuses.
 
-    `percent_of_peak` needs a peak that was measured in the same run, and `chaos run` measures none.
+    Numbers may have a unit, such as `5m`. `percent_of_peak` is rejected, because it needs a peak measured in the same
+    run and `chaos run` does not measure one.
     """
     del secrets
     if percent_of_peak is not None:
@@ -33,14 +34,14 @@ def inject(
 
 
 def revert(kind: str, configuration: Mapping[str, Any] | None = None, secrets: Mapping[str, Any] | None = None) -> Any:
-    """Revert the injections of one kind and verify that. Other faults go on."""
+    """Revert and verify all injections of one fault type. Other faults stay active."""
     del secrets
     ids = [injection["id"] for injection in console(["injections"], configuration) if injection["kind"] == kind]
     return [result for injection_id in ids for result in _run_revert([injection_id], configuration)]
 
 
 def revert_all(configuration: Mapping[str, Any] | None = None, secrets: Mapping[str, Any] | None = None) -> Any:
-    """Revert all injections, verify that, and leave the console armed."""
+    """Revert and verify all injections, leaving the console armed."""
     del secrets
     return _run_revert(["--keep-armed"], configuration)
 

@@ -1,4 +1,4 @@
-"""Calls the console's command line as a function: JSON in, JSON out, failures as Chaos Toolkit's own exception."""
+"""Runs console CLI commands for Chaos Toolkit activities, parsing their JSON output and raising ActivityFailed."""
 
 from __future__ import annotations
 
@@ -13,13 +13,13 @@ DEADLINE_S = 120.0
 
 
 def console(words: list[str], configuration: Mapping[str, Any] | None, ok: tuple[int, ...] = (0,)) -> Any:
-    """Run one command with --json and return its answer. `configuration` may name docker_host, project and config."""
+    """Run a command with --json and return the parsed output. `configuration` may set `docker_host` and `project`."""
     options = configuration or {}
     host_options = [f"--docker-host={options['docker_host']}"] if options.get("docker_host") else []
     if options.get("project"):
         host_options.append(f"--project={options['project']}")
     if words[0] in ("revert", "arm", "injections"):
-        host_options = []  # these know every lab of this machine
+        host_options = []  # These commands cover all local labs.
     command = build_own_command("console", *words, *host_options, "--json")
     try:
         result = subprocess.run(

@@ -1,1 +1,1 @@
-"""`cluster test`: the scenarios, their plan, measurement and verdict, and the steps that run them."""
+"""Implements `cluster test`: plans failure scenarios, runs them, measures client impact and judges the results."""

@@ -1,4 +1,4 @@
-"""Reduces the client impact of one scenario to the figures that an operator reports."""
+"""Summarizes the client impact of one scenario as metrics such as outage duration and recovery time."""
 
 from __future__ import annotations
 
@@ -20,20 +20,20 @@ from console.model.cluster import Interval
 from console.model.cluster_test import ScenarioMeasurement
 from console.util.structs import replace
 
-CHART_LEAD_S = 10.0  # before the injection
+CHART_LEAD_S = 10.0  # The chart starts this long before the injection.
 FINAL_WINDOW_S = 10.0
 
 
 def measure_fault(
     impact: ClientImpact, fault: Period, baseline_ops: float | None, capacity: float, *, is_series: bool = False
 ) -> ScenarioMeasurement:
-    """Return the figures of the time in which the fault was active.
+    """Measure the client impact while the fault was active.
 
     Args:
-        fault: From the injection until the revert began, or until now.
+        fault: The period from the injection to the start of the revert, or to now.
         baseline_ops: The throughput before the injection.
-        capacity: The fraction of servers that remains. Throughput only has to return to that fraction.
-        is_series: The fault is a rolling restart, whose recovery time is that of its longest interruption.
+        capacity: The fraction of servers that remain. Throughput only has to recover to this fraction of baseline.
+        is_series: Whether the fault is a rolling restart. If so, the recovery time is the longest interruption.
     """
     summary = _summarize(impact, fault)
     during = replace(summary, periods=tuple(each for each in _list_felt(summary) if each.began < fault.ended))
@@ -80,7 +80,7 @@ def _summarize(impact: ClientImpact, fault: Period) -> ImpactSummary:
 
 
 def _list_felt(summary: ImpactSummary) -> list[ImpactPeriod]:
-    """Return the periods that the workload showed, as opposed to the console's probes."""
+    """Return the impact periods observed by the workload, excluding those observed by read probes."""
     return [period for period in summary.periods if period.source is not Source.PROBES]
 
 
@@ -91,7 +91,7 @@ def _list_samples(impact: ClientImpact) -> Sequence[Interval]:
 def _list_disruptions(
     periods: Sequence[ImpactPeriod], samples: Sequence[Interval], required_ops: float, now: float
 ) -> list[Period]:
-    """Return the times without normal service: stalls, errors, and throughput below the remaining capacity."""
+    """Return the periods of disrupted service: stalls, errors, and throughput below the remaining capacity."""
     disruptions = []
     for period in periods:
         if period.type in (ImpactType.STALLED, ImpactType.NO_TRAFFIC) or _has_many_errors(period):
@@ -103,7 +103,7 @@ def _list_disruptions(
 
 
 def _list_shortfalls(period: ImpactPeriod, samples: Sequence[Interval], required_ops: float) -> list[Period]:
-    """Return the slow samples of a slowdown. Each is averaged with its neighbors, so that noise does not count."""
+    """Return the intervals of a slowdown that are below `required_ops`, averaging neighbors to filter out noise."""
     inside = [each for each in samples if period.began < each.t <= period.ended]
     shortfalls = []
     for sample in inside:
@@ -114,7 +114,7 @@ def _list_shortfalls(period: ImpactPeriod, samples: Sequence[Interval], required
 
 
 def _has_many_errors(period: ImpactPeriod) -> bool:
-    """Return whether errors interrupt service. A pool that finds one stale connection late does not."""
+    """Return whether a period has enough errors to be a disruption. A few stale pooled connections do not count."""
     if period.type is not ImpactType.FAILING or period.errors < MIN_UNEXPLAINED_ERRORS:
         return False
     return period.errors >= MAX_TOLERATED_ERROR_SHARE * (period.baseline_ops or 0.0) * period.seconds

@@ -18,7 +18,7 @@ from console.model.session_api import RefusedError
 
 from .scenarios import ABSENCE_BY_SCOPE, Scenario, ScenarioTarget, Scope, build_requests, list_targets
 
-# These mean that the platform cannot inject the fault. Any other refusal applies to the whole test.
+# Refusals that mean the platform cannot inject this fault. Any other refusal stops the whole test.
 _UNSUPPORTED_CODES = (RefusalCode.UNAVAILABLE, RefusalCode.NOT_HERE, RefusalCode.SHARED_NETWORK)
 _NEXT_STEP_BY_ROLE = {
     Role.PD: "Run three or five PD members, spread so that no host or zone has a majority.",
@@ -28,7 +28,7 @@ _NEXT_STEP_BY_ROLE = {
 
 
 class PlannedScenario(Struct, frozen=True):
-    """A scenario with its present target, or with its result if it will not run."""
+    """A scenario with its current target, and with its result if it will not run."""
 
     scenario: Scenario
     target: ScenarioTarget | None
@@ -36,7 +36,7 @@ class PlannedScenario(Struct, frozen=True):
 
 
 async def plan_test(harness: RunHarness, scenarios: Sequence[Scenario], duration_s: float) -> list[PlannedScenario]:
-    """Return the plan for a healthy cluster. It changes nothing.
+    """Plan the scenarios for a healthy cluster, without changing anything.
 
     Raises:
         RefusedError: A safety rule forbids the test.
@@ -57,7 +57,7 @@ async def _plan_scenario(
     if not targets:
         return _decide(scenario, None, ScenarioVerdict.SKIP, f"Not applicable: {ABSENCE_BY_SCOPE[scenario.scope]}.")
 
-    # The cluster must survive the loss of any target, not only of the one that the test would pick.
+    # The cluster must survive the loss of any target, not just the one that the test would pick.
     if failure := await _find_design_failure(harness, scenario, _split_restart(scenario, targets), quorums, duration_s):
         return failure
 
@@ -70,7 +70,7 @@ async def _plan_scenario(
 
 
 def _split_restart(scenario: Scenario, targets: list[ScenarioTarget]) -> list[ScenarioTarget]:
-    """Return the groups of servers that are down at the same time."""
+    """Return the groups of servers that are down together. A rolling restart has one group per server."""
     if scenario.scope is Scope.EVERY_SERVER:
         return [ScenarioTarget(name, name, (name,)) for name in targets[0].servers]
     return targets
@@ -79,12 +79,13 @@ def _split_restart(scenario: Scenario, targets: list[ScenarioTarget]) -> list[Sc
 async def _find_design_failure(
     harness: RunHarness, scenario: Scenario, targets: list[ScenarioTarget], quorums: Quorums, duration_s: float
 ) -> PlannedScenario | None:
-    """Return a failure if the cluster cannot serve without some target, so that running the scenario is pointless."""
+    """Return a failure if losing any one target would make the cluster unavailable. The scenario is then not run."""
     losses = [(target, loss) for target in targets for loss in quorums.find_losses(target.servers)]
     losses.sort(key=lambda pair: pair[1].role is not Role.PD)  # Losing PD stops every region.
     for target, loss in losses:
         if loss.held_count <= loss.tolerance:
-            # It also relies on unavailable voters. The guard waits for those that merely lag.
+            # This loss also counts voters that are currently unavailable. The guard waits for voters that are only
+            # lagging.
             refusal = await _preview(harness, scenario, target, duration_s)
             if refusal is None or refusal.code is not RefusalCode.QUORUM:
                 continue

@@ -1,4 +1,4 @@
-"""The scenarios of `cluster test`, and the choice of their targets from the current topology."""
+"""Defines the `cluster test` scenarios and selects their targets from the current topology."""
 
 from __future__ import annotations
 
@@ -16,25 +16,25 @@ from console.model.health.component_health import list_components
 from console.model.locations import list_domains
 from console.model.vocabulary import FaultWord
 
-RESTART_ORDER = (Role.PD, Role.STORE, Role.TIDB)  # as in TiUP
-RESTART_TIMEOUT_S = 300.0  # for one server
+RESTART_ORDER = (Role.PD, Role.STORE, Role.TIDB)  # The same order as TiUP.
+RESTART_TIMEOUT_S = 300.0  # Per server.
 _FAULT_ESTIMATE_S = 75.0
-_RESTART_ESTIMATE_S = 20.0  # for one server
+_RESTART_ESTIMATE_S = 20.0  # Per server.
 
 
 class Scope(Enum):
-    """What a scenario takes down."""
+    """The part of the cluster that a scenario takes down."""
 
     STORE = auto()
     PD_LEADER = auto()
     TIDB = auto()
     HOST = auto()
     ZONE = auto()
-    EVERY_SERVER = auto()  # one at a time
+    EVERY_SERVER = auto()  # One server at a time.
 
 
 class Scenario(Struct, frozen=True):
-    """One failure to test."""
+    """A failure scenario: a fault type applied to a scope."""
 
     name: str
     title: str
@@ -74,7 +74,7 @@ ABSENCE_BY_SCOPE = {
 class ScenarioTarget(Struct, frozen=True):
     """The servers that a scenario would take down."""
 
-    title: str  # such as `tikv1` or `zone b`
+    title: str  # For example, `tikv1` or `zone b`.
     selector: str
     servers: tuple[str, ...]
 
@@ -98,7 +98,7 @@ def list_targets(scenario: Scenario, cluster: Cluster) -> list[ScenarioTarget]:
 
 
 def _list_servers(cluster: Cluster, role: Role) -> list[str]:
-    """Return the cluster's members that the platform can control."""
+    """Return the servers with this role that the platform can control."""
     return [name for name in list_components(cluster, role) if name in cluster.instances]
 
 
@@ -118,7 +118,7 @@ def _measure_load(name: str, cluster: Cluster) -> tuple[float, int]:
 
 
 def _rank_domain(domain: Domain, cluster: Cluster) -> tuple[bool, bool, bool, float]:
-    """Rank the worst case highest: stores, a TiDB server and the PD leader fail over at the same time."""
+    """Return a sort key that ranks the worst case highest: stores, TiDB and the PD leader failing together."""
     stores = domain.servers & cluster.stores.keys()
     has_pd_leader = has_tidb(cluster) and cluster.leader in domain.servers
     has_sql_server = not domain.servers.isdisjoint(list_components(cluster, Role.TIDB))
@@ -126,7 +126,10 @@ def _rank_domain(domain: Domain, cluster: Cluster) -> tuple[bool, bool, bool, fl
 
 
 def build_requests(scenario: Scenario, target: ScenarioTarget, duration_s: float) -> list[InjectionRequest]:
-    """Return the requests of one run. A rolling restart has one for each server, so it has no overall time limit."""
+    """Return the injection requests for one run.
+
+    A rolling restart has one per server, to avoid an overall time limit.
+    """
     if scenario.scope is Scope.EVERY_SERVER:
         return [InjectionRequest(scenario.kind, name, {"evict": 1}, RESTART_TIMEOUT_S) for name in target.servers]
     is_domain = scenario.scope in _DOMAIN_TYPE_BY_SCOPE
@@ -147,7 +150,7 @@ def measure_capacity(scenario: Scenario, target: ScenarioTarget, cluster: Cluste
 
 
 def estimate_duration_s(scenario: Scenario, target: ScenarioTarget) -> float:
-    """Return roughly how long one passing run takes."""
+    """Estimate the duration of a passing run, in seconds."""
     if scenario.scope is Scope.EVERY_SERVER:
         return _FAULT_ESTIMATE_S / 2 + _RESTART_ESTIMATE_S * len(target.servers)
     return _FAULT_ESTIMATE_S

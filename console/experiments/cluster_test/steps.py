@@ -29,7 +29,7 @@ from .scenarios import Scenario, ScenarioTarget, Scope, build_requests, list_tar
 from .verdict import ScenarioEvidence, judge_run
 from .watch import ClusterWatch
 
-CHECK_SHARE = 0.25  # of the workload's rate, so that the check does not overload a small cluster
+CHECK_SHARE = 0.25  # Fraction of the workload's rate. Keeps the check from overloading a small cluster.
 MIN_CHECK_RATE = 8.0  # ops/s
 CHECK_WARM_UP_S = 5
 CHECK_READY_TIMEOUT_S = 30.0
@@ -38,11 +38,11 @@ Hold = Callable[[Sequence[Injection]], Awaitable[None]]
 
 
 class NotRunError(Exception):
-    """A run produced no measurement. The message says why."""
+    """A scenario run produced no measurement. The message gives the reason."""
 
 
 class ScenarioRun:
-    """One run of one scenario: start the data check, inject, wait for failover, revert, and watch the rejoin."""
+    """Runs one scenario: starts the data check, injects, waits for failover, reverts, and waits for the rejoin."""
 
     def __init__(
         self, harness: RunHarness, watch: ClusterWatch, progress: ProgressReporter, scenario: Scenario
@@ -55,13 +55,13 @@ class ScenarioRun:
         self._injections: list[Injection] = []
         self._reverts: list[Revert] = []
         self._fault = Period(0.0, 0.0)
-        self._impact_at_revert: ClientImpact | None = None  # None for a rolling restart, which has no revert
+        self._impact_at_revert: ClientImpact | None = None  # None for a rolling restart, which has no revert.
         self._is_storage_available = False
         self._check_problem = ""
-        self.stop_reason = ""  # why no further scenario can run
+        self.stop_reason = ""  # If set, the reason why no further scenarios can run.
 
     async def run(self) -> ScenarioResult:
-        """Return the result. The fault is reverted however this ends."""
+        """Run the scenario and return its result. The fault is always reverted."""
         began = self._session.now()
         try:
             result = await self._run_and_judge()
@@ -82,7 +82,7 @@ class ScenarioRun:
 
     async def _run_and_judge(self) -> ScenarioResult:
         await self._require_steady_state()
-        # The target is chosen first, because the check's own requests would distort the servers' load.
+        # Choose the target first, because the check's requests would distort the measured server load.
         targets = list_targets(self._scenario, self._session.cluster)
         if not targets:
             raise NotRunError("it no longer has a target")
@@ -189,7 +189,7 @@ class ScenarioRun:
         raise NotRunError(cycle.reason)
 
     async def _start_check(self, target: ScenarioTarget) -> None:
-        """Start the check, and wait until it has written to the target. Its verdict reports it if that times out."""
+        """Start the consistency check and wait until it has written to the target. A timeout shows in its verdict."""
         check = self._session.consistency
         rate = min(MAX_CHECK_RATE, max(MIN_CHECK_RATE, CHECK_SHARE * (self._watch.baseline_ops or 0.0)))
         try:
@@ -207,7 +207,7 @@ class ScenarioRun:
         await self._harness.wait_until(is_ready, CHECK_READY_TIMEOUT_S)
 
     async def _finish_check(self) -> DataResult:
-        """Stop the check, which reads every key once more, and return its verdict on this fault."""
+        """Stop the check, which reads every key a final time, and return its verdict for this fault."""
         state = None if self._check_problem else await self._session.consistency.stop()
         if state is None:
             return DataResult(DataVerdict.NOT_CHECKED, self._check_problem)
@@ -227,7 +227,10 @@ class ScenarioRun:
 
 
 def _add_target_facts(evidence: ScenarioEvidence, target: ScenarioTarget, before: Cluster) -> ScenarioEvidence:
-    """Add the settings that decide how long this target's failover takes. A planned restart has no election."""
+    """Add the settings that determine the target's failover time.
+
+    Skipped for a rolling restart, which has no election.
+    """
     sql_targets = tuple(name for name in target.servers if find_role(before, name) is Role.TIDB)
     if evidence.scenario.scope is Scope.EVERY_SERVER:
         return evidence
@@ -247,10 +250,10 @@ async def run_scenarios(
     repeats: int,
     listener: Callable[[str, str], None],
 ) -> None:
-    """Run the plan, and add each result to the report as soon as it is known.
+    """Run the planned scenarios, adding each result to the report as soon as it is available.
 
     Args:
-        listener: Called with each step and its detail.
+        listener: Called with the name and detail of each step.
     """
     progress = ProgressReporter(harness, listener)
     watch = ClusterWatch(harness, report.rto_s)
@@ -274,7 +277,7 @@ async def run_scenarios(
 
 
 def complete_report(report: ClusterReport, plan: Sequence[PlannedScenario]) -> None:
-    """Add the scenarios that a stopped test did not reach."""
+    """Add results for the scenarios that were not reached because the test stopped early."""
     for planned in plan:
         scenario = planned.scenario
         if not report.list_runs(scenario.name):

@@ -1,4 +1,4 @@
-"""Judges one run of a scenario, and explains the verdict with the next step."""
+"""Judges a scenario run, explains the verdict and recommends a next step."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ from console.util.formatting import format_duration, join_words, pluralize
 
 from .scenarios import Scenario, Scope
 
-MIN_MENTIONED_DROP = 0.25  # of the baseline, for throughput that stays lower until the revert
+MIN_MENTIONED_DROP = 0.25  # Mention a lasting throughput drop only above this fraction of baseline.
 _TUNING_STEP = "Shorten the election timeout. `chaos-console experiment tune {experiment}` measures a safe setting."
 
 
 class ScenarioEvidence(Struct, frozen=True, kw_only=True):
-    """Everything that the verdict on one run depends on."""
+    """The inputs to the verdict for one scenario run."""
 
     scenario: Scenario
     target: str
@@ -27,16 +27,16 @@ class ScenarioEvidence(Struct, frozen=True, kw_only=True):
     measurement: ScenarioMeasurement
     data: DataResult
     has_tidb: bool
-    sql_targets: tuple[str, ...] = ()  # the TiDB servers among the targets
-    raft: RaftSettings | None = None  # set if a store was among the targets
-    pd: PdSettings | None = None  # set if the PD leader was among the targets
-    is_storage_available: bool = False  # read probes succeeded at the end of the fault
-    crash: str = ""  # a server that exited unexpectedly
-    unrecovered: str = ""  # why the cluster was still unhealthy long after the revert
+    sql_targets: tuple[str, ...] = ()  # The TiDB servers among the targets.
+    raft: RaftSettings | None = None  # Set if a store was targeted.
+    pd: PdSettings | None = None  # Set if the PD leader was targeted.
+    is_storage_available: bool = False  # Read probes succeeded at the end of the fault.
+    crash: str = ""  # Describes an unexpected server exit.
+    unrecovered: str = ""  # Why the cluster was still unhealthy long after the revert.
 
 
 class Judgment(NamedTuple):
-    """A verdict with its wording."""
+    """A verdict with its explanation and recommended next step."""
 
     verdict: ScenarioVerdict
     explanation: str
@@ -45,7 +45,7 @@ class Judgment(NamedTuple):
 
 
 def judge_run(evidence: ScenarioEvidence) -> Judgment:
-    """Return the verdict. Any evidence of failure outranks a gap in the evidence."""
+    """Judge a run. Evidence of a failure takes precedence over missing evidence."""
     return _find_failure(evidence) or _find_gap(evidence) or Judgment(ScenarioVerdict.PASS, _explain_pass(evidence))
 
 
@@ -83,7 +83,7 @@ def _describe_delay(evidence: ScenarioEvidence, *, is_late: bool) -> str:
 
 
 def _diagnose_delay(evidence: ScenarioEvidence) -> tuple[str, str]:
-    """Return a clause with the cause if the evidence supports one, and the next step."""
+    """Return a clause that gives the cause of a slow failover, if the evidence supports one, and the next step."""
     raft, pd = evidence.raft, evidence.pd
     if raft is not None and raft.max_outage_s > evidence.rto_s:
         return _format_cause(describe_raft_wait(raft)), _TUNING_STEP.format(experiment="domain-n-1")
@@ -118,7 +118,7 @@ def _find_gap(evidence: ScenarioEvidence) -> Judgment | None:
         explanation = "The workload stopped reporting during the fault, so its impact is unknown."
         return Judgment(ScenarioVerdict.INCONCLUSIVE, explanation, "Check the workload, and run the test again.")
 
-    # Every request depends on some server of a rolling restart, so no impact is the best result.
+    # A rolling restart hits every server, so a lack of impact is a pass rather than a sign of a missed target.
     if not measurement.is_felt and evidence.scenario.scope is not Scope.EVERY_SERVER:
         if evidence.scenario.scope is Scope.PD_LEADER and not evidence.has_tidb:
             blocked = format_duration(measurement.blocked_s)

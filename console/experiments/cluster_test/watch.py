@@ -1,4 +1,4 @@
-"""The waits of `cluster test`: for a steady state, for the failover, and for the rejoin."""
+"""Waits for the steady state, the failover and the rejoin during `cluster test`."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ from console.model.health.component_health import evaluate_components
 
 from .measurement import measure_fault
 
-STABLE_S = 10.0  # of normal service before an injection, after a failover, and after a rejoin
-MIN_HOLD_S = 25.0  # longer than a leader lease and an election, so that a late impact is not missed
-OVERTIME_S = 30.0  # beyond the RTO, to measure how late a slow failover is
-MIN_REJOIN_S = 20.0  # PD moves leaders back only after a store's first heartbeats
+STABLE_S = 10.0  # Normal service required before an injection, after a failover and after a rejoin.
+MIN_HOLD_S = 25.0  # Longer than a leader lease plus an election, so that a late impact is not missed.
+OVERTIME_S = 30.0  # Extra time beyond the RTO, to measure how late a slow failover is.
+MIN_REJOIN_S = 20.0  # PD moves leaders back only after a store's first heartbeats.
 MAX_RECOVERY_S = 180.0
-EXPIRY_MARGIN_S = 60.0  # the test reverts each fault itself, this long before the watchdog would
-_HARMLESS_TYPES = (ImpactType.HIGH_LATENCY,)  # a new leader may be farther from the clients for good
+EXPIRY_MARGIN_S = 60.0  # The test reverts each fault this long before the watchdog would.
+_HARMLESS_TYPES = (ImpactType.HIGH_LATENCY,)  # A new leader may be permanently farther from the clients.
 
 
 class ClusterWatch:
@@ -35,7 +35,7 @@ class ClusterWatch:
         self.fault_duration_s = rto_s + OVERTIME_S + EXPIRY_MARGIN_S
 
     def measure_impact(self, since: float | None = None) -> ClientImpact:
-        """Return the client impact. The time after `since` counts as a fault even once its incident has ended."""
+        """Return the client impact. All time after `since` is attributed to a fault, even after its incident ends."""
         view = self._session.view()
         spans = list_injected_spans(view.fault_records)
         if since is not None:
@@ -57,12 +57,15 @@ class ClusterWatch:
         return ""
 
     async def wait_for_servers(self) -> str:
-        """Wait until every server is healthy. Returns the remaining problem after a timeout."""
+        """Wait until every server is healthy. Return the remaining problem on timeout, or an empty string."""
         await self._harness.wait_until(lambda: not self.find_unhealthy_server(), MAX_RECOVERY_S)
         return self.find_unhealthy_server()
 
     async def wait_for_steady_state(self) -> str:
-        """Wait for healthy servers and normal throughput. Returns the remaining problem after a timeout."""
+        """Wait for healthy servers and normal throughput.
+
+        Return the remaining problem on timeout, or an empty string.
+        """
         await self._harness.wait_until(lambda: not self._find_unsteadiness(), MAX_RECOVERY_S)
         return self._find_unsteadiness()
 
@@ -83,7 +86,7 @@ class ClusterWatch:
     async def watch_failover(
         self, began: float, baseline_ops: float | None, capacity: float, is_stopped: Callable[[], bool]
     ) -> None:
-        """Wait until service has returned and stayed, or until it is clearly too late."""
+        """Wait until service has recovered and is stable, or until well past the RTO."""
 
         def has_failed_over() -> bool:
             impact = self.measure_impact(began)
@@ -97,7 +100,7 @@ class ClusterWatch:
         await self._harness.wait_until(lambda: is_stopped() or has_failed_over(), timeout_s)
 
     async def watch_rejoin(self) -> str:
-        """Watch the reverted servers return. Returns the remaining problem if the cluster does not recover."""
+        """Wait for the reverted servers to rejoin. Return the remaining problem if the cluster does not recover."""
         await self._harness.clock.sleep(MIN_REJOIN_S)
         return await self.wait_for_steady_state()
 
@@ -110,7 +113,7 @@ class ClusterWatch:
         return not any(period.is_ongoing and period.type in outages for period in impact.probes.periods)
 
     def describe_state(self) -> str:
-        """Return the present throughput and any ongoing impact, for a progress line."""
+        """Describe the current throughput and any ongoing impact, for a progress line."""
         impact = self.measure_impact()
         if impact.traffic is None or not impact.is_traffic_live:
             return "no traffic"

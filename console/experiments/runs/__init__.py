@@ -1,1 +1,1 @@
-"""Everything that runs on a cluster through a session: experiments, campaigns, rehearsals, verification."""
+"""Runs experiments, campaigns, rehearsals, app tests and verifications on a cluster through a session."""

@@ -13,7 +13,7 @@ MAX_SILENCE_S = 15.0
 
 
 class ProgressReporter:
-    """Forwards steps to a listener, and fills the silence between them."""
+    """Forwards progress steps to a listener, and reports the current state during long waits."""
 
     def __init__(self, harness: RunHarness, listener: Callable[[str, str], None]) -> None:
         self._harness = harness
@@ -21,12 +21,11 @@ class ProgressReporter:
         self._reported_at = harness.clock.now()
 
     def report(self, step: str, detail: str) -> None:
-        """Report one step."""
         self._reported_at = self._harness.clock.now()
         self._listener(step, detail)
 
     async def report_periodically(self, describe_state: Callable[[], str], *, reports_restarts: bool) -> None:
-        """Report the state whenever nothing else was reported for a while, until canceled.
+        """Report the state after every `MAX_SILENCE_S` without other output, until canceled.
 
         Args:
             reports_restarts: Also report each server as it restarts.

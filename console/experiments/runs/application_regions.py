@@ -17,15 +17,15 @@ from console.util.formatting import pluralize
 from .harness import POLL_S, RunHarness
 
 SAMPLE_TIMEOUT_S = 30.0
-SPREAD_TIMEOUT_S = 20.0  # PD may refuse to move leaders, for example to a store that it considers slow
+SPREAD_TIMEOUT_S = 20.0  # PD may refuse to move leaders, for example to a store that it considers slow.
 
 
 class RegionCoverage(Struct, frozen=True):
-    """Where the app's data was before the first fault. The counts are None if they were not measured."""
+    """How the app's data was distributed before the first fault. Counts are None if not measured."""
 
     regions: int | None = None
     leader_stores: int | None = None
-    note: str = ""  # why the data was not split, or a caveat on the counts
+    note: str = ""  # Why the data was not split, or a caveat about the counts.
 
     def describe(self) -> str:
         """Return one line for the progress log and the summary."""
@@ -45,7 +45,7 @@ class RegionSpreader:
 
     @property
     def has_split(self) -> bool:
-        """Whether it has requested any split."""
+        """Whether any split has been requested."""
         return bool(self._split_keys)
 
     async def split_regions(self, ranges: Sequence[KeyRange] = (ALL_KEYS,)) -> RegionCoverage:
@@ -84,7 +84,7 @@ class RegionSpreader:
             await client.close()
 
     async def spread_leaders(self) -> str:
-        """Complete any pending split, and give each store its share of leaders. Returns what is left undone."""
+        """Finish any pending splits and balance leaders across stores. Return a problem, or an empty string."""
         if not self._split_keys:
             return ""
         pd = self._harness.actor.lab.pd

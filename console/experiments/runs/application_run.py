@@ -1,4 +1,4 @@
-"""Stores one fault of `app test` as a run, so that reports, JUnit and `experiment compare` know it."""
+"""Stores each `app test` fault as a run, so that it is available to reports, JUnit and `experiment compare`."""
 
 from __future__ import annotations
 
@@ -32,10 +32,10 @@ SAMPLE_PERIOD_S = 1.0
 
 
 class TrialRecord:
-    """The samples and marks of one fault while it is played.
+    """Collects the samples and events of one fault while it runs.
 
     Args:
-        report: Is told each mark.
+        report: Called with each event and its detail.
     """
 
     def __init__(self, harness: RunHarness, fault: ApplicationFault, report: Callable[[str, str], None]) -> None:
@@ -56,34 +56,33 @@ class TrialRecord:
         return take_sample(view.cluster, view.now, phase, view.incidents, view.level.value)
 
     async def keep_sampling(self) -> None:
-        """Take a sample each second, until cancelled."""
+        """Take a sample every second until canceled."""
         while True:
             await self.harness.clock.sleep(SAMPLE_PERIOD_S)
             self.samples.append(self._take_sample(self._phase))
 
     def add_mark(self, event: str, detail: str, t: float | None = None) -> None:
-        """Add an event, by default at the present time."""
+        """Record and report an event. `t` defaults to now."""
         self.marks.append(RunMark(self.session.now() if t is None else t, event, detail))
         self._report(event, detail)
 
     def begin_fault(self, t: float, injections: Sequence[Injection]) -> None:
-        """Note the injections."""
+        """Record the injections and their start time."""
         self.injections = injections
         self.add_mark(RunEvent.INJECTED, f"{self.fault.kind} on {', '.join(each.component for each in injections)}", t)
 
     def begin_revert(self) -> None:
-        """Note that the revert begins."""
         self.marks.append(RunMark(self.session.now(), RunEvent.REVERT_STARTED))
 
     def end_revert(self, reverts: Sequence[Revert]) -> None:
-        """Note the results of the revert."""
+        """Record the revert results and switch to the recovery phase."""
         self.reverts = reverts
         self._phase = "recovery"
         self.add_mark(RunEvent.REVERT_FINISHED, ", ".join(dict.fromkeys(revert.outcome.value for revert in reverts)))
 
 
 async def store_trial(record: TrialRecord, trial: FaultTrial) -> FaultTrial:
-    """Store the row and the files of a run, and return the trial with its id. Raises StorageError and OSError."""
+    """Save the trial as a run, with its files, and return it with the run ID. Raises StorageError or OSError."""
     session = record.session
     harness = record.harness
     record.marks.append(RunMark(session.now(), trial.verdict.value, trial.reason))

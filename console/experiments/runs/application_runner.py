@@ -1,4 +1,4 @@
-"""Runs the faults of `app test` in a session, one after the other, and evaluates the app and its data after each."""
+"""Runs the `app test` faults in sequence, and evaluates the app and its data after each one."""
 
 from __future__ import annotations
 
@@ -38,12 +38,12 @@ from .application_sql import SqlTargets
 from .application_watch import STEADY_S, ApplicationWatch, UnsteadyError
 from .harness import RunHarness
 
-DOWN_S = 5.0  # for which the whole cluster stays stopped
-FAULT_DURATION_S = 600.0  # the test reverts each fault long before
+DOWN_S = 5.0  # How long the whole cluster stays stopped.
+FAULT_DURATION_S = 600.0  # A backstop. The test reverts each fault much earlier.
 
 
 class ApplicationTest:
-    """One test of the session's app. Call `prepare`, then iterate over `play_faults`.
+    """Tests the session's app against a series of faults. Call `prepare`, then iterate over `play_faults`.
 
     Args:
         report: Called with each step and its detail.
@@ -57,20 +57,20 @@ class ApplicationTest:
         self._progress = ProgressReporter(harness, report)
         self._watch = ApplicationWatch(harness, session.application.settings.within)
         self._spreader = RegionSpreader(harness)
-        self._stop_reason = ""  # why no further fault is run
-        self._sql: SqlTargets | None = None  # None unless it is a SQL app
+        self._stop_reason = ""  # If set, the reason why no further faults are run.
+        self._sql: SqlTargets | None = None  # Set only for SQL apps.
         self.coverage = RegionCoverage()
-        self.probe_uses_cluster: bool | None = None  # None until a fault shows it either way
+        self.probe_uses_cluster: bool | None = None  # None until a fault gives evidence either way.
 
     @property
     def tables(self) -> list[str] | None:
-        """The tables that a SQL app uses; None for a KV app."""
+        """The tables that a SQL app uses, or None for a KV app."""
         return None if self._sql is None else [table.name for table in self._sql.tables]
 
     async def prepare(self) -> None:
         """Wait for the app, split its data, and measure the baseline. Raises NotReadyError."""
         application = self._session.application
-        self._session.reading.set_wanted(is_wanted=True)  # Only read probes tell when the cluster is available.
+        self._session.reading.set_wanted(is_wanted=True)  # Only read probes show when the cluster is available.
         await application.wait_until_ready()
         is_scratch = await self._harness.find_scratch() is not None
         await self._identify_tables()
@@ -92,7 +92,7 @@ class ApplicationTest:
             await application.require_valid_data()
 
     async def _identify_tables(self) -> None:
-        """Find the tables if it is a SQL app. Raises NotReadyError."""
+        """Identify the tables of a SQL app. Raises NotReadyError."""
         application = self._session.application
         if application.sql_problem:
             raise NotReadyError(application.sql_problem)
@@ -114,10 +114,10 @@ class ApplicationTest:
             self._progress.report("warning", "without --sql HOST:PORT, a proxy's failover time counts against the app")
 
     async def play_faults(self, faults: Sequence[ApplicationFault], *, is_chosen: bool) -> AsyncIterator[FaultTrial]:
-        """Yield the result of each fault. Raises StorageError and OSError.
+        """Run the faults and yield each result. Raises StorageError or OSError.
 
         Args:
-            is_chosen: The user named the faults, so an unavailable one is refused instead of skipped.
+            is_chosen: Whether the user named the faults. If so, an unavailable fault is refused instead of skipped.
         """
         if self._sql is None and not is_chosen:
             faults = [fault for fault in faults if not fault.needs_sql]
@@ -139,7 +139,7 @@ class ApplicationTest:
             yield replace(trial, refused="") if trial.refused == RefusalCode.UNAVAILABLE and not is_chosen else trial
 
     async def _find_requirement(self, fault: ApplicationFault) -> str:
-        """Return what this test lacks for a fault, or an empty string."""
+        """Describe an unmet requirement for a fault, or return an empty string."""
         if fault.needs_scratch and await self._harness.find_scratch() is None:
             return "requires a scratch lab"
         if fault.needs_sql and (self._sql is None or not self._count_sql_servers()):
@@ -229,7 +229,7 @@ class ApplicationTest:
         )
 
     async def _find_target(self, fault: ApplicationFault) -> str:
-        """Return the selector that aims a fault at the app. Raises PlatformError."""
+        """Return the target selector that makes the fault affect the app. Raises PlatformError."""
         if self._sql is not None and fault.needs_sql:
             return await self._sql.find_server()
         if fault.selector != BUSIEST_STORE:
@@ -258,7 +258,7 @@ class ApplicationTest:
         return FaultTrial(fault.name, Survival.NOT_JUDGED, refusal.reason, rollback=find_worst_outcome(reverts))
 
     async def _hold_fault(self, fault: ApplicationFault, injections: Sequence[Injection], record: TrialRecord) -> None:
-        """Wait as long as the fault has to last. Raises UnsteadyError."""
+        """Keep the fault active for as long as the trial requires. Raises UnsteadyError."""
         actor = self._harness.actor
 
         def has_ended() -> bool:
@@ -280,12 +280,12 @@ class ApplicationTest:
             self.probe_uses_cluster = trial.probe_uses_cluster
         if self.probe_uses_cluster is False and self._session.application.verifier is None:
             self._stop_reason = self._stop_reason or "the probe does not depend on the cluster"
-        # A real app cannot reach the stores of the simulator.
+        # A real app cannot reach the simulator's stores.
         are_stores_idle = self._watch.baseline.are_stores_idle and not self._harness.is_embedded
         return withhold_untested_pass(trial, uses_cluster=self.probe_uses_cluster, are_stores_idle=are_stores_idle)
 
     async def _run_control(self, trial: FaultTrial) -> FaultTrial:
-        """Replace a stuck or dead process. If the new one also fails, the test cannot attribute the outage."""
+        """Restart a stuck or dead app as a control. If it still fails, the outage cannot be attributed to the fault."""
         application = self._session.application
         if self._stop_reason or (is_serving(self._watch.application) and trial.verdict is not Survival.NEVER):
             return trial

@@ -1,4 +1,4 @@
-"""Finds the tables of a SQL app, and the TiDB server and the store that a fault must hit to reach it."""
+"""Finds a SQL app's tables, and the TiDB server and store to target so that a fault affects the app."""
 
 from __future__ import annotations
 
@@ -33,13 +33,16 @@ MAX_NAMED_TABLES = 5
 
 
 class SqlTargets:
-    """What a test knows about a SQL app. Call `identify_tables` first. Methods raise PlatformError."""
+    """Discovers the tables and servers that a SQL app uses.
+
+    Call `identify_tables` first. Methods raise PlatformError.
+    """
 
     def __init__(self, harness: RunHarness, probe: SqlProbe) -> None:
         self._harness = harness
         self._probe = probe
         self.tables: Sequence[SqlTable] = ()
-        self.are_tables_proven = False  # see `ProbeTables`
+        self.are_tables_proven = False  # See `ProbeTables`.
         self.has_seen_statements = False
         self.driver = SqlDriver.UNKNOWN
 
@@ -49,7 +52,7 @@ class SqlTargets:
         return [encode_table_range(table_id) for table in self.tables for table_id in table.ids]
 
     def describe(self) -> str:
-        """Return one line about the tables."""
+        """Describe the app's tables in one line."""
         if not self.tables:
             remedy = "use a probe that reads or writes a table"
             if not self.has_seen_statements:
@@ -64,7 +67,7 @@ class SqlTargets:
         return f"{subject} {join_words([*names[:MAX_NAMED_TABLES], *more])}"
 
     async def identify_tables(self) -> None:
-        """Watch the statements with and without probes. This also lets the probes write some data."""
+        """Identify the tables by comparing statements with and without probes. This also lets probes write data."""
         session = self._harness.session
         began = session.now()
         probing = await self._measure_activity(PROBING_S)
@@ -90,7 +93,7 @@ class SqlTargets:
             return SqlActivity(await sql_catalog.count_statements(connection) - before, clock.now() - began)
 
     async def _identify_driver(self) -> SqlDriver:
-        """Return the driver if all clients use the same one. It only makes advice more specific."""
+        """Return the SQL driver if all clients use the same one. This is used only to make advice more specific."""
         drivers = set[SqlDriver]()
         for server in await self._probe.list_servers():
             with contextlib.suppress(PlatformError):
@@ -99,7 +102,7 @@ class SqlTargets:
         return drivers.pop() if len(drivers) == 1 else SqlDriver.UNKNOWN
 
     async def find_server(self) -> str:
-        """Return the TiDB server that holds the app's active connections: the one that runs most of its statements."""
+        """Return the TiDB server that runs most of the app's statements, and so holds its active connections."""
         names = {table.name for table in self.tables}
         activity = await self._measure_activity(AIMING_S)
         counts = activity.sum_by(lambda group: (group.server,) if names.intersection(group.tables) else ())
@@ -112,9 +115,10 @@ class SqlTargets:
         return server
 
     async def find_store(self) -> str:
-        """Return the store that gets most client requests, among those that lead a region of the app's tables.
+        """Return the store with the most client requests, among those that lead a region of the app's tables.
 
-        The stores' own counters would not do: TiDB's polling of its system tables can outweigh a small app.
+        The counts come from TiDB. The stores' counters include TiDB's system table polling, which can outweigh a small
+        app.
         """
         lab = self._harness.actor.lab
         leaders = {region.leader for each in self.key_ranges for region in await list_regions_in(lab.pd, each)}

@@ -25,23 +25,23 @@ from console.model.probe_errors import count_probes, discount_baseline_errors
 
 from .harness import POLL_S, RunHarness
 
-CALM_S = 10.0  # in which both are available before and after a fault; longer than a partitioned leader's lease
-STEADY_S = 20.0  # for the baseline and for a restarted app; 80 probes can tell a 5% error rate from none
-PATIENCE_S = 20.0  # beyond `within`, after which a late app counts as stuck
-ERROR_WATCH_S = 50.0  # beyond `within`, for an app that fails only some probes
-MAX_STEADYING_S = 50.0  # for a new process to complete `STEADY_S` of steady service
-MAX_RECOVERY_S = 120.0  # for the cluster to become available or steady
-MAX_SETTLING_S = 20.0  # for the incident of the last fault to end, so that the next one has its own
+CALM_S = 10.0  # Availability required around a fault. Longer than a partitioned leader's lease.
+STEADY_S = 20.0  # For the baseline and a restarted app. 80 probes are enough to detect a 5% error rate.
+PATIENCE_S = 20.0  # Extra time beyond `within` before a late app counts as stuck.
+ERROR_WATCH_S = 50.0  # Extra time beyond `within` to watch an app that fails only some probes.
+MAX_STEADYING_S = 50.0  # Time allowed for a new process to complete `STEADY_S` of steady service.
+MAX_RECOVERY_S = 120.0  # Time allowed for the cluster to become available or steady.
+MAX_SETTLING_S = 20.0  # Time for the previous incident to end, so that the next fault gets its own.
 MAX_BASELINE_ERROR_RATE = 0.2
-MAX_LATENCY_GROWTH_S = 1.0  # from the first half of the baseline to the second; more means that probes queue up
+MAX_LATENCY_GROWTH_S = 1.0  # More growth between the two halves of the baseline means probes are queuing.
 
 
 class UnsteadyError(Exception):
-    """The app or the cluster is not steady enough to evaluate a fault. The message says why."""
+    """The app or the cluster is not steady enough to evaluate a fault. The message gives the reason."""
 
 
 class ApplicationWatch:
-    """The waits of one test. `measure_baseline` comes first."""
+    """Waits for the app and cluster states that one test needs. Call `measure_baseline` before the first fault."""
 
     def __init__(self, harness: RunHarness, within_s: float) -> None:
         self._harness = harness
@@ -56,17 +56,17 @@ class ApplicationWatch:
 
     @property
     def application(self) -> ApplicationState:
-        """The app's state, without the errors that it also has when no fault is active."""
+        """The app's state, excluding its baseline error rate."""
         return discount_baseline_errors(self._measured, self.baseline.counts)
 
     async def warm_up(self) -> None:
-        """Let the probes write some data."""
+        """Wait for the probes to write some data."""
         await self._harness.wait_until(lambda: bool(self._measured.end), CALM_S)
 
     async def measure_baseline(self) -> None:
         """Measure the probes with no active fault. Raises UnsteadyError if they are too slow or too unreliable."""
         began = self._session.now()
-        store_rates = deque[float](maxlen=int(CALM_S / POLL_S))  # earlier ones include the key scan
+        store_rates = deque[float](maxlen=int(CALM_S / POLL_S))  # Earlier rates include the key scan.
 
         def is_steady() -> bool:
             if rates := self._list_store_request_rates():
@@ -105,7 +105,7 @@ class ApplicationWatch:
         return f"it stalls for over {MAX_APP_SILENCE_S:g}s with no active fault" if has_stalled else ""
 
     def _find_last_window(self, since: float) -> Period | None:
-        """Return the latest `STEADY_S` in which every probe has finished, or None if that started before `since`."""
+        """Return the latest `STEADY_S` window in which all probes finished, or None if it starts before `since`."""
         ended = self._measured.decided_until
         return Period(ended - STEADY_S, ended) if ended - STEADY_S >= since else None
 
@@ -157,7 +157,7 @@ class ApplicationWatch:
         return ""
 
     async def watch_recovery(self, is_stopped: Callable[[], bool]) -> bool:
-        """Wait until the cluster has been available for long enough to evaluate the app. Returns whether it has."""
+        """Wait until the cluster has been available long enough to evaluate the app. Return False if it never was."""
         since = self._session.now()
         timeout_s = MAX_RECOVERY_S + self._within_s + ERROR_WATCH_S
         await self._harness.wait_until(lambda: self._can_evaluate(since) or is_stopped(), timeout_s)
@@ -183,18 +183,18 @@ class ApplicationWatch:
         return decided_until - returned_at >= CALM_S and not has_extra_errors
 
     def measure_service(self, since: float) -> float:
-        """Return for how long the cluster has been continuously available, counted from `since` at most."""
+        """Return the seconds that the cluster has been continuously available, counting no earlier than `since`."""
         cluster = self._session.cluster
         return cluster.t - find_cluster_return(list_cluster_outages(cluster), Period(since, cluster.t))
 
     def describe_sql_error(self) -> str:
-        """Return a recent error of the SQL probe in parentheses, or an empty string."""
+        """Return a recent SQL probe error in parentheses, or an empty string."""
         since = self._session.cluster.t - CALM_S
         errors = [each.error for each in self._measured.sql_rounds if each.error and each.t >= since]
         return f" ({errors[-1]})" if errors else ""
 
     def describe_state(self) -> str:
-        """Return whether the cluster and the app are available now."""
+        """Describe the current availability of the cluster and the app."""
         cluster = "available" if self.measure_service(0.0) > MAX_APP_SILENCE_S else "unavailable"
         if end := self._measured.end:
             return f"cluster {cluster}; app exited with {end}"

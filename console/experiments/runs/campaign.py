@@ -1,4 +1,4 @@
-"""Runs a campaign in a session, one experiment after the other, and stores the state before and after each."""
+"""Runs a campaign's experiments in sequence, saving its state before and after each so that it can be resumed."""
 
 from __future__ import annotations
 
@@ -35,9 +35,9 @@ from .experiment import create_run_id, run_experiment
 from .harness import RunHarness
 
 BEAT_S = 1.0
-MAX_TRIES = 3  # of a run that an unsteady cluster refuses
-RECOVERY_TIMEOUT_S = 60.0  # cluster time for recovery before a run
-# These refusals mean that no run is possible now: the campaign stops, and can be resumed.
+MAX_TRIES = 3  # Attempts per run if the cluster is not steady.
+RECOVERY_TIMEOUT_S = 60.0  # Cluster time to wait for recovery before each run.
+# Refusals that block all runs for now. The campaign stops and can be resumed later.
 NOT_READY_CODES = (
     RefusalCode.NOT_STEADY,
     RefusalCode.DISARMED,
@@ -53,23 +53,23 @@ NOT_READY_CODES = (
 
 
 class CampaignError(Exception):
-    """A campaign cannot be started or continued; the message is one line."""
+    """A campaign cannot be started or resumed."""
 
 
 @dataclass
 class CampaignListener:
-    """Callbacks for the beginning of a run, a step of it, its end, and a message of the campaign itself."""
+    """Progress callbacks for a campaign: run start, run step, run end, and campaign messages."""
 
-    on_run_start: Callable[[StoredItem, int], None] = lambda item, of: None  # noqa: ARG005 - of how many
+    on_run_start: Callable[[StoredItem, int], None] = lambda item, of: None  # noqa: ARG005 - total runs
     on_step: Callable[[str, str], None] = lambda what, detail: None  # noqa: ARG005
     on_run_end: Callable[[Run], None] = lambda run: None  # noqa: ARG005
     on_message: Callable[[str], None] = lambda text: None  # noqa: ARG005
 
 
 async def store_campaign(harness: RunHarness, planned_campaign: Campaign, options: Options) -> str:
-    """Store a campaign with everything it is going to run; return its id.
+    """Save a campaign and all its planned runs, and return its ID.
 
-    Secrets in its files are not copied. Raises StorageError.
+    Inline secrets are not saved. Raises StorageError.
     """
     began = time.time()
     campaign = StoredCampaign(
@@ -85,7 +85,7 @@ async def store_campaign(harness: RunHarness, planned_campaign: Campaign, option
         lab=harness.actor.lab.id,
         began_wall=began,
         ended_wall=None,
-        state=CampaignState.INTERRUPTED,  # until `CampaignRunner.run` starts it, a moment later
+        state=CampaignState.INTERRUPTED,  # Until `CampaignRunner.run` starts it.
         reason="not started",
     )
     items = tuple(
@@ -104,7 +104,7 @@ async def store_campaign(harness: RunHarness, planned_campaign: Campaign, option
 
 
 def build_reopen_options(options: Options, harness: RunHarness) -> dict[str, Any]:
-    """Return the options for the session of a resumed campaign. They name its cluster, so that no other one is used."""
+    """Return the session options for resuming a campaign. They pin it to the same cluster."""
     is_simulated = harness.is_embedded
     return {
         "sim": is_simulated,
@@ -120,23 +120,23 @@ def build_reopen_options(options: Options, harness: RunHarness) -> dict[str, Any
 
 @dataclass
 class CampaignRunner:
-    """Carries out the remaining runs of one campaign. `run` may be called once."""
+    """Executes the remaining runs of a stored campaign. Call `run` only once."""
 
     harness: RunHarness
     id: str
     listener: CampaignListener = field(default_factory=CampaignListener)
-    approver: str = ""  # the person who was asked about the runs that need an approval
+    approver: str = ""  # The person who approved the runs that require approval.
 
     def __post_init__(self) -> None:
         self._holder_name = f"process {os.getpid()} {uuid.uuid4().hex[:6]}"
-        self._taken_over_by = ""  # the process that took the campaign over
-        self._unsteady: Counter[int] = Counter()  # by item: runs refused because the cluster was unsteady
+        self._taken_over_by = ""  # The process that took over the campaign.
+        self._unsteady: Counter[int] = Counter()  # Per item, the number of refusals for an unsteady cluster.
         self._current_item: StoredItem | None = None
         self._run_state: RunState | None = None
         self._began = 0.0
 
     async def run(self) -> CampaignState:
-        """Run the campaign until it ends or must stop. Raises CampaignError, StorageError."""
+        """Run the campaign until it finishes or must stop. Raises CampaignError or StorageError."""
         if other_holder := await campaigns.claim_campaign(self.harness.db, self.id, self._holder_name):
             raise CampaignError(f"campaign {self.id} is already being run by {other_holder}")
         main = asyncio.current_task()
@@ -160,8 +160,7 @@ class CampaignRunner:
                 await campaigns.release_campaign(self.harness.db, self.id, self._holder_name)
 
     async def _keep_lease(self, main: asyncio.Task[Any]) -> None:
-        """Renew the lease, and store the cost of the present run, so that it is known even if this process is
-        killed."""
+        """Periodically renew the lease and save the current run's cost, in case this process is killed."""
         while True:
             await asyncio.sleep(BEAT_S)
             try:
@@ -181,7 +180,7 @@ class CampaignRunner:
             self._run_state, self._began, self.harness.session.now(), slo, self.harness.clock.speed
         )
 
-    # -- the run ----------------------------------------------------------------------------------------------------
+    # Running
 
     async def _run_items(self, campaign: StoredCampaign) -> CampaignState:
         self._budget = campaign.budget
@@ -203,9 +202,9 @@ class CampaignRunner:
                 return await self._end_campaign(*stop_reason)
 
     async def _replan_interrupted(self) -> None:
-        """Plan every unfinished run again.
+        """Requeue every unfinished run.
 
-        Its injections were reverted by the watchdog, or by this session when it started.
+        Their injections have already been reverted by the watchdog, or by this session at startup.
         """
         latest = {i.seq: i for i in await campaigns.list_items(self.harness.db, self.id)}
         for item in latest.values():
@@ -241,11 +240,11 @@ class CampaignRunner:
         return run
 
     async def _wait_until_healthy(self) -> None:
-        """Give the cluster time to recover from the run before; the protocol then decides whether it is steady."""
+        """Wait for the cluster to recover from the previous run. The baseline then decides whether it is steady."""
         await self.harness.wait_until(lambda: self.harness.session.view().level is Level.GREEN, RECOVERY_TIMEOUT_S)
 
     async def _record_result(self, item: StoredItem, run: Run) -> tuple[CampaignState, str] | None:
-        """Store how a run ended. Returns how the campaign ends with it, or None if it goes on."""
+        """Save a run's result. Return the campaign's final (state, reason) if it must stop, or None to continue."""
         halt_reason = self.harness.actor.disarmed
         if run.refused in NOT_READY_CODES:
             not_ready = run.refused
@@ -276,7 +275,7 @@ class CampaignRunner:
         )
 
     async def _end_campaign(self, state: CampaignState, reason: str) -> CampaignState:
-        """End the campaign. The remaining runs are skipped, but stay planned if the campaign can be resumed."""
+        """End the campaign. Remaining runs stay planned if it can be resumed, and are skipped otherwise."""
         if not state.resumable:
             for item in await campaigns.list_items(self.harness.db, self.id):
                 if item.state is ItemState.PLANNED:
@@ -295,7 +294,7 @@ class CampaignRunner:
 
 
 def restore_experiment(item: StoredItem) -> Experiment:
-    """Return the experiment as it was when the campaign began, even if its file has changed. Raises CampaignError."""
+    """Rebuild the experiment as it was when the campaign began, even if its file changed. Raises CampaignError."""
     try:
         raw = restore_inline_secrets(
             item.raw, item.raw if REDACTED_TEXT not in str(item.raw) else read_document(Path(item.source)).data

@@ -1,4 +1,4 @@
-"""Reads what the servers of a lab say about themselves: their versions, their settings and the ends of their logs."""
+"""Collects the versions, configs and log tails of a lab's servers for run reports and archives."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _CONFIG_PATH_BY_ROLE = {Role.PD: f"{PD_API}/config", Role.STORE: "/config", Role
 
 
 async def read_versions(lab: Lab) -> dict[str, str]:
-    """Return the version of each store, PD member and TiDB server, by component; empty if PD does not answer."""
+    """Map each store, PD member and TiDB server to its version. Empty if PD does not respond."""
     try:
         stores = await lab.pd_queries.list_stores()
         names = {name: component for component, name in (await lab.pd_queries.map_member_names()).items()}
@@ -40,7 +40,7 @@ async def read_versions(lab: Lab) -> dict[str, str]:
 
 
 async def _read_sql_versions(lab: Lab) -> dict[str, str]:
-    """Return the versions of the TiDB servers that answer. They report `8.0.11-TiDB-v8.5.0`."""
+    """Return the versions of the TiDB servers that respond, parsed from strings like `8.0.11-TiDB-v8.5.0`."""
     try:
         instances = await lab.list_reachable()
     except PlatformError:
@@ -54,7 +54,7 @@ async def _read_sql_versions(lab: Lab) -> dict[str, str]:
 
 
 async def collect_evidence(lab: Lab, involved_components: Collection[str]) -> Evidence:
-    """Return the settings and logs of the servers. Of a large cluster, `involved_components` come first."""
+    """Collect configs and logs from up to `MAX_SERVERS` servers, starting with `involved_components`."""
     try:
         instances = [instance for instance in await lab.list_reachable() if instance.role in SERVER_ROLES]
     except PlatformError as error:

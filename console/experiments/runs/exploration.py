@@ -1,6 +1,6 @@
-"""Plays random faults under the consistency check, in rounds, and cuts the first round that fails down.
+"""Runs rounds of random faults under the consistency check, and shrinks the first round that fails.
 
-Each round, and each try of a part of it, is an experiment with a file of its own.
+Each round and each shrinking attempt is a separate experiment with its own file.
 """
 
 from __future__ import annotations
@@ -36,50 +36,50 @@ from console.util.structs import replace
 from .experiment import StepListener, create_run_id, run_experiment
 from .harness import RunHarness
 
-FAULTS_PER_ROUND = 4  # above the background
+FAULTS_PER_ROUND = 4  # Not counting background faults.
 MAX_DRAWS = 40
-MIN_FAULT_S = 10  # TiKV's default election timeout
+MIN_FAULT_S = 10  # TiKV's default election timeout.
 MAX_FAULT_S = 30
-TYPICAL_REVERT_S = 15  # until a revert is verified
-PD_SHARE = 0.2  # of the faults that can hit a store or a PD member
-BACKGROUND_SHARE = 0.5  # of the rounds, for each background fault
-CALM_TIMEOUT_S = 120.0  # for the incidents of one run to end before the next
-MAX_UNTESTED_ROUNDS = 3  # in a row
+TYPICAL_REVERT_S = 15  # Including verification.
+PD_SHARE = 0.2  # Chance of targeting PD when a fault can target either PD or a store.
+BACKGROUND_SHARE = 0.5  # Chance that a round includes each background fault.
+CALM_TIMEOUT_S = 120.0  # Time for one run's incidents to end before the next run.
+MAX_UNTESTED_ROUNDS = 3  # Consecutive inconclusive rounds.
 FOUND_CODES = (ExitCode.CHECK_FAILED, ExitCode.ROLLBACK)
 Schedule = list[InjectionRequest]
 
 
 class _StoppedError(Exception):
-    """No further run may begin; the message says why."""
+    """The exploration cannot start another run. The message gives the reason."""
 
 
 class ExplorationPlan(Struct, frozen=True):
-    """What the operator asks of an exploration."""
+    """The options for an exploration."""
 
     seed: int
     budget: Budget
-    kinds: Sequence[str]  # the faults to choose from
-    oracles: Sequence[Oracle] | None = None  # None for all that the cluster allows
+    kinds: Sequence[str]  # The fault types to choose from.
+    oracles: Sequence[Oracle] | None = None  # None selects all that the cluster supports.
     stale_reads: bool = False
     shrinks: bool = True
 
 
 @dataclass
 class ExplorationResult:
-    """What has come of an exploration so far."""
+    """The results of an exploration so far."""
 
     rounds: list[Run] = field(default_factory=list)
-    tries: list[Run] = field(default_factory=list)  # of parts of the round that failed
-    finding: Run | None = None  # the run with the fewest faults that failed
+    tries: list[Run] = field(default_factory=list)  # Shrinking attempts on the failed round.
+    finding: Run | None = None  # The failed run with the fewest faults.
     finding_schedule: Schedule = field(default_factory=list)
     spent: CampaignSpending = field(default_factory=CampaignSpending)
-    ended: str = ""  # why no further round began
-    shrinking_ended: str = ""  # why a shorter schedule may exist
-    refusal: Refusal | None = None  # the guard's last answer, if it allowed no fault
+    ended: str = ""  # Why no further round started.
+    shrinking_ended: str = ""  # Why shrinking may be incomplete.
+    refusal: Refusal | None = None  # The guard's last refusal, if it allowed no fault.
 
     @property
     def exit_code(self) -> ExitCode:
-        """0 if a round was confirmed and only the budget has ended the exploration; else that of its end."""
+        """0 if a round passed and only the budget ended the exploration. Otherwise, the code for what ended it."""
         if any(run.exit_code == ExitCode.ROLLBACK for run in self.tries):
             return ExitCode.ROLLBACK
         if self.refusal is not None:
@@ -90,7 +90,7 @@ class ExplorationResult:
         return ExitCode.OK if is_confirmed and not self.find_end() else self.rounds[-1].exit_code
 
     def find_end(self) -> str:
-        """Return why the rounds so far end the exploration; empty if they do not."""
+        """Return why the rounds so far should end the exploration, or an empty string to continue."""
         last = self.rounds[-1]
         recent = self.rounds[-MAX_UNTESTED_ROUNDS:]
         if last.exit_code in FOUND_CODES or last.refused == RefusalCode.NO_CHECK:
@@ -101,7 +101,7 @@ class ExplorationResult:
 
 
 def name_failure(run: Run) -> str:
-    """Return the way in which a rejected run failed, without the details that differ from run to run."""
+    """Return a failure signature for a rejected run, without the details that vary between runs."""
     if run.check is not None and run.check.analysis.verdict is Verdict.VIOLATED:
         return "violation"
     if run.crashes:
@@ -110,7 +110,7 @@ def name_failure(run: Run) -> str:
 
 
 class Exploration:
-    """One exploration in a session. `emit` hears each step, and `emit_run` each run that has ended."""
+    """Runs one exploration in a session. Calls `emit` for each step and `emit_run` for each finished run."""
 
     def __init__(
         self, plan: ExplorationPlan, harness: RunHarness, emit: StepListener, emit_run: Callable[[Run], None]
@@ -126,7 +126,10 @@ class Exploration:
         self._watched_since = self._began  # A crash between two runs counts for the second.
 
     async def play(self) -> ExplorationResult:
-        """Play rounds until one fails or the budget is spent, and shrink that. Raises StorageError and OSError."""
+        """Run rounds until one fails or the budget is spent, then shrink any failure.
+
+        Raises StorageError or OSError.
+        """
         plan = self._plan
         result = self._result
         await self._actor.record_action(
@@ -165,7 +168,7 @@ class Exploration:
         result.ended = result.refusal.reason if result.refusal else result.find_end()
 
     async def _try_part(self, schedule: Schedule) -> bool:
-        """Return whether these faults alone fail in the same way. The time of the rounds does not limit this."""
+        """Return whether this subset of faults fails in the same way. The time budget does not apply here."""
         result = self._result
         assert result.finding is not None
         if self._actor.disarmed:
@@ -188,7 +191,7 @@ class Exploration:
         return True
 
     async def _start_crashed(self, run: Run) -> None:
-        """Start the servers again that crashed in a run, whose archive has their logs by now."""
+        """Restart the servers that crashed in a run. Their logs are already in the run's archive."""
         lab = self._actor.lab
         crashed_components = {crash.component for crash in run.crashes}
         try:
@@ -201,7 +204,7 @@ class Exploration:
             raise _StoppedError(f"failed to restart a crashed server: {error}") from error
 
     async def _wait_until_calm(self) -> None:
-        """Wait while an incident is open. If it stays open, the baseline of the next run will say so."""
+        """Wait for open incidents to end. If one stays open, the next run's baseline reports it."""
 
         def is_calm() -> bool:
             incidents = self._session.view().incidents
@@ -246,7 +249,7 @@ class Exploration:
         return [oracle for oracle in Oracle if not (has_tidb and oracle.needs_raw_keys)]
 
     async def _draw_schedule(self, random: Random) -> Schedule:
-        """Return faults that fit into the time, and that the guard allows now; it is asked again before each."""
+        """Draw faults that fit the remaining time and that the guard allows. It checks again at each injection."""
         left_s = (self._plan.budget.time_s or 0.0) - self._result.spent.time_s - BASELINE_S
         if left_s < MIN_FAULT_S:
             return []

@@ -1,6 +1,6 @@
-"""Hands on what a run has found: a ticket on hold and an alert, a script for CI, and an outbox of reports.
+"""Follows up on a run's result with an escalation ticket and alert, a CI script, and a report outbox.
 
-A job, a person or `rsync` takes the reports from `outbox/reports/` in the data folder and may delete them there; the
+Reports are copied to `outbox/reports/` in the data directory, where a job or a person can collect and delete them. The
 run keeps its own copies.
 """
 
@@ -23,17 +23,18 @@ from console.util.secrets import redact_known_secrets
 
 LOG = logging.getLogger(__name__)
 ESCALATION_ACTOR = "experiment"
-REPORTS_OUTBOX = Path("outbox", "reports")  # beside the undelivered alerts
+REPORTS_OUTBOX = Path("outbox", "reports")  # Next to the undelivered alerts.
 CI_SCRIPT = "ci.sh"
 SHARED_FILES = ("report.md", "report.json", "plot.svg", CI_SCRIPT)
 
 
 async def escalate_run(db: Database, lab: str, folder: Path, run: Run) -> None:
-    """Escalate a run whose rollback is not complete, or else whose hypothesis was rejected.
+    """Escalate a run whose rollback is incomplete or whose hypothesis was rejected.
+
+    An incomplete rollback is also written to a file, in case the database is not writable.
 
     Args:
-        lab: The name under which its tickets are stored. Such a rollback also leaves a file, in case the database
-            cannot be written.
+        lab: The lab name under which tickets are stored.
     """
     contact = clean_line(run.experiment.on_call or "not set in the file (on_call)", 200)
     is_reverted = run.rollback is Outcome.COMPLETE
@@ -62,11 +63,11 @@ async def escalate_run(db: Database, lab: str, folder: Path, run: Run) -> None:
         row = {"id": run.id, "rollback": run.rollback, "on_call": contact, "lab": lab, "why": run.why}
         await audit.append(db, ESCALATION_ACTOR, "escalation", {**row, "severity": severity, "finding": finding})
         ticket = await tickets.record_incident(db, ESCALATION_ACTOR, snapshot)
-        injection_text = f"the faults of run {run.id}" if is_reverted else ""  # such a ticket counts as no incident
+        injection_text = f"the faults of run {run.id}" if is_reverted else ""  # A linked ticket is not an incident.
         await tickets.link_ticket(db, ESCALATION_ACTOR, ticket, injection=injection_text, run=run.id)
-        with suppress(tickets.TicketError):  # the ticket is on hold already
+        with suppress(tickets.TicketError):  # The ticket is already on hold.
             await tickets.apply_act(db, ESCALATION_ACTOR, ticket, TicketAct.HOLD, f"on call: {contact}")
-        # The ticket is about an event, not about a lasting state: it ends at once, and the next event counts again.
+        # The ticket records a one-time event, so end it immediately. The next event then counts as a new occurrence.
         await tickets.record_end(db, ESCALATION_ACTOR, ticket, run.ended_wall, f"run {run.id} finished")
     except StorageError as error:
         LOG.error("failed to save the escalation of run %s: %s", run.id, error)
@@ -79,8 +80,7 @@ def _write_file(path: Path, contact: str, run: Run) -> None:
 
 
 def build_ci_script(run: Run) -> str:
-    """Return a POSIX shell script that repeats the experiment on a cluster of the same kind and exits with its
-    result."""
+    """Return a POSIX shell script that reruns the experiment on an equivalent cluster and exits with its result."""
     codes = (
         f"{ExitCode.OK:d} confirmed, {ExitCode.CHECK_FAILED:d} rejected, {ExitCode.REFUSED:d} refused by a safety rule"
     )
@@ -100,13 +100,13 @@ def build_ci_script(run: Run) -> str:
 
 
 def has_passed_mandatory_gates(run: Run) -> bool:
-    """Return whether a report may be shared: every mandatory gate has passed, whatever the verdict."""
+    """Return whether every mandatory gate passed. If so, the report may be shared regardless of the verdict."""
     mandatory = [g for g in run.gates if g.mandatory]
     return bool(mandatory) and all(g.passed for g in mandatory)
 
 
 def copy_to_outbox(run: Run, folder: Path, outbox: Path) -> bool:
-    """Copy the report of a run to the outbox; return False if its mandatory gates have not passed. Raises OSError."""
+    """Copy a run's report to the outbox. Return False if its mandatory gates did not pass. Raises OSError."""
     if not has_passed_mandatory_gates(run):
         return False
     place = make_private_folder(make_private_folder(make_private_folder(outbox.parent) / outbox.name) / run.id)

@@ -1,4 +1,4 @@
-"""The dependencies and steps that experiments, campaigns, rehearsals, exploration and `app test` share."""
+"""The dependencies and steps shared by experiments, campaigns, rehearsals, explorations and `app test`."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from console.model.session_api import RefusedError
 from console.session.live import Session
 from console.storage import runs
 
-POLL_S = 1.0  # a condition may scan every read round and probe, so it is not evaluated on each change
+POLL_S = 1.0  # Conditions can be expensive, so they are polled instead of evaluated on every change.
 
 
 class FaultCycle(Struct, frozen=True):
@@ -27,9 +27,9 @@ class FaultCycle(Struct, frozen=True):
 
 
 class RunHarness:
-    """What a runner needs from a session, with a guaranteed actor, database and clock.
+    """Gives a runner access to a session's actor, database and clock.
 
-    A command creates one for its session and passes it to the runner. It owns nothing, so it needs no cleanup::
+    A command creates one for its session and passes it to the runner. It owns no resources, so it needs no cleanup::
 
         harness = RunHarness(session, home)
         run = await run_experiment(harness, experiment, print_step)
@@ -53,7 +53,7 @@ class RunHarness:
 
     @property
     def record_path(self) -> Path | None:
-        """The flight record, or None if the session is not recorded."""
+        """The path of the recording, or None if the session is not recorded."""
         return self.session.recording.path if self.session.recording else None
 
     async def find_scratch(self) -> ScratchRecord | None:

@@ -1,4 +1,4 @@
-"""Runs experiments of the library from within a session, one at a time, with their progress."""
+"""Runs library experiments from the UI, one at a time, and tracks their progress."""
 
 from __future__ import annotations
 
@@ -24,23 +24,23 @@ from .harness import RunHarness
 if TYPE_CHECKING:
     from ..run_state import RunState
 
-ReportSender = Callable[[Run], Sequence[str]]  # blocks, and returns messages for the timeline
+ReportSender = Callable[[Run], Sequence[str]]  # A blocking call that returns timeline messages.
 
 
 def install_experiments(session: Session, home: Path, send_report: ReportSender | None = None) -> None:
-    """Let a session run experiments, unless it has no database.
+    """Enable experiments in a session. Does nothing if the session has no database.
 
     Args:
-        home: The data folder.
+        home: The data directory.
     """
     if session.db is not None:
         session.set_experiments(LibraryExperiments(session, home, session.db, send_report))
 
 
 class LibraryExperiments:
-    """The library's experiments as a session runs them; implements `Experiments`.
+    """Implements the session's `Experiments` interface for the built-in library.
 
-    `run` is the running experiment, or the last one; None before the first.
+    `run` is the current or most recent run, or None before the first.
     """
 
     def __init__(self, session: Session, home: Path, db: Database, send_report: ReportSender | None = None) -> None:
@@ -49,10 +49,9 @@ class LibraryExperiments:
         self._db = db
         self._send_report = send_report
         self.run: ExperimentRun | None = None
-        self._run_id = ""  # of the last run that has ended
+        self._run_id = ""  # The ID of the last finished run.
 
     def list_experiments(self) -> tuple[ExperimentEntry, ...]:
-        """Return the experiments of the library."""
         return tuple(_build_entry(e) for e in _load_library())
 
     def begin(self, name: str) -> None:
@@ -73,7 +72,7 @@ class LibraryExperiments:
             raise RefusedError(refusal.reason)
         if experiment.max_targets > actor.policy.limit:
             raise RefusedError(f"{name} requires {experiment.max_targets} targets; the limit is {actor.policy.limit}")
-        experiment = experiment.add_approver(f"{actor.policy.who}, in the UI")  # by the second `enter`
+        experiment = experiment.add_approver(f"{actor.policy.who}, in the UI")  # Approved by the second `enter`.
         self.run = ExperimentRun(name, self._session.now())
         self._session.start_task("experiment", self._run_experiment(harness, experiment))
 
@@ -128,7 +127,7 @@ class LibraryExperiments:
                 )
             self._run_id = run.id
             if self._send_report is not None:
-                # A task of its own, so that a slow route does not hold up the next experiment.
+                # Use a separate task so that slow delivery does not delay the next experiment.
                 self._session.start_task(f"report {run.id}", self._deliver_report(self._send_report, run))
 
     async def _deliver_report(self, send_report: ReportSender, run: Run) -> None:
@@ -136,7 +135,7 @@ class LibraryExperiments:
             self._session.report_action(f"experiment {run.experiment.name}: {clean_line(message, 300)}")
 
     def _update_status(self, state: RunState) -> None:
-        """Update gauges, criteria and gates from the present state of the run."""
+        """Update the gauges, criteria and gates from the run's current state."""
         from .live_status import find_phase_end, read_live_status
 
         status = read_live_status(state)

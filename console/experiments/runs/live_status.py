@@ -1,4 +1,4 @@
-"""The status of a run while it goes on: its phase, gauges, criteria and gates."""
+"""Computes the live status of a run in progress: its phase, gauges, criteria and gates."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from ..run_state import RunState
 
 
 class LiveStatus(Struct, frozen=True):
-    """One moment of a run. A gate that can only be evaluated at the end is None."""
+    """A snapshot of a run in progress. Gates that can be evaluated only at the end have the result None."""
 
     phase: str
     gauges: tuple[Gauge, ...]
@@ -25,13 +25,12 @@ class LiveStatus(Struct, frozen=True):
 
 
 def read_live_status(state: RunState) -> LiveStatus:
-    """Return the present status of a run."""
     verdicts = measure_run(state)[2]
     return LiveStatus(state.phase, _build_gauges(state), verdicts, evaluate_mandatory_gates(state, verdicts))
 
 
 def find_phase_end(state: RunState) -> float | None:
-    """Return when the present phase ends as planned, or None while that is not known."""
+    """Return the planned end time of the current phase, or None if it is not known yet."""
     e = state.experiment
     if state.phase == "baseline":
         return next((s.t + e.baseline_s for s in state.samples if s.ops is not None), None)
@@ -52,7 +51,7 @@ def _build_gauge(state: RunState, measure: Measure) -> Gauge:
     bound = measure.bound(state.experiment.limits) if measure.bound is not None else None
     within_bound = None if bound is None or live is None else bound.is_kept_by(live)
     baseline = find_phase_median(state.samples, "baseline", measure)
-    label = "CPU limit used (max)" if measure.name == "cpu" else measure.label  # steps give percent of a core
+    label = "CPU limit used (max)" if measure.name == "cpu" else measure.label  # Steps use percent of a core.
     return Gauge(
         name=label,
         unit=measure.unit,

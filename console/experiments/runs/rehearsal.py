@@ -1,5 +1,7 @@
-"""Rehearses an experiment: each step of its method is injected briefly and reverted twice, so that every revert is
-tested before a run depends on it."""
+"""Rehearses an experiment by briefly injecting each step and reverting it twice.
+
+This tests every revert before a real run depends on it.
+"""
 
 from __future__ import annotations
 
@@ -25,19 +27,19 @@ POLL_S = 1.0
 
 
 class RehearsedStep(Struct, frozen=True):
-    """One rehearsed step."""
+    """The plan or result of one rehearsed step."""
 
     step: str
     what: str
     targets: tuple[str, ...] = ()
     undo: str = ""
-    refusal: Refusal | None = None  # why it was not injected; `outcome` None: there was nothing to revert
+    refusal: Refusal | None = None  # Why the step was not injected.
     outcome: Outcome | None = None
     message: str = ""
 
 
 class Rehearsal:
-    """The rehearsal of one experiment in one session. `emit(what, message)` is called at every step."""
+    """Rehearses one experiment in a session. Calls `emit(event, message)` at every step."""
 
     def __init__(self, harness: RunHarness, experiment: Experiment, emit: StepListener) -> None:
         self._harness = harness
@@ -47,7 +49,7 @@ class Rehearsal:
         self._emit = emit
 
     async def plan_steps(self) -> list[RehearsedStep]:
-        """Return targets, refusal and revert of every step, without any effect on the cluster."""
+        """Return each step's targets, refusal and revert method, without changing the cluster."""
         refusal = await self._harness.check_blast_radius(self._experiment)
         first = [RehearsedStep("blast radius", "", refusal=refusal)] if refusal else []
         return first + [await self._plan_step(step) for step in self._experiment.method]
@@ -55,7 +57,7 @@ class Rehearsal:
     async def run(self, hold_s: float) -> list[RehearsedStep]:
         """Wait for the steady state, then inject each step, hold it for `hold_s` seconds and revert it twice.
 
-        Ends at the first step that was refused or not completely reverted. Injections are reverted whatever happens.
+        Stops at the first step that is refused or not fully reverted. Injections are always reverted.
         """
         if refusal := await self._check_start():
             return [RehearsedStep("steady state", "", refusal=refusal)]
@@ -79,7 +81,7 @@ class Rehearsal:
         return rehearsed_steps
 
     async def _check_start(self) -> Refusal | None:
-        """Apply the protocol's conditions: a permitted blast radius, and a steady cluster before any fault."""
+        """Check the same preconditions as a real run: an allowed blast radius and a steady cluster."""
         if refusal := await self._harness.check_blast_radius(self._experiment):
             return refusal
         e = self._experiment
@@ -126,7 +128,7 @@ class Rehearsal:
             return replace(planned_step, refusal=result)
         first = result.reverts
         self._emit(RunEvent.REVERT_FINISHED, f"{find_worst_outcome(first)}: {_describe_results(first)}")
-        # The injection of a restart has nothing to revert; its revert is still called, and returns at once.
+        # A restart has nothing to revert. Its revert is still called, and returns immediately.
         before = await self._lab.take_snapshot()
         ids = [injection.id for injection in result.injections]
         second = await self._session.operations.revert_injections(ids, "the rehearsal repeats the revert")
@@ -153,7 +155,7 @@ def _describe_results(results: Sequence[Revert]) -> str:
 
 
 def choose_exit_code(steps: Sequence[RehearsedStep]) -> ExitCode:
-    """Return 4 for a revert that is not COMPLETE, 3 for a refusal, 6 for a fault that could not be applied, else 0."""
+    """Return 4 for an incomplete revert, 3 for a refusal, 6 for a fault that could not be applied, or else 0."""
     if any(d.outcome not in (None, Outcome.COMPLETE) for d in steps):
         return ExitCode.ROLLBACK
     refusal_codes = [d.refusal.code for d in steps if d.refusal is not None]
@@ -162,7 +164,7 @@ def choose_exit_code(steps: Sequence[RehearsedStep]) -> ExitCode:
     return ExitCode.NOT_RUN if refusal_codes[0] == RefusalCode.NOT_APPLIED else ExitCode.REFUSED
 
 
-# -- what a revert may change -----------------------------------------------------------------------------------------
+# Snapshot comparison
 
 
 def list_differences(first_state: dict[str, Any], second_state: dict[str, Any]) -> list[str]:

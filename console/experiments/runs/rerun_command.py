@@ -1,4 +1,4 @@
-"""Builds the command that repeats a run on a cluster of the same kind."""
+"""Builds the command that repeats a run on an equivalent cluster."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from .session_application import list_application_options
 
 
 def name_source(experiment: Experiment) -> str:
-    """Return the name of an experiment of the library, and the path of any other."""
+    """Return the name of a library experiment, or the file path of any other experiment."""
     library_experiment = library.find_experiment(experiment.name)
     return (
         experiment.name
@@ -27,7 +27,7 @@ def name_source(experiment: Experiment) -> str:
 
 
 def build_rerun_command(harness: RunHarness, experiment: Experiment, source: str, scratch: ScratchRecord | None) -> str:
-    """Return the command that repeats the run on a cluster of the same kind: a simulated run is never repeated live."""
+    """Return the command that repeats the run on an equivalent cluster. A simulated run is never repeated live."""
     words = [
         "chaos-console experiment run",
         shlex.quote(source),
@@ -48,10 +48,10 @@ def build_rerun_command(harness: RunHarness, experiment: Experiment, source: str
 def list_cluster_options(
     harness: RunHarness, scratch: ScratchRecord | None, in_file: ScratchSpec | None = None
 ) -> list[str]:
-    """Return the options that choose a cluster of the same kind as the session's.
+    """Return the options that select a cluster equivalent to the session's.
 
     Args:
-        in_file: The lab that the experiment file describes, which needs no options.
+        in_file: The lab described in the experiment file, which needs no options.
     """
     if harness.is_embedded:
         return ["--sim", *_build_seed_option(harness), f"--speed {harness.clock.speed:g}"]
@@ -68,7 +68,7 @@ def list_cluster_options(
 
 
 def list_runtime_options(experiment: Experiment) -> list[str]:
-    """Return the runtime options that were given on the command line, as they would be given again."""
+    """Reconstruct the runtime options that were passed on the command line."""
     of_file = read_runtime(experiment.raw, {})[0]
     now = experiment.runtime
     words = list(now.variables.get("words") or ())
@@ -91,7 +91,7 @@ def _build_seed_option(harness: RunHarness) -> list[str]:
 
 
 def describe_conditions(harness: RunHarness) -> str:
-    """Return the console's version, the seed and the speed."""
+    """Describe the console version, seed and speed of a run."""
     speed = harness.clock.speed
     speed_note = f", {speed:g}x speed: host delays are amplified {speed:g}x" if speed > 1 else ""
     return " ".join([f"chaos-console {__version__}", *_build_seed_option(harness)]) + speed_note

@@ -1,4 +1,4 @@
-"""The load of a run on a cluster that has none: without one there is no baseline."""
+"""Provides a workload for a run on an idle cluster, because a baseline cannot be measured without one."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from .harness import RunHarness
 
 
 async def needs_own_load(harness: RunHarness, experiment: Experiment) -> bool:
-    """Return whether a run needs the console's own load: it has a fault of clients, or nothing else is served."""
+    """Return whether to start the built-in workload: a fault targets it, or the cluster has no other traffic."""
     session = harness.session
     if not experiment.breaks or experiment.runtime.dry:
         return False
@@ -30,14 +30,14 @@ async def needs_own_load(harness: RunHarness, experiment: Experiment) -> bool:
         return False
     if any(step.injects and step.kind in OWN_LOAD_KINDS for step in experiment.method):
         return True
-    if experiment.consistency:  # The clients of the check are its load.
+    if experiment.consistency:  # The check's clients provide the load.
         return False
     await session.wait_until(lambda: _has_seen_traffic(session.view().cluster), MAX_WARM_UP_S)
     return not is_serving_load(session.view().cluster)
 
 
 def _has_seen_traffic(cluster: Cluster) -> bool:
-    """Return whether the servers' counters cover enough time to tell a client from a burst of queries."""
+    """Return whether the servers' counters cover enough time to distinguish a client from a burst of queries."""
     workload = cluster.workload
     min_seconds = STEADY_S / 2 if workload.by_sql else 0.0
     return sum(interval.seconds for interval in workload.intervals) > min_seconds
@@ -49,7 +49,7 @@ async def run_with_load_tool(
     run: Callable[[], Awaitable[object]],
     emit: Callable[[str, str], None],
 ) -> Refusal | None:
-    """Keep the user's load tool running during a run, or return why the run cannot begin."""
+    """Call `run` while keeping the user's load tool running. Return a refusal if the run cannot start."""
     for step in experiment.method:
         if step.injects and step.kind in OWN_LOAD_KINDS:
             return Refusal(RefusalCode.NO_LOAD, f"{step.kind} cannot control {tool.command.name}; run without --load")
@@ -67,7 +67,7 @@ async def run_with_load_tool(
 
 
 async def start_own_load(session: Session, emit: Callable[[str, str], None]) -> Refusal | None:
-    """Start the load, and wait for its first second."""
+    """Start the built-in workload and wait for its first report. Return a refusal if it fails to start."""
     try:
         emit("load", await session.own_load.start(LoadRequest()))
     except RefusedError as error:

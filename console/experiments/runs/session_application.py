@@ -1,4 +1,4 @@
-"""The user's app in an experiment: its readiness, its data, and the options that reproduce it."""
+"""Integrates the user's app with an experiment: readiness check, data verification and rerun options."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ async def verify_application(session: Session, state: RunState, report: Callable
 
 
 def list_application_options(application: ApplicationSettings | None) -> list[str]:
-    """Return the options that select this app, with secrets redacted. They end a command line."""
+    """Return the CLI options for this app, with secrets redacted. They must come last on the command line."""
     if application is None:
         return []
     defaults = ApplicationSettings()

@@ -1,4 +1,4 @@
-"""Measures what a lab's settings cost: idle CPU, and elections that a short pause causes."""
+"""Measures the cost of a lab's election settings: idle CPU usage, and elections triggered by short pauses."""
 
 from __future__ import annotations
 
@@ -18,16 +18,16 @@ from console.model.vocabulary import FaultWord
 from .harness import RunHarness
 
 SETTINGS_TIMEOUT_S = 30.0
-IDLE_SETTLE_S = 5.0  # a new lab is still splitting regions and moving leaders
+IDLE_SETTLE_S = 5.0  # A new lab is still splitting regions and moving leaders.
 IDLE_S = 15.0
 PAUSES_S = (1.0, 3.0)
-MAX_PAUSE_S = 30.0  # the expiry of a pause, in case this process dies
-ELECTION_REPORT_S = 3.0  # a new leader reports to PD immediately; this also covers an election that is under way
+MAX_PAUSE_S = 30.0  # The pause expires after this long if this process dies.
+ELECTION_REPORT_S = 3.0  # Time for an election in progress to finish and be reported to PD.
 HEALTHY_TIMEOUT_S = 60.0
 
 
 async def read_settings(harness: RunHarness) -> ElectionSettings:
-    """Return the election settings once PD and all stores have reported them, or those known after the timeout."""
+    """Wait for PD and all stores to report their election settings. On timeout, return those known so far."""
     session = harness.session
 
     def is_complete() -> bool:
@@ -39,7 +39,7 @@ async def read_settings(harness: RunHarness) -> ElectionSettings:
 
 
 async def measure_idle_cpu(harness: RunHarness) -> float | None:
-    """Return the CPU usage of all servers without a workload, in percent of a core; None if it is not reported."""
+    """Return the total idle CPU usage of all servers, in percent of a core, or None if it is not reported."""
     await harness.clock.sleep(IDLE_SETTLE_S)
     before = harness.session.cluster
     await harness.clock.sleep(IDLE_S)
@@ -47,7 +47,7 @@ async def measure_idle_cpu(harness: RunHarness) -> float | None:
 
 
 def calculate_cpu_percent(before: Cluster, after: Cluster) -> float | None:
-    """Return the CPU usage of the PD members and stores between two states; None unless all of them reported it."""
+    """Return the CPU usage of all PD members and stores between two snapshots, or None if any is missing."""
     total = 0.0
     for name in (*after.members, *after.stores):
         first, last = (each.instances[name].stats if name in each.instances else None for each in (before, after))
@@ -60,9 +60,9 @@ def calculate_cpu_percent(before: Cluster, after: Cluster) -> float | None:
 async def measure_pauses(
     harness: RunHarness, roles: Collection[Role], report: Callable[[PauseResult], None]
 ) -> tuple[PauseResult, ...]:
-    """Pause the busiest store or the PD leader briefly, and count the leaders that it loses.
+    """Briefly pause the store with the most leaders, or the PD leader, and count the lost leaderships.
 
-    A workload must be running, because hibernated regions hold no elections. Raises RefusedError and PlatformError.
+    A workload must be running, because hibernated regions hold no elections. Raises RefusedError or PlatformError.
     """
     results = list[PauseResult]()
     for role in roles:

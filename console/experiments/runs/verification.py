@@ -1,4 +1,4 @@
-"""Verifies that all is well after a run: the cluster's health, leftovers of faults, error logs, the run's own files."""
+"""Verifies the state after a run: cluster health, fault leftovers, error logs and the run's own files."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ from console.util.safe_output import clean_line
 REPORT_FILES = ("report.md", "report.json", "behaviour.jsonl", "recovery.json", "plot.svg")
 UNHEALTHY_PEERS = ("miss-peer", "down-peer", "offline-peer")
 LOG_LINES = 4000
-MAX_SKEW_S = 5.0  # with a larger difference between the clocks, the age of a log line is unknown
+MAX_SKEW_S = 5.0  # With more clock skew, log lines cannot be dated reliably.
 _ERROR_LINE = re.compile(r"^\[(\d{4}/\d\d/\d\d \d\d:\d\d:\d\d\.\d{3} [+-]\d\d:\d\d)\] \[(ERROR|FATAL|PANIC)\]")
 _PANIC_LINE = re.compile(r"^(panic:|fatal error:|thread '.*' panicked)")
 
@@ -38,15 +38,15 @@ class CheckResult(Struct, frozen=True):
     """The result of one check."""
 
     name: str
-    passed: bool | None  # None if the check was not possible, and `message` says why
+    passed: bool | None  # None if the check could not run. `message` gives the reason.
     message: str
 
 
-# -- the run's own evidence -------------------------------------------------------------------------------------------
+# Run records
 
 
 async def check_evidence(db: Database, run: StoredRun | None, begin: BegunRun | None) -> list[CheckResult]:
-    """Check journal, files, database row and audit log of a run; this needs no cluster."""
+    """Check a run's journal, files, database row and audit log. No cluster is needed."""
     lines = [await _check_journal(db, run, begin)]
     if run is None:
         reason = f"the run is {begin.status}: {begin.why}" if begin is not None else "unknown run"
@@ -90,7 +90,7 @@ def _check_consistency(run: StoredRun) -> CheckResult:
         text = text_file.read_file(Path(run.folder) / "report.md", caps.OWN_FILE).decode()
     except (OSError, ValueError) as error:
         return CheckResult("report", passed=False, message=f"failed to read: {clean_line(error, 200)}")
-    # Both are converted to JSON, because a value that JSON lacks (a date in a file) became text in only one of them.
+    # Round-trip both through JSON, because a non-JSON value such as a date may be a string in only one of them.
     if json.loads(json.dumps(data, default=str)) != json.loads(json.dumps(run.journal, default=str)):
         return CheckResult("report", passed=False, message="report.json differs from the journal in the database")
     own_data = data["chaos-console"]
@@ -101,11 +101,11 @@ def _check_consistency(run: StoredRun) -> CheckResult:
     return CheckResult("report", passed=True, message="report.json, report.md and the database agree")
 
 
-# -- the cluster now --------------------------------------------------------------------------------------------------
+# Cluster health
 
 
 def check_cluster(cluster: Cluster) -> list[CheckResult]:
-    """Check every server, and the regions."""
+    """Check the health of every server and of the regions."""
     lines = [_check_component(h) for role in SERVER_ROLES for h in evaluate_components(cluster, role)]
     if cluster.regions.total is None:
         return [*lines, CheckResult("regions", None, "not reported by PD")]
@@ -120,11 +120,11 @@ def _check_component(h: ComponentHealth) -> CheckResult:
     return CheckResult(h.name, None if h.condition is Condition.UNKNOWN else h.well, f"{h.role.traits.title}, {h.why}")
 
 
-# -- traces and logs --------------------------------------------------------------------------------------------------
+# Leftovers and logs
 
 
 async def check_traces(db: Database, lab: Lab) -> CheckResult:
-    """Check for leftovers with the console's mark that belong to no live injection. Raises PlatformError."""
+    """Check for console-created resources that belong to no active injection. Raises PlatformError."""
     live = await Journal(db, lab.id).list_live()
     targets = {t.container_id for i in live for t in i.targets}
     leftovers = await get_platform(lab).find_orphans(lab, {i.id for i in live}, targets)
@@ -136,9 +136,9 @@ async def check_traces(db: Database, lab: Lab) -> CheckResult:
 
 
 async def check_logs(lab: Lab, began_wall: float, ended_wall: float, now_wall: float) -> list[CheckResult]:
-    """Check the ERROR and FATAL lines of every component since the run began.
+    """Check every component's log for ERROR and FATAL lines since the run began.
 
-    Those during the run are expected; later ones are not. Raises PlatformError.
+    Errors during the run are expected, but later ones fail the check. Raises PlatformError.
     """
     for machine in await lab.list_machines():
         skew = None if machine.clock is None else machine.clock - now_wall
@@ -169,9 +169,9 @@ async def _check_log(lab: Lab, instance: InstanceFacts, began_wall: float, ended
 
 
 def find_errors(lines: Sequence[str], began_wall: float, ended_wall: float) -> tuple[list[str], list[str]]:
-    """Return the error lines between two times (Unix seconds), and the later ones.
+    """Return the error lines logged between two Unix times, and those logged afterward.
 
-    A panic has no time of its own: it gets that of the line before it.
+    A panic line has no timestamp, so it inherits the previous line's.
     """
     errors_during_run = list[str]()
     after = list[str]()
@@ -196,5 +196,5 @@ def _shorten_line(line: str) -> str:
 
 
 def to_data(lines: Sequence[CheckResult]) -> list[dict[str, Any]]:
-    """Return the results as data for JSON."""
+    """Convert the results to JSON-serializable data."""
     return [{"check": x.name, "passed": x.passed, "said": x.message} for x in lines]
