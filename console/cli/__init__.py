@@ -1,4 +1,4 @@
-"""The command line.
+"""The `chaos-console` command-line interface.
 
-Each file has one group of commands, which parse the options, call other packages and print the result.
+Each module defines a group of commands that parse options, call into other packages and print the result.
 """

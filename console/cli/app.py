@@ -1,4 +1,4 @@
-"""The command `app test`: inject the faults that break clients, and check the user's app and its data."""
+"""The `app test` command, which injects faults that commonly break clients and checks the user's app and its data."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ from .run_harness import require_harness
 from .scratch import LabArgs, lab_options, open_own_lab
 
 _FAULT_NAMES = [fault.name for fault in APPLICATION_FAULTS]
-DEFAULT_TIDB_SERVERS = 2  # the fewest that can fail over
+DEFAULT_TIDB_SERVERS = 2  # The minimum needed for failover.
 _API_V2_REFUSAL = f"{USES_API_V2}, so `app test` cannot measure its availability; use an API V1 cluster"
 
 
@@ -138,7 +138,7 @@ def _test_and_print(
 
 
 def _choose_faults(only: Sequence[str]) -> list[ApplicationFault]:
-    """Return the faults that `--only` names, in their usual order; all without it. Raises CommandError."""
+    """Return the faults selected by `--only` in their standard order, or all by default. Raises CommandError."""
     names = {name.strip() for value in only for name in value.split(",")}
     for name in sorted(names.difference(_FAULT_NAMES)):
         raise build_not_found_failure("`app test` fault", name, _FAULT_NAMES)
@@ -146,13 +146,13 @@ def _choose_faults(only: Sequence[str]) -> list[ApplicationFault]:
 
 
 def _request_lab(options: Options, lab_args: LabArgs, *, needs_sql: bool, has_endpoint: bool) -> ScratchRequest | None:
-    """Return the scratch lab to start; None for a cluster that is named, or the lab of `up --scratch`.
+    """Return the scratch lab to start, or None to use a specified cluster or the lab from `up --scratch`.
 
-    Raises CommandError.
+    Raises CommandError if the options conflict.
 
     Args:
-        needs_sql: The user has selected a TiDB fault.
-        has_endpoint: `--sql` was given, which implies an existing cluster.
+        needs_sql: Whether the user selected a TiDB fault.
+        has_endpoint: Whether `--sql` was given, which implies an existing cluster.
     """
     assert options.application is not None
     needs_sql = needs_sql or asks_for_sql(options.application)
@@ -192,7 +192,7 @@ async def _run_test(
     *,
     is_chosen: bool,
 ) -> ApplicationResult:
-    """Raises CommandError."""
+    """Run the test, in a new scratch lab if `lab` is set. Raises CommandError."""
     from console.experiments.runs.application_runner import ApplicationTest
     from console.session.application_controller import NotReadyError
 

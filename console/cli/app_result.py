@@ -1,4 +1,4 @@
-"""The result of `app test`, as text and as JSON."""
+"""Formats the result of `app test` as text or JSON."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from console.util.structs import replace
 from .common import print_table
 
 MAX_TEXT_COLUMNS = 100
-BRIEF_OUTPUT_LINES = 5  # of an app that did not crash, whose output is mostly routine
+BRIEF_OUTPUT_LINES = 5  # Shown for an app that did not crash, whose output is mostly routine.
 LABEL_WIDTH = 9
 MAX_FACT_LENGTH = 150
 _RESULT_BY_CODE = {ExitCode.OK: "PASS", ExitCode.CHECK_FAILED: "FAIL"}
@@ -32,19 +32,18 @@ _DATA_CELLS = {DataStatus.PASSED: "ok", DataStatus.FAILED: "FAIL"}
 
 
 class ApplicationResult(Struct, frozen=True, kw_only=True):
-    """Everything that one test found."""
+    """The complete result of one `app test` invocation."""
 
     application: ApplicationSettings
     trials: Sequence[FaultTrial]
     regions: int | None
     regions_text: str
     probe_uses_cluster: bool | None
-    tables: Sequence[str] | None = None  # None for a KV app
-    view: View  # the last one
+    tables: Sequence[str] | None = None  # None for a KV app.
+    view: View  # The session's final view.
 
     @property
     def exit_code(self) -> ExitCode:
-        """The exit code of the command."""
         return choose_exit_code(self.trials)
 
     @property
@@ -55,7 +54,7 @@ class ApplicationResult(Struct, frozen=True, kw_only=True):
 
     @property
     def decisive_trial(self) -> FaultTrial | None:
-        """The trial whose verification stands for the test: the first failure, or else the last one that ran."""
+        """The trial whose data verification is reported: the first that failed, or else the last that ran."""
         verified = [trial for trial in self.trials if trial.data.status is not DataStatus.NOT_CHECKED]
         failed = (trial for trial in verified if trial.data.status is DataStatus.FAILED)
         return next(failed, verified[-1] if verified else None)
@@ -90,7 +89,7 @@ def to_data(result: ApplicationResult) -> dict[str, Any]:
 
 
 def print_result(result: ApplicationResult) -> None:
-    """Print the details of each problem, then the table and the summary, which stay visible on a short terminal."""
+    """Print each problem's details, then the table and summary last so that they stay visible on a short terminal."""
     printed = set[str]()  # A panic or a reason to skip often repeats under every fault.
     for trial in result.trials:
         if trial.verdict is not Survival.NOT_PLAYED or trial.reason not in printed:
@@ -159,7 +158,7 @@ def _describe_data(result: ApplicationResult) -> str:
 
 
 def _print_details(trial: FaultTrial) -> None:
-    """Print what the table row cannot show."""
+    """Print the details that do not fit in the trial's table row."""
     if trial.verdict is Survival.SURVIVED and not trial.panics:
         return
     click.echo()

@@ -1,4 +1,4 @@
-"""The options that name the user's application, for every command that can probe one."""
+"""The options that describe the user's application, shared by all commands that can probe one."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ _PROBE_OPTIONS = ("--url", "--check")
 
 
 class ApplicationArgs(Struct, frozen=True, kw_only=True):
-    """The options that name the application, as given on the command line."""
+    """The application options as given on the command line."""
 
     url: str | None = None
     check: str | None = None
@@ -40,10 +40,14 @@ class ApplicationArgs(Struct, frozen=True, kw_only=True):
 
 
 class ApplicationCommand(ClusterCommand):
-    """A command with `application_options`. The words after `--` are its parameter `program`."""
+    """A command that uses `application_options`. Arguments after `--` are passed as its `program` parameter."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        """Without a probe before it, `--` only ends the options of a command that has arguments, as everywhere."""
+        """Split off the program after `--`.
+
+        If no probe option precedes it and the command takes arguments, `--` keeps its usual meaning of ending the
+        options.
+        """
         end = args.index("--") if "--" in args else len(args)
         has_probe = any(word.partition("=")[0] in _PROBE_OPTIONS for word in args[:end])
         if not has_probe and any(isinstance(param, click.Argument) for param in self.params):
@@ -53,7 +57,7 @@ class ApplicationCommand(ClusterCommand):
         return remaining
 
     def collect_usage_pieces(self, ctx: click.Context) -> list[str]:
-        """Return the words of the usage line."""
+        """Add `[-- PROGRAM...]` to the usage line."""
         return [*super().collect_usage_pieces(ctx), "[-- PROGRAM...]"]
 
 
@@ -91,23 +95,23 @@ def application_options(command: Callback) -> Callback:
 def add_application(
     options: Options, args: ApplicationArgs, *, is_required: bool = False, fallback_url: str = ""
 ) -> Options:
-    """Return the session options with the application of the command line, or else of the settings.
+    """Add the application from the command line, or else from the config file, to the session options.
 
-    Raises CommandError.
+    Raises CommandError if the options are invalid.
 
     Args:
-        is_required: The command is of no use without one.
-        fallback_url: Of the simulated application that is shown on a simulated cluster, or where no other is known.
+        is_required: Fail if no application is specified.
+        fallback_url: The simulated app to use on a simulated cluster, or if no other app is configured.
     """
     application = options.settings.app
     is_named = args.url is not None or args.check is not None
-    if is_named:  # Another app: only the time limits of the config file carry over.
+    if is_named:  # A different app, so keep only the time limits from the config file.
         application = _replace_probe(application, args.url or "", args.check or "")
     elif fallback_url and not args.program and (options.sim or not (application.url or application.check)):
         application = _replace_probe(application, fallback_url, "")
     application = _apply_args(application, args)
     is_default = not (is_required or is_named or args.program or args.verify)
-    # A session may ignore the app of the config file. If it does not, the app reports its own mistakes when it starts.
+    # A session may ignore the config file's app. If it does use the app, launch errors are reported at startup.
     if mistake := application.find_mistake() or ("" if is_default else _find_launch_mistake(application)):
         raise CommandError(f"--{mistake}", ExitCode.USAGE)
     if not (application.url or application.check):
@@ -130,7 +134,7 @@ def _replace_probe(application: ApplicationSettings, url: str, check: str) -> Ap
 
 
 def _apply_args(application: ApplicationSettings, args: ApplicationArgs) -> ApplicationSettings:
-    """Raises CommandError."""
+    """Override the app's settings with the command-line options. Raises CommandError."""
     if args.verify == "":  # An unset shell variable must not turn the check off.
         raise CommandError("--verify must contain a command", ExitCode.USAGE)
     if len(args.data) > 1 and any(part.startswith("@") for part in args.data):
@@ -149,7 +153,10 @@ def _apply_args(application: ApplicationSettings, args: ApplicationArgs) -> Appl
 
 
 def _find_launch_mistake(application: ApplicationSettings) -> str:
-    """Return a mistake that matters only to commands that use the app, so that it cannot block `revert`."""
+    """Return an error that affects only launching the app.
+
+    It is checked separately so that it cannot block `revert`.
+    """
     if not (application.url or application.check):
         return ""
     from console.application.command_line import find_command_mistake
@@ -176,7 +183,7 @@ async def require_ready(session: Session, home: Path) -> None:
 
 
 async def report_unready(session: Session, home: Path, error: NotReadyError) -> CommandError:
-    """Print the last output, save the full logs, and return the failure of the command."""
+    """Print the app's last output, save its full logs, and return the error to raise."""
     from console.session.application_controller import UNREADY_LOGS_FOLDER
 
     if error.output:

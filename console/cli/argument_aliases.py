@@ -1,4 +1,4 @@
-"""Forgives the common slips on a command line: older names of options, and words in the wrong order."""
+"""Accepts common command-line mistakes, such as old option names and options placed before the command."""
 
 from __future__ import annotations
 
@@ -8,14 +8,13 @@ from itertools import pairwise, takewhile
 
 import click
 
-_OWN_OPTIONS = ("-h", "--help", "--version", "--debug", "--all")  # those of the program itself, before any command
+_OWN_OPTIONS = ("-h", "--help", "--version", "--debug", "--all")  # Global options that may precede a command.
 
 
 class RenamedOption(click.Option):
-    """An option whose help shows its first name alone. The others are older spellings, which go on working."""
+    """An option that shows only its first name in the help. Its other names are legacy aliases that still work."""
 
     def get_help_record(self, ctx: click.Context) -> tuple[str, str] | None:
-        """Return the line of the help."""
         visible_argument = copy.copy(self)
         visible_argument.opts = self.opts[:1]
         return click.Option.get_help_record(visible_argument, ctx)
@@ -24,10 +23,10 @@ class RenamedOption(click.Option):
 def correct_order(
     arguments: Sequence[str], commands: Collection[str], load_default: Callable[[], click.Command]
 ) -> list[str]:
-    """Return the arguments with their command first. `help` and `version` become the options of these names.
+    """Reorder the arguments so that the command comes first. `help` and `version` become `--help` and `--version`.
 
     Args:
-        load_default: Returns the command that runs if none is named.
+        load_default: Returns the command that runs if none is given.
     """
     match arguments:
         case ["help" | "--help" | "-h", "--all"]:
@@ -45,7 +44,7 @@ def correct_order(
 
 
 def describe_misplaced(arguments: Sequence[str], commands: Collection[str]) -> str | None:
-    """Return a hint if `--local status` has opened the console on a cluster with the name of a command."""
+    """Return a hint if a command name was parsed as an option value, as in `--local status`."""
     if arguments[:1] != ["run"]:
         return None
     for option, value in pairwise(arguments[1:]):
@@ -60,15 +59,15 @@ def describe_misplaced(arguments: Sequence[str], commands: Collection[str]) -> s
 def _find_command(
     arguments: Sequence[str], commands: Collection[str], load_default: Callable[[], click.Command]
 ) -> int | None:
-    """Return the index of the word that names a command, and is not the value of an option."""
-    own_words = takewhile(lambda word: word != "--", arguments)  # the others are a program of the user
+    """Return the index of the first argument that is a command name and not an option value."""
+    own_words = takewhile(lambda word: word != "--", arguments)  # The rest is the user's program.
     candidates = [at for at, word in enumerate(own_words) if word in commands]
     if not candidates:
         return None
     options = [option for option in load_default().params if isinstance(option, click.Option) and not option.is_flag]
     with_value = {name for option in options for name in option.opts}
     for at in candidates:
-        # The default command has no arguments. So a further plain word shows that this one is no value.
+        # The default command takes no positional arguments, so if one follows, this word must be a command.
         is_followed = any(not word.startswith("-") and word not in commands for word in arguments[at + 1 : at + 2])
         if arguments[at - 1] not in with_value or is_followed:
             return at
@@ -76,6 +75,6 @@ def _find_command(
 
 
 def _insert_options(words: Sequence[str], options: Sequence[str]) -> list[str]:
-    """Put options behind a command and its plain words, where a group's subcommand takes them."""
+    """Insert options after the command and its positional arguments, so that a group's subcommand receives them."""
     plain_count = next((at for at, word in enumerate(words) if word.startswith("-")), len(words))
     return [*words[:plain_count], *options, *words[plain_count:]]

@@ -1,4 +1,4 @@
-"""The command `audit`: list, search, export and verify the sealed log of all requests, refusals and actions."""
+"""The `audit` command, which lists, searches, exports and verifies the tamper-evident audit log."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The commands `backup` and `export`: copy the database to a file, or print it as JSON."""
+"""The `backup` and `export` commands, which copy the database to a file or print it as JSON."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def backup(file: Path | None) -> int:
 
 
 def _choose_free_name(name: Path) -> Path:
-    """Return this name, with a number added if another backup took it in the same second."""
+    """Return the path, with a numeric suffix if another backup was made in the same second."""
     alternative_names = (name.with_stem(f"{name.stem}-{n}") for n in count(2))
     return name if not name.exists() else next(p for p in alternative_names if not p.exists())
 

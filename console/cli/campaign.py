@@ -1,4 +1,4 @@
-"""The command `experiment campaign`: validate, run, list, show, resume and report campaigns."""
+"""The `experiment campaign` commands, which validate, run, list, show, resume and report on campaigns."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ if TYPE_CHECKING:
 def carry_out_campaign(
     options: Options, planned: Campaign | None, campaign_id: str, quiet: bool, approver: str, results: Results
 ) -> int:
-    """Run a new campaign (`planned`) or the rest of an old one (`campaign_id`), and return its exit code."""
+    """Run a new campaign (`planned`) or resume an existing one (`campaign_id`), and return the exit code."""
     record = run_async(_run_campaign(options, planned, campaign_id, quiet, approver=approver, results=results))
     results.add_campaign(record)
     if quiet:
@@ -103,7 +103,7 @@ async def _run_campaign(
             )
         if not quiet:
             click.echo(f"campaign {campaign_id}")
-        # Otherwise the first run would be refused because the cluster is not yet observed.
+        # Otherwise the first run would be refused because the cluster has not been observed yet.
         await wait_until_observed(session)
         await CampaignRunner(
             harness,
@@ -150,7 +150,7 @@ def _build_listener(session: Session, quiet: bool) -> CampaignListener:
 
 
 def print_summary(record: CampaignRecord) -> None:
-    """Print the campaign's state, its costs and the command for its report."""
+    """Print the campaign's state, its budget usage and the command that shows its report."""
     state = record.campaign.state.label
     click.echo(f"{state}: {clean_line(record.campaign.reason, 400)}" if record.campaign.reason else state)
     if record.outage:
@@ -167,7 +167,7 @@ def campaign() -> None:
 
 
 def load_named_campaign(name: str) -> Campaign:
-    """Load a campaign by its path or its name in the library. Raises CommandError with every problem of the file."""
+    """Load a campaign by path or library name. Raises CommandError listing all problems in the file."""
     campaign_plan = read_or_fail(
         load_campaign, find_file(name, library.find_campaign, "campaign", "experiment campaign list")
     )
@@ -379,7 +379,7 @@ def _ask_about_remaining_runs(record: CampaignRecord) -> str:
     return ask_for_approval(remaining, required=True)
 
 
-# -- looking ----------------------------------------------------------------------------------------------------------
+# Viewing campaigns
 
 
 @campaign.command("list")

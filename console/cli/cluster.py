@@ -1,4 +1,4 @@
-"""The command `cluster test`: check that the cluster survives losing a server, a host or a zone."""
+"""The `cluster test` command, which checks that the cluster survives losing a server, a host or a zone."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ from .result_output import collect_results, result_options
 from .run_harness import require_harness
 
 MIN_RTO_S = 1.0
-MAX_RTO_S = 500.0  # a fault lasts at most 600s
+MAX_RTO_S = 500.0  # A fault can last at most 600s.
 MAX_REPEATS = 20
 OBSERVE_TIMEOUT_S = 60.0
 HEALTH_TIMEOUT_S = 20.0
@@ -133,7 +133,7 @@ def _choose_scenarios(only: Sequence[str]) -> list[Scenario]:
 async def _prepare(
     harness: RunHarness, scenarios: Sequence[Scenario], rto_s: float
 ) -> tuple[ClusterReport, list[PlannedScenario]]:
-    """Return an empty report and the plan. Raises CommandError."""
+    """Wait for a healthy cluster, then return an empty report and the plan. Raises CommandError."""
     session = harness.session
     if not await wait_until_observed(session, OBSERVE_TIMEOUT_S, well_is_enough=True):
         raise build_unobserved_failure(session)
@@ -171,7 +171,7 @@ async def _print_plan(options: Options, scenarios: Sequence[Scenario], args: _Te
 
 
 def _test(results: Results, options: Options, scenarios: Sequence[Scenario], args: _TestArgs) -> int:
-    """Run the test. Once it has begun, print the result however it ends."""
+    """Run the test. Once it has started, the result is printed even if it is interrupted."""
     try:
         run_async(_run_test(results, options, scenarios, args))
     except (KeyboardInterrupt, SystemExit):
@@ -224,7 +224,7 @@ async def _run_test(results: Results, options: Options, scenarios: Sequence[Scen
 
 
 async def _start_workload(harness: RunHarness, report: ClusterReport) -> None:
-    harness.session.reading.set_wanted(is_wanted=True)  # Read probes tell a storage outage from a proxy's.
+    harness.session.reading.set_wanted(is_wanted=True)  # Distinguishes storage outages from proxy outages.
     try:
         report.workload = await start_workload(harness)
     except RefusedError as error:
@@ -232,7 +232,7 @@ async def _start_workload(harness: RunHarness, report: ClusterReport) -> None:
 
 
 async def _confirm(question: str) -> bool:
-    """Ask at the terminal. The event loop keeps running, so that monitoring stays fresh and Ctrl+C works."""
+    """Ask a yes/no question without blocking the event loop, so that monitoring and Ctrl+C keep working."""
     click.echo(f"{question} [y/N]: ", err=True, nl=False)
     loop = asyncio.get_running_loop()
     has_input = asyncio.Event()

@@ -1,4 +1,4 @@
-"""The plan and the result of `cluster test`, as text and as JSON."""
+"""Formats the plan and the result of `cluster test` as text or JSON."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ def _format_fact(label: str, text: str) -> str:
 
 
 def format_plan(report: ClusterReport, plan: Sequence[PlannedScenario], repeats: int, speed: float) -> str:
-    """Return the plan, with everything that the user confirms by starting the test."""
+    """Format the plan that the user is asked to confirm."""
     lines = [
         _format_fact("Cluster", _describe_cluster(report)),
         _format_fact("Workload", f"{report.workload}, and a consistency check on its own test data"),
@@ -114,7 +114,7 @@ def _print_details(scenario: ScenarioResult) -> None:
 
 
 def save_page(results: Results, home: Path) -> Path | None:
-    """Keep the HTML report in the data directory, because the test is too long to repeat for a forgotten `--html`."""
+    """Always save the HTML report in the data directory, so that a forgotten `--html` does not require a rerun."""
     assert results.cluster is not None
     path = home / PAGES_FOLDER / f"{time.strftime('%Y%m%d-%H%M%S', time.gmtime(results.cluster.began_wall))}.html"
     try:

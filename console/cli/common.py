@@ -1,4 +1,4 @@
-"""Options, settings, output, the database and failures with exit codes, shared by the commands."""
+"""Shared helpers for commands: cluster options, sessions, output formatting, database access and errors."""
 
 from __future__ import annotations
 
@@ -37,13 +37,13 @@ if TYPE_CHECKING:
     from console.session.options import Options
     from console.storage import Database
 
-SILENT_PERIOD_S = 2.0  # a command that ends sooner shows no progress
+SILENT_PERIOD_S = 2.0  # Progress is shown only after this long.
 UPDATE_PERIOD_S = 0.5
-MAX_JUDGING_S = 5.0  # a symptom that one vantage point sees alone is certain after 3.5 s
-LAST_CONFIG = "slow"  # the part of PD's configuration that is asked for last, after the checks of regions
-DETECTION_S = 0.75  # the detectors look twice a second while nothing happens
-SETTLED_S = 4.0  # seconds after which a session's own start no longer delays it
-MAX_SIMULATED_STORES = 100  # that share a process with the screen
+MAX_JUDGING_S = 5.0  # A symptom seen by only one source is confirmed after 3.5s.
+LAST_CONFIG = "slow"  # The last part of PD's config to be fetched, after the region checks.
+DETECTION_S = 0.75  # When idle, the detectors run twice a second.
+SETTLED_S = 4.0  # After this long, startup work no longer delays a session.
+MAX_SIMULATED_STORES = 100  # The simulator shares a process with the UI.
 MAX_SIMULATED_ZONES = 9
 T = TypeVar("T")
 F = TypeVar("F", bound=Callable[..., Any])
@@ -52,7 +52,7 @@ read_only_option = click.option("--read-only", is_flag=True, help="Refuse all in
 
 @contextlib.contextmanager
 def show_progress(title: str, total: float) -> Iterator[Callable[[float], None]]:
-    """Yield a function that is told how much of `whole` is done. The share is shown only if stderr is a terminal."""
+    """Yield a callback that takes the amount of `total` completed. Progress is shown only if stderr is a terminal."""
     on_terminal = sys.stderr.isatty()
     next_update = time.monotonic() + SILENT_PERIOD_S
     is_shown = False
@@ -74,7 +74,7 @@ def show_progress(title: str, total: float) -> Iterator[Callable[[float], None]]
 
 
 class CommandError(click.ClickException):
-    """A failure of a command: one line on stderr and an exit code."""
+    """A command failure, reported as one line on stderr and an exit code."""
 
     def __init__(self, message: str, code: int) -> None:
         super().__init__(message)
@@ -82,17 +82,15 @@ class CommandError(click.ClickException):
 
     @property
     def exit_code(self) -> int:  # type: ignore[override] # click reads it from the instance
-        """The exit code of this failure."""
         return self.code
 
 
 class Number(click.FloatRange):
-    """A finite number within limits. `nan` has to be refused explicitly: it compares with no limit."""
+    """A finite number within a range. `nan` is rejected explicitly because it passes range comparisons."""
 
     name = "number"
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
-        """Return the number; anything else is a usage error."""
         number = super().convert(value, param, ctx)
         if not math.isfinite(number):
             self.fail(f"{value!r} is not a finite number.", param, ctx)
@@ -103,12 +101,12 @@ class Number(click.FloatRange):
 
 
 class Seconds(Number):
-    """A time within limits: `30`, `30s`, `5m`."""
+    """A duration within a range, such as `30`, `30s` or `5m`."""
 
     name = "time"
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
-        """Return the seconds; anything else is a usage error."""
+        """Convert the duration to seconds, or fail with a usage error."""
         try:
             seconds = parse_quantity(value, "s") if isinstance(value, str) else value
         except ValueError as error:
@@ -117,11 +115,10 @@ class Seconds(Number):
 
 
 class ClusterCommand(click.Command):
-    """A command with `cluster_options` and required arguments: an option whose value may be left out takes none of
-    them for it."""
+    """A command with `cluster_options` that keeps optional-value options from consuming its required arguments."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        """Read `--kube partition tikv1` as `--kube= partition tikv1` if an argument would be missing otherwise."""
+        """Parse `--kube partition tikv1` as `--kube= partition tikv1` if a required argument would be missing."""
         flags = [option.flag for option in list_platform_options() if option.is_value_optional]
         option = next((flag for flag in reversed(flags) if flag in args), "")
         at = args.index(option) + 1 if option else len(args)
@@ -144,12 +141,12 @@ address_option = click.option(
 
 
 def list_platform_options(*platforms: str) -> list[ClusterOption]:
-    """Return the options that name a cluster of these platforms; without any, of all."""
+    """Return the cluster selection options of these platforms, or of all platforms by default."""
     return [option for name in platforms or list_platform_names() for option in load_traits(name).options]
 
 
 def platform_options(*platforms: str) -> Callable[[F], F]:
-    """Return a decorator that adds the options of these platforms; without any, of all."""
+    """Return a decorator that adds the options of these platforms, or of all platforms by default."""
 
     def add_options(command: F) -> F:
         for option in reversed(list_platform_options(*platforms)):
@@ -163,16 +160,16 @@ def platform_options(*platforms: str) -> Callable[[F], F]:
 
 
 def build_platform_address(**values: PlatformValue | bool) -> str:
-    """Return the address that a platform's own options stand for; empty without any.
+    """Return the address specified by platform-specific options, or an empty string if there are none.
 
-    Raises CommandError if they contradict each other.
+    Raises CommandError if the options conflict.
 
     Args:
-        values: Of all options that name a cluster.
+        values: The values of all cluster selection options.
     """
     given_options = {name: value for name, value in values.items() if value not in (None, (), False)}
     try:
-        for name in reversed(list_platform_names()):  # the default platform is asked last
+        for name in reversed(list_platform_names()):  # The default platform is tried last.
             if address := load_traits(name).build_address(given_options):
                 return address
     except OpenError as error:
@@ -181,7 +178,7 @@ def build_platform_address(**values: PlatformValue | bool) -> str:
 
 
 def cluster_options(command: Callback) -> Callback:
-    """Add the options that choose the cluster and how it is observed. The command receives them as `cluster_args`."""
+    """Add the options that select and observe a cluster. The command receives them as `cluster_args`."""
     command = group_options("cluster_args", ClusterArgs)(command)
     command = collect_options("platform", [option.name for option in list_platform_options()], dict)(command)
     for option in reversed(
@@ -233,7 +230,7 @@ def cluster_options(command: Callback) -> Callback:
 
 
 def read_simulated_size(*, sim: bool | None, stores: int | None, zones: int | None) -> tuple[int, int]:
-    """Return the numbers of stores and zones to simulate. Raises CommandError."""
+    """Return the number of stores and zones to simulate. Raises CommandError."""
     from console.session.options import SIMULATED_STORES
 
     if not sim and (stores or zones):
@@ -254,10 +251,10 @@ def build_options(
     record: bool = True,
     brief: bool = False,
 ) -> Options:
-    """Build a session's options from the command line and the settings file. Raises CommandError.
+    """Build session options from the command line and the config file. Raises CommandError.
 
     Args:
-        simulate: A simulated cluster may be used if no cluster was named and none is found.
+        simulate: Fall back to a simulated cluster if no cluster is specified or found.
     """
     from console.session.options import Options
 
@@ -303,7 +300,7 @@ def build_options(
 
 
 def _set_sql_address(settings: Settings, address: str, *, is_simulated: bool) -> None:
-    """Raises CommandError."""
+    """Validate the `--sql` address and store it in the settings. Raises CommandError."""
     if is_simulated:
         raise CommandError("--sql cannot be combined with --sim: the simulator has no TiDB", ExitCode.USAGE)
     settings.sql.address = address
@@ -312,18 +309,18 @@ def _set_sql_address(settings: Settings, address: str, *, is_simulated: bool) ->
 
 
 def build_not_found_failure(what: str, word: str, choices: Collection[str]) -> CommandError:
-    """Build the failure for an unknown name: it suggests the nearest one and lists the choices."""
+    """Build the error for an unknown name, suggesting the closest match and listing the choices."""
     return CommandError(describe_not_found(what, word, choices), ExitCode.USAGE)
 
 
 def run_async(work: Coroutine[Any, Any, T]) -> T:
-    """Run a coroutine to its end. SIGINT or a termination signal cancels it, and the exit code is then 128 + n."""
+    """Run a coroutine to completion. SIGINT or a termination signal cancels it and exits with 128 + the signal."""
     return asyncio.run(_run_until_signal(work))
 
 
 async def _run_until_signal(work: Coroutine[Any, Any, T]) -> T:
     install_thread_pool()
-    # asyncio handles SIGINT itself: it cancels this coroutine, and main turns the KeyboardInterrupt into 130.
+    # asyncio handles SIGINT by canceling this coroutine, and `main` maps the KeyboardInterrupt to exit code 130.
     task = asyncio.ensure_future(work)
     loop = asyncio.get_running_loop()
     main_task = asyncio.current_task()
@@ -365,7 +362,7 @@ async def start_session(options: Options) -> Session:
 
 @asynccontextmanager
 async def run_session(options: Options, close_reason: str) -> AsyncIterator[Session]:
-    """Start a session for a block, and close it however the block ends. Raises CommandError."""
+    """Start a session and always close it when the block exits. Raises CommandError."""
     session = await start_session(options)
     try:
         yield session
@@ -374,7 +371,7 @@ async def run_session(options: Options, close_reason: str) -> AsyncIterator[Sess
 
 
 class Observer(Protocol):
-    """A session, or the one-shot injector of a short command."""
+    """An object that observes a cluster: a session, or the one-shot injector used by short commands."""
 
     @property
     def cluster(self) -> Cluster: ...
@@ -385,11 +382,11 @@ class Observer(Protocol):
 
 
 async def wait_until_observed(session: Observer, timeout_s: float = 15.0, *, well_is_enough: bool = False) -> bool:
-    """Wait until the engine (or PD, if there is no engine) and the stores have answered; return False on timeout.
+    """Wait until the engine, or PD if there is none, and the stores have responded. Return False on timeout.
 
     Args:
-        well_is_enough: Do not wait for the end of the session's start if every component is known to be well: until
-            then, only missing answers are unreliable.
+        well_is_enough: Return early if all components are known to be healthy. During startup, only missing responses
+            are unreliable.
     """
 
     from console.model.health.cluster_level import has_fresh_answers, is_console_delayed
@@ -400,12 +397,12 @@ async def wait_until_observed(session: Observer, timeout_s: float = 15.0, *, wel
 
     def is_observed() -> bool:
         cluster = session.cluster
-        # The console is busy while it starts, so its first data is unreliable, and so is a port's silence later on.
+        # The console is busy during startup, so its first data is unreliable, as is a silent port shortly after.
         on_time = not is_console_delayed(cluster) or (
             cluster.t >= SETTLED_S and has_fresh_answers(cluster) and not list_silent(cluster)
         )
         on_time = on_time or (well_is_enough and is_well(cluster))
-        # One PD member's list of healthy members is enough, if any member answers.
+        # A health list from any one PD member is enough.
         has_health_view = any(m.health for m in cluster.members.values())
         return bool(
             cluster.stores and cluster.leader and has_health_view and not _list_unobserved_stores(session) and on_time
@@ -415,8 +412,8 @@ async def wait_until_observed(session: Observer, timeout_s: float = 15.0, *, wel
 
 
 async def wait_until_evaluated(session: Session, timeout_s: float = MAX_JUDGING_S) -> None:
-    """Wait until PD has told its configuration and its checks of regions, and every incident is certain or over."""
-    complete_at: list[float] = []  # when PD had told all
+    """Wait until PD has reported its config and region checks, and every incident is confirmed or over."""
+    complete_at: list[float] = []  # When PD's data became complete.
 
     def is_evaluated() -> bool:
         view = session.view()
@@ -429,7 +426,7 @@ async def wait_until_evaluated(session: Session, timeout_s: float = MAX_JUDGING_
 
 
 def check_answered(view: View) -> None:
-    """Raise CommandError if nothing at all has answered."""
+    """Raise CommandError if no part of the cluster has responded."""
     cluster = view.cluster
     has_answered = any(p.reach.answered for name in cluster.members for p in cluster.get_probes(name).values())
     if not (cluster.stores or cluster.instances or has_answered):
@@ -438,12 +435,12 @@ def check_answered(view: View) -> None:
 
 
 def list_source_errors(cluster: Cluster) -> list[str]:
-    """Return the reason of each source of observations that does not work."""
+    """Return the error of each failing observation source."""
     return [clean_line(s.error, 300) for s in cluster.sources.values() if not s.ok and s.error]
 
 
 def _list_unobserved_stores(session: Observer) -> list[str]:
-    """List the stores that PD has not named yet, or whose status port has not been probed."""
+    """List the stores that PD has not reported yet, or whose status port has not been probed."""
     from console.model.health.component_health import has_votes, is_leftover
 
     cluster = session.cluster
@@ -457,7 +454,7 @@ def _list_unobserved_stores(session: Observer) -> list[str]:
 
 
 def build_unobserved_failure(session: Observer) -> CommandError:
-    """Build the failure for a cluster that cannot be observed: the cause is this machine's load or a source."""
+    """Build the error for a cluster that cannot be observed because the host is overloaded or a source is failing."""
     from console.model.health.cluster_level import describe_console_delay
 
     cluster = session.cluster
@@ -479,7 +476,7 @@ def emit_json(value: Any) -> None:
 
 
 def print_table(rows: Iterable[Sequence[object]], head: Sequence[str]) -> None:
-    """Print aligned plain columns; the last one is as wide as its longest text."""
+    """Print rows as aligned plain-text columns under an uppercase header."""
     texts = [[clean_line(c, 300) for c in r] for r in rows]
     widths = [max(map(len, column)) for column in zip(head, *texts, strict=True)]
     click.echo("  ".join(h.upper().ljust(w) for h, w in zip(head, widths, strict=True)).rstrip())
@@ -488,7 +485,7 @@ def print_table(rows: Iterable[Sequence[object]], head: Sequence[str]) -> None:
 
 
 async def query_database(query: Callable[[Database], Awaitable[T]]) -> T:
-    """Open the database and return the query's answer. Raises CommandError if the database cannot be used."""
+    """Open the database and return the query's result. Raises CommandError on a storage error."""
     from console.storage import StorageError
     from console.storage.database import open_database
 

@@ -1,4 +1,4 @@
-"""The command `completion`, and the values that a shell completes: from file names and the vocabulary, to be fast."""
+"""The `completion` command and shell completion values, which come from file names and constants to stay fast."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from .main import cli
 
 CompletionFunction = Callable[[click.Context, click.Parameter, str], list[CompletionItem]]
 PACKAGE_FOLDER = Path(__file__).parents[1]
-# Only in diagnoses.
+# These appear in diagnoses but cannot be injected.
 ANSWER_ONLY_KINDS = (
     "unknown",
     "planned",
@@ -30,10 +30,10 @@ COMPLETION_VARIABLE = "_CHAOS_CONSOLE_COMPLETE"
 
 
 def _complete_from(names: Callable[[], Iterable[str]], *, or_file: bool = False) -> CompletionFunction:
-    """Complete with the names that begin with the typed text.
+    """Build a completion function that offers the names starting with the typed text.
 
     Args:
-        or_file: With a file's path if none does.
+        or_file: Fall back to file path completion if no name matches.
     """
 
     def complete_value(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[CompletionItem]:
@@ -45,32 +45,32 @@ def _complete_from(names: Callable[[], Iterable[str]], *, or_file: bool = False)
 
 
 def list_demo_scenarios() -> list[str]:
-    """List the scenarios of `demo`."""
+    """List the scenario names for `demo`."""
     return _list_file_names("demo/scripts")
 
 
 def list_failure_modes() -> list[str]:
-    """List the scenarios of `catalogue`."""
+    """List the scenario names for `catalogue`."""
     return _list_file_names("sim/scenarios")
 
 
 def list_drills() -> list[str]:
-    """List the drills of `drill`."""
+    """List the drill names for `drill`."""
     return _list_file_names("extras/drills/files")
 
 
 def _list_file_names(folder: str) -> list[str]:
-    """List the names of a folder's files in their order, without the number that gives the order."""
+    """List the names of a directory's TOML files in order, without their numeric sort prefix."""
     return [path.stem.lstrip("0123456789").lstrip("-") for path in sorted((PACKAGE_FOLDER / folder).glob("*.toml"))]
 
 
 def list_kinds() -> list[str]:
-    """List the fault kinds that can be injected."""
+    """List the fault types that can be injected."""
     return [*(word for word in FaultWord if word not in ANSWER_ONLY_KINDS), "game-master"]
 
 
 def list_targets() -> list[str]:
-    """List the selectors by role; only the engine knows the names of services."""
+    """List the role selectors. Service names are not offered, because that would require querying the engine."""
     return list(ROLES_BY_SELECTOR)
 
 

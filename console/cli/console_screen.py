@@ -1,4 +1,4 @@
-"""The console's screen for every command that shows it: the terminal it needs, its settings and its theme."""
+"""Launches the terminal UI for the commands that show it, and handles its terminal checks, settings and theme."""
 
 from __future__ import annotations
 
@@ -23,13 +23,13 @@ if TYPE_CHECKING:
 
 
 def check_screen_settings(screen: ScreenSettings) -> None:
-    """Raise CommandError with the file and the first setting that the screen does not support."""
+    """Raise CommandError naming the config file and its first invalid screen setting."""
     if wrong := find_mistake(screen):
         raise CommandError(wrong, ExitCode.USAGE)
 
 
 def find_mistake(screen: ScreenSettings) -> str:
-    """Return one line about the first mistake, or an empty text."""
+    """Describe the first invalid screen setting in one line, or return an empty string."""
     wrong = next(_iterate_mistakes(screen), "")
     return f"{get_config_path()}: {wrong}" if wrong else ""
 
@@ -51,8 +51,8 @@ def _iterate_mistakes(screen: ScreenSettings) -> Iterator[str]:
 
 
 def require_terminal() -> None:
-    """Raise CommandError if there is no terminal that can show a full screen."""
-    if os.environ.get("TEXTUAL_DRIVER"):  # a page in a browser
+    """Raise CommandError unless a terminal that supports a full-screen UI is attached."""
+    if os.environ.get("TEXTUAL_DRIVER"):  # Running in a browser.
         return
     if os.environ.get("TERM") == "dumb":
         reason = "this terminal (TERM=dumb) does not support cursor positioning"
@@ -76,9 +76,9 @@ def show_console(
     read_drills: Callable[[], tuple[DrillEntry, ...]] = tuple,
     open_drill: Callable[[str], int] | None = None,
 ) -> int:
-    """Run the screen and return the exit code.
+    """Run the terminal UI and return the exit code.
 
-    `open_drill` opens the drill that was chosen on the screen, if any, once the console has closed.
+    If the operator chooses a drill, `open_drill` is called with its name after the console closes.
     """
     with pause_garbage_collection():
         from console.boundary.login_prompts import show_prompts_by
@@ -113,7 +113,7 @@ def show_console(
 
 
 def _show_prompt(app: ConsoleApp, text: str) -> None:
-    """Show what a credential plugin prints: in the footer, and in the timeline, which has room for all of it."""
+    """Show a credential plugin's output in the footer, and in full in the timeline."""
     from console.model.session_events import Noted
     from console.session.live import Session
 
@@ -132,7 +132,7 @@ def _spawn_revert() -> None:
 
 
 def read_theme() -> str | None:
-    """Return the theme chosen last time, if any."""
+    """Return the saved theme name, or None."""
     from console.boundary import caps, text_file
 
     try:
@@ -142,7 +142,7 @@ def read_theme() -> str | None:
 
 
 def save_theme(name: str) -> None:
-    """Store the chosen theme for the next start. A data folder that cannot be written is ignored."""
+    """Save the theme name for the next start. Write errors are ignored."""
     from console.util.data_folder import refuse_link
 
     try:

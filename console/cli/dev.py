@@ -1,4 +1,4 @@
-"""The command group `dev`: commands that only developers of the console need."""
+"""The `dev` command group, for developers of the console."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The commands `diagnose` and `incidents`: find and explain incidents, by rules or a model, without a screen."""
+"""The `diagnose` and `incidents` commands, which list and diagnose incidents without the UI."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ if TYPE_CHECKING:
     from console.diagnose.pipeline import DiagnosedIncident
     from console.session.live import Session
 
-EVIDENCE_TIMEOUT_S = 30.0  # for reading logs and tickets, before the deadline of the model begins
+EVIDENCE_TIMEOUT_S = 30.0  # Time to read logs and tickets before the model's deadline starts.
 _INJECTED_MARKS = {True: "yes", False: "-", None: "?"}
 
 
@@ -96,13 +96,13 @@ def _print_last_request() -> int:
 async def _diagnose_incident(
     options: Any, name: str, seconds: float, *, as_json: bool
 ) -> tuple[Diagnosis, DiagnosisRun] | None:
-    """Return the rules' diagnosis and the finished run. The former is printed at once if a model is asked."""
-    options.settings.diagnose.auto = "off"  # only the chosen incident is diagnosed, and no other interrupts that
+    """Return the rule-based diagnosis and the finished run. If a model is used, print the rule-based one first."""
+    options.settings.diagnose.auto = "off"  # Keep other incidents from interrupting this diagnosis.
     async with run_session(options, "diagnosis finished") as session:
         await wait_until_observed(session)
         if not await session.wait_until(lambda: bool(session.diagnosed), seconds):
             return None
-        await asyncio.sleep(min(3.0, seconds))  # collect more evidence than the first symptom
+        await asyncio.sleep(min(3.0, seconds))  # Collect more evidence than the first symptom.
         incidents = [j.incident for j in session.diagnosed]
         incident_id = next((i.id for i in reversed(incidents) if name in (i.id, i.component)), "")
         if name and not incident_id:
@@ -204,14 +204,16 @@ def _format_onset(incident: Mapping[str, Any]) -> str:
 
 
 def _find_host(session: Session, component: str) -> str | None:
-    """Return the host of a component, if the cluster has several."""
+    """Return a component's host, or None if the cluster does not span multiple hosts."""
     instance = session.view().cluster.instances.get(component)
     return instance.host or None if instance is not None else None
 
 
 async def _is_injected(session: Session, diagnosed: DiagnosedIncident) -> bool | None:
-    """Return whether an injection of any process explains an incident; None if the journal cannot tell, as for a
-    cluster that is known only by PD's address."""
+    """Return whether an injection by any process explains an incident.
+
+    Returns None if the journal is unavailable, for example for a cluster that is observed only through PD.
+    """
     actor = session.actor
     clock = session.clock
     incident = diagnosed.incident

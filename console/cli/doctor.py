@@ -1,4 +1,4 @@
-"""The command `doctor`: check this machine for all that the console needs, and say how to get what is missing."""
+"""The `doctor` command, which checks the console's prerequisites and explains how to fix missing ones."""
 
 from __future__ import annotations
 
@@ -82,7 +82,7 @@ async def _check_platform(address: str) -> list[DoctorCheck]:
     try:
         settings = load_settings()
     except SettingsError:
-        settings = Settings()  # reported by the check of the settings
+        settings = Settings()  # The settings check reports this error.
     try:
         return await find_platform(address).check_setup(address, settings)
     except (OpenError, PlatformError) as error:

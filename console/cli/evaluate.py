@@ -1,4 +1,4 @@
-"""The command `eval`: measure on simulated clusters how fast failures are detected and how well they are explained."""
+"""The `dev eval` command, which measures detection time and diagnosis accuracy on simulated clusters."""
 
 from __future__ import annotations
 
@@ -184,9 +184,9 @@ def _add_model_diagnoses(result: EvalResult, flown: list[FlightResult], model: M
 
 
 def _score_records(places: tuple[Path, ...], blind: bool, as_json: bool) -> int:
-    """Compare flight records of real clusters with what is expected of them.
+    """Score recordings of real clusters against their expected results.
 
-    They are never counted together with simulated flights.
+    These scores are never combined with those of simulated runs.
     """
     result: dict[str, RecordsResult] = {}
     modes = ("data-plane",) if blind else ("host-aware", "data-plane")

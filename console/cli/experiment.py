@@ -1,4 +1,4 @@
-"""The command `experiment`: check, list, run, brief, report, draft and import experiments."""
+"""The `experiment` commands, which validate, list, run, report on, draft and import experiments."""
 
 from __future__ import annotations
 
@@ -147,7 +147,7 @@ def show_experiment(name: str) -> int:
 
 
 def read_clean_text(path: Path) -> str:
-    """Return a file's text without escape sequences; its lines are kept."""
+    """Return a file's text with escape sequences removed and line breaks preserved."""
     return "".join(
         f"{clean_line(line, 2000)}\n" for line in path.read_text(encoding="utf-8", errors="replace").splitlines()
     )
@@ -245,7 +245,7 @@ def _run_and_print(
             "--pd is observe-only; an experiment requires a platform that can inject faults", ExitCode.USAGE
         )
     own_lab = request_own_lab(chosen_experiment, options, lab_args)
-    # Nobody else uses a lab of its own, so there the file alone limits the targets.
+    # A dedicated scratch lab has no other users, so only the file limits the targets there.
     default_limit = options.settings.safety.limit if own_lab is None else chosen_experiment.max_targets
     options.settings.safety.limit = args.limit or default_limit
     if (required := options.settings.safety.ask_person) or not args.approve:
@@ -271,7 +271,7 @@ def _run_and_print(
 async def _execute_in_own_labs(
     request: ScratchRequest, options: Options, chosen_experiment: Experiment, repeat: int, quiet: bool, results: Results
 ) -> tuple[list[Run], str]:
-    """Do the same as `_execute_runs`, each run in a scratch lab of its own."""
+    """Like `_execute_runs`, but with a new scratch lab for each run."""
     finished_runs: list[Run] = []
     for _ in range(repeat):
         async with open_own_lab(request, options) as on_lab:
@@ -292,10 +292,10 @@ async def _execute_runs(
     results: Results,
     earlier: Sequence[Run] = (),
 ) -> tuple[list[Run], str]:
-    """Return the runs, and why the next one was refused; that message is empty if none was. Raises CommandError.
+    """Run the experiment up to `repeat` times. Return the runs and any refusal message. Raises CommandError.
 
     Args:
-        earlier: The runs of the same series in other sessions.
+        earlier: Runs of the same series from other sessions.
     """
     from console.experiments.runs.experiment import audit_refusal, find_disarmed_refusal, run_experiment
 
@@ -308,7 +308,7 @@ async def _execute_runs(
         states[:] = [state]
 
     def print_step(what: str, detail: str) -> None:
-        """Print a step with the time that the report will give it, which counts from the run's first mark."""
+        """Print a step with the same time as in the report, measured from the run's first event."""
         marks = states[0].marks if states else []
         if not quiet:
             label = RunEvent.find_label(what)
@@ -412,7 +412,7 @@ def _build_no_report_failure(run_id: str) -> CommandError:
 @click.option("--previous", metavar="RUN", help="Attach the outcome of an earlier run.")
 def print_brief(name: str, previous: str | None) -> int:
     """Print an experiment as a brief for another engineer."""
-    chosen_experiment = load_experiment(name, approved_by="nobody yet")  # an approver reads the brief first
+    chosen_experiment = load_experiment(name, approved_by="nobody yet")  # Approval comes after reading the brief.
     known_state = KnownState()
     names_runs = previous or chosen_experiment.context.get("previous_runs")
     try:
@@ -445,7 +445,7 @@ def write_draft(prompt: str, out: str | None) -> int:
     except OtherToolError as error:
         raise CommandError(str(error), ExitCode.USAGE) from error
     except ReadingError:
-        pass  # a text, as expected
+        pass  # Plain text, as expected.
     draft = draft_experiment(text)
     _write_output(str(yaml.safe_dump(draft.data, sort_keys=False, allow_unicode=True, width=100)), out)
     for gap in draft.gaps:
@@ -477,7 +477,7 @@ def import_experiment(file: str, out: str | None) -> int:
 
 
 def _write_output(text: str, out: str | None) -> None:
-    """Write to a new file, or to standard output. Raises CommandError if the file exists."""
+    """Write to a new file, or to stdout if `out` is None. Raises CommandError if the file exists."""
     if out is None:
         click.echo(text, nl=False)
     elif Path(out).exists():

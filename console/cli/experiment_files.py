@@ -1,4 +1,4 @@
-"""Finds and loads the experiment and campaign files that a command names, and has risky ones approved by a person."""
+"""Finds and loads experiment and campaign files for commands, and prompts for approval of risky experiments."""
 
 from __future__ import annotations
 
@@ -27,9 +27,9 @@ NO_TERMINAL = "safety.ask_person requires interactive approval; start the run fr
 
 
 def ask_for_approval(experiments: Iterable[Experiment], *, required: bool) -> str:
-    """Ask the person at the terminal about the experiments that need an approval, and return who gave it, or an empty
-    text if nobody was asked. Raises CommandError if the person declines, or if one is `required` and there is no
-    terminal.
+    """Prompt for approval of the experiments that need it. Return the approver, or an empty string if not prompted.
+
+    Raises CommandError if the user declines, or if approval is `required` and there is no terminal.
     """
     named_by_title = {clean_line(e.title, 200): clean_line(e.approved_by, 200) for e in experiments if e.approved_by}
     has_terminal = _has_terminal()
@@ -55,7 +55,7 @@ def _has_terminal() -> bool:
 
 
 def record_refusal(name: str, why: str) -> None:
-    """Write a refused experiment to the audit log. A log that cannot be written is said, and changes nothing."""
+    """Record a refused experiment in the audit log. A write failure is printed but not raised."""
     from console.util.own_process import describe_operator
 
     row = {"experiment": clean_line(name, 200), "why": clean_line(why, 1000)}
@@ -68,13 +68,13 @@ def record_refusal(name: str, why: str) -> None:
 def load_experiment(
     name: str, runtime_fields: Mapping[str, Any] | None = None, with_library_checks: bool = False, approved_by: str = ""
 ) -> Experiment:
-    """Load an experiment by its path or its name in the library.
+    """Load an experiment by path or library name.
 
-    Raises CommandError with every problem.
+    Raises CommandError listing all problems in the file.
 
     Args:
         runtime_fields: The `Runtime` fields given on the command line.
-        with_library_checks: Also run Chaos Toolkit's validation, which imports the modules that the file names.
+        with_library_checks: Also run Chaos Toolkit's validation, which imports the modules that the file references.
         approved_by: The person who approves this run.
     """
     path = find_file(name, library.find_experiment, "experiment", "experiment list")
@@ -93,7 +93,7 @@ def _list_complaints(data: Mapping[str, Any], runtime_fields: Mapping[str, Any])
 
 
 def find_file(name: str, find: Callable[[str], Path | None], what: str, list_command: str) -> Path:
-    """Return the path, or the library's file of that name. Raises CommandError if there is neither."""
+    """Resolve `name` as a file path, or else as a library name. Raises CommandError for an unknown name."""
     path = Path(name)
     if has_file(path):
         return path
@@ -112,7 +112,7 @@ def read_or_fail(load: Callable[[Path], T], path: Path) -> T:
 
 
 def raise_problems(problems: Sequence[FileProblem]) -> NoReturn:
-    """Raise CommandError with every problem, one a line. A mistake determines the exit code before a refusal does."""
+    """Raise CommandError with one problem per line. For the exit code, a file error takes precedence over a refusal."""
     lines = [str(p) if p.code == "INVALID" else f"{p} ({p.code})" for p in problems]
     raise CommandError(
         "\n  ".join(lines), ExitCode.USAGE if any(p.exit_code == ExitCode.USAGE for p in problems) else ExitCode.REFUSED

@@ -1,4 +1,4 @@
-"""The commands `experiment runs` and `experiment compare`: list every run, finished or not, and compare two."""
+"""The `experiment runs` and `experiment compare` commands, which list all runs and compare two of them."""
 
 from __future__ import annotations
 
@@ -91,5 +91,5 @@ def _convert_begun_run(run: BegunRun) -> dict[str, Any]:
 
 
 async def list_stored_runs(since: float = 0.0, until: float = 1e12) -> list[StoredRun]:
-    """List the finished runs that began in a period (Unix seconds), oldest first."""
+    """List the finished runs that began between two Unix times, oldest first."""
     return await query_database(lambda db: list_runs(db, since, until))

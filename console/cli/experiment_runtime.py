@@ -1,4 +1,4 @@
-"""The options of `chaos run` that `experiment run` and `experiment validate` accept too."""
+"""The `chaos run` options that `experiment run` and `experiment validate` also accept."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ class RuntimeArgs(Struct, frozen=True, kw_only=True):
 
 
 def variable_options(command: Callback) -> Callback:
-    """Add the options that set values of a file's configuration and secrets, passed in `runtime_args`."""
+    """Add `--var` and `--var-file`, which set configuration and secrets. They are passed in `runtime_args`."""
     command = group_options("runtime_args", RuntimeArgs)(command)
     command = click.option(
         "--var-file",
@@ -82,7 +82,7 @@ def runtime_options(command: Callback) -> Callback:
 
 
 def build_runtime_fields(args: RuntimeArgs) -> dict[str, Any]:
-    """Return the given options as fields of `Runtime`; None where an option was not given. Raises CommandError."""
+    """Convert the options to `Runtime` fields, with None for those not given. Raises CommandError."""
     return {
         "variables": _read_variables(args.variables, args.var_files) if args.variables or args.var_files else None,
         "dry": args.dry,
@@ -94,7 +94,7 @@ def build_runtime_fields(args: RuntimeArgs) -> dict[str, Any]:
 
 
 def _read_variables(variables: Sequence[str], files: Sequence[str]) -> dict[str, Any]:
-    """Read variables with Chaos Toolkit's own functions. They skip an unreadable file, so each is checked first."""
+    """Read variables with chaoslib. It silently skips unreadable files, so each file is checked first."""
     from chaoslib import convert_vars, merge_vars
 
     for file in files:
@@ -116,7 +116,7 @@ def _read_variables(variables: Sequence[str], files: Sequence[str]) -> dict[str,
 
 
 def _redact_variable(variable: str) -> str:
-    """Return the variable as it may be written to a file: `password=[redacted]`."""
+    """Redact the value if the variable has a secret-like name, as in `password=[redacted]`."""
     name = variable.partition("=")[0]
     return f"{name}={REDACTED_TEXT}" if is_secret(name, None) else variable
 

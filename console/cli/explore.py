@@ -1,4 +1,4 @@
-"""The command `experiment explore`: random faults under the consistency check."""
+"""The `experiment explore` command, which injects random faults under the consistency check."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ if TYPE_CHECKING:
     from console.experiments.runs.exploration import ExplorationPlan, ExplorationResult
 
 NO_ORACLE = "none"
-# The faults that move leaders or regions, or hold messages back. None fills a disk or changes data.
+# Faults that move leaders or regions, or delay messages. None of them fills a disk or changes data.
 EXPLORED_KINDS = (
     "kill", "stop", "pause", "restart", "partition", "isolate-peers", "isolate-pd", "one-way", "cut-between",
     "flapping", "loss", "latency", "eviction", "leader-transfer", "disk-hang", "long-absence", "scale-out",
@@ -160,12 +160,12 @@ def _print_result(seed: int, result: ExplorationResult, saved: str | None, archi
         click.echo(f"the schedule may not be minimal; {clean_line(result.shrinking_ended, 500)}")
     if saved:
         click.echo(f"reproduce: chaos-console experiment run {saved}")
-    if archive and result.exit_code == ExitCode.CHECK_FAILED:  # else a fault that remained may be the cause
+    if archive and result.exit_code == ExitCode.CHECK_FAILED:  # Otherwise an unreverted fault may be the cause.
         click.echo(f"for TiKV maintainers: {archive}")
 
 
 async def _play_rounds(options: Options, plan: ExplorationPlan, quiet: bool) -> ExplorationResult:
-    """Raises CommandError."""
+    """Run the exploration in a new session. Raises CommandError."""
     from console.experiments.runs.exploration import Exploration
     from console.experiments.runs.harness import RunHarness
 

@@ -11,7 +11,6 @@ class CommandGroup(click.Group):
     """A group that wraps the summaries of its commands instead of truncating them."""
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        """Write the list of subcommands."""
         rows = []
         for name in self.list_commands(ctx):
             command = self.get_command(ctx, name)

@@ -1,4 +1,4 @@
-"""The command `history`: evaluate what clients read and wrote."""
+"""The `history` commands, which record and check client read/write histories."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from .common import CommandError, emit_json, print_table
 from .help_text import CommandGroup
 from .history_record import EXIT_CODE_BY_VERDICT, record
 
-MAX_SHOWN_ELEMENTS = 1_000  # of a set in the evidence
+MAX_SHOWN_ELEMENTS = 1_000  # Limit for a set value in the evidence.
 
 
 @click.group(cls=CommandGroup)
@@ -67,7 +67,7 @@ def check_file(file: Path, model: str, initial: Any, may_overdraw: bool, as_json
         raise CommandError(f"--initial applies only to the register model, not {model}", ExitCode.USAGE)
     if may_overdraw and model != Model.BANK:
         raise CommandError("--negative-balances requires --model bank", ExitCode.USAGE)
-    with pause_garbage_collection():  # it would walk through millions of operations again and again
+    with pause_garbage_collection():  # The collector would repeatedly traverse millions of operations.
         try:
             if (history_file := find_history_file(file)) != file:
                 click.echo(f"checking {clean_line(history_file, 600)}", err=True)

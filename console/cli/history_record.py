@@ -1,4 +1,4 @@
-"""The command `history record`: the consistency check without a screen."""
+"""The `history record` command, which runs the consistency check without the UI."""
 
 from __future__ import annotations
 
@@ -69,7 +69,7 @@ def record(
 
 
 async def _record_history(options: Options, request: CheckRequest, seconds: float, as_json: bool) -> _Recording | None:
-    """Print the preview, and record for so many seconds unless that is 0. Raises CommandError."""
+    """Print the preview, then record for `seconds`. If `seconds` is 0, only preview. Raises CommandError."""
     async with run_session(options, "the history was recorded") as session:
         check = session.consistency
         preview = await check.preview(request)
@@ -91,5 +91,5 @@ async def _record_history(options: Options, request: CheckRequest, seconds: floa
         state = await check.stop()
         if state is None:
             return None
-        # Whoever records a history may well kill servers by hand.
+        # The user may kill servers manually during the recording.
         return _Recording(state, await session.list_crashes(state.began, allows_kills=True))

@@ -1,4 +1,4 @@
-"""The commands `faults` and `inject`: list the fault kinds, and inject one without a screen."""
+"""The `faults` and `inject` commands, which list fault types and inject a fault without the UI."""
 
 from __future__ import annotations
 
@@ -62,10 +62,10 @@ from .standard_streams import set_exit_code
 if TYPE_CHECKING:
     from console.session.live import Session
 
-BASELINE_TIMEOUT_S = 30.0  # a client may print a line every ten seconds, and a rate needs two lines
+BASELINE_TIMEOUT_S = 30.0  # A client may report only every 10s, and a rate needs two reports.
 RATES_TIMEOUT_S = 8.0
-DURATION_PREFIX = "duration="  # `:inject` takes it before the time
-REVERT_RESULT_S = 2.0  # an injection has ended a moment before its result is known; some end without one
+DURATION_PREFIX = "duration="  # Accepted for compatibility with `:inject`.
+REVERT_RESULT_S = 2.0  # The revert result arrives just after the injection ends, if there is one.
 _USAGE_REFUSALS = (
     RefusalCode.UNKNOWN_KIND,
     RefusalCode.BAD_PARAMETER,
@@ -126,9 +126,9 @@ async def _list_faults(options: Options) -> Any:
 
 
 def parse_params(pairs: tuple[str, ...], fault: Fault) -> dict[str, float]:
-    """Parse `name=value` pairs, where the parameters of a kind may have a unit.
+    """Parse `name=value` pairs, where a value may include the parameter's unit.
 
-    Raises CommandError naming the first wrong one.
+    Raises CommandError for the first invalid pair.
     """
     units = {p.name: p.unit for p in fault.params}
     params = {}
@@ -268,26 +268,26 @@ def inject(
 
 
 def _keep_watchdog_ready(options: Options) -> AbstractContextManager[None]:
-    """Load what both this command and its watchdog need, so that it is loaded once, and then fork the watchdog."""
+    """Import the modules shared with the watchdog, then fork it, so that they are loaded only once."""
     with pause_garbage_collection():
         from console.faults import watchdog
         from console.faults.platform import find_platform
         from console.faults.watchdog_process import keep_watchdog_ready
 
-        with suppress(PlatformError):  # the search for the lab reports it
+        with suppress(PlatformError):  # The lab lookup reports this error later.
             find_platform(options.wanted_address)
     return keep_watchdog_ready(watchdog.main)
 
 
 def _describe_end(injection: Injection) -> str:
-    """Return when a fault will end, or the result of one that ended with its call, as a restart does."""
+    """Describe when a fault will end, or its result if it completed immediately, as a restart does."""
     if not injection.state.live:
         return f"done: {clean_line(injection.note, 300)}"
     return f"auto-reverts after {injection.expires_wall - injection.began_wall:.0f}s"
 
 
 def _find_option_with_kind(cluster_args: ClusterArgs) -> str | None:
-    """Return the name of the option that consumed the fault kind as its value, as in `--local kill tikv1 30s`."""
+    """Return the option that consumed the fault type as its value, as in `--local kill tikv1 30s`, or None."""
     for option in list_platform_options():
         if option.is_value_optional and cluster_args.platform[option.name] in FAULTS:
             return option.name
@@ -295,7 +295,7 @@ def _find_option_with_kind(cluster_args: ClusterArgs) -> str | None:
 
 
 def _read_duration(words: Sequence[str], of_option: float | None, fault: Fault) -> float | None:
-    """Return the time among the words behind the target, or else that of `--for`. Raises CommandError."""
+    """Return the duration from the arguments after the target, or from `--for`. Raises CommandError."""
     texts = [word.removeprefix(DURATION_PREFIX) for word in words if "=" not in word.removeprefix(DURATION_PREFIX)]
     for word in words:
         if hint := suggest_parameter(fault, word):
@@ -312,7 +312,7 @@ def _read_duration(words: Sequence[str], of_option: float | None, fault: Fault) 
 
 
 def _find_fault(kind: str, target: str) -> Fault:
-    """Return the fault of this name. Raises CommandError."""
+    """Look up a fault type by name. Raises CommandError if it is unknown."""
     if kind in FAULTS:
         return FAULTS[kind]
     from console.session.game_master import GAME_MASTER, GAME_MASTER_SPEC
@@ -329,7 +329,7 @@ def _find_fault(kind: str, target: str) -> Fault:
 
 
 def _find_mistake(fault: Fault, request: InjectionRequest) -> Refusal | None:
-    """Return the refusal of a request that is wrong on every cluster, so that no engine has to be asked."""
+    """Return a refusal if the request is invalid on any cluster. This check does not contact the engine."""
     if reason := guard.describe_wrong_parameter(fault, request.params):
         return Refusal(RefusalCode.BAD_PARAMETER, reason)
     if request.duration_s is not None and (reason := guard.describe_wrong_duration(request.duration_s)):
@@ -353,7 +353,7 @@ def _build_refusal_failure(refusal: Refusal) -> CommandError:
 
 
 def _choose_refusal_code(refusal: Refusal) -> ExitCode:
-    """Return USAGE if the request was wrong, and REFUSED if a safety rule forbids it."""
+    """Return USAGE for an invalid request, or REFUSED if a safety rule forbids it."""
     return ExitCode.USAGE if refusal.code in _USAGE_REFUSALS else ExitCode.REFUSED
 
 
@@ -394,7 +394,7 @@ async def _inject_without_session(
 
 
 async def _wait_for_rates(session: Observer, kind: str) -> None:
-    """Wait until the engine has told what the components use, if the preview of this kind compares with that."""
+    """Wait for the engine to report resource usage, if this fault type's preview needs it."""
 
     def has_rates() -> bool:
         running = (c for c in session.cluster.instances.values() if c.state == "running")
@@ -405,9 +405,9 @@ async def _wait_for_rates(session: Observer, kind: str) -> None:
 
 
 async def _inject_and_stay(options: Options, request: InjectionRequest, as_json: bool) -> int:
-    """Inject, and wait until the injection has ended: it expired, an abort condition tripped, or it was reverted."""
+    """Inject a fault and wait until it expires, trips an abort condition or is reverted."""
     session = await start_session(options)
-    # A line can be inserted before a printed one, or get a more exact time later.
+    # Track printed events by text, because an event can be inserted earlier or have its time refined later.
     printed = Counter(event.text for event in session.view().timeline)
 
     def is_over() -> bool:
@@ -434,7 +434,7 @@ async def _inject_and_stay(options: Options, request: InjectionRequest, as_json:
         if options.speed > 1 and session.is_embedded:
             session.start_task("simulated expiry", _expire_in_simulated_time(session, injections))
         await session.wait_until(is_over, max(i.expires_wall - i.began_wall for i in session.view().injections) + 90)
-        # Log and sinks get it too, before the session ends.
+        # Let the revert result reach the log and sinks before the session closes.
         await session.wait_until(has_revert_result, REVERT_RESULT_S)
     except asyncio.CancelledError:
         _print_reverts(await _end_watch(session, "the watch was interrupted"))
@@ -456,7 +456,7 @@ async def _expire_in_simulated_time(session: Session, injections: Sequence[Injec
 
 
 async def _end_watch(session: Session, reason: str) -> tuple[Revert, ...]:
-    """Revert the watched injections and close the session. Beside an open console the session does not own them."""
+    """Revert the watched injections and close the session, which may not own them if a console is also open."""
     called_here = [i.id for i in session.view().active if i.called is not None]
     leftover_injections = [] if session.owns_injections else called_here
     try:
@@ -467,7 +467,7 @@ async def _end_watch(session: Session, reason: str) -> tuple[Revert, ...]:
 
 
 def _print_reverts(reverts: Sequence[Revert]) -> None:
-    """Print the result of the revert after ctrl+c, before the command exits."""
+    """Print the revert results after ctrl+c, before the command exits."""
     for r in reverts:
         click.echo(format_outcome(r), err=True)
     if any(r.outcome is not Outcome.COMPLETE for r in reverts):
@@ -496,7 +496,7 @@ def _print_outcome(session: Session, ids: Sequence[str], as_json: bool) -> int:
     return code
 
 
-_PREVIEW_LABELS = {  # the words of the preview on screen, for the keys of the JSON answer
+_PREVIEW_LABELS = {  # Maps JSON keys to the labels used in the UI's preview.
     "signature": "symptoms",
     "carries": "current load",
     "undo": "reverted by",

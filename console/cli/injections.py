@@ -1,4 +1,4 @@
-"""The commands `injections`, `revert` and `arm`: list and revert injections with the journal alone."""
+"""The `injections`, `revert` and `arm` commands, which work from the journal and need no session."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 
 def to_data(i: Injection) -> dict[str, Any]:
-    """Return one injection as data for JSON."""
+    """Convert an injection to JSON-serializable data."""
     return {
         "id": i.id,
         "kind": i.kind,
@@ -40,7 +40,7 @@ def to_data(i: Injection) -> dict[str, Any]:
 
 
 def format_outcome(r: Revert) -> str:
-    """Return one line with the result of a revert."""
+    """Format a revert result as one line."""
     return f"{r.injection}: {r.kind} on {r.component}: {r.outcome.value}, {r.detail}"
 
 
@@ -82,7 +82,7 @@ def revert(injection: str | None, keep_armed: bool, as_json: bool) -> int:
 
 
 def _report_ended(injection: str, as_json: bool) -> None:
-    """Say that a fault had ended before. Raises CommandError if the journal does not know it."""
+    """Report that an injection has already ended. Raises CommandError if it is not in the journal."""
     from console.session.offline_revert import find_injection
 
     if (ended_injection := _run_with_journal(find_injection(injection))) is None:
@@ -103,7 +103,7 @@ def _choose_exit_code(done: RevertReport) -> int:
 
 
 def _run_with_journal(work: Coroutine[Any, Any, T]) -> T:
-    """Run a coroutine that needs the database. Raises CommandError if the database cannot be used."""
+    """Run a coroutine that uses the database, converting StorageError to CommandError."""
     try:
         return run_async(work)
     except StorageError as error:

@@ -1,4 +1,4 @@
-"""The command `load`: the console's own load without a screen."""
+"""The `load` command, which runs the built-in workload without the UI."""
 
 from __future__ import annotations
 
@@ -94,7 +94,7 @@ async def _print_preview(options: Options, request: LoadRequest, *, as_json: boo
 async def _run_load(
     options: Options, request: LoadRequest, seconds: float, *, as_json: bool
 ) -> tuple[OwnLoadState, list[LoadTick]]:
-    """Return the last state of the load, and its seconds. Raises CommandError."""
+    """Run the workload, and return its final state and per-second ticks. Raises CommandError."""
     from console.session.load_controller import LoadFailedError
 
     ticks: list[LoadTick] = []
@@ -119,7 +119,7 @@ async def _run_load(
             click.echo(description, err=True)
             click.echo(f"{'SECOND':>6} {'SERVED':>10} {'OPS/S':>7} {'MEAN MS':>9} {'ERRORS':>6}")
         load.listeners.append(add_tick)
-        real_s = session.clock.to_real_seconds(seconds + 0.5)  # The last second is to be complete.
+        real_s = session.clock.to_real_seconds(seconds + 0.5)  # Let the last second complete.
         await session.wait_until(lambda: load.state is not None and not load.state.is_running, real_s)
         await load.stop()
         assert load.state is not None

@@ -1,4 +1,4 @@
-"""The option `--load`, for every command that needs traffic."""
+"""The `--load` option, shared by all commands that need traffic."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The root of the command line. A command's module is imported only when it is called, so the console starts fast."""
+"""The CLI entry point. Each command's module is imported only when the command runs, to keep startup fast."""
 
 from __future__ import annotations
 
@@ -25,8 +25,8 @@ from .standard_streams import SIGPIPE_CODE, ExitDecision, OutputLostError, open_
 
 CORE_SECTION = "Core"
 MORE_HELP = "Use `help --all` to list all commands, `help COMMAND` for options."
-IN_EXTRA = ""  # the table of the extras has the place
-# section of the help -> command -> its "module:attribute" below `console`, and the first sentence of its help
+IN_EXTRA = ""  # The command's location is in the extras table.
+# Maps help section -> command name -> ("module:attribute" under `console`, first sentence of its help).
 COMMANDS_BY_SECTION = {
     CORE_SECTION: {
         "run": ("cli.run:run", "Open the console."),
@@ -87,21 +87,21 @@ COMMANDS_BY_SECTION = {
         "dev": ("cli.dev:dev", "Evaluate diagnoses and advice, or build the helper image."),
     },
 }
-# The older spelling of commands in the group `dev`, which goes on working.
+# Legacy top-level aliases for commands in the `dev` group.
 UNLISTED_COMMANDS = {"eval": ("cli.evaluate:evaluate", ""), "nettools": ("platforms.docker.commands:nettools", "")}
 COMMANDS = {name: row for rows in (*COMMANDS_BY_SECTION.values(), UNLISTED_COMMANDS) for name, row in rows.items()}
 
 
 class LazyGroup(click.Group):
-    """A group that lists all commands and imports only the one that is called."""
+    """A command group that imports only the command being run."""
 
     def list_commands(self, ctx: click.Context) -> list[str]:
-        """Return the names of all commands."""
+        """Return the names of all commands, excluding legacy aliases."""
         del ctx
         return [name for name in COMMANDS if name not in UNLISTED_COMMANDS]
 
     def format_help(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        """List the core commands in one screen; with `--all` every command, then the options and the exit codes."""
+        """List the core commands on one screen. With `--all`, list all commands, options and exit codes."""
         shows_all = ctx.params.get("shows_all", False)
         self.format_usage(ctx, formatter)
         self.format_help_text(ctx, formatter)
@@ -117,13 +117,13 @@ class LazyGroup(click.Group):
             formatter.write_text(MORE_HELP)
 
     def shell_complete(self, ctx: click.Context, incomplete: str) -> list[CompletionItem]:
-        """Complete the name of a command, or an option, without importing any command."""
+        """Complete a command name or an option without importing any command."""
         names = (name for name in self.list_commands(ctx) if name.startswith(incomplete))
         options = click.Command.shell_complete(self, ctx, incomplete)
         return [*(CompletionItem(name, help=COMMANDS[name][1]) for name in names), *options]
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
-        """Import one command."""
+        """Import and return a command, or None if the name is unknown."""
         del ctx
         if cmd_name not in COMMANDS:
             return None
@@ -136,7 +136,7 @@ class LazyGroup(click.Group):
     def resolve_command(
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
-        """Resolve a command; the error for an unknown one suggests the nearest name."""
+        """Resolve a command, with a suggestion in the error if it is unknown."""
         if args and args[0] not in COMMANDS and not args[0].startswith("-"):
             from .usage_hints import describe_unknown_command
 
@@ -176,7 +176,7 @@ def cli(ctx: click.Context, debug: bool, shows_all: bool) -> None:
 
 
 def run(arguments: list[str]) -> int:
-    """Run a command line and return its exit code. Every failure is one line on stderr, never a traceback."""
+    """Run a command line and return its exit code. Expected failures print one line on stderr, not a traceback."""
     arguments = correct_order(arguments, COMMANDS, lambda: resolve_name("console.cli.run:run"))
     register_environment_secrets()
     out, err = open_standard_streams()
@@ -217,7 +217,7 @@ def _run_click(arguments: list[str], decision: ExitDecision) -> int:
         return error.exit_code
     except KeyboardInterrupt:
         return decision.code or ExitCode.INTERRUPTED
-    except SystemExit as ended:  # raised after a signal
+    except SystemExit as ended:  # Raised after a signal.
         return decision.code or int(ended.code or 0)
     except OutputLostError:
         raise
@@ -231,7 +231,7 @@ def _run_click(arguments: list[str], decision: ExitDecision) -> int:
 
 
 def _describe_system_error(error: BaseException | None) -> str | None:
-    """Return the operating system's refusal that caused an error, or None if the error is a defect of the console."""
+    """Describe the OS error that caused an exception, or return None if there is none, which indicates a bug."""
     while error is not None:
         if isinstance(error, BaseExceptionGroup):
             error = error.exceptions[0]

@@ -17,7 +17,7 @@ class ClusterArgs(Struct, frozen=True, kw_only=True):
     project: str | None = None
     pd: str | None = None
     docker_host: str | None = None
-    platform: Mapping[str, PlatformValue] = {}  # options that the platforms declare, such as `--kube`, by name
+    platform: Mapping[str, PlatformValue] = {}  # Platform-specific options such as `--kube`, by name.
     sql: str | None = None
     sim: bool | None = None
     seed: int | None = None
@@ -37,7 +37,7 @@ DEFAULT_CLUSTER = ClusterArgs()
 
 
 def group_options(parameter: str, group: type[Struct]) -> Callable[[Callback], Callback]:
-    """Return a decorator that passes the options named like the fields of `group` as one struct in `parameter`."""
+    """Return a decorator that collects the options matching `group`'s fields into one struct named `parameter`."""
     return collect_options(parameter, group.__struct_fields__, group)
 
 

@@ -1,4 +1,4 @@
-"""The commands `report` and `kpi`: the runs, findings and key figures of a period, and the weekly letter."""
+"""The `report` and `kpi` commands, which summarize a period's runs, findings and KPIs, and build the weekly email."""
 
 from __future__ import annotations
 
@@ -31,12 +31,11 @@ DAY_S = 86400.0
 
 
 class Window(click.ParamType[float]):
-    """A length of time such as `12h`, `7d` or `4w`, in seconds."""
+    """A time window such as `12h`, `7d` or `4w`, converted to seconds."""
 
     name = "window"
 
     def convert(self, value: object, param: click.Parameter | None, ctx: click.Context | None) -> float:
-        """Return the seconds; anything else is a usage error."""
         if isinstance(value, float):
             return value
         match = re.fullmatch(r"([0-9]{1,5})([hdw])", str(value).strip())
@@ -155,9 +154,9 @@ def _parse_day(text: str, option: str) -> float:
 def write_weekly_letter(output: str | None, route: str | None, simulated: bool, whole_days: bool) -> int:
     """Report on the last seven days, including today: runs, findings, targets and a chart, as a text and HTML email."""
     if route is not None:
-        find_route(route)  # fails before anything is read
+        find_route(route)  # Fail before reading any data.
     until = time.time()
-    since = until // DAY_S * DAY_S - 6 * DAY_S  # midnight (UTC) six days ago
+    since = until // DAY_S * DAY_S - 6 * DAY_S  # Midnight UTC six days ago.
     if whole_days:
         until = since + 6 * DAY_S
         since = since - DAY_S

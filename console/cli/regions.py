@@ -1,4 +1,4 @@
-"""The command `regions`: print the regions with their leaders and peers once, without a screen."""
+"""The `regions` command, which prints the regions with their leaders and peers."""
 
 from __future__ import annotations
 

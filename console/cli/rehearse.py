@@ -1,4 +1,4 @@
-"""The command `experiment rehearse`: test every revert of an experiment before a run depends on it."""
+"""The `experiment rehearse` command, which tests an experiment's reverts before a real run depends on them."""
 
 from __future__ import annotations
 
@@ -70,7 +70,7 @@ def rehearse(name: str, hold: float, limit: int | None, dry: bool, as_json: bool
 
     options = build_options(
         cluster_args, own=True, detached=dry
-    )  # detached: take no lease and revert nobody else's faults
+    )  # A detached session takes no lease and does not revert other sessions' faults.
     if options.pd:
         raise CommandError(
             "--pd is observe-only; a rehearsal requires a platform that can inject faults", ExitCode.USAGE

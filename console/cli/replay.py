@@ -1,4 +1,4 @@
-"""The commands `replay` and `record`: show or evaluate a flight record, and list or make flight records."""
+"""The `replay` and `record` commands, which play back, analyze, list and create recordings."""
 
 from __future__ import annotations
 

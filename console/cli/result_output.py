@@ -1,4 +1,4 @@
-"""Hands on the results of a command: as the files of `--junit` and `--html`, and as reports to alert routes."""
+"""Writes a command's results to the `--junit` and `--html` files, and sends reports to alert routes."""
 
 from __future__ import annotations
 
@@ -31,10 +31,11 @@ def result_options(command: F) -> F:
 
 
 def collect_results(title: str, junit: Path | None, html: Path | None, work: Callable[[Results], int]) -> int:
-    """Call `work`, write the results that it has added, and return its exit code.
+    """Call `work`, write the results it collected to the requested files, and return its exit code.
 
-    The files are also written before the work: a bad path then costs no run, and a killed process leaves an error
-    instead of an earlier result. Raises CommandError."""
+    The files are also written beforehand. That way a bad path fails before the run, and a killed process leaves an
+    error result instead of a stale one. Raises CommandError.
+    """
     from console.reports.results import Results
 
     if junit is not None and html is not None and junit.resolve() == html.resolve():
@@ -70,7 +71,7 @@ def _describe_ending(ending: BaseException) -> tuple[str, int]:
 
 
 def _write_files(results: Results, junit: Path | None, html: Path | None) -> None:
-    """Write each file that was asked for. Raises OSError, which names those that could not be written."""
+    """Write each requested file. Raises OSError listing the files that could not be written."""
     from console.reports.result_page import build_page
     from console.reports.results import build_junit
 
@@ -87,7 +88,7 @@ def _write_files(results: Results, junit: Path | None, html: Path | None) -> Non
 
 
 def find_route(name: str) -> AlertRoute:
-    """Return the route of that name. Raises CommandError if there is none."""
+    """Return the alert route with this name. Raises CommandError if there is none."""
     routes = {r.name: r for r in build_options().settings.alerts}
     if name not in routes:
         raise build_not_found_failure("route", name, routes)
@@ -95,7 +96,7 @@ def find_route(name: str) -> AlertRoute:
 
 
 def send_run_report(run: Run, options: Options) -> list[str]:
-    """Send the report of a run that passed its mandatory gates to the routes for runs; return a message for each."""
+    """Send a run's report to the `runs` alert routes if its mandatory gates passed. Return a message per route."""
     from console.experiments.runs.follow_up import has_passed_mandatory_gates
     from console.reports.run_report import build_report
 
@@ -111,7 +112,7 @@ def send_run_report(run: Run, options: Options) -> list[str]:
 
 
 def send_to_run_routes(options: Options, title: str, text: str, files: Sequence[Path] = ()) -> list[str]:
-    """Send a report (Markdown) to the routes for runs; return a message for each, also for a failure."""
+    """Send a Markdown report to the `runs` alert routes. Return a success or failure message per route."""
     messages = []
     for route in _list_run_routes(options):
         error = load_extra("deliver_to_route")(route, redact_known_secrets(title), redact_known_secrets(text), files)
@@ -126,7 +127,7 @@ def _list_run_routes(options: Options) -> list[AlertRoute]:
 
 
 def send_report(name: str, title: str, text: str, files: Sequence[Path] = ()) -> None:
-    """Send a report (Markdown) to a route now. Raises CommandError."""
+    """Send a Markdown report to the named alert route. Raises CommandError."""
     if error := load_extra("deliver_to_route")(find_route(name), title, text, files):
         raise CommandError(f"{name}: {error}", ExitCode.UNREACHABLE)
     click.echo(f"sent to {name}", err=True)

@@ -1,4 +1,4 @@
-"""The command `run`, which is also the default: open the console on the screen or in a browser."""
+"""The default `run` command, which opens the console in the terminal or in a browser."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ def run(
     if web:
         options = add_application(build_options(cluster_args, read_only=read_only), application_args)
         add_load_command(options, load_command)
-        check_screen_settings(options.settings.screen)  # else the page would stay empty
+        check_screen_settings(options.settings.screen)  # Otherwise the page would stay blank.
         return _serve_browser(port)
     require_terminal()
     options = add_application(build_options(cluster_args, read_only=read_only, simulate=True), application_args)
@@ -98,7 +98,7 @@ def run(
 
 
 def _log_in_before_screen(address: str) -> None:
-    """Let the platform ask its questions while the terminal is free. Raises CommandError."""
+    """Let the platform prompt for credentials before the UI takes over the terminal. Raises CommandError."""
     from console.faults.platform import find_platform
 
     try:
@@ -112,7 +112,7 @@ def _log_in_before_screen(address: str) -> None:
 
 
 def _import_session() -> None:
-    """Import what a session needs: half of all modules. The screen already answers keys in the meantime."""
+    """Import the session's modules, which are about half of the total. Runs in a thread so the UI stays responsive."""
     with pause_garbage_collection():
         import console.experiments.runs.in_session
         import console.session.factory  # noqa: F401
@@ -129,7 +129,7 @@ def _serve_browser(port: int) -> int:
 
 
 def remove_web_options(words: list[str]) -> list[str]:
-    """Return the arguments of `run` for the console in the page: all but those for the web server."""
+    """Return the `run` arguments for the console in the browser page, without `--web` and `--port`."""
     remaining = []
     words = words[1:] if words[:1] == ["run"] else words
     remaining_words = iter(words)

@@ -1,4 +1,4 @@
-"""The options of a scratch lab, and the part of `up`, `down` and `experiment run` that starts and removes one."""
+"""The scratch lab options, and the code that starts and removes scratch labs for `up`, `down` and `experiment run`."""
 
 from __future__ import annotations
 
@@ -65,9 +65,9 @@ class LabArgs(Struct, frozen=True, kw_only=True):
         return self != LabArgs()
 
     def build_request(self, spec: ScratchSpec) -> ScratchRequest:
-        """Return a lab like `spec`. Config files override its settings, and `--set` overrides both.
+        """Build a lab request based on `spec`. Config files override its settings, and `--set` overrides both.
 
-        Raises CommandError.
+        Raises CommandError if the options are invalid.
         """
         if self.programs is not None and self.in_docker:
             raise CommandError("--programs and --docker are mutually exclusive", ExitCode.USAGE)
@@ -142,7 +142,7 @@ def _add_options(command: Callback, options: Sequence[Callable[[Callback], Callb
 
 
 def read_config_file(path: Path, kind: str) -> list[str]:
-    """Return the settings in a file of `tikv` or `pd`, and print the keys that are left out. Raises CommandError."""
+    """Return the settings in a TiKV or PD config file, and print the keys that are skipped. Raises CommandError."""
     name = clean_line(path, 300)
     try:
         converted_config = convert_config(decode_toml(read_file(path, caps.SETTINGS_FILE), caps.SETTINGS_FILE), kind)
@@ -164,7 +164,7 @@ def _print_left_out(file: str, keys: Sequence[str], reason: str) -> None:
 
 
 def build_request(spec: ScratchSpec, *, like: ScratchRequest) -> ScratchRequest:
-    """Return a request for this lab on the same platform as another. Raises CommandError if the lab is invalid."""
+    """Return a request for `spec` on the same platform as `like`. Raises CommandError if the spec is invalid."""
     try:
         spec.check()
     except ScratchSpecError as error:
@@ -173,9 +173,9 @@ def build_request(spec: ScratchSpec, *, like: ScratchRequest) -> ScratchRequest:
 
 
 def request_own_lab(experiment: Experiment, options: Options, lab_args: LabArgs) -> ScratchRequest | None:
-    """Return the scratch lab that a run starts for itself; None if it uses an existing cluster.
+    """Return the scratch lab to start for a run, or None to use an existing cluster.
 
-    Raises CommandError.
+    Raises CommandError if the options conflict.
     """
     if experiment.lab is None and not lab_args.is_given:
         return None
@@ -190,11 +190,11 @@ def request_own_lab(experiment: Experiment, options: Options, lab_args: LabArgs)
 async def open_own_lab(
     request: ScratchRequest, options: Options, *, purpose: str = "run", is_quiet: bool = False
 ) -> AsyncIterator[Options]:
-    """Start a scratch lab for a block, and yield the options of a session on it. Raises CommandError.
+    """Start a temporary scratch lab and yield session options that point to it. Raises CommandError.
 
     Args:
-        purpose: Names the lab in an error.
-        is_quiet: Omit the steps of its startup and removal.
+        purpose: Identifies the lab in error messages.
+        is_quiet: Do not print startup and removal progress.
     """
     request = replace(request, needs_host_access=options.application is not None or bool(options.load_command))
     print_step = (lambda _: None) if is_quiet else build_progress_printer(err=True)
@@ -211,7 +211,7 @@ async def open_own_lab(
 
 @contextlib.contextmanager
 def report_failure(what: str) -> Iterator[None]:
-    """Turn a failure of a scratch lab into one line that begins with `what`."""
+    """Convert a scratch lab failure to a CommandError whose message starts with `what`."""
     try:
         yield
     except (PlatformError, StorageError, OSError) as error:
@@ -219,13 +219,13 @@ def report_failure(what: str) -> Iterator[None]:
 
 
 def build_progress_printer(*, err: bool = False) -> ProgressListener:
-    """Return a function that prints a step of a lab's start with the seconds since now."""
+    """Return a function that prints each lab startup step with the elapsed seconds."""
     began = time.monotonic()
     return lambda step: click.echo(f"  {time.monotonic() - began:5.1f}s  {step}", err=err)
 
 
 def describe_lab(record: ScratchRecord) -> str:
-    """Return a lab's name and what it consists of."""
+    """Describe a lab's name and components in one line."""
     stores = pluralize(record.spec.stores, "store")
     parts = [f"{stores} running {record.programs['tikv']}", f"PD at {record.pd_urls['pd0']}"]
     if record.spec.tidb:
@@ -237,7 +237,7 @@ def describe_lab(record: ScratchRecord) -> str:
 
 
 async def start_kept_lab(request: ScratchRequest, timeout_s: float) -> int:
-    """Carry out `up --scratch`. Raises CommandError."""
+    """Start a persistent scratch lab for `up --scratch`. Raises CommandError."""
     if (existing := find_running_record()) is not None:
         message = f"scratch lab {existing.name} already exists; `chaos-console down` removes it and its data"
         raise CommandError(message, ExitCode.REFUSED)
@@ -253,12 +253,12 @@ async def start_kept_lab(request: ScratchRequest, timeout_s: float) -> int:
 
 
 async def remove_scratch_labs(name: str | None) -> bool:
-    """Remove a scratch lab, and those that dead consoles have left. Returns whether there was one.
+    """Remove a scratch lab and any labs abandoned by dead consoles. Return whether any lab was removed.
 
-    Raises CommandError.
+    Raises CommandError on failure.
 
     Args:
-        name: None for the lab of `up --scratch`.
+        name: The lab to remove, or None for the lab from `up --scratch`.
     """
     with report_failure("failed to remove the scratch lab"), keep_owner(get_state_dir()):
         names = await scratch_labs.remove_abandoned_labs()
@@ -266,7 +266,7 @@ async def remove_scratch_labs(name: str | None) -> bool:
             for line in await scratch_labs.remove_lab(record.name):
                 click.echo(f"  {clean_line(line, 600)}")
             names.append(record.name)
-        if not names:  # The caller would go on to remove another lab.
+        if not names:  # The caller would otherwise go on to remove a different lab.
             check_records(name)
     for removed in names:
         click.echo(f"removed scratch lab {removed} and its data")

@@ -1,4 +1,4 @@
-"""The command `search`: search tickets, notes, reports, the audit log, repository events, faults, scenarios, logs."""
+"""The `search` command, which searches tickets, reports, the audit log, other stored data and component logs."""
 
 from __future__ import annotations
 
@@ -76,7 +76,7 @@ def search(words: tuple[str, ...], logs: bool, as_json: bool, cluster_args: Clus
 
 
 async def _read_logs(options: Options) -> tuple[Mapping[str, Sequence[str]], str]:
-    """Return the end of each component's log, and one line on which logs these are. Raises CommandError."""
+    """Return the tail of each component's log, and a note saying which logs were read. Raises CommandError."""
     from console.session.instance_details import LOG_LINES
 
     if options.pd:

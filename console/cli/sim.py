@@ -1,4 +1,4 @@
-"""The command `sim`: serve the simulated cluster alone, for other programs."""
+"""The `sim` command, which serves a standalone simulated cluster for other programs."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from console.util.own_process import list_termination_signals
 from .common import Number
 from .help_text import WholeNumber
 
-MOST_WARM_STORES = 200  # more stores than that have less of a past
+MOST_WARM_STORES = 200  # Larger clusters get a shorter warm-up.
 
 
 @click.command("sim")
@@ -103,7 +103,7 @@ def sim(
         "kube": kube,
         "bug": PlantedBug(bug) if bug else None,
     }
-    warmup = 60.0 * min(1.0, MOST_WARM_STORES / stores)  # it costs CPU for each store
+    warmup = 60.0 * min(1.0, MOST_WARM_STORES / stores)  # Warm-up CPU cost grows with the store count.
     server = SimServer(seed=seed, speed=speed, stores=stores, warmup=warmup, **server_options)
     try:
         address = server.start()

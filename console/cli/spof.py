@@ -1,4 +1,4 @@
-"""The command `spof`: find single points of failure in the cluster's present state."""
+"""The `spof` command, which finds single points of failure in the cluster's current state."""
 
 from __future__ import annotations
 

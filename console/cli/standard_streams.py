@@ -1,4 +1,4 @@
-"""Standard output and error of a command, including the cases that they are closed, full or lack characters."""
+"""Wraps stdout and stderr to handle closed streams, full disks and characters that the encoding lacks."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ import click
 
 from console.util.safe_output import CleanStream
 
-SIGPIPE_CODE = 141  # 128 + SIGPIPE: the code that a shell sees if a command's reader has closed the pipe
-PLAIN_ERROR_HANDLER = "plainer"  # the error handler for characters that an encoding lacks
-# Characters without which a line would mean something else, or nothing.
+SIGPIPE_CODE = 141  # 128 + SIGPIPE, which a shell reports when the reader has closed the pipe.
+PLAIN_ERROR_HANDLER = "plainer"  # The codec error handler for unencodable characters.
+# ASCII replacements for characters that carry meaning.
 PLAIN_REPLACEMENTS = {
     "✓": "yes",
     "✗": "no",
@@ -32,7 +32,7 @@ PLAIN_REPLACEMENTS = {
 
 
 class OutputLostError(Exception):
-    """Standard output cannot be written. `reader_gone`: the reader closed it, as `| head` does, which is no failure."""
+    """Stdout cannot be written. `reader_closed` is set if the reader closed it, as `| head` does, which is harmless."""
 
     def __init__(self, error: OSError) -> None:
         super().__init__(f"failed to write to standard output: {error.strerror or error}")
@@ -41,23 +41,23 @@ class OutputLostError(Exception):
 
 @dataclass
 class ExitDecision:
-    """The exit code that a command has decided before it prints: it counts even if the output cannot be written."""
+    """The exit code that a command sets before printing, so that it applies even if the output cannot be written."""
 
     code: int = 0
 
 
 def set_exit_code(code: int) -> int:
-    """Note the exit code of the running command, and return it."""
+    """Record the running command's exit code and return it."""
     if (context := click.get_current_context(silent=True)) is not None and isinstance(context.obj, ExitDecision):
         context.obj.code = code
     return code
 
 
 class OutputStream(CleanStream):
-    """Standard output.
+    """A stdout wrapper that raises OutputLostError when a write fails.
 
-    A failed write raises OutputLostError, which no command mistakes for an error of a file or an engine. Every later
-    use raises it again, because the caller may swallow the first one.
+    The distinct exception type keeps commands from mistaking it for a file or engine error. Every later use raises it
+    again, because a caller may swallow the first one.
     """
 
     def __init__(self, stream: TextIO) -> None:
@@ -65,7 +65,7 @@ class OutputStream(CleanStream):
         self._error: OSError | None = None
 
     def write(self, text: str) -> int:
-        """Write text as a stream does. Raises Lost."""
+        """Write text. Raises OutputLostError on failure."""
         self._check_writable()
         try:
             return super().write(text)
@@ -73,7 +73,7 @@ class OutputStream(CleanStream):
             raise self._discard_output(error) from error
 
     def flush(self) -> None:
-        """Flush as a stream does. Raises Lost."""
+        """Flush the stream. Raises OutputLostError on failure."""
         self._check_writable()
         try:
             self._stream.flush()
@@ -81,7 +81,7 @@ class OutputStream(CleanStream):
             raise self._discard_output(error) from error
 
     def _discard_output(self, error: OSError) -> OutputLostError:
-        """Redirect the stream to the null device; otherwise Python would report its full buffer again at the exit."""
+        """Redirect the stream to the null device so that Python does not report the failed buffer again at exit."""
         nowhere = os.open(os.devnull, os.O_WRONLY)
         os.dup2(nowhere, self._stream.fileno())
         os.close(nowhere)
@@ -94,17 +94,15 @@ class OutputStream(CleanStream):
 
 
 class ErrorStream(CleanStream):
-    """Standard error. If it cannot be written, the error is ignored: the exit code still reports the failure."""
+    """A stderr wrapper that ignores write errors. The exit code still reports any failure."""
 
     def write(self, text: str) -> int:
-        """Write text as a stream does, but ignore an error."""
         try:
             return super().write(text)
         except OSError:
             return len(text)
 
     def flush(self) -> None:
-        """Flush as a stream does, but ignore an error."""
         try:
             self._stream.flush()
         except OSError:
@@ -112,10 +110,10 @@ class ErrorStream(CleanStream):
 
 
 def open_standard_streams() -> tuple[Any, Any]:
-    """Return standard output and error for a command.
+    """Return the wrapped stdout and stderr for a command.
 
-    A closed one (`>&-`) is replaced by the null device: otherwise the next opened file, which may be the journal, would
-    get its number and receive the output.
+    A closed stream (`>&-`) is replaced by the null device. Otherwise the next file opened, which may be the journal,
+    would get its file descriptor and receive the output.
     """
     for number in range(3):
         try:
@@ -128,13 +126,13 @@ def open_standard_streams() -> tuple[Any, Any]:
 def _prepare_stream(stream: TextIO | None) -> TextIO:
     if stream is None:
         return open(os.devnull, "w", encoding="utf-8")
-    if isinstance(stream, io.TextIOWrapper):  # a test may have replaced it by another kind of stream
+    if isinstance(stream, io.TextIOWrapper):  # Tests may substitute another stream type.
         stream.reconfigure(errors=PLAIN_ERROR_HANDLER)
     return stream
 
 
 def _replace_characters(error: UnicodeError) -> tuple[str, int]:
-    """Replace characters that the encoding lacks, as an error handler of `codecs`: by `?` if there is no better one."""
+    """A `codecs` error handler that replaces unencodable characters with an ASCII equivalent or `?`."""
     if not isinstance(error, UnicodeEncodeError):
         raise error
     return "".join(PLAIN_REPLACEMENTS.get(ch, "?") for ch in error.object[error.start : error.end]), error.end

@@ -1,4 +1,4 @@
-"""The commands `status` and `services`: print the state of the cluster, or of the services around it, once."""
+"""The `status` and `services` commands, which print the current state of the cluster and of the integrations."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ from .option_groups import ClusterArgs
 if TYPE_CHECKING:
     from console.session.live import Session
 
-ENGINE_WAIT_S = 10.0  # a frozen engine is known only when its first request has timed out
+ENGINE_WAIT_S = 10.0  # A frozen engine is detected only when its first request times out.
 
 
 @click.command()
@@ -102,20 +102,20 @@ async def _observe_cluster(options: Any, least_s: float, timeout_s: float, workl
         if complete := await wait_until_observed(session, timeout_s):
             await wait_until_evaluated(session, min(MAX_JUDGING_S, deadline - time.monotonic()))
         await session.wait_until(lambda: _has_heard_of_hosts(session), ENGINE_WAIT_S)
-        if workload:  # a client may print a line every ten seconds, and a rate needs two lines
+        if workload:  # A client may report only every 10s, and a rate needs two reports.
             await session.wait_until(lambda: bool(session.view().cluster.workload.intervals), 30.0)
         return session.view(), complete
 
 
 def _has_heard_of_hosts(session: Session) -> bool:
-    """Return whether each of several engines has answered or failed."""
+    """Return whether every engine in a multi-host cluster has responded or failed."""
     actor = session.operations.actor
     sources = session.view().cluster.sources
     return actor is None or all(name_engine_source(host) in sources for host in actor.lab.hosts if host)
 
 
 def to_data(view: View) -> dict[str, Any]:
-    """Return the cluster's state as plain data, with the same figures as on the screen."""
+    """Return the cluster state as JSON-serializable data, with the same values as in the UI."""
     cluster = view.cluster
     return {
         "project": view.project,
@@ -153,7 +153,7 @@ def _measure_cluster(view: View) -> dict[str, Any]:
 
 
 def _list_stores(view: View) -> set[str]:
-    """Return the stores that PD or a probe knows, and those that have an instance."""
+    """Return the names of stores that are known to PD or a probe, or that have an instance."""
     instances = {s for s, c in view.cluster.instances.items() if c.role is Role.STORE}
     return instances | set(view.cluster.stores)
 
@@ -297,13 +297,13 @@ def _print_status(view: View) -> None:
 
 
 def _print_components(rows: list[tuple[object, ...]], titles: tuple[str, ...], several: bool) -> None:
-    """Print a table whose second column, the host, is shown only if there are several."""
+    """Print a table, omitting the second column (host) unless there are several hosts."""
     shown_rows = rows if several else [(r[0], *r[2:]) for r in rows]
     print_table(shown_rows, titles if several else (titles[0], *titles[2:]))
 
 
 def _format_health(row: dict[str, Any]) -> str:
-    """Return the condition, with the reason if it is not well."""
+    """Format a component's health, with the reason if it is unhealthy."""
     kind = f"{row['engine']}, " if row.get("engine") else ""
     if row["health"] == Condition.WELL:
         return f"{kind}healthy"

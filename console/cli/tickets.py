@@ -1,4 +1,4 @@
-"""The command `tickets`: list the team's tickets of incidents and work on them, without an open console."""
+"""The `tickets` commands, which list and update incident tickets without opening the console."""
 
 from __future__ import annotations
 
@@ -36,8 +36,8 @@ def tickets() -> None:
 
 
 async def _list_current_tickets(db: Database, everything: bool) -> list[Ticket]:
-    """List the tickets, after ending those whose faults have expired meanwhile."""
-    with suppress(StorageError):  # a read-only database is listed as it is
+    """List the tickets, first ending any whose faults have since expired."""
+    with suppress(StorageError):  # A read-only database is listed unchanged.
         await end_reverted_tickets(db)
     return await list_tickets(db, unresolved=not everything)
 
@@ -258,7 +258,7 @@ async def _read_ticket(db: Database, ticket: str) -> tuple[Ticket, list[TicketEn
 
 
 def _to_data(found: list[Ticket]) -> list[dict[str, Any]]:
-    """Return tickets as data, times as Unix seconds. Without `incident`, which has a meaning only in its session."""
+    """Convert tickets to JSON data with Unix times. `incidents` is omitted because its IDs are session-specific."""
     injected_ids = _list_injected_ids(found)
     return [
         {**{k: v for k, v in to_builtins(t).items() if k != "incidents"}, "injected": t.id in injected_ids}

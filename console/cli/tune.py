@@ -1,4 +1,4 @@
-"""The command `experiment tune`: compare two sets of settings by repeating an experiment in scratch labs."""
+"""The `experiment tune` command, which compares two sets of settings by repeating an experiment in scratch labs."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ if TYPE_CHECKING:
     from console.experiments.runs.harness import RunHarness
 
 MAX_RUNS = 20
-LAB_OVERHEAD_S = 90.0  # startup, cost measurements, recovery and removal; replaced by the measured time after one run
+LAB_OVERHEAD_S = 90.0  # Startup, cost measurements, recovery and removal. Used only for the first estimate.
 ELECTION_ROLES = (Role.STORE, Role.PD)
 BASELINE = "baseline"
 CANDIDATE = "candidate"
@@ -98,7 +98,7 @@ def _tune_and_print(results: Results, name: str, args: _TuneArgs, lab_args: LabA
     options = build_options(own=True)
     if options.read_only:
         raise CommandError("READ_ONLY: cannot start a scratch lab in read-only mode", ExitCode.REFUSED)
-    options.settings.safety.limit = experiment.max_targets  # nobody else uses these labs
+    options.settings.safety.limit = experiment.max_targets  # These labs have no other users.
     experiment = experiment.add_approver(ask_for_approval([experiment], required=options.settings.safety.ask_person))
     baseline = replace(lab_args, settings=()).build_request(experiment.lab or ScratchSpec())
     tuner = _Tuner(replace(experiment, consistency=True, canary=False), options, baseline, results)
@@ -136,7 +136,7 @@ class _Tuner:
         except CommandError as error:
             if not self._is_candidate_unsafe():
                 raise
-            _print_progress(f"  {error.message}")  # a crash or violation often causes this error, and outranks it
+            _print_progress(f"  {error.message}")  # A crash or violation often causes this error, and takes priority.
         return build_report(self._get_side(BASELINE), self._get_side(CANDIDATE))
 
     async def _run_until_clear(self, repeat: int) -> None:
@@ -145,7 +145,7 @@ class _Tuner:
         candidate = build_request(changed_spec, like=self._baseline)
         began = time.monotonic()
         while len(self._runs[BASELINE]) < repeat:
-            # The candidate goes first, so that settings which a server refuses cost no run.
+            # Run the candidate first, so that no baseline run is wasted if a server rejects the settings.
             for side, request in ((CANDIDATE, candidate), (BASELINE, self._baseline)):
                 self._print_next_run(side, total=2 * repeat, elapsed_s=time.monotonic() - began)
                 await self._run_in_lab(request, side)
@@ -183,7 +183,7 @@ class _Tuner:
                 raise CommandError(f"the {side} run failed: {error}", ExitCode.NOT_RUN) from error
 
     async def _recommend_settings(self) -> tuple[str, ...]:
-        """Return the recommendation for the servers that the experiment targets, from the baseline's own values."""
+        """Recommend settings for the servers that the experiment targets, based on the baseline's current values."""
         from console.experiments.runs.tuning_cost import read_settings
 
         _print_progress("reading the baseline's election settings")
@@ -206,7 +206,7 @@ class _Tuner:
         return tuple(settings)
 
     async def _run_in_lab(self, request: ScratchRequest, side: str) -> None:
-        """Add one run and its cost to a side. Whatever was measured is kept, even if a later step fails."""
+        """Add one run and its cost to a side. Completed measurements are kept even if a later step fails."""
         from console.experiments.runs import tuning_cost
         from console.experiments.runs.run_load import start_own_load
 
@@ -231,7 +231,7 @@ class _Tuner:
 
     @contextlib.asynccontextmanager
     async def _record_crashes(self, harness: RunHarness, side: str, since: float) -> AsyncIterator[None]:
-        """Add the crashes until the end of a block to the latest cost. An experiment records its own."""
+        """Add crashes up to the end of the block to the latest cost. The experiment itself records its own crashes."""
         try:
             yield
         finally:
@@ -256,7 +256,7 @@ class _Tuner:
 
 
 def _list_target_roles(step: Step) -> list[Role]:
-    """Return the roles with elections that an injection can affect."""
+    """Return the roles that hold elections and that the injection can affect."""
     allowed = FAULTS[step.kind].targets
     selected = guess_target_roles(step.target).intersection(allowed) or allowed
     return [role for role in ELECTION_ROLES if role in selected]

@@ -15,14 +15,14 @@ from console.reports.tuning_verdict import TuningSide
 
 from .common import print_table
 
-BARS = "_▁▂▃▄▅▆▇█"  # the first one means a stall
+BARS = "_▁▂▃▄▅▆▇█"  # The first bar represents a stall.
 LABEL_WIDTH = 11
-LEAD_S = 5.0  # of the baseline phase, before the fault
+LEAD_S = 5.0  # Baseline time shown before the fault.
 MAX_COLUMNS = 100
 
 
 def print_report(report: TuningReport) -> None:
-    """Print the comparison, both throughput curves, the cost, the verdict and, for an improvement, the snippet."""
+    """Print the comparison, both throughput curves, the cost, the verdict, and a config snippet if it is better."""
     columns = min(MAX_COLUMNS, shutil.get_terminal_size().columns)
     click.echo()
     if report.rows:
@@ -58,7 +58,7 @@ def _print_rows(rows: Sequence[ComparisonRow], title: str) -> None:
 
 
 def draw_throughput(side: TuningSide, columns: int) -> str:
-    """Return one bar for each second around the fault of the median run, scaled to that run's baseline phase."""
+    """Draw the median run's throughput around the fault, one bar per second, scaled to that run's baseline."""
     series = side.median_run.facts.get("series", {})
     samples = list(zip(series.get("t", ()), series.get("ops", ()), series.get("phase", ()), strict=False))
     start = next((t for t, _, phase in samples if phase == "fault"), 0.0) - LEAD_S
@@ -66,6 +66,6 @@ def draw_throughput(side: TuningSide, columns: int) -> str:
     top = statistics.median([ops for _, ops, phase in samples if phase == "baseline" and ops] or [1.0])
     bars = list[str]()
     for second in range(min(columns, max(ops_by_second, default=-1) + 1)):
-        ops = ops_by_second.get(second, ops_by_second.get(second - 1))  # samples drift against whole seconds
+        ops = ops_by_second.get(second, ops_by_second.get(second - 1))  # Samples drift relative to whole seconds.
         bars.append(" " if ops is None else BARS[round((len(BARS) - 1) * min(1.0, ops / top))])
     return "".join(bars)

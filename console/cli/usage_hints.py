@@ -10,7 +10,7 @@ import click
 
 # Stricter than difflib's default of 0.6, which suggests `drill` for `kill`.
 MIN_SIMILARITY = 0.75
-# Groups whose subcommands people type without the group, such as `tune`.
+# Groups whose subcommands are often typed without the group name, such as `tune`.
 SEARCHED_GROUPS = ("experiment", "cluster", "app", "tickets", "history")
 COMMAND_BY_SYNONYM = {
     "start": "up",
@@ -25,7 +25,7 @@ COMMAND_BY_SYNONYM = {
     "console": "run",
     "dashboard": "run",
 }
-# Options that mean the same to a user, in order of preference.
+# Options that users treat as equivalent, in order of preference.
 OPTION_SYNONYMS = (
     ("--for", "--wait", "--timeout", "--duration", "--seconds", "--hold", "--time"),
     ("--out", "--output", "-o", "--file"),
@@ -104,7 +104,7 @@ def _find_synonym(option: str, known: Collection[str]) -> str:
 
 
 def _find_similar(word: str, choices: Iterable[str]) -> str:
-    """Return the choice that the word probably misspells, or an empty string. Leading dashes do not count."""
+    """Return the choice that the word probably misspells, or an empty string. Leading dashes are ignored."""
     choice_by_name = {choice.lstrip("-"): choice for choice in choices}
     matches = get_close_matches(word.lstrip("-"), choice_by_name, n=1, cutoff=MIN_SIMILARITY)
     return choice_by_name[matches[0]] if matches else ""

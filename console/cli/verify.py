@@ -1,4 +1,4 @@
-"""The command `verify`: check that all is well again after a run, with a line per check and one exit code."""
+"""The `verify` command, which checks that the cluster has recovered after a run and prints one line per check."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ from .option_groups import ClusterArgs
 if TYPE_CHECKING:
     from console.session.live import Session
 
-REGION_COUNT_TIMEOUT_S = 15.0  # PD counts its regions only now and then
+REGION_COUNT_TIMEOUT_S = 15.0  # PD updates its region counts only periodically.
 _RESULT_WORDS = {True: "PASS", False: "FAIL", None: "NOT CHECKED"}
 
 
@@ -83,7 +83,7 @@ async def _check_run(db: Database, run_id: str, docker_host: str | None) -> list
         raise CommandError(f"run {run_id!r} not found; see `chaos-console experiment runs`", ExitCode.USAGE)
     lines = await check_evidence(db, run, begun)
 
-    # A simulated cluster that a separate process serves can still be asked; an embedded one ended with its console.
+    # A simulated cluster in a separate process can still be queried, but an embedded one ended with its console.
     has_lab_ended = (
         begun.place.lab.startswith(EMBEDDED_PREFIX) if begun is not None else run is None or run.mode != "LIVE"
     )

@@ -1,4 +1,4 @@
-"""Wraps result text to the terminal."""
+"""Wraps result text to the terminal width."""
 
 from __future__ import annotations
 
@@ -12,7 +12,10 @@ MAX_TEXT_LENGTH = 2000
 
 
 def wrap_text(text: str, label: str = "") -> str:
-    """Return the text after a label, with later lines aligned under it. Without a label, they are indented."""
+    """Wrap text after a label, with a hanging indent.
+
+    Without a label, continuation lines are indented by two spaces.
+    """
     later_indent = " " * len(label) + ("" if label.strip() else "  ")
     lines = textwrap.wrap(
         clean_line(text, MAX_TEXT_LENGTH),
