@@ -62,7 +62,7 @@ TRAITS = Traits(
 
 
 def build_platform() -> DockerPlatform:
-    """Return the platform."""
+    """Create the platform, importing its implementation on first use."""
     from .platform import DockerPlatform
 
     return DockerPlatform()

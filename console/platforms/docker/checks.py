@@ -1,4 +1,4 @@
-"""The checks of `doctor` on Docker: each engine, the fault helper on it, and Compose."""
+"""`doctor` checks for Docker: the engines, the fault helper image, and Compose."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ MAX_CLOCK_LEAD_S = 2.0
 
 
 async def check_engines(address: str, settings: Settings) -> list[DoctorCheck]:
-    """Check the engine, or each of several, and Compose."""
+    """Check every engine in the address, and Compose."""
     lines = []
     try:
         for endpoint in find_engines(address, settings):
@@ -77,7 +77,7 @@ def _check_memory(info: dict[str, Any]) -> list[DoctorCheck]:
 
 
 async def _check_helper(lab: DockerLab) -> list[DoctorCheck]:
-    """Check the image that network, disk and stress faults need, and what the engine's kernel supports in it."""
+    """Check the helper image used by network, disk and stress faults, and the kernel features it needs."""
 
     try:
         abilities = await helper.read_kernel_abilities(lab)

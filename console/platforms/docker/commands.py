@@ -1,4 +1,4 @@
-"""The commands `up`, `down` and `nettools`: the shipped lab by Compose, and the image of the fault helper."""
+"""The `up`, `down` and `nettools` commands, which manage the bundled Compose lab and the fault helper image."""
 
 from __future__ import annotations
 
@@ -30,8 +30,8 @@ from .engine.project import list_project_containers
 from .faults.helper import HELPER_IMAGE
 from .images import build_helper
 
-COMPOSE_PROFILES = ("observability", SQL_PROFILE)  # all of the shipped Compose file
-ENGINE_DEADLINE_S = 20.0  # nobody watches a cluster meanwhile, and a busy engine is none that is missing
+COMPOSE_PROFILES = ("observability", SQL_PROFILE)  # all profiles in the bundled Compose file
+ENGINE_DEADLINE_S = 20.0  # generous, so that a busy engine is not reported as missing
 
 
 @click.command()
@@ -74,7 +74,7 @@ async def _start_lab(project: str, profiles: tuple[str, ...], timeout_s: float) 
 
 
 async def _request_engine(send_request: Callable[[Engine], Awaitable[T]]) -> T:
-    """Return the engine's response. Raises CommandError with one line; Compose reports a missing engine in twenty."""
+    """Run a request against the engine. Raises a one-line CommandError, which is clearer than Compose's output."""
 
     try:
         endpoint = find_endpoint()
@@ -102,7 +102,7 @@ async def _remove_lab(project: str, volumes: bool) -> int:
 
     await _request_engine(lambda engine: engine.read_version())
     await _revert_all(project)
-    every_profile = [word for p in COMPOSE_PROFILES for word in ("--profile", p)]  # Compose leaves the others running
+    every_profile = [word for p in COMPOSE_PROFILES for word in ("--profile", p)]  # Compose skips unlisted profiles
     down_arguments = ["down", "-v"] if volumes else ["down"]
     try:
         async for line in run_compose(project, *every_profile, *down_arguments):
@@ -122,7 +122,7 @@ async def _remove_lab(project: str, volumes: bool) -> int:
 
 
 async def _list_remaining_containers(project: str) -> list[str]:
-    """List the project's containers that the shipped Compose file does not define. Raises CommandError."""
+    """List the project's containers that the bundled Compose file does not define. Raises CommandError."""
 
     rows = await _request_engine(lambda engine: list_project_containers(engine, project))
     return sorted(clean_line(str((r.get("Names") or ["?"])[0]).lstrip("/"), 100) for r in rows)
@@ -144,7 +144,7 @@ async def _close_injections(project: str, volumes: bool) -> int:
 
 
 async def _revert_all(project: str) -> None:
-    """Revert everything. What cannot be reverted is reported and does not stop `down`: the lab is removed anyway."""
+    """Revert all faults. Failures are reported but do not stop `down`."""
 
     try:
         result = await revert_labs(None, project=project, disarm=False, reason="the lab is being removed")

@@ -1,4 +1,4 @@
-"""Starts the lab of `docker-compose.yaml`, and prepares it for a first fault."""
+"""Starts the lab defined in `docker-compose.yaml`, and prepares it for fault injection."""
 
 from __future__ import annotations
 
@@ -94,7 +94,7 @@ class ComposeLab:
             )
 
     async def _prepare_engine(self) -> dict[str, str]:
-        """Check the memory, and provide the images. Returns the variables for the Compose file."""
+        """Check the engine's memory and provide the images. Returns the variables for the Compose file."""
         default_limit = preflight.read_store_limit()
         services = await read_services(self._project, self._profiles)
         store = services[STORE_SERVICE]
@@ -115,12 +115,12 @@ class ComposeLab:
 
     async def _create_containers(self, variables: Mapping[str, str]) -> None:
         arguments = [word for profile in self._profiles for word in ("--profile", profile)] + ["up", "-d"]
-        if self._profiles:  # their configuration may be newer than their images
+        if self._profiles:  # a profile's configuration may be newer than its image
             arguments.append("--build")
         if self._has_sql:
             arguments += ["--scale", f"{RAW_SERVICE}=0"]
         self._emit("Starting containers")
-        # Compose pulls the public base images of a build itself, and fails if a credential helper does.
+        # Compose pulls base images itself during a build, and fails if a credential helper fails.
         if self._profiles and (failure := await find_helper_failure()):
             self._emit(f"warning: building without a registry login because {failure}")
             with create_anonymous_config() as docker_config:
@@ -148,7 +148,7 @@ class ComposeLab:
             raise ComposeError(f"{error}; {self._cleanup_hint}") from error
 
     async def _wait_until_healthy(self) -> None:
-        """Wait for the servers and the workload. The timeout restarts whenever the lab gets further than before."""
+        """Wait until the servers and the workload are ready. The timeout resets whenever the lab makes progress."""
         await self._check_containers()
         options = build_options(ClusterArgs(project=self._project), read_only=True, record=False)
         session = await start_session(options)
@@ -198,7 +198,7 @@ class ComposeLab:
         return f"; last output: {clean_line(last, 200)}; set YCSB_IMAGE to use another go-ycsb build"
 
     async def _spread_regions(self, pd: PdClient) -> None:
-        """Give every store a part of the workload. The lab is usable without this, so a failure is a warning."""
+        """Spread the workload across all stores. The lab is usable without this, so a failure is only a warning."""
         self._emit("Distributing regions across the stores")
         consent = await request_consent(self._lab, await self._lab.list_instances(), Writer.SPLIT)
         if consent.refusal:

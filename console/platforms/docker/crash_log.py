@@ -1,4 +1,4 @@
-"""The crash log of a container's process: from its output, or from the file that `--log-file` names."""
+"""Reads a container's crash log from its output or from its `--log-file`."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ from console.tikv.crash_log import find_logged_end, read_logged_end, select_logg
 
 from .engine import Engine, EngineError, parse_container
 
-# The engine notes a start a moment after the process has begun to write, and restarts none sooner than this.
+# The engine records the start time slightly after the process begins logging. Restarts are never faster than this.
 START_MARGIN_S = 0.1
 
 
 async def read_crash_log(engine: Engine, ended_instance: InstanceFacts) -> LoggedEnd | None:
-    """Return the crash or the shutdown of a process; None if it logged neither, or its container is gone.
+    """Return the crash or shutdown that a process logged, or None if there is none or the container is gone.
 
     Raises EngineError.
     """
@@ -43,7 +43,7 @@ async def read_crash_log(engine: Engine, ended_instance: InstanceFacts) -> Logge
 
 
 def _select_lines(output: str, since: float, until: float) -> list[str]:
-    """Return the lines that were written between two times of the engine, without those times."""
+    """Return the lines written between two engine timestamps, with the timestamps removed."""
     selected = []
     for line in output.split("\n"):
         stamp, _, text = line.partition(" ")
@@ -57,7 +57,7 @@ def _select_lines(output: str, since: float, until: float) -> list[str]:
 
 
 def _join_pieces(text: str, stamp: str) -> str:
-    """The engine keeps a long line in pieces of 16 kB, and repeats the time before each."""
+    """Remove the repeated timestamps from a long line, which the engine stores in 16 kB chunks."""
     return text.replace(f"{stamp} ", "")
 
 

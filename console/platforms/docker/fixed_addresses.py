@@ -1,7 +1,7 @@
-"""The network of a scratch lab, on which servers have fixed IP addresses that a client on the host can reach.
+"""Manages a scratch lab's network, in which servers have static IP addresses reachable from the host.
 
-The lower half of its subnet is for fixed addresses, and the engine hands out the upper half. The network itself tells
-whether it is divided like this, so the record of a lab does not.
+The lower half of the subnet is reserved for static addresses, and the engine allocates from the upper half. A network
+label records this layout, so the lab's record does not need to.
 """
 
 from __future__ import annotations
@@ -21,14 +21,14 @@ from console.tikv.command_line import list_advertised_addresses
 from .engine import Engine, EngineError
 
 LOG = logging.getLogger(__name__)
-FIXED_LABEL = "chaos-console.fixed-addresses"  # on a network that the console has divided
+FIXED_LABEL = "chaos-console.fixed-addresses"  # marks a network whose subnet the console has split
 SUBNET_TRIES = 4
 MAX_FIXED_ADDRESSES = 64
 MAX_PREFIX_BITS = 27  # the lower half of a smaller subnet cannot hold nine stores and their PD members
 
 
 async def provide_network(engine: Engine, name: str) -> list[str]:
-    """Create a lab's network unless it exists, and return its fixed addresses, if it has any. Raises EngineError."""
+    """Create the lab's network if needed, and return its static addresses, if any. Raises EngineError."""
     try:
         network = await engine.inspect_network(name)
     except EngineError as error:
@@ -40,10 +40,11 @@ async def provide_network(engine: Engine, name: str) -> list[str]:
 
 
 async def _create_network(engine: Engine, name: str) -> None:
-    """Create a divided network, or else a plain one.
+    """Create a network with a static address range, falling back to a plain network.
 
-    Docker allows fixed addresses only in a configured subnet, and only Docker knows which subnet is free. So a plain
-    network is created first, and replaced by one with its subnet. Another network may take the subnet in between.
+    Docker allows static addresses only in an explicitly configured subnet, and only Docker knows which subnets are
+    free. A plain network is therefore created first, then replaced by one with the same subnet. This is retried if
+    another network takes the subnet in between.
     """
     await engine.create_network(name)
     for _ in range(SUBNET_TRIES):
@@ -59,14 +60,14 @@ async def _create_network(engine: Engine, name: str) -> None:
             )
             return
         except EngineError as error:
-            if error.retryable:  # The engine has not answered, and may still create the network.
+            if error.retryable:  # The engine did not respond, and may still create the network.
                 raise
             LOG.warning("the engine has refused the subnet %s: %s", subnet, error)
         await engine.create_network(name)
 
 
 def _find_ipv4_pool(network: Mapping[str, Any]) -> tuple[IPv4Network | None, str]:
-    """Return the IPv4 subnet of a network, and the range from which the engine hands out addresses."""
+    """Return a network's IPv4 subnet and its dynamic allocation range."""
     for pool in map(read_mapping, read_list(read_mapping(network.get("IPAM")).get("Config"))):
         with contextlib.suppress(ValueError):
             return IPv4Network(str(pool.get("Subnet"))), str(pool.get("IPRange") or "")
@@ -78,7 +79,7 @@ def _list_fixed_addresses(network: Mapping[str, Any]) -> list[str]:
     if subnet is None or FIXED_LABEL not in read_mapping(network.get("Labels")):
         return []
     lower_half, upper_half = subnet.subnets()
-    if dynamic_range != str(upper_half):  # This engine might give the address of a stopped server to another container.
+    if dynamic_range != str(upper_half):  # The engine could reassign a stopped server's address.
         return []
     after_gateway = itertools.islice(lower_half.hosts(), 1, 1 + MAX_FIXED_ADDRESSES)
     return [str(address) for address in after_gateway]
@@ -90,7 +91,7 @@ def list_advertised_ips(container: InstanceFacts) -> set[str]:
 
 
 async def find_own_address(engine: Engine, network: str, container: InstanceFacts) -> str | None:
-    """Return a server's fixed address on a lab's network, also while it is disconnected. Raises EngineError."""
+    """Return a server's static address on a lab network, even while it is disconnected. Raises EngineError."""
     if not (advertised_ips := list_advertised_ips(container)):
         return None
     fixed_addresses = _list_fixed_addresses(await engine.inspect_network(network))
@@ -98,6 +99,6 @@ async def find_own_address(engine: Engine, network: str, container: InstanceFact
 
 
 async def find_free_address(engine: Engine, network: str, taken_hosts: set[str]) -> str | None:
-    """Return a fixed address for a further server; None if the network has none left. Raises EngineError."""
+    """Return an unused static address, or None if there are none left. Raises EngineError."""
     fixed_addresses = _list_fixed_addresses(await engine.inspect_network(network))
     return next((address for address in fixed_addresses if address not in taken_hosts), None)

@@ -1,4 +1,4 @@
-"""A lab on Docker engines: the containers of one Compose project."""
+"""`DockerLab`, the `Lab` implementation for a Compose project on one or more Docker engines."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ from .source import DockerSource
 
 CLOCK_CACHE_S = 60.0
 LAB_LABEL = "chaos-console.lab"
-ADDRESS_LABEL = "chaos-console.store-address"  # on the container of a store that `scale-out` has added
+ADDRESS_LABEL = "chaos-console.store-address"  # set on the container of a store added by `scale-out`
 # The parts of a container's configuration that a fault may change.
 _REVERTED_LIMITS = (
     "Memory",
@@ -45,14 +45,14 @@ _REVERTED_LIMITS = (
 
 
 def build_component_map(settings: Settings) -> ComponentMap:
-    """Return the roles and addresses of components that the settings give."""
+    """Build the role and address mappings from the settings."""
     return ComponentMap(settings.map.roles, settings.map.addresses)
 
 
 class DockerLab(Lab):
-    """One Compose project, on one engine or on several.
+    """A Compose project on one or more engines.
 
-    A fault acts on one host: `at_host` returns the lab as seen from there, whose `engine` is that host's.
+    Each fault runs on a single host. `at_host` returns a view of the lab whose `engine` is that host's engine.
     """
 
     platform = "docker"
@@ -65,10 +65,11 @@ class DockerLab(Lab):
 
     @staticmethod
     async def create(engines: Engine | Iterable[Engine], project: str, settings: Settings | None = None) -> DockerLab:
-        """Return the lab of a project. Raises TlsError, and EngineError where a single engine does not answer.
+        """Create the lab for a project. Raises TlsError, or EngineError if a single engine does not respond.
 
-        A single engine names its lab itself. Several need not all be there, so their addresses do, sorted: the
-        blast radius and the kill switch apply to the lab however the engines were ordered.
+        With one engine, the lab ID is based on the engine's identity. With several, some may be unreachable, so it is
+        based on their addresses. These are sorted so that the blast radius and the kill switch apply regardless of
+        engine order.
         """
         several = [engines] if isinstance(engines, Engine) else list(engines)
         endpoints = sorted((engine.where for engine in several), key=lambda endpoint: endpoint.host)
@@ -77,7 +78,7 @@ class DockerLab(Lab):
 
     @staticmethod
     def create_from_settings(lab_id: str, engines: Iterable[Engine], project: str, settings: Settings) -> DockerLab:
-        """Return a lab with the names and certificates of the settings. Raises TlsError."""
+        """Create a lab with the component mappings and certificates from the settings. Raises TlsError."""
         return DockerLab(lab_id, ComposeProject(project, engines, build_component_map(settings)), build_tls(settings))
 
     @property
@@ -87,7 +88,7 @@ class DockerLab(Lab):
     def at_host(self, host: str) -> DockerLab:
         if host == self.host or host not in self.compose.engines:
             return self
-        lab = copy.copy(self)  # it shares questions, answers and connections with this one
+        lab = copy.copy(self)  # a shallow copy shares the request cache and connections
         lab.host = host
         return lab
 
@@ -106,7 +107,7 @@ class DockerLab(Lab):
         return 0.0 if clock is None else clock - (asked_at + time.time()) / 2
 
     async def find_scratch(self) -> ScratchRecord | None:
-        """The engine has chosen the ids of the containers, so no other cluster can be given them."""
+        """Return the scratch record if it lists one of the lab's container IDs, which no other cluster can have."""
         record = read_record(self.project)
         if record is None or not any(c.id in record.instances for c in await self.list_instances()):
             return None
@@ -148,7 +149,7 @@ class DockerLab(Lab):
         return await super().repair_instance(repair, container)
 
     async def _connect_container(self, engine: Engine, container: InstanceFacts) -> str:
-        """Attach a container to every network of the others, under its own name and at its fixed address."""
+        """Connect a container to the networks of its peers, with its service alias and static address."""
         neighbours = [c for c in await self.list_instances() if c.id != container.id and c.host == container.host]
         missing = sorted({n for c in neighbours for n in c.networks} - set(container.networks))
         for network in missing:
@@ -208,7 +209,7 @@ class DockerLab(Lab):
 
 
 def _parse_time(text: str) -> float | None:
-    """Return an engine's time in Unix seconds; it has nanoseconds, which Python cannot parse."""
+    """Convert an engine timestamp to Unix seconds, dropping the nanoseconds that Python cannot parse."""
     try:
         return datetime.fromisoformat(re.sub(r"(\.\d{6})\d*", r"\1", text).replace("Z", "+00:00")).timestamp()
     except ValueError:

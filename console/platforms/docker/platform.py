@@ -1,4 +1,4 @@
-"""Docker as a platform: a Compose project on an engine."""
+"""The `Platform` implementation for Docker, and the fault types that it supports."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ KINDS: tuple[FaultKind[Any, Any], ...] = (
 
 
 class DockerPlatform(Platform[DockerLab]):
-    """Docker, and Podman by its Docker-compatible service."""
+    """The platform for Docker, and for Podman through its Docker-compatible API."""
 
     scratch_host = DockerScratchHost()
 
@@ -69,7 +69,7 @@ class DockerPlatform(Platform[DockerLab]):
 
     def owns(self, address: str) -> bool:
         scheme, has_scheme, _ = address.partition("://")
-        return not has_scheme or "=" in scheme or scheme in _ENGINE_SCHEMES  # `HOST=ADDRESS` is one of several engines
+        return not has_scheme or "=" in scheme or scheme in _ENGINE_SCHEMES  # `HOST=ADDRESS` is the multi-engine form
 
     async def find_lab(self, selector: LabSelector) -> DockerLab:
         return await search.find_lab(selector)
@@ -102,9 +102,9 @@ class DockerPlatform(Platform[DockerLab]):
 
 
 async def _request_hosts(lab: DockerLab, send_request: Callable[[DockerLab], Awaitable[Sweep]]) -> Sweep:
-    """Return the responses of all hosts.
+    """Run a sweep on every host and combine the results.
 
-    One that does not answer is reported among them; raises EngineError if none does.
+    Unreachable hosts are reported in the result. Raises EngineError if all hosts are unreachable.
     """
     responses = await asyncio.gather(*(send_request(lab.at_host(h)) for h in lab.hosts), return_exceptions=True)
     swept: Sweep = []

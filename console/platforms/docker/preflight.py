@@ -52,15 +52,15 @@ def build_budget(info: Mapping[str, Any], store_bytes: int = STORE_LIMIT_BYTES) 
 
 
 def describe_memory_need(budget: MemoryBudget, need_bytes: int) -> str:
-    """Return a comparison of the lab's requirement with the engine's memory."""
+    """Return a message that compares the lab's memory requirement with the engine's memory."""
     need = f"the lab needs about {format_size(need_bytes)} of memory with official TiKV images"
     return f"{need}, and the Docker engine has {format_size(budget.host_bytes)}"
 
 
 def check_memory(budget: MemoryBudget, need_bytes: int, image: str) -> str:
-    """Raise EngineError if the official image cannot fit the engine's memory.
+    """Raise EngineError if the engine has too little memory for the official image.
 
-    A custom image or a lowered limit may need less, so a shortage then only returns a warning.
+    A custom image or a lowered limit may need less, so in that case a shortage only returns a warning.
     """
     if not 0 < budget.host_bytes < need_bytes:
         return ""
@@ -88,7 +88,7 @@ def check_host_access(info: Mapping[str, Any]) -> None:
 
 
 def read_exit(server: str, container: InstanceFacts | None) -> ServerExit:
-    """Return how a container exited. Docker does not report whether its limit or the host's memory ran out."""
+    """Return how a container exited. Docker does not report whether an OOM kill hit the container or host limit."""
     if container is None:
         return ServerExit(server)
     variable = _LIMIT_VARIABLES.get(container.role)

@@ -1,4 +1,4 @@
-"""Makes and removes scratch labs on a Docker engine. Their containers carry the labels of a Compose project."""
+"""Creates and removes scratch labs on a Docker engine. The containers get Compose project labels."""
 
 from __future__ import annotations
 
@@ -32,27 +32,27 @@ from .images import provide_helper, pull_missing
 from .lab import ADDRESS_LABEL, DockerLab
 
 LOG = logging.getLogger(__name__)
-DEFAULT_TAG = "v8.5.5"  # as in the shipped lab
-ENGINE_DEADLINE_S = 20.0  # an engine that starts or removes a whole lab is busy
+DEFAULT_TAG = "v8.5.5"  # matches the bundled lab
+ENGINE_DEADLINE_S = 20.0  # the engine responds slowly while it starts or removes a whole lab
 MEMBER_MEMORY_BYTES = 1 << 30
 OPEN_FILES = 20_000
-RESERVED_FILES = 2_000  # in addition to those of RocksDB
+RESERVED_FILES = 2_000  # in addition to RocksDB's open files
 VOLUME = "/data"
 FULL_FOLDER = "/full"
 _PUBLISHED_PORTS = {"pd": ("2379/tcp",), "tikv": ("20160/tcp", "20180/tcp"), "tidb": ("4000/tcp", "10080/tcp")}
-# The configuration travels in a variable, so that the engine needs no file of this machine.
-# The copy of a store that `duplicate-store` starts has no tmpfs, so the script makes that folder.
+# The config is passed in an environment variable to avoid a bind mount. The script creates `FULL_FOLDER` because the
+# copy started by `duplicate-store` has no tmpfs.
 _START = f"""set -e; mkdir -p {FULL_FOLDER}; head -c 4096 /dev/zero >{FULL_FOLDER}/filler
 mkdir -p "$DATA"; printf %s "$CONFIG" >{VOLUME}/config.toml; exec "$@"
 """
-# An engine that cannot give a container a fixed address says so with one of these words.
+# Matches the errors of an engine that cannot assign a static address.
 _ADDRESS_REFUSAL = re.compile(r"\b(ip|ipv4|ipam|subnets?)\b", re.IGNORECASE)
 
 
 class DockerScratchHost(ScratchHost):
-    """Scratch labs with a network of their own, and a nameless volume for each server.
+    """Hosts each scratch lab on a dedicated network, with an anonymous volume per server.
 
-    The servers advertise fixed IP addresses to clients, or their names where the network or the engine has none.
+    Servers advertise static IP addresses, or their names if the network or engine does not support static addresses.
     """
 
     async def choose_place(self, name: str, spec: ScratchSpec, folder: str) -> ScratchPlace:
@@ -144,13 +144,13 @@ class DockerScratchHost(ScratchHost):
         return _map_ids(record).get(target.service) == target.id
 
     async def run_script(self, lab: Lab, record: ScratchRecord, server: str, script: str) -> str:
-        """Nothing runs in a container that is frozen or down, so then a second one gets its image and its volume."""
+        """Run the script in the server's container, or in a helper that mounts its volume if it is paused or down."""
         assert isinstance(lab, DockerLab)
         container = _map_ids(record)[server]
         in_folder = f"cd {VOLUME}/{server} || exit\n{script}"
         facts = await lab.inspect_instance(container)
         if facts is not None and facts.running and not facts.paused:
-            # The store may end meanwhile, as after a damage. The scripts for a running store can be repeated.
+            # A corrupted store may exit during the script. Scripts for running stores are safe to retry.
             with contextlib.suppress(EngineError):
                 code, output = await lab.execute(container, ["/bin/sh", "-c", in_folder])
                 if not code:
@@ -176,7 +176,7 @@ async def _start_containers(engine: Engine, record: ScratchRecord, addresses: Ma
     """Create all containers, start the PD members and stores, and return the IDs of all servers.
 
     Args:
-        addresses: The fixed address of each server; empty for a lab that advertises names.
+        addresses: The static address of each server, or an empty mapping to advertise names.
     """
     ids = {}
     for server in record.spec.server_names:
@@ -191,14 +191,14 @@ async def _start_containers(engine: Engine, record: ScratchRecord, addresses: Ma
 
 
 async def _start_all(engine: Engine, containers: Iterable[str]) -> None:
-    # All starts end before a failure is raised, so that none overlaps the removal of its container.
+    # Wait for all starts before raising, so that none races with the removal of its container.
     for failure in await asyncio.gather(*map(engine.start, containers), return_exceptions=True):
         if failure is not None:
             raise failure
 
 
 async def _remove_containers(engine: Engine, record: ScratchRecord) -> None:
-    # A helper that a killed console left behind would keep a server's volume.
+    # A leftover helper from a killed console would keep a server's volume in use.
     for row in await engine.list_containers({HELPER_LABEL: record.name}):
         await engine.remove(str(row["Id"]))
     ids = await _list_own_containers(engine, record)
@@ -206,9 +206,9 @@ async def _remove_containers(engine: Engine, record: ScratchRecord) -> None:
 
 
 async def _list_own_containers(engine: Engine, record: ScratchRecord) -> set[str]:
-    """Return the ids of a lab's servers and proxy, and of the stores that `scale-out` has added on its network."""
+    """Return the container IDs of the lab's servers, its proxy, and any stores added by `scale-out`."""
     ids = set(record.instances)
-    # A start that has died halfway has recorded no ids. Its containers have both the lab's label and its names.
+    # An interrupted start has no recorded IDs, so also match containers by project label and name.
     names = {f"/{_name_container(record, server)}" for server in record.spec.server_names}
     for row in await engine.list_containers({PROJECT_LABEL: record.name}):
         if names.intersection(read_list(row.get("Names"))):
@@ -221,7 +221,7 @@ async def _list_own_containers(engine: Engine, record: ScratchRecord) -> set[str
 
 
 def _choose_image(kind: str, spec: ScratchSpec) -> str:
-    """Return the image of one kind of server. Without a version, the variables of the shipped lab may name another."""
+    """Return the image for a server type. If no version is set, a variable such as TIKV_IMAGE overrides it."""
     named_image = "" if spec.version else os.environ.get(f"{kind.upper()}_IMAGE")
     return named_image or f"pingcap/{kind}:{spec.tag or DEFAULT_TAG}"
 
@@ -264,7 +264,7 @@ def _build_command(server: str, addresses: Mapping[str, str]) -> list[str]:
 
 
 def _count_open_files(chosen: Mapping[str, object]) -> int:
-    """TiKV exits unless its file limit covers `max-open-files`, twice over with Titan."""
+    """Return the open file limit. TiKV exits unless it covers `max-open-files`, doubled with Titan."""
     configured = sum(parse_int(chosen.get(key)) or 0 for key in OPEN_FILES_KEYS)
     return max(OPEN_FILES, 2 * configured + RESERVED_FILES)
 

@@ -14,7 +14,7 @@ from console.model.scratch import PROXY_NAME
 from .engine import Engine, EngineError
 from .images import pull_missing
 
-PROXY_LABEL = "chaos-console.sql-proxy"  # its value is the name of the lab
+PROXY_LABEL = "chaos-console.sql-proxy"  # set to the lab name
 IMAGE_VARIABLE = "HAPROXY_IMAGE"
 DEFAULT_IMAGE = "haproxy:2.8-alpine"
 SQL_PORT = Role.TIDB.traits.client_port
@@ -31,7 +31,7 @@ def choose_image() -> str:
 
 
 async def provide_image(engine: Engine, image: str, emit: ProgressListener, stall_s: float) -> None:
-    """Pull the image unless the engine has it. Raises EngineError."""
+    """Pull the image if it is missing. Raises EngineError."""
     try:
         await pull_missing(engine, [image], emit, stall_s)
     except EngineError as error:
@@ -43,7 +43,7 @@ async def create_container(engine: Engine, record: ScratchRecord, name: str, add
     """Create the container without starting it. Raises EngineError.
 
     Args:
-        addresses: The fixed address of each server; empty for a lab that advertises names.
+        addresses: The static address of each server, or an empty mapping to use names.
     """
     servers = {server: f"{addresses.get(server, server)}:{SQL_PORT}" for server in record.spec.tidb_names}
     config = format_proxy_config(f"0.0.0.0:{SQL_PORT}", servers, follows_dns=not addresses)

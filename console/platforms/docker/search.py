@@ -1,4 +1,4 @@
-"""Finds the Compose project to attach to, on the Docker engines that were named or run here."""
+"""Finds the Compose project to connect to, on the specified Docker engines or the default one."""
 
 from __future__ import annotations
 
@@ -23,9 +23,10 @@ SIMULATED_ENGINE = "Chaos Console simulated cluster"  # the platform name that `
 
 
 async def find_lab(selector: LabSelector) -> DockerLab:
-    """Return the lab on the engines that were named, else on the docker CLI's. Of several engines some may be away.
+    """Find the lab on the specified engines, or on the Docker CLI's engine. At least one engine must respond.
 
-    Raises NoClusterError if nothing was named and nothing is found, else OpenError and TlsError.
+    Raises NoClusterError if the user specified nothing and no cluster is found. Other failures raise OpenError or
+    TlsError.
     """
     try:
         engine_choices = find_engines(selector.address, selector.settings)
@@ -50,7 +51,7 @@ async def find_lab(selector: LabSelector) -> DockerLab:
 
 
 def find_engines(address: str, settings: Settings) -> tuple[EngineEndpoint, ...]:
-    """Return the engines that the address or the settings name, else the docker CLI's. Raises PlatformError."""
+    """Return the engines from the address or the settings, falling back to the Docker CLI's. Raises PlatformError."""
     return find_endpoints(address or " ".join(f"{host}={place}" for host, place in settings.engines.items()) or None)
 
 
@@ -63,7 +64,7 @@ async def _are_simulated(engines: Sequence[Engine]) -> bool:
 
 
 async def _narrow_to_cluster(lab: DockerLab, selector: LabSelector) -> DockerLab:
-    """Return the lab of the chosen cluster, if the project has several. Raises OpenError, PlatformError."""
+    """Narrow the lab to the selected cluster if the project has several. Raises OpenError or PlatformError."""
     if not selector.cluster and not await lab.compose.may_have_several_clusters():
         return lab
     containers = await lab.list_reachable()
@@ -82,7 +83,7 @@ async def _narrow_to_cluster(lab: DockerLab, selector: LabSelector) -> DockerLab
 
 
 async def _find_projects(selector: LabSelector, engines: Sequence[Engine], timeout_s: float | None) -> dict[str, bool]:
-    """Return the projects on all engines that answer, and whether they allow faults. Raises OpenError if none does."""
+    """Map the projects on all reachable engines to whether they allow faults. Raises OpenError if none responds."""
 
     async def find_on(engine: Engine) -> dict[str, bool]:
         try:
@@ -112,7 +113,7 @@ async def _find_projects(selector: LabSelector, engines: Sequence[Engine], timeo
 def _choose_project(
     selector: LabSelector, projects_allowed: dict[str, bool], named: bool, *, accept_unlabeled: bool
 ) -> str:
-    """Return the requested project. Raises OpenError if there is none, or several candidates."""
+    """Return the requested project or the only candidate. Raises OpenError if there are none or several."""
     if selector.project:
         if selector.project in projects_allowed:
             return selector.project

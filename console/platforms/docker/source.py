@@ -1,4 +1,4 @@
-"""The Docker engines as a source: events as they happen, containers and statistics by polling."""
+"""The Docker monitoring source. It streams engine events, and polls container states and statistics."""
 
 from __future__ import annotations
 
@@ -20,15 +20,15 @@ from .engine import Engine, EngineError, parse_container
 from .engine.facts import PROJECT_LABEL
 from .engine.project import NO_COMPOSE_PROJECT, ComposeProject, list_project_containers
 
-INSPECT_PERIOD_S = 30.0  # event notices cover every change, so in between only the list of containers is read
-MAX_PARALLEL_CALLS = 8  # the engine answers no more calls in parallel; a deadline begins when the call is sent
-MAX_PARALLEL_SAMPLES = MAX_PARALLEL_CALLS - 1  # each may take a second, for which no list of containers is to wait
-SAMPLES_PER_CALL = 16  # containers that one call reads one after the other, from an engine that samples at once
-UNOBSERVABLE = "unobservable"  # the state of a container whose engine does not answer
+INSPECT_PERIOD_S = 30.0  # events report every change, so only the container list is polled in between
+MAX_PARALLEL_CALLS = 8  # the engine's concurrency limit; a deadline starts when its call is sent
+MAX_PARALLEL_SAMPLES = MAX_PARALLEL_CALLS - 1  # samples can take 1s, so keep a slot free for container listings
+SAMPLES_PER_CALL = 16  # batch size, for engines that return stats immediately
+UNOBSERVABLE = "unobservable"  # the state of a container whose engine is unreachable
 
 
 class DockerSource:
-    """The source of everything that the engines of one project show. Each engine is observed on its own."""
+    """Emits observations from all engines of a project. Each engine is watched independently."""
 
     def __init__(
         self,
@@ -41,13 +41,13 @@ class DockerSource:
         """Create the source.
 
         Args:
-            probes: The pace of the cluster's own ports, which tells whether all is calm.
+            probes: The polling pace of the health probes, which slows down while the cluster is healthy.
         """
         self._project = project
         self._directory = directory
         self._clock = clock
         self._emit = emit
-        self._unreachable: set[str] = set()  # hosts whose engine does not answer, while others do
+        self._unreachable: set[str] = set()  # hosts whose engine is unreachable, in a multi-engine project
         self._watches = [
             _EngineWatch(
                 engine=engine, project=project, directory=directory, clock=clock, emit=emit, probes=probes, source=self
@@ -56,21 +56,21 @@ class DockerSource:
         ]
 
     async def run(self) -> None:
-        """Observe the engines until cancelled."""
+        """Observe the engines until canceled."""
         async with asyncio.TaskGroup() as group:
             for watch in self._watches:
                 group.create_task(watch.run())
 
     def publish(self, host: str, containers: Sequence[InstanceFacts], report_ok: Callable[[], None]) -> None:
-        """Pass on what a host's engine shows now, together with the containers of the other hosts."""
+        """Emit a host's current containers, together with the last known containers of the other hosts."""
         self._unreachable.discard(host)
         named_containers = self._project.adopt(host, containers)
         self._directory.update(named_containers)
-        report_ok()  # before the observation: whoever acts on that checks first whether monitoring works
+        report_ok()  # report health first, because consumers check it before acting on an observation
         self._emit_containers(named_containers)
 
     def mark_unreachable(self, host: str) -> None:
-        """Show the containers of a host as unobservable, where there are others to show. They may well run."""
+        """Mark a host's containers as unobservable in a multi-engine project. They may still be running."""
         if len(self._watches) > 1 and host not in self._unreachable:
             self._unreachable.add(host)
             self._emit_containers(list(self._directory.instances.values()))
@@ -82,7 +82,7 @@ class DockerSource:
 
 
 class _EngineWatch:
-    """The observation of one engine: its events as they happen, containers and statistics by polling."""
+    """Watches one engine by streaming its events and polling its containers and statistics."""
 
     def __init__(
         self,
@@ -110,14 +110,14 @@ class _EngineWatch:
         self._gate = asyncio.Semaphore(MAX_PARALLEL_CALLS)
         self._sample_gate = asyncio.Semaphore(MAX_PARALLEL_SAMPLES)
         self._look = asyncio.Event()
-        self._responding_event = asyncio.Event()  # set while the engine answers
-        self._hears_events = False  # whether the engine's events are received
-        self._all_sampled = False  # whether the last read got all statistics; if not, each container is read on its own
+        self._responding_event = asyncio.Event()  # set while the engine is responding
+        self._hears_events = False  # whether the event stream is connected
+        self._all_sampled = False  # whether the last stats read succeeded; if not, batching is disabled
         self._containers: list[InstanceFacts] = []  # the result of the last inspection
         self._inspected_at = -INSPECT_PERIOD_S
 
     async def run(self) -> None:
-        """Observe the engine until cancelled."""
+        """Observe the engine until canceled."""
         async with asyncio.TaskGroup() as group:
             group.create_task(supervise(self._health.name, self._health, self._list_repeatedly))
             group.create_task(supervise(self._events.name, self._events, self._follow_events))
@@ -144,12 +144,12 @@ class _EngineWatch:
                 raise
             self._responding_event.set()
             try:
-                # Without the engine's events, only the list tells of a change.
+                # Without the event stream, polling is the only way to detect changes.
                 full_s = PERIODS[Poll.INSTANCES].full
                 self._health.period_s = self._probes.get_period(Poll.INSTANCES) if self._hears_events else full_s
                 async with asyncio.timeout(self._clock.to_real_seconds(self._health.period_s)):
                     await self._look.wait()
-                await self._clock.sleep(0.1)  # a kill causes several events, which need only one look
+                await self._clock.sleep(0.1)  # debounce, because a kill causes several events
                 has_changed = True
             except TimeoutError:
                 has_changed = False
@@ -163,7 +163,7 @@ class _EngineWatch:
         self._source.publish(self._host, self._containers, self._health.report_ok)
 
     def _is_unchanged(self, listed_containers: Sequence[Mapping[str, Any]]) -> bool:
-        """Return whether the last inspection still holds: it is recent, no event came, and the states are the same."""
+        """Return whether the last inspection is still valid: it is recent, events are connected, and states match."""
         if not self._hears_events or self._clock.now() - self._inspected_at > INSPECT_PERIOD_S * self._pace.get_share():
             return False
         return {(b.id, b.state) for b in self._containers} == {
@@ -180,7 +180,7 @@ class _EngineWatch:
             raise
 
     async def _follow_events(self) -> None:
-        # A stream that cannot be opened would be reported as back, and as lost again.
+        # Wait for the engine, or the stream's health would flap between recovered and lost.
         await self._responding_event.wait()
         self._events.report_ok()
         self._hears_events = True
@@ -231,7 +231,7 @@ def _read_count(values: Mapping[str, Any], name: str) -> int:
 
 
 def _trim_event(event: Mapping[str, Any], host: str) -> dict[str, Any]:
-    """Return an event as a flight record holds it; among several hosts the container's name says which one it is on."""
+    """Reduce an event to the fields that a recording stores. With several hosts, the name includes the host."""
     kept_fields = {k: event[k] for k in ("Type", "Action", "Actor", "time", "timeNano") if k in event}
     if host and event.get("Type") == "container":
         actor = read_mapping(event.get("Actor"))
@@ -244,17 +244,17 @@ def _trim_event(event: Mapping[str, Any], host: str) -> dict[str, Any]:
 
 
 def _qualify_name(container: object, host: str) -> str:
-    """Return the name of a container that no other host has: Compose gives the same names on each."""
+    """Prefix a container name with its host, because Compose uses the same names on every host."""
     return f"{host}/{container}" if host else str(container)
 
 
 def reduce_stats(sample: Mapping[str, Any]) -> dict[str, int]:
-    """Return an engine's statistics as the flight record's counters, all zero for a stopped container."""
+    """Convert engine stats to the counters that a recording stores. All are zero for a stopped container."""
     cpu = read_mapping(sample.get("cpu_stats"))
     memory = read_mapping(sample.get("memory_stats"))
     used_bytes = _read_count(memory, "usage")
     memory_stats = read_mapping(memory.get("stats"))
-    # The page cache that the kernel would give back is not in use: cgroup version 1, then 2, as `docker stats` does it.
+    # Exclude reclaimable page cache, as `docker stats` does. The keys are for cgroup v1 and v2, respectively.
     cache = _read_count(memory_stats, "total_inactive_file") or _read_count(memory_stats, "inactive_file")
     throttling = read_mapping(cpu.get("throttling_data"))
     networks = [read_mapping(n) for n in read_mapping(sample.get("networks")).values()]

@@ -13,11 +13,11 @@ if TYPE_CHECKING:
 
 
 def _build_address(options: GivenOptions) -> str:
-    """Return the address of a cluster on Kubernetes; without a context it is in the current one."""
+    """Build a Kubernetes cluster address from the options. An empty context means the current one."""
     context = options.get("kube", "")
     namespace = options.get("namespace", "")
     cluster = options.get("cluster", "")
-    is_cluster_of_pods = cluster and not options.get("project")  # a Compose project may have several clusters too
+    is_cluster_of_pods = cluster and not options.get("project")  # --cluster also applies to Compose projects
     if not ("kube" in options or namespace or is_cluster_of_pods):
         return ""
     names_another = any(options.get(name) for name in ("docker_host", "engines", "pd", "project"))
@@ -39,7 +39,7 @@ TRAITS = Traits(
         Action.SHOW_LOG: "kubectl logs --tail 50 {container}{place}",
         Action.SHOW_LONG_LOG: "kubectl logs --tail 100 {container}{place}",
         Action.SHOW_USAGE: "kubectl top pod{place}",
-        Action.START: "kubectl describe pod {container}{place}",  # a pod starts by itself, unless something hinders it
+        Action.START: "kubectl describe pod {container}{place}",  # pods start automatically, so show what blocks it
     },
     place=" -n {namespace}",
     wording={
@@ -69,7 +69,7 @@ TRAITS = Traits(
 
 
 def build_platform() -> KubePlatform:
-    """Return the platform."""
+    """Create the platform, importing its implementation on first use."""
     from .platform import KubePlatform
 
     return KubePlatform()

@@ -1,4 +1,4 @@
-"""The needs of the console in a Kubernetes cluster: each right by an access review, each fault by a dry run."""
+"""`doctor` checks for Kubernetes. Permissions are tested with access reviews, and faults with dry runs."""
 
 from __future__ import annotations
 
@@ -31,11 +31,11 @@ _NO_WEBHOOK = "the API server cannot reach the Chaos Mesh webhook, so its faults
 
 
 class Permission(Struct, frozen=True):
-    """A right that the console needs in the namespace."""
+    """An RBAC permission that the console needs in the namespace."""
 
     verb: str
-    resource: str  # it may have a subresource, as in `pods/log`
-    purpose: str  # what fails without the right
+    resource: str  # may include a subresource, as in `pods/log`
+    purpose: str  # what fails without this permission
     group: str = ""
 
 
@@ -52,7 +52,7 @@ NEEDED_PERMISSIONS: tuple[Permission, ...] = (
         for verb in ("get", "list", "create", "patch", "delete")
     ),
 )
-# Without these, faults work; only one that a node cannot apply has to be withdrawn by hand.
+# Optional. Without these, a fault that a node cannot apply must be removed manually.
 WITHDRAWAL_PERMISSIONS = tuple(
     Permission(verb, resource, "a fault that a node cannot apply locks the lab", CHAOS_GROUP)
     for resource in POD_RESOURCE_BY_KIND.values()
@@ -63,9 +63,9 @@ PROXY_PERMISSIONS = (
     Permission("create", "pods/proxy", "cannot inject PD config faults"),
     Permission("delete", "pods/proxy", "cannot revert PD config faults"),
 )
-# Older API servers ask for `get`, newer ones for `create` as well.
+# Older API servers require `get`, and newer ones also require `create`.
 TUNNEL_PERMISSIONS = tuple(Permission(v, "pods/portforward", "cannot query PD or stores") for v in ("get", "create"))
-# Without TLS, faults work without these: only the console's own clients need a port-forward.
+# Optional without TLS, where only the console's built-in clients need port-forwarding.
 CLIENT_PERMISSIONS = tuple(
     Permission(p.verb, p.resource, "no built-in workload, consistency check or read probes") for p in TUNNEL_PERMISSIONS
 )
@@ -73,7 +73,7 @@ _OPTIONAL_PERMISSIONS = (*WITHDRAWAL_PERMISSIONS, *CLIENT_PERMISSIONS)
 
 
 async def check_all(lab: KubeLab) -> list[DoctorCheck]:
-    """Check permissions, consent and every kind of fault. Raises PlatformError if the API server does not answer."""
+    """Check permissions, consent and every fault type. Raises PlatformError if the API server does not respond."""
     version = read_mapping(await lab.pods.api.request("GET", "/version"))
     server_text = f"{version.get('gitVersion')} at {lab.pods.api.access.server}, context {lab.pods.api.access.context}"
     ways = (*PROXY_PERMISSIONS, *CLIENT_PERMISSIONS) if lab.pods.bridge.tls.context is None else TUNNEL_PERMISSIONS
@@ -134,7 +134,7 @@ def _describe_permissions(missing_permissions: Sequence[Permission]) -> list[Doc
 
 
 async def _explain_missing_pods(lab: KubeLab, text: str) -> DoctorCheck:
-    """Explain that the namespace has no cluster: an API server lists the pods of one that does not exist as none."""
+    """Explain why no cluster was found. A nonexistent namespace also returns an empty pod list."""
     location = f"the namespace {lab.pods.namespace}"
     try:
         await lab.pods.api.request("GET", f"/api/v1/namespaces/{lab.pods.namespace}")
@@ -170,7 +170,7 @@ def _check_zones(pods: Sequence[InstanceFacts]) -> DoctorCheck:
 
 
 async def _check_kinds(lab: KubeLab, pods: Sequence[InstanceFacts]) -> list[DoctorCheck]:
-    """Let the server, its webhooks and Chaos Mesh evaluate an object of each kind; nothing is injected."""
+    """Submit a Chaos Mesh object for each fault type as a dry run. Nothing is injected."""
     target = next((p for p in pods if p.role is Role.STORE), None)
     if target is None:
         return []
@@ -200,7 +200,7 @@ async def _check_kinds(lab: KubeLab, pods: Sequence[InstanceFacts]) -> list[Doct
 
 
 async def _check_runtime(lab: KubeLab) -> DoctorCheck:
-    """Compare the nodes' container runtime with the one that chaos-daemon expects: Docker, unless it was set."""
+    """Compare the nodes' container runtime with the one that chaos-daemon expects, which defaults to Docker."""
     path = f"/apis/apps/v1/namespaces/{DAEMON_NAMESPACE}/daemonsets/chaos-daemon"
     try:
         nodes = read_mapping(await lab.pods.api.request("GET", "/api/v1/nodes"))
@@ -210,7 +210,7 @@ async def _check_runtime(lab: KubeLab) -> DoctorCheck:
         return DoctorCheck("chaos-daemon", None, hint)
     statuses = [read_mapping(read_mapping(n).get("status")) for n in read_list(nodes.get("items"))]
     versions = [str(read_mapping(s.get("nodeInfo")).get("containerRuntimeVersion", "")) for s in statuses]
-    runtimes = sorted({v.partition(":")[0].replace("-", "") for v in versions} - {""})  # cri-o calls itself so
+    runtimes = sorted({v.partition(":")[0].replace("-", "") for v in versions} - {""})  # "cri-o" becomes "crio"
     expected = _read_expected_runtime(daemon)
     text = f"it expects {expected}, the nodes run {', '.join(runtimes) or 'an unknown runtime'}"
     if any(r != expected for r in runtimes):
@@ -220,7 +220,10 @@ async def _check_runtime(lab: KubeLab) -> DoctorCheck:
 
 
 async def _check_namespace_filter(lab: KubeLab) -> list[DoctorCheck]:
-    """Report a Chaos Mesh that leaves this namespace alone, if its settings may be read. A dry run passes there."""
+    """Report if the Chaos Mesh namespace filter excludes this namespace, which a dry run does not detect.
+
+    The check is skipped if the Chaos Mesh settings cannot be read.
+    """
     path = f"/apis/apps/v1/namespaces/{DAEMON_NAMESPACE}/deployments/chaos-controller-manager"
     try:
         controller = read_mapping(await lab.pods.api.request("GET", path))

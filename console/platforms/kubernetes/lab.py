@@ -1,4 +1,4 @@
-"""A lab on Kubernetes: the pods of one TiKV cluster in a namespace."""
+"""`KubeLab`, the `Lab` implementation for the pods of one TiKV cluster in a namespace."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ _NO_PORT_FORWARD = "missing permission for pods/portforward; `doctor --kube` pri
 
 
 class KubeLab(Lab):
-    """One cluster in one namespace. A container of the lab is a pod; its id is the pod's uid."""
+    """One cluster in one namespace. Each instance is a pod, identified by its UID."""
 
     platform = "kubernetes"
     forwards_ports: ClassVar[bool] = True
@@ -34,12 +34,12 @@ class KubeLab(Lab):
     )
 
     def __init__(self, lab_id: str, pods: KubePods) -> None:
-        super().__init__(lab_id, pods.address, pods.cluster or pods.namespace, NO_TLS)  # the bridge speaks TLS
+        super().__init__(lab_id, pods.address, pods.cluster or pods.namespace, NO_TLS)  # the bridge handles TLS
         self.pods = pods
 
     @staticmethod
     def create(pods: KubePods, settings: Settings) -> KubeLab:
-        """Return the lab of these pods. Raises TlsError."""
+        """Create a lab for these pods, with the TLS settings applied. Raises TlsError."""
         pods.bridge.tls = build_tls(settings)
         return KubeLab(f"{pods.api.access.server}/{pods.namespace}/{pods.cluster}", pods)
 

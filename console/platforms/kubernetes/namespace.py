@@ -1,4 +1,4 @@
-"""The pods of one cluster: PD, stores and load clients of a namespace, by the operator's labels, ports or programs."""
+"""Lists a cluster's PD, store and load generator pods in a namespace, and reads their logs."""
 
 from __future__ import annotations
 
@@ -21,19 +21,19 @@ from .api.port_bridge import PortBridge
 from .pods import ZONE_LABEL, get_container_name, list_ports, parse_pod, to_kube_label
 
 LOG_LINE_LIMIT = 64_000
-NAMES_ONLY = {"Accept": "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"}  # a node has many kB else
+NAMES_ONLY = {"Accept": "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"}  # omits the large node spec
 
 
 def parse_kube_address(address: str) -> tuple[str, str, str]:
-    """Return context, namespace and cluster of an address."""
+    """Split an address into its context, namespace and cluster."""
     context, namespace, cluster = (*address.removeprefix(KUBE_SCHEME).split("/"), "", "")[:3]
     return unquote(context), namespace, cluster
 
 
 class KubePods:
-    """The pods of one namespace that belong to one cluster.
+    """The pods in a namespace that belong to one cluster.
 
-    `cluster` empty: all PD members, stores and load clients.
+    If `cluster` is empty, this includes all PD members, stores and load generators in the namespace.
     """
 
     def __init__(self, api: KubeApi, cluster: str = "") -> None:
@@ -41,18 +41,18 @@ class KubePods:
         self.cluster = cluster
         self.namespace = api.access.namespace
         self.path = f"/api/v1/namespaces/{self.namespace}/pods"
-        self.permissions: dict[str, str] = {}  # the console's own labels on the namespace
+        self.permissions: dict[str, str] = {}  # the console's labels on the namespace
         self._labels_by_node: dict[str, Mapping[str, Any]] = {}
         self._may_list_nodes = True
-        self.watched: list[InstanceFacts] = []  # the cluster's pods, as long as a watch keeps them up to date
+        self.watched: list[InstanceFacts] = []  # the cluster's pods while a watch is active, otherwise empty
         self.last_list: tuple[list[Mapping[str, Any]], str] | None = None  # the last response of `list_pods`
         self.bridge = PortBridge(api)
-        self._pods: dict[str, Mapping[str, Any]] = {}  # by uid, as listed last
-        self._facts: dict[tuple[str, ...], InstanceFacts] = {}  # of these, by `_get_key`
+        self._pods: dict[str, Mapping[str, Any]] = {}  # the last listing, by UID
+        self._facts: dict[tuple[str, ...], InstanceFacts] = {}  # parsed pods, cached by `_get_key`
 
     @staticmethod
     def find(address: str) -> KubePods:
-        """Return the pods at an address `kube://CONTEXT/NAMESPACE/CLUSTER`, of which each part may be empty.
+        """Create an instance for a `kube://CONTEXT/NAMESPACE/CLUSTER` address, in which any part may be empty.
 
         Raises PlatformError.
         """
@@ -61,13 +61,14 @@ class KubePods:
 
     @property
     def address(self) -> str:
-        """Return the address by which another process finds them, with the same kubeconfig."""
+        """The address that another process with the same kubeconfig can use to find these pods."""
         return format_kube_address(self.api.access.context, self.namespace, self.cluster)
 
     async def read_permissions(self) -> None:
-        """Read the labels of the namespace.
+        """Read the console's labels from the namespace.
 
-        Without the right to do so nothing may be injected. Raises PlatformError if the API server does not answer.
+        If reading the namespace is forbidden, faults are not allowed. Raises PlatformError if the API server does not
+        respond.
         """
         try:
             response = read_mapping(await self.api.request("GET", f"/api/v1/namespaces/{self.namespace}"))
@@ -79,7 +80,7 @@ class KubePods:
         self.permissions = {n: str(labels.get(to_kube_label(n), "")) for n in (ALLOW_LABEL, ENVIRONMENT_LABEL)}
 
     async def read_node_labels(self, node: str) -> Mapping[str, Any]:
-        """Return the labels of a node; none without the right to list nodes. They are read once."""
+        """Return a node's labels, or an empty mapping if listing nodes is forbidden. The result is cached."""
         if node and node not in self._labels_by_node and self._may_list_nodes:
             try:
                 response = read_mapping(await self.api.request("GET", "/api/v1/nodes", headers=NAMES_ONLY))
@@ -93,14 +94,14 @@ class KubePods:
         return self._labels_by_node.get(node, {})
 
     async def list_pods(self) -> tuple[list[Mapping[str, Any]], str]:
-        """Return all pods of the namespace, and the version from which a watch goes on. Raises PlatformError."""
+        """Return all pods in the namespace, and the resource version to start a watch from. Raises PlatformError."""
         response = read_mapping(await self.api.request("GET", self.path, deadline_s=30.0))
         pods = [read_mapping(p) for p in read_list(response.get("items"))]
         self.last_list = pods, str(read_mapping(response.get("metadata")).get("resourceVersion", ""))
         return self.last_list
 
     async def adopt(self, pods: Iterable[Mapping[str, Any]]) -> list[InstanceFacts]:
-        """Return the cluster's pods, sorted by name, with ports that can be reached from here."""
+        """Parse a pod list and return the cluster's pods, sorted by name, with locally reachable ports."""
         pods_by_key = {self._get_key(pod): pod for pod in pods}
         read = {key: self._facts.get(key) or parse_pod(pod, self.permissions) for key, pod in pods_by_key.items()}
         own_pods = {key: f for key, f in read.items() if f.role is not Role.OTHER and self.cluster in ("", f.project)}
@@ -108,26 +109,26 @@ class KubePods:
         allow_files_for(len(own_pods))
         for node in {f.host for f in own_pods.values() if not f.zone} - self._labels_by_node.keys():
             if not await self.read_node_labels(node):
-                break  # the others would fail alike
+                break  # the remaining lookups would fail too
         self._facts = {key: f if f.published and f.zone else await self._publish(f) for key, f in own_pods.items()}
         return sorted(self._facts.values(), key=lambda f: natural_sort_key(f.service))
 
     def _get_key(self, pod: Mapping[str, Any]) -> tuple[str, ...]:
-        """Return a value that changes whenever the facts about a pod do."""
+        """Return a cache key that changes whenever the pod or the namespace's labels change."""
         metadata = read_mapping(pod.get("metadata"))
         return str(metadata.get("uid")), str(metadata.get("resourceVersion")), *self.permissions.values()
 
     async def _publish(self, facts: InstanceFacts) -> InstanceFacts:
         path = f"{self.path}/{facts.name}"
         ports = {}
-        if facts.host:  # nothing listens before a pod has a node
+        if facts.host:  # an unscheduled pod has no open ports
             for port in list_ports(facts.role):
                 ports[port] = ("127.0.0.1", await self.bridge.open(path, int(port.partition("/")[0]), facts.addresses))
         zone = facts.zone or str(self._labels_by_node.get(facts.host, {}).get(ZONE_LABEL, ""))
         return replace(facts, published=ports, zone=zone)
 
     async def list_instances(self) -> list[InstanceFacts]:
-        """Return the cluster's pods, sorted by name, with the namespace's present permissions.
+        """Refresh the namespace's labels, and return the cluster's pods sorted by name.
 
         Raises PlatformError.
         """
@@ -135,7 +136,7 @@ class KubePods:
         return await self.adopt(pods)
 
     async def find_pod(self, name: str) -> InstanceFacts | None:
-        """Return the present pod of this name, which may be another one than before; None if there is none."""
+        """Return the current pod with this name, which may be a replacement, or None if there is none."""
         try:
             pod = read_mapping(await self.api.request("GET", f"{self.path}/{name}"))
         except PlatformError as error:
@@ -145,24 +146,24 @@ class KubePods:
         return await self._publish(parse_pod(pod, self.permissions))
 
     async def delete_pod(self, name: str, uid: str, grace_s: int) -> None:
-        """Delete exactly this pod, not another one of its name. Raises PlatformError."""
+        """Delete a pod only if its UID matches, so that a replacement is never deleted. Raises PlatformError."""
         options = {"gracePeriodSeconds": grace_s, "preconditions": {"uid": uid}}
         await self.api.request(
             "DELETE", f"{self.path}/{name}", {"apiVersion": "v1", "kind": "DeleteOptions", **options}
         )
 
     def get_pod(self, uid: str) -> Mapping[str, Any]:
-        """Return a pod as it was listed last. Raises PlatformError for an unknown one."""
+        """Return a pod from the last listing. Raises PlatformError if the UID is unknown."""
         if uid not in self._pods:
             raise PlatformError(f"no pod found with UID {uid[:40]}", 404)
         return self._pods[uid]
 
     def find_name(self, uid: str) -> str | None:
-        """Return the name of a pod as it was listed last, None for an unknown one."""
+        """Return a pod's name from the last listing, or None if the UID is unknown."""
         return _get_name(self._pods[uid]) if uid in self._pods else None
 
     async def inspect(self, container: str) -> Mapping[str, Any]:
-        """Return the API server's whole description of a pod."""
+        """Fetch a pod's full manifest from the API server."""
         name = _get_name(self.get_pod(container))
         return read_mapping(await self.api.request("GET", f"{self.path}/{name}"))
 
@@ -171,11 +172,11 @@ class KubePods:
         return "\n".join(await self._read_end(container, replace(caps.KUBE_OBJECT, most_items=lines), previous=False))
 
     async def read_last_output(self, ended_instance: InstanceFacts, cap: caps.Cap) -> list[str]:
-        """Return the last lines of a process that has ended; none if its pod is gone, which takes them along."""
+        """Return the last log lines of an exited process, or an empty list if its pod has been deleted."""
         try:
             if not await self._is_restarted(ended_instance):
                 lines = await self._read_end(ended_instance.id, cap, previous=False)
-                if not await self._is_restarted(ended_instance):  # or these were the lines of its successor
+                if not await self._is_restarted(ended_instance):  # otherwise the lines may be from the new process
                     return lines
             return await self._read_end(ended_instance.id, cap, previous=True)
         except PlatformError as error:
@@ -201,7 +202,7 @@ class KubePods:
         return lines
 
     def follow_log(self, container: str, tail: int) -> AsyncIterator[str]:
-        """Yield the lines of the main container's output as they are written, until it ends."""
+        """Stream the main container's log until it ends."""
         return self._read_log(container, tail, follow=True)
 
     async def _read_log(self, uid: str, lines: int, *, follow: bool, previous: bool = False) -> AsyncIterator[str]:
@@ -220,7 +221,7 @@ class KubePods:
                 *whole, partial_line = (partial_line + piece).split(b"\n")
                 for line in whole:
                     yield line.decode("utf-8", "replace")
-                # A panic has its message before its backtrace, and its place after it.
+                # Keep both ends of a long line, because a panic has its message first and its location last.
                 if len(partial_line) > LOG_LINE_LIMIT:
                     partial_line = partial_line[: LOG_LINE_LIMIT // 2] + partial_line[-LOG_LINE_LIMIT // 2 :].lstrip(
                         b'\\"'

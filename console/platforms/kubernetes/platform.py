@@ -1,4 +1,4 @@
-"""Kubernetes as a platform: Chaos Mesh for faults of pods, PD itself for the rest."""
+"""The `Platform` implementation for Kubernetes. Pod faults use Chaos Mesh, and control plane faults use the PD API."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ from .namespace import KubePods, parse_kube_address
 
 
 class PodEviction(Eviction):
-    """An eviction, unless the operator would remove its scheduler."""
+    """A leader eviction that is refused under TiDB Operator v2, which would remove the scheduler."""
 
     async def plan(self, lab: Lab, target: InstanceFacts, spec: InjectionSpec) -> StoreUndo:
         if target.labels.get(OPERATOR_2_LABEL):
@@ -44,7 +44,7 @@ class PodEviction(Eviction):
 
 
 class PodMissingLabel(MissingLabel):
-    """A missing label, unless the operator would set it again."""
+    """A label removal that is refused if TiDB Operator v2 would restore the label."""
 
     async def plan(self, lab: Lab, target: InstanceFacts, spec: InjectionSpec) -> LabelUndo:
         undo = await super().plan(lab, target, spec)
@@ -75,7 +75,7 @@ MISSING_KINDS: Mapping[str, str] = {
 }
 
 
-SIMULATED_API = "-simulated"  # in the version that `chaos-console sim --kube` reports
+SIMULATED_API = "-simulated"  # appears in the version that `chaos-console sim --kube` reports
 KINDS: tuple[FaultKind[Any, Any], ...] = (
     PodEnd(),
     *CHAOS_KINDS,
@@ -88,7 +88,7 @@ KINDS: tuple[FaultKind[Any, Any], ...] = (
 
 
 class KubePlatform(Platform[KubeLab]):
-    """A TiKV cluster in a namespace, made by TiDB Operator or by hand."""
+    """The platform for TiKV clusters on Kubernetes, deployed by TiDB Operator or manually."""
 
     def __init__(self) -> None:
         super().__init__(KINDS, MISSING_KINDS)
@@ -154,7 +154,7 @@ class KubePlatform(Platform[KubeLab]):
 
 
 async def _require_one_cluster(lab: KubeLab) -> None:
-    """Raise OpenError unless the pods of the lab are those of exactly one cluster."""
+    """Raise OpenError unless the lab's pods form exactly one cluster."""
     pods = lab.pods
     instances = await lab.list_instances()
     if not any(c.role in VOTING_ROLES for c in instances):

@@ -1,4 +1,4 @@
-"""The facts about a pod: its main container, with the names and addresses by which PD knows it."""
+"""Parses a pod manifest into `InstanceFacts`, based on the pod's main container."""
 
 from __future__ import annotations
 
@@ -16,10 +16,10 @@ from console.util.safe_output import clean_line
 # Both versions of TiDB Operator set these two labels.
 CLUSTER_LABEL = "app.kubernetes.io/instance"
 COMPONENT_LABEL = "app.kubernetes.io/component"
-ZONE_LABEL = "topology.kubernetes.io/zone"  # of nodes; newer API servers copy it to their pods
-# Chaos Mesh's pod-failure puts this image in a container's place. It runs if the container has no command of its own.
+ZONE_LABEL = "topology.kubernetes.io/zone"  # a node label, which newer API servers copy to pods
+# Chaos Mesh's pod-failure swaps in this image. It starts successfully if the container specifies no command.
 _PAUSE_IMAGE = re.compile(r"(^|/)pause([:@]|$)")
-# PD shares its port with etcd and with its own microservices.
+# etcd and the PD microservices use the same port number as PD.
 _OTHER_SERVER = re.compile(r"(etcd|tso|scheduling|resource-manager|router)([:@].*)?")
 MAX_REASON_LENGTH = 300
 _BASELINE_WAITS = ("CrashLoopBackOff", "ContainerCreating", "PodInitializing")
@@ -38,10 +38,10 @@ _FACTOR_BY_SUFFIX = {
 
 
 def parse_pod(pod: Mapping[str, Any], permissions: Mapping[str, str]) -> InstanceFacts:
-    """Read one pod.
+    """Parse a pod manifest.
 
     Args:
-        permissions: The console's own labels on its namespace, which the pod's own may narrow.
+        permissions: The console's labels on the namespace. The pod's labels can restrict them further.
     """
     metadata = read_mapping(pod.get("metadata"))
     spec = read_mapping(pod.get("spec"))
@@ -97,8 +97,8 @@ def _find_reason(
     waiting_state: Mapping[str, Any],
     last_state: Mapping[str, Any],
 ) -> str:
-    """Return why a container does not run, unless its program has ended with a code of its own."""
-    if _PAUSE_IMAGE.search(str(container.get("image"))):  # the code is then that of the kubelet's failure to start it
+    """Return why a container is not running, or an empty string if its program simply exited."""
+    if _PAUSE_IMAGE.search(str(container.get("image"))):  # the exit code only shows that it failed to start
         return "was switched to a pause image"
     conditions = [read_mapping(c) for c in read_list(status.get("conditions"))]
     unscheduled_condition = next(
@@ -116,7 +116,7 @@ def _find_reason(
 
 
 def _read_limits(container: Mapping[str, Any]) -> dict[str, int]:
-    """Return the limits of a container under the names that Docker gives them."""
+    """Return a container's resource limits, using Docker's names."""
     limits = read_mapping(read_mapping(container.get("resources")).get("limits"))
     found = {}
     for resource, name, unit in (("cpu", "NanoCpus", 1e9), ("memory", "Memory", 1)):
@@ -134,7 +134,7 @@ def get_container_name(pod: Mapping[str, Any]) -> str:
 
 
 def _find_main_container(labels: Mapping[str, Any], containers: Sequence[Any]) -> tuple[Role, Mapping[str, Any]]:
-    """Return the pod's role and the container that gives it: by the operator's label, a port, or the program."""
+    """Identify the pod's role and main container from the operator's label, a port, or the program name."""
     container_specs = [read_mapping(c) for c in containers]
     component = str(labels.get(COMPONENT_LABEL, ""))
     if component in ROLE_BY_FAMILY:
@@ -145,7 +145,7 @@ def _find_main_container(labels: Mapping[str, Any], containers: Sequence[Any]) -
         names = (component, str(container.get("name")), str(container.get("image")), *command[:3])
         if any(_OTHER_SERVER.fullmatch(name.rpartition("/")[2]) for name in names):
             continue
-        # Many other programs listen on TiDB's 4000.
+        # Do not match TiDB by port, because many other programs listen on 4000.
         if role := next((r for port, r in ROLE_BY_CLIENT_PORT.items() if port in ports and r.traits.votes), None):
             return role, container
         if (role := find_program_role(str(container.get("image", "")), command)) is not Role.OTHER:
@@ -159,7 +159,7 @@ def _find_status(status: Mapping[str, Any], container: str) -> Mapping[str, Any]
 
 
 def _read_permissions(labels: Mapping[str, str], permissions: Mapping[str, str]) -> dict[str, str]:
-    """Return the console's own labels in their usual form: a namespace allows, a pod may refuse."""
+    """Combine the namespace and pod labels into the console's labels. The namespace opts in, and a pod may opt out."""
     allow_values = {labels.get(name, "true").lower() for name in (ALLOW_LABEL, to_kube_label(ALLOW_LABEL))}
     permission = permissions.get(ALLOW_LABEL, "").lower()
     return {
@@ -169,7 +169,7 @@ def _read_permissions(labels: Mapping[str, str], permissions: Mapping[str, str])
 
 
 def _name_state(*, is_running: bool, has_ended: bool, waits_again: bool) -> str:
-    """Return the state of a pod's container in the words of Docker."""
+    """Map a container's status to the equivalent Docker state."""
     if is_running:
         return "running"
     if has_ended:
@@ -178,14 +178,14 @@ def _name_state(*, is_running: bool, has_ended: bool, waits_again: bool) -> str:
 
 
 def to_kube_label(label: str) -> str:
-    """Return one of the console's own labels as Kubernetes writes it: `chaos-console/allow`."""
+    """Convert a console label to its Kubernetes form, such as `chaos-console/allow`."""
     return label.replace(".", "/", 1)
 
 
 def _list_addresses(
     name: str, metadata: Mapping[str, Any], spec: Mapping[str, Any], status: Mapping[str, Any], command: Sequence[str]
 ) -> tuple[str, ...]:
-    """Return everything that may refer to the pod: PD and TiKV use its name in the headless service."""
+    """Return all names and addresses of the pod, including the headless service names that PD and TiKV use."""
     namespace = metadata.get("namespace", "")
     host = spec.get("hostname") or name
     group = spec.get("subdomain")
@@ -198,5 +198,5 @@ def _list_addresses(
 
 
 def list_ports(role: Role) -> list[str]:
-    """Return the ports of a role that the console asks, as `2379/tcp`."""
+    """Return the ports that the console queries for a role, in the form `2379/tcp`."""
     return [role.health_port] if role.health_port else []

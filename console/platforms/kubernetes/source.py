@@ -1,4 +1,4 @@
-"""The API server as a source: the pods are listed once and then watched, and each change is passed on."""
+"""The Kubernetes monitoring source. It lists the pods once, then watches them and publishes each change."""
 
 from __future__ import annotations
 
@@ -17,19 +17,19 @@ from .api.client import TOO_MANY_REQUESTS, read_refusal_body, wait_as_asked
 from .api.failures import read_status_message
 from .namespace import KubePods
 
-WATCH_S = 60  # then the server ends the watch, and it is asked for again
-WATCH_GRACE_S = 10.0  # a watch that is open for so much longer has lost its connection without a sign
-CHECK_PERIOD_S = 5.0  # a quiet watch does not tell whether the server still answers
-SETTLE_S = 0.1  # a change of a pod comes in several pieces
-GONE_STATUS = 410  # the version to go on from is too old
+WATCH_S = 60  # server-side watch timeout, after which the watch is reopened
+WATCH_GRACE_S = 10.0  # a watch that exceeds its timeout by this much has silently lost its connection
+CHECK_PERIOD_S = 5.0  # an idle watch does not show whether the server is still responding
+SETTLE_S = 0.1  # debounce, because one pod change produces several events
+GONE_STATUS = 410  # the resource version is too old
 
 
 class OutdatedError(Exception):
-    """The watch cannot go on from this version: the pods have to be listed again."""
+    """The watch's resource version has expired, so the pods must be listed again."""
 
 
 class PodSource:
-    """The source of everything that the API server shows of one cluster's pods."""
+    """Emits observations about one cluster's pods from the API server."""
 
     def __init__(self, pods: KubePods, sink: SourceSink) -> None:
         self._pods = pods
@@ -37,12 +37,12 @@ class PodSource:
         self._publisher = ListPublisher(KUBE, sink, CHECK_PERIOD_S)
         self._health = self._publisher.health
         self._known_pods: dict[str, Mapping[str, Any]] = {}  # pods by name
-        self._first_list = pods.last_list  # by which the cluster was found
+        self._first_list = pods.last_list  # reuse the listing from cluster discovery
         self._is_watching = False
         self._change_event = asyncio.Event()
 
     async def run(self) -> None:
-        """Observe the pods until cancelled."""
+        """Observe the pods until canceled."""
         async with asyncio.TaskGroup() as group:
             group.create_task(supervise(KUBE, self._health, self._list_and_watch))
             group.create_task(self._publish_changes())
@@ -64,11 +64,11 @@ class PodSource:
                         async with asyncio.timeout(WATCH_S + WATCH_GRACE_S):
                             version = await self._watch(version)
                 except (OutdatedError, TimeoutError):
-                    return  # the supervisor begins anew
+                    return  # the supervisor restarts this task
                 finally:
                     checking_task.cancel()
         except ExceptionGroup as errors:
-            raise errors.exceptions[0] from errors  # its message is shown to the operator
+            raise errors.exceptions[0] from errors  # unwrap it for a readable message
         finally:
             self._is_watching = False
             self._pods.watched = []
@@ -81,13 +81,13 @@ class PodSource:
             except PlatformError as error:
                 if error.status != TOO_MANY_REQUESTS:
                     raise
-                self._health.report_failure(str(error))  # the open watch goes on, and a new one would be refused
+                self._health.report_failure(str(error))  # keep the open watch, since a new one would be throttled
             await self._clock.sleep(CHECK_PERIOD_S)
 
     async def _watch(self, version: str) -> str:
-        """Adopt changes until the server ends the watch.
+        """Apply changes until the server ends the watch.
 
-        Returns the version from which to go on. Raises OutdatedError.
+        Returns the resource version to resume from. Raises OutdatedError.
         """
         query = {
             "watch": "true",
@@ -115,7 +115,7 @@ class PodSource:
         async with self._pods.api.open("GET", self._pods.path, parameters=query) as response:
             if response.status_code == GONE_STATUS:
                 raise OutdatedError
-            if response.status_code == TOO_MANY_REQUESTS:  # a new list would burden the server more
+            if response.status_code == TOO_MANY_REQUESTS:  # do not relist, which would add more load
                 await wait_as_asked(response)
                 return
             if response.status_code != 200:

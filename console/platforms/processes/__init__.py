@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 
 def _is_local_supported() -> bool:
-    """Return whether this system lets the console watch its processes and start them again."""
+    """Return whether `--local` is supported on this operating system."""
     return sys.platform == "linux"
 
 
@@ -70,7 +70,7 @@ TRAITS = Traits(
 
 
 def build_platform() -> ProcessPlatform:
-    """Return the platform."""
+    """Create the platform, importing its implementation on first use."""
     from .platform import ProcessPlatform
 
     return ProcessPlatform()

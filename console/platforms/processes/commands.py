@@ -1,4 +1,4 @@
-"""The command `allow`: the operator's consent to faults in a cluster that has no labels."""
+"""The `allow` command, which records consent to inject faults into a bare-process cluster."""
 
 from __future__ import annotations
 

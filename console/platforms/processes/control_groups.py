@@ -1,4 +1,4 @@
-"""The control groups of a process. A user with a subtree of its own chooses their names, so each is checked."""
+"""Reads and validates a process's cgroups. Names are untrusted, because users control delegated subtrees."""
 
 from __future__ import annotations
 
@@ -13,38 +13,38 @@ from console.util.finite_number import parse_int
 from console.util.safe_output import clean_line
 
 MOUNT = "/sys/fs/cgroup"
-NAME_PREFIX = "chaos-console-"  # of the control groups that faults make
-NO_LIMIT = 1 << 62  # version 1 writes none as a number above this
+NAME_PREFIX = "chaos-console-"  # for cgroups created by faults
+NO_LIMIT = 1 << 62  # cgroup v1 reports "unlimited" as a number above this
 _LIMIT_FILES = ("memory.max", "memory.limit_in_bytes", "cpu.max", "cpu.cfs_quota_us")
-# systemd writes other characters of a unit's name as \x2d.
+# systemd escapes other characters in unit names, as in \x2d.
 _GROUP_NAME = re.compile(r"(?!\.\.?$)(?:[\w.:@,+=-]|\\x[\da-f]{2})+", re.ASCII)
 _USER_MANAGER = re.compile(r"user@(\d+)\.service")
 
 
 class Unit(NamedTuple):
-    """A service of systemd."""
+    """A systemd service."""
 
     name: str
-    manager_uid: int | None  # of the user whose own systemd runs it; None for the system's
+    manager_uid: int | None  # the UID for a user service, or None for a system service
 
 
 def check_group(path: str) -> str:
-    """Return the folder of a control group if it is safe in a script and a rule of root. Raises PlatformError."""
+    """Return a cgroup path if it is safe to use in root scripts and firewall rules. Raises PlatformError otherwise."""
     if not is_plain_group(path):
         raise PlatformError(f"the cgroup {clean_line(repr(path), 200)} has an unexpected name or path")
     return path
 
 
 def is_plain_group(path: str) -> bool:
-    """Return whether a folder is one of the control groups, and has only the characters of systemd's names."""
+    """Return whether a path is under the cgroup mount and contains only characters that systemd allows in names."""
     below = path.removeprefix(MOUNT)
     return below != path and below[:1] in ("", "/") and all(map(_GROUP_NAME.fullmatch, below.split("/")[1:]))
 
 
 def find_unit(group: str) -> Unit | None:
-    """Return the service that a control group belongs to.
+    """Return the systemd service that a cgroup belongs to, or None.
 
-    Names below a unit are its own choice, and count only below the systemd of a user.
+    A unit controls the names of its child cgroups, so nested units are trusted only under a user's systemd instance.
     """
     manager_uid = None
     for name in group.split("/"):
@@ -58,7 +58,7 @@ def find_unit(group: str) -> Unit | None:
 
 
 def list_groups(pid: int) -> list[str]:
-    """Return the folders of a process's groups, without those that a fault has made. Raises OSError."""
+    """Return a process's cgroup directories, ignoring child cgroups created by faults. Raises OSError."""
     unified_mount = MOUNT if os.path.exists(f"{MOUNT}/cgroup.controllers") else f"{MOUNT}/unified"
     groups = []
     for line in os.fsdecode(Path(f"/proc/{pid}/cgroup").read_bytes()).split("\n"):
@@ -66,13 +66,13 @@ def list_groups(pid: int) -> list[str]:
             continue
         _, controllers, path = line.split(":", 2)
         root = f"{MOUNT}/{controllers.removeprefix('name=')}" if controllers else unified_mount
-        if ".." not in path.split("/"):  # it lies outside of what this process can see
+        if ".." not in path.split("/"):  # skip cgroups outside this process's cgroup namespace
             groups.append(root + path.partition(f"/{NAME_PREFIX}")[0].rstrip("/"))
     return groups
 
 
 def would_lose_limits(group: str) -> bool:
-    """Return whether a group limits memory or CPU, and a new process could not be put into it."""
+    """Return whether a cgroup has memory or CPU limits that a restarted process could not rejoin."""
     if group in list_groups(os.getpid()) or not any(_has_limit(Path(group, name)) for name in _LIMIT_FILES):
         return False
     members = Path(group, "cgroup.procs")

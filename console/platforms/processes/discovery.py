@@ -1,4 +1,4 @@
-"""The servers that run on this machine, read from their command lines and configuration files."""
+"""Discovers the servers running on this machine from their command lines and config files."""
 
 from __future__ import annotations
 
@@ -35,15 +35,15 @@ from .users import User, read_as
 LOOPBACK_HOST = "127.0.0.1"
 ANY_HOSTS = ("0.0.0.0", "::")  # noqa: S104 - names, not binds
 PD_PEER_PORT = 2380
-ADDED_STORE_PREFIX = "chaos-console-store-"  # of the folder of a store that `scale-out` has added
-# The environment may hold secrets, so only these variables are kept for another start.
+ADDED_STORE_PREFIX = "chaos-console-store-"  # directory name prefix of a store added by `scale-out`
+# The environment may contain secrets, so only these variables are saved for restarts.
 KEPT_VARIABLES = (
     *("PATH", "HOME", "TZ", "LD_LIBRARY_PATH", "MALLOC_CONF", "RUST_BACKTRACE"),
     *("GODEBUG", "GOGC", "GOMAXPROCS", "GOMEMLIMIT", "PD_SERVICE_MODE"),
 )
 _PLAYGROUND_PATTERN = re.compile(r"(?:tiup-)?playground(-ng)?")
 _PROGRAM_PATTERN = re.compile("|".join(name for role in SERVER_ROLES for name in role.traits.programs).encode())
-# The places of a value, of which the first that is given counts: options without their dashes, and keys of the file.
+# Where to look for each value, in order of precedence: flag names without dashes, and config file keys.
 _CLIENT_PLACES = (
     *("advertise-addr", "advertise-client-urls", "server.advertise-addr", "flash.service_addr", "proxy.addr"),
     *("addr", "A", "client-urls", "P", "server.addr", "port"),
@@ -59,54 +59,54 @@ _PD_PLACES = ("pd-endpoints", "pd", "pd.endpoints", "raft.pd_addr", "proxy.pd-ad
 _LOG_PLACES = ("log-file", "f", "log.file.filename", "log.log-file.filename", "logger.log")
 _DATA_PLACES = ("data-dir", "s", "storage.data-dir")
 _HOST_PLACES = ("advertise-address", "host")
-# As in pd-server-v8.5.0.
+# Matches a version suffix in a binary name, as in pd-server-v8.5.0.
 _VERSION_PATTERN = re.compile(r"[-_.](?:v?\d[\w.+-]*|nightly|master|debug|release|patched|new|old|bak)$")
 
 
 class ServerSpec(Struct, frozen=True):
-    """One server of a cluster, apart from its process: where it is reached, and where its files are."""
+    """A server's addresses and file locations, independent of any running process."""
 
     name: str
     role: Role
-    dialled: tuple[str, ...]  # the addresses that others connect to, first that of its clients
-    status: str  # where the console asks its HTTP port; empty if it has none of its own
+    dialled: tuple[str, ...]  # the advertised addresses, with the client address first
+    status: str  # the address of its HTTP status port, or empty if it has none
     log: str = ""
     data: str = ""
     host: str = ""  # empty for this machine
-    errors: str = ""  # the file behind its standard error, where a panic of Go goes
-    listening: str = ""  # where the console reaches the port of its clients; empty for the first of `dialled`
-    aliases: tuple[str, ...] = ()  # further addresses by which PD or a certificate may know it
+    errors: str = ""  # the file that stderr is redirected to, which receives Go panics
+    listening: str = ""  # the address that the console uses for the client port; defaults to `dialled[0]`
+    aliases: tuple[str, ...] = ()  # other addresses that PD or a certificate may use for it
     zone: str = ""  # from its labels in the TiUP topology
 
     @property
     def addresses(self) -> tuple[str, ...]:
-        """All addresses that stand for it."""
+        """All addresses that refer to this server."""
         return tuple(dict.fromkeys(filter(None, (*self.dialled, *self.aliases, self.status))))
 
     @property
     def files(self) -> tuple[str, ...]:
-        """The files in which it may leave a crash log."""
+        """The files that may contain a crash log."""
         return tuple(dict.fromkeys(file for file in (self.log, self.errors) if file))
 
     @property
     def is_added(self) -> bool:
-        """Whether it is a store that the console has added for a while."""
+        """Whether this is a temporary store added by the console."""
         return os.path.basename(os.path.dirname(self.data)).startswith(ADDED_STORE_PREFIX)
 
     @property
     def id(self) -> str:
-        """Its id, which outlasts its processes."""
+        """An ID that is stable across restarts."""
         return f"{self.role}@{self.dialled[0]}"
 
 
 class ProcessId(Struct, frozen=True):
-    """A process: a number can be used again, but not with the same start."""
+    """Identifies a process by PID and start time, since PIDs can be reused."""
 
     pid: int
     start: str
 
     def find_process(self) -> psutil.Process | None:
-        """Return the process if this very one still runs."""
+        """Return the process if it is still running, or None."""
         with contextlib.suppress(psutil.Error):
             process = psutil.Process(self.pid)
             if identify_process(process) == self and process.status() != psutil.STATUS_ZOMBIE:
@@ -115,61 +115,61 @@ class ProcessId(Struct, frozen=True):
 
 
 class Playground(Struct, frozen=True):
-    """The `tiup playground` that has started a server."""
+    """The `tiup playground` process that started a server."""
 
     process: ProcessId
     tag: str
-    needs_each_role: bool  # it ends with its last own child of a role, and not only with the last of all
+    needs_each_role: bool  # it exits once any role has no children left, not only when all have exited
 
 
 class LocalServer(Struct, frozen=True):
-    """A server of this machine with its last process, and all that starts it again."""
+    """A local server, its most recent process, and everything needed to restart it."""
 
     instance: ServerSpec
     process: ProcessId
     started_at: str
     command: tuple[str, ...]
-    pd: tuple[str, ...] = ()  # the addresses by which it knows its PD; of a member, its own
-    folder: str = ""  # empty where the process is another user's
+    pd: tuple[str, ...] = ()  # its configured PD addresses; for a PD member, its own addresses
+    folder: str = ""  # the working directory; empty if the process belongs to another user
     environment: dict[str, str] = {}
-    output: str = ""  # the file or the terminal behind its standard error
-    user: tuple[int, int] = (0, 0)  # the ids of its user and of its main group
+    output: str = ""  # the file or terminal that stderr points to
+    user: tuple[int, int] = (0, 0)  # UID and primary GID
     playground: Playground | None = None
-    is_child: bool = False  # the playground has started this process itself
+    is_child: bool = False  # whether the playground started this process
     groups: tuple[int, ...] = ()
-    program: str = ""  # the file that it runs, whatever its command calls it
-    standard_output: str | None = None  # None in an old roster: the same as `output`
+    program: str = ""  # the path of the executable, which may differ from argv[0]
+    standard_output: str | None = None  # None in old rosters, meaning the same as `output`
     settings: ProcessSettings | None = None
     supervisor: Supervisor | None = None
-    obstacle: str = ""  # why it must not be started by the console, as another supervisor owns it
-    is_command_whole: bool = True  # False once its secrets are redacted
+    obstacle: str = ""  # why the console must not start it, such as an unsupported supervisor
+    is_command_whole: bool = True  # False if secrets were redacted from the command
 
     @property
     def owner(self) -> User:
-        """The user who controls its files and its command."""
+        """The user who controls the server's files and command."""
         return User(*self.user, self.groups)
 
 
 def identify_process(process: psutil.Process) -> ProcessId:
-    """Return the identity of a process. On Linux its start is counted from the boot, which no clock changes."""
+    """Return a process's identity. On Linux, the start time is relative to boot, so clock changes do not affect it."""
     _, start_ticks = read_process_stat(process.pid)
     return ProcessId(process.pid, f"{read_boot_id()} {start_ticks or process.create_time()}")
 
 
 def format_start(process: psutil.Process) -> str:
-    """Return the start of a process as `InstanceFacts` has it."""
+    """Return a process's start time in the format of `InstanceFacts.started_at`."""
     return datetime.fromtimestamp(process.create_time(), UTC).isoformat()
 
 
 def read_start_error() -> float:
-    """Return by how many seconds `format_start` is early: Linux tells the time of its boot in whole seconds."""
+    """Return how many seconds early `format_start` is. Linux reports its boot time in whole seconds."""
     if sys.platform != "linux":
         return 0.0
     return time.time() - time.clock_gettime(time.CLOCK_BOOTTIME) - psutil.boot_time()
 
 
 def _may_be_server(pid: int) -> bool:
-    """Return whether the name of a server is in a command line, at a tenth of the cost of reading it by psutil."""
+    """Return whether a command line mentions a server binary. This is ten times cheaper than using psutil."""
     if sys.platform != "linux":
         return True
     file = os.open(f"/proc/{pid}/cmdline", os.O_RDONLY)
@@ -180,9 +180,9 @@ def _may_be_server(pid: int) -> bool:
 
 
 def find_servers(known_processes: frozenset[ProcessId] = frozenset()) -> list[LocalServer]:
-    """Return the servers that run outside containers, except known ones, in the order of their addresses.
+    """Return the servers running outside containers, sorted by address, skipping `known_processes`.
 
-    A microservice of PD has the role OTHER, and the name of its service.
+    A PD microservice gets the role OTHER and is named after its service.
     """
     servers = []
     for pid in psutil.pids():
@@ -196,14 +196,17 @@ def find_servers(known_processes: frozenset[ProcessId] = frozenset()) -> list[Lo
 
 
 def examine_server(server: LocalServer) -> LocalServer:
-    """Return a server as its process is now, with its supervisor; unchanged if that process has ended. It blocks."""
+    """Refresh a server from its process and detect its supervisor. This call blocks.
+
+    The server is returned unchanged if the process has exited.
+    """
     with contextlib.suppress(psutil.Error, OSError):
         process = server.process.find_process()
         now = _read_if_server(process) if process else None
         if process is None or now is None:
             return server
         if _find_config(_read_options(now.command)) or now.instance.id != server.instance.id:
-            # Its configuration may have been changed or removed since it was read.
+            # Keep the original values, since the config file may have changed since it was first read.
             now = replace(now, instance=replace(server.instance, errors=now.instance.errors), pd=server.pd)
         now = replace(now, instance=replace(now.instance, name=server.instance.name), started_at=server.started_at)
         now = replace(now, playground=server.playground, is_child=server.is_child)
@@ -233,12 +236,15 @@ def _read_if_server(process: psutil.Process) -> LocalServer | None:
 
 
 def _name_microservice(command: Sequence[str]) -> str:
-    """Return `tso` for `pd-server services tso`; empty for a member, which `services api` is too."""
+    """Return the PD microservice name, such as `tso` for `pd-server services tso`.
+
+    Returns an empty string for a regular member, including `services api`.
+    """
     return next((name for word, name in pairwise(command[:5]) if word == "services" and name != "api"), "")
 
 
 def describe_running() -> str:
-    """Return a message about the cluster that runs here, or an empty text."""
+    """Return a hint about the cluster running on this host, or an empty string if there is none."""
     roles = [server.instance.role for server in find_servers()]
     if Role.PD not in roles:
         return ""
@@ -247,13 +253,13 @@ def describe_running() -> str:
 
 
 def _is_in_container(pid: int) -> bool:
-    """Return whether a process has other process numbers or another network than this one."""
+    """Return whether a process is in a different PID or network namespace than the console."""
 
     def count_numbers(owner: object) -> int:
         lines = Path(f"/proc/{owner}/status").read_text(errors="replace").splitlines()
         return sum(len(line.split()) for line in lines if line.startswith("NSpid:"))
 
-    with contextlib.suppress(OSError):  # the network of another user's process is not told
+    with contextlib.suppress(OSError):  # another user's network namespace is not readable
         if count_numbers(pid) != count_numbers("self"):
             return True
         return not os.path.samefile(f"/proc/{pid}/ns/net", "/proc/thread-self/ns/net")
@@ -277,7 +283,7 @@ def _read_server(process: psutil.Process, role: Role, command: list[str]) -> Loc
     flags = _read_options(command)
     config = _find_config(flags)
     in_file = _read_config(user, os.path.join(folder, config)) if config else {}
-    given_options = in_file | flags  # an option overrides the file, as it does for the server
+    given_options = in_file | flags  # flags override the config file, as in the server
     log_place = _read_first(given_options, _LOG_PLACES)
     data_place = _read_first(given_options, _DATA_PLACES)
     log = os.path.join(folder, log_place) if log_place else errors
@@ -317,7 +323,7 @@ def _read_first(options: Mapping[str, str], places: Sequence[str]) -> str:
 
 
 def _read_addresses(role: Role, options: Mapping[str, str]) -> ServerSpec:
-    """Return a server with its addresses alone. Others dial what it advertises; the console asks where it listens."""
+    """Return a `ServerSpec` with only its addresses set. Peers use advertised addresses, the console listen ones."""
     default_port = role.traits.client_port or role.traits.port
     advertised_host = _read_first(options, _HOST_PLACES)
     own_host = options.get("host", "")
@@ -336,7 +342,7 @@ def _read_addresses(role: Role, options: Mapping[str, str]) -> ServerSpec:
 
 
 def _list_pd_addresses(instance: ServerSpec, options: Mapping[str, str]) -> tuple[str, ...]:
-    """Return the addresses by which a server knows its PD; none for a TiDB with a storage of its own."""
+    """Return a server's configured PD addresses. A TiDB server with embedded storage has none."""
     if instance.role is Role.PD:
         return tuple(dict.fromkeys((instance.dialled[0], *instance.aliases)))
     pd_option = _read_first(options, _PD_PLACES)
@@ -348,7 +354,7 @@ def _list_pd_addresses(instance: ServerSpec, options: Mapping[str, str]) -> tupl
 
 
 def _read_outputs(process: psutil.Process) -> dict[int, str]:
-    """Return the files and terminals behind the standard output and error, by their numbers. A pipe has no path."""
+    """Map stdout and stderr, by descriptor, to the files or terminals that they point to. Pipes are omitted."""
     if sys.platform != "linux":
         return {file.fd: file.path for file in process.open_files()}
     outputs = {}
@@ -362,7 +368,7 @@ def _read_outputs(process: psutil.Process) -> dict[int, str]:
 
 
 def _read_config(user: User, path: str) -> dict[str, str]:
-    """Return the values of a configuration file by their dotted keys; none of a file that cannot be read."""
+    """Return a config file's values by dotted key, or an empty dict if it cannot be read."""
 
     def flatten(table: Mapping[str, Any], prefix: str) -> dict[str, str]:
         values: dict[str, str] = {}
@@ -380,9 +386,9 @@ def _read_config(user: User, path: str) -> dict[str, str]:
 
 
 def complete_address(text: str, host: str, port: int) -> str:
-    """Return `host:port` of the first of several addresses, of a URL or of a bare port.
+    """Normalize an address list, a URL or a bare port to a single `host:port`.
 
-    `host` and `port` fill in what the text leaves out. A server that listens everywhere is dialled on the loopback.
+    `host` and `port` are defaults for missing parts. A wildcard host is replaced with the loopback address.
     """
     first = text.partition(",")[0].strip()
     if first.isdecimal():
@@ -395,7 +401,7 @@ def complete_address(text: str, host: str, port: int) -> str:
 
 
 def _find_playground(process: psutil.Process, folder: str) -> Playground | None:
-    """The folder of a playground's server is `data/TAG/tikv-0`."""
+    """Return the parent playground, if any. Its tag comes from the working directory, `data/TAG/tikv-0`."""
     parent = process.parent()
     if parent is None or not (match := _PLAYGROUND_PATTERN.fullmatch(name_program(parent.cmdline()))):
         return None

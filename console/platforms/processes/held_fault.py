@@ -1,4 +1,4 @@
-"""The base of faults that need root on a host. Each host gets its timer before the fault."""
+"""The base class for faults that need root on a host. A revert timer is set on each host before the fault starts."""
 
 from __future__ import annotations
 
@@ -30,9 +30,9 @@ from .tiup import TIMER_MARGIN_S
 
 
 class HostNeed(NamedTuple):
-    """Something that faults need of a host. Each text follows the name of the host in a message."""
+    """A host requirement, with messages that are written to follow the host's name."""
 
-    script: str  # succeeds if it is there
+    script: str  # succeeds if the requirement is met
     present: str
     missing: str
     remedy: str
@@ -64,7 +64,7 @@ HOST_NEEDS = {
         "install strace; the kernel must let root trace a process",
     ),
 }
-# `dissolve GROUP HOME` moves the processes of a control group and of those below it home, and removes them.
+# `dissolve GROUP HOME` moves all processes in the GROUP cgroup tree to HOME, then removes the tree.
 DISSOLVE_GROUP = """dissolve() {
   [ -d "$1" ] || return 0
   for pid in $(find "$1" -name cgroup.procs -exec cat {} +); do
@@ -76,22 +76,22 @@ DISSOLVE_GROUP = """dissolve() {
 
 
 class HostUndo(MarkedUndo):
-    """The plan of a fault that scripts apply on hosts."""
+    """The revert plan of a fault that is applied by scripts on hosts."""
 
-    seconds: int  # until the timer of each host reverts the fault
+    seconds: int  # delay until each host's timer reverts the fault
     hosts: list[str]
     pid: int
 
 
 class TimerPlan(HostUndo, closed=True):
-    """The part of a plan that all these faults have."""
+    """The revert plan keys common to all host faults."""
 
 
 HostUndoT = TypeVar("HostUndoT", bound=HostUndo)
 
 
 async def check_need(shell: Shell, need: str) -> Availability:
-    """Return whether a host has one of `HOST_NEEDS`. Raises PlatformError if it does not answer."""
+    """Check one of `HOST_NEEDS` on a host. Raises PlatformError if the host is unreachable."""
     requirement = HOST_NEEDS[need]
     try:
         await shell.run(f"{requirement.script} || exit 1", as_root=True)
@@ -109,7 +109,7 @@ async def check_need(shell: Shell, need: str) -> Availability:
 
 
 class HostFault(FaultKind[ProcessLab, HostUndoT]):
-    """A fault that scripts of root apply, show and undo on each of its hosts."""
+    """A fault that is applied, inspected and reverted by root scripts on each affected host."""
 
     ends_by_itself: ClassVar[bool] = True
     needs: tuple[str, ...] = ("root",)  # keys of `HOST_NEEDS`
@@ -121,31 +121,31 @@ class HostFault(FaultKind[ProcessLab, HostUndoT]):
         return Availability(ok=True)
 
     def plan_timer(self, target: InstanceFacts, spec: InjectionSpec) -> TimerPlan:
-        """Return the part of a plan that all these faults have."""
+        """Return the revert plan keys common to all host faults."""
         seconds = int(spec.duration_s) + TIMER_MARGIN_S
         return {**build_undo(target), "id": spec.id, "seconds": seconds, "hosts": [target.host], "pid": target.pid}
 
     @abstractmethod
     async def apply_on(self, shell: Shell, undo: HostUndoT) -> None:
-        """Apply the part of one host."""
+        """Apply the fault on one host."""
 
     @abstractmethod
     def build_undoing(self, undo: HostUndoT) -> str:
-        """Return the script that removes the fault from a host, if it is there."""
+        """Return an idempotent script that removes the fault from a host."""
 
     @abstractmethod
     def build_showing(self, undo: HostUndoT) -> str:
-        """Return the script that prints something while a host has the fault."""
+        """Return a script that produces output only while the fault is present on a host."""
 
     def build_helper(self, undo: HostUndoT) -> str:
-        """Return a command that has to run on the host for as long as the fault."""
+        """Return a command that must keep running on the host during the fault, or an empty string."""
         return ""
 
     async def apply(self, lab: ProcessLab, undo: HostUndoT) -> None:
         await require_same_process(lab, undo)
         shells = _list_shells(lab, undo)
         undo_script = self.build_undoing(undo)
-        # Every host has its timer before any has the fault, so a console that dies in between leaves nothing.
+        # Set all timers before applying anything, so that the fault is reverted even if the console dies midway.
         for shell in shells:
             await shell.arm_timer(
                 undo["id"], undo["seconds"], undo_script, as_root=True, helper=self.build_helper(undo)
@@ -171,12 +171,12 @@ class HostFault(FaultKind[ProcessLab, HostUndoT]):
         shells = _list_shells(lab, undo)
         undo_script = self.build_undoing(undo)
         reverts = (shell.cancel_timer(undo["id"], as_root=True, undo=undo_script) for shell in shells)
-        for result in await asyncio.gather(*reverts, return_exceptions=True):  # a silent host keeps no other waiting
+        for result in await asyncio.gather(*reverts, return_exceptions=True):  # one hung host must not block the rest
             if result is not None:
                 raise result
 
     async def start_ended(self, lab: ProcessLab, undo: HostUndoT) -> None:
-        """Start a target that the fault has ended. Its plan has to include that of `ProcessLab.plan_signal`."""
+        """Restart a target that exited during the fault. The plan must include `ProcessLab.plan_signal`'s keys."""
         of_signal = cast("SignalUndo", {**undo, "ends_process": True})
         lab.recall_server(of_signal, will_start=True)
         await lab.start(undo["container"])
@@ -195,7 +195,7 @@ def _list_shells(lab: ProcessLab, undo: HostUndo) -> list[Shell]:
 
 
 async def require_same_process(lab: ProcessLab, undo: InstanceUndo) -> None:
-    """Raise PlatformError unless the process that was chosen still runs."""
+    """Raise PlatformError unless the selected process is still running."""
     facts = await lab.inspect_instance(undo["container"])
     if facts is None or not facts.running or facts.started_at != undo["started_at"]:
         raise PlatformError(f"the selected {undo['name']} process has exited")

@@ -1,4 +1,4 @@
-"""The present servers of a `tiup cluster`: `meta.yaml` as it changes, corrected by what PD and the hosts say."""
+"""Tracks the servers of a `tiup cluster` deployment, reconciling `meta.yaml` with PD and the hosts."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from .topology import DeployedServer, read_topology
 
 
 class Inventory:
-    """Follows the servers of one deployment through scale-out and scale-in. Raises PlatformError."""
+    """Tracks the servers of one deployment through scale-out and scale-in. Raises PlatformError."""
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
@@ -32,22 +32,22 @@ class Inventory:
         self._file_failure = ""  # why a changed `meta.yaml` could not be read
         self.deployment = read_topology(folder)
         self.shells: dict[str, Shell] = {}  # by host
-        self._open_addresses: dict[str, str] = {}  # by id, the one of a server's `status_choices` that is open
-        self._closed_addresses: tuple[str, ...] = ()  # those of the first server that runs, and has none open
-        self._ended_ids: set[str] = set()  # the ids of the servers whose unit has no process
-        self._unstarted_ids: set[str] = set()  # TiUP lists a new server in the file before it starts its unit
-        self._departed_ids: set[str] = set()  # PD has taken them out, and the file still lists them
+        self._open_addresses: dict[str, str] = {}  # the reachable entry of `status_choices`, by server ID
+        self._closed_addresses: tuple[str, ...] = ()  # the addresses tried for the first unreachable running server
+        self._ended_ids: set[str] = set()  # servers whose unit has no process
+        self._unstarted_ids: set[str] = set()  # TiUP adds a server to the file before starting its unit
+        self._departed_ids: set[str] = set()  # removed from PD but still listed in the file
         self._departures_read_at = -math.inf
         self._add_shells()
 
     def get_server(self, server_id: str) -> DeployedServer:
-        """Return a row of the file, also of a server that has left the cluster. Raises PlatformError."""
+        """Return a server's `meta.yaml` entry, even if it has left the cluster. Raises PlatformError."""
         if server_id not in self.deployment.servers:
             raise PlatformError(f"server {server_id} not found", 404)
         return self.deployment.servers[server_id]
 
     def get_instance(self, server_id: str) -> ServerSpec:
-        """Return a server with the addresses at which this machine reaches it. Raises PlatformError."""
+        """Return a server with addresses that are reachable from this machine. Raises PlatformError."""
         instance = self.get_server(server_id).instance
         status = self._open_addresses.get(server_id, instance.status)
         if status == instance.status:
@@ -55,21 +55,21 @@ class Inventory:
         return replace(instance, status=status, listening=move_to_host(instance.dialled[0], get_host(status)))
 
     def is_present(self, server_id: str) -> bool:
-        """Return whether a server is part of the cluster now."""
+        """Return whether a server is currently part of the cluster."""
         is_absent = server_id in self._departed_ids or server_id in self._unstarted_ids
         return server_id in self.deployment.servers and not is_absent
 
     def list_present(self) -> list[ServerSpec]:
-        """Return the servers that are part of the cluster now."""
+        """Return the servers that are currently part of the cluster."""
         return [self.get_instance(server_id) for server_id in self.deployment.servers if self.is_present(server_id)]
 
     def list_hosts(self) -> tuple[str, ...]:
-        """Return the hosts to look at. One whose servers have all left may be switched off for good."""
+        """Return the hosts to monitor. Hosts with only removed servers are skipped, as they may be decommissioned."""
         rows = self.deployment.servers.items()
         return tuple(dict.fromkeys(row.instance.host for server_id, row in rows if server_id not in self._departed_ids))
 
     def list_notes(self) -> list[str]:
-        """Return a message for each difference between the file and the servers that are watched."""
+        """Return a message for each difference between `meta.yaml` and the monitored servers."""
         notes = []
         if unwatched_roles := self.deployment.unwatched:
             notes.append(f"unmonitored servers in meta.yaml: {'; '.join(unwatched_roles)}")
@@ -91,7 +91,7 @@ class Inventory:
         return join_words([row.instance.name for key, row in self.deployment.servers.items() if key in server_ids])
 
     async def reload_if_changed(self) -> None:
-        """Read `meta.yaml` again if it has changed. A file that cannot be read leaves the servers as they were."""
+        """Reload `meta.yaml` if it has changed. If it cannot be read, keep the previous server list."""
         version = await asyncio.to_thread(self._read_file_version)
         if version == self._file_version:
             return
@@ -109,18 +109,18 @@ class Inventory:
         self._file_version = version
 
     async def note_units(self, is_running_by_id: Mapping[str, bool]) -> None:
-        """Take note of which units of a host have a process, and find out where those can be reached."""
+        """Record which units on a host are running, and find a reachable address for each."""
         running = {server_id for server_id, is_running in is_running_by_id.items() if is_running}
         await asyncio.gather(*map(self._find_status_address, running))
         self._ended_ids = (self._ended_ids | is_running_by_id.keys()) - running
         self._unstarted_ids -= running
 
     async def follow_departures(self, pd: PdClient) -> None:
-        """Ask PD, at intervals, whether the servers that are scaled in or do not run are still its own."""
+        """Periodically check whether scaled-in or stopped servers are still members according to PD."""
         rows = self.deployment.servers
         scaled_in = {server_id for server_id, row in rows.items() if row.is_offline}
         unverified_ids = (scaled_in | self._ended_ids | self._departed_ids) & rows.keys()
-        if self._departures_read_at == -math.inf:  # the unit of a tombstone may still run
+        if self._departures_read_at == -math.inf:  # a tombstone store's unit may still be running
             unverified_ids |= {server_id for server_id, row in rows.items() if row.instance.role is Role.STORE}
         is_due = time.monotonic() - self._departures_read_at >= membership.DEPARTURE_PERIOD_S
         if not unverified_ids or not is_due or not self._open_addresses:
@@ -129,7 +129,7 @@ class Inventory:
         members = [
             server for server in self.list_present() if server.role is Role.PD and server.id not in unverified_ids
         ]
-        # PD removes its tombstones after a time, so one that was seen stays out until PD lists its address again.
+        # PD eventually deletes tombstones, so a removed store stays removed until PD lists its address again.
         listed_by_pd = await membership.read_membership(
             pd, members, [self.get_instance(server_id) for server_id in unverified_ids], scaled_in | self._departed_ids
         )
@@ -138,12 +138,12 @@ class Inventory:
         ) & self.deployment.servers.keys()
 
     async def _find_status_address(self, server_id: str) -> None:
-        """Find out at which of its addresses this machine reaches a server, such as `host` or `manage_host`."""
+        """Find which of a server's addresses, such as `host` or `manage_host`, is reachable from this machine."""
         server = self.deployment.servers.get(server_id)
         if server is None or self._open_addresses.get(server_id) in server.status_choices:
             return
         choices = server.status_choices
-        if len(choices) == 1 and self._open_addresses:  # there is nothing to choose, and the cluster is in reach
+        if len(choices) == 1 and self._open_addresses:  # only one choice, and the cluster is known to be reachable
             return
         if address := await find_open(choices):
             self._open_addresses[server_id] = address
@@ -158,7 +158,7 @@ class Inventory:
         return status.st_ino, status.st_mtime_ns, status.st_size
 
     def _add_shells(self) -> None:
-        """Give each new host a shell. That of a host that has left stays: a fault may have to be reverted there."""
+        """Create a shell for each new host. Shells of removed hosts are kept, since a revert may still need them."""
         key = self.folder / "ssh" / "id_rsa"
         for server in self.deployment.servers.values():
             host = server.instance.host

@@ -1,4 +1,4 @@
-"""The part of a lab that is the same for processes of this machine and of other hosts: consent, facts, logs."""
+"""`ProcessLab`, the base class for local and remote bare-process labs. It handles consent, facts and logs."""
 
 from __future__ import annotations
 
@@ -39,10 +39,10 @@ from .log_files import FileEnd, LogFiles, read_local_end, read_remote_end
 from .shell import Shell
 from .users import User, open_as
 
-CLUSTER_FOLDER = "clusters"  # in the data folder
+CLUSTER_FOLDER = "clusters"  # relative to the data directory
 MAX_LOG_BYTES = 500_000
 DEVICE_PATTERN = re.compile(r"\d+:\d+", re.ASCII)
-# Prints `NAME=VALUE` for the limits of the process $pid, in both versions of control groups.
+# Prints `NAME=VALUE` lines for the limits of process $pid, on cgroup v1 or v2.
 SHOW_LIMITS = """show() { for f; do if [ -r "$group/$f" ] && read -r v <"$group/$f"; then echo "$f=$v"; fi; done; }
 find_group $pid cpu; show cpu.max cpu.cfs_quota_us cpu.cfs_period_us
 if [ -r "$group/cpu.stat" ]; then while read -r k v; do echo "$k=$v"; done <"$group/cpu.stat"; fi
@@ -51,28 +51,28 @@ find_group $pid memory; show memory.max memory.limit_in_bytes; printf 'memory_gr
 
 
 class ProcessLab(Lab, ProcessControl):
-    """One cluster of bare processes.
+    """A cluster of bare processes.
 
-    Faults are allowed only once the operator's consent to its cluster id is on disk: nothing else tells it from a
-    production cluster.
+    Bare processes have no labels that could mark them as a test cluster. Faults are therefore allowed only after
+    `chaos-console allow` has recorded consent for the cluster ID.
     """
 
     platform = "processes"
-    option: str  # names it on a command line
-    id_failure = "no PD member is running"  # why PD has not told the cluster id, with the remedy
+    option: str  # the command line option that selects this lab
+    id_failure = "no PD member is running"  # why the cluster ID is unknown, and how to fix that
     shells: Mapping[str, Shell]  # by host
-    needs_root = False  # to signal and start its servers
-    sees_all_users = False  # `allow` looks beyond the users of an earlier consent
-    here = ""  # the host that `at_host` chose
+    needs_root = False  # whether signaling and starting servers requires root
+    sees_all_users = False  # set by `allow` to include users not covered by an earlier consent
+    here = ""  # the host selected by `at_host`
 
     @cached_property
     def log_files(self) -> LogFiles:
-        """The files in which the servers leave their crash logs."""
+        """The reader for the servers' crash logs."""
         return LogFiles(self._read_file_end, self.get_instance)
 
     @abstractmethod
     def find_local_user(self, instance: ServerSpec) -> User | None:
-        """Return the user of a server on this machine; None on another host, where the login is that user."""
+        """Return the user of a local server. Returns None for a remote server, which runs as the SSH user."""
 
     async def _read_file_end(self, instance: ServerSpec, path: str, offset: int, max_bytes: int) -> FileEnd | None:
         if user := self.find_local_user(instance):
@@ -80,7 +80,7 @@ class ProcessLab(Lab, ProcessControl):
         return await read_remote_end(self.get_shell(instance.host), path, offset, max_bytes)
 
     async def find_data_device(self, instance: ServerSpec) -> str:
-        """Return `MAJOR:MINOR` of the device with a server's data; empty if it is not known. Raises PlatformError."""
+        """Return `MAJOR:MINOR` of a server's data device, or an empty string if unknown. Raises PlatformError."""
         if user := self.find_local_user(instance):
             return await asyncio.to_thread(_read_device, user, instance.data or ".")
         script = f"findmnt -rno MAJ:MIN -T {quote(instance.data or '.')} | tail -n 1"
@@ -110,20 +110,20 @@ class ProcessLab(Lab, ProcessControl):
 
     @abstractmethod
     def get_instance(self, container: str) -> ServerSpec:
-        """Return a server by its id. Raises PlatformError."""
+        """Return a server by ID. Raises PlatformError."""
 
     @abstractmethod
     async def plan_signal(self, target: InstanceFacts, spec: InjectionSpec, *, ends_process: bool) -> SignalPlan:
-        """Return what the revert of a pause or an end needs. Raises PlatformError if it could not be reverted."""
+        """Return the data needed to revert a pause or termination. Raises PlatformError if it could not be reverted."""
 
     async def begin_signal(self, undo: SignalUndo) -> None:
-        """Prepare a pause or an end."""
+        """Run before a process is paused or terminated."""
 
     async def end_signal(self, undo: SignalUndo) -> None:
-        """Clear up after the revert of a pause or an end."""
+        """Clean up after a pause or termination has been reverted."""
 
     def recall_server(self, undo: ReturnPlan, *, will_start: bool = False) -> None:
-        """Learn of the target of a revert from the journal."""
+        """Load the target of a revert from its journaled plan."""
 
     def get_shell(self, host: str) -> Shell:
         """Return the shell of a host. Raises PlatformError."""
@@ -133,7 +133,7 @@ class ProcessLab(Lab, ProcessControl):
 
     @property
     def missing_permission(self) -> str:  # type: ignore[override] # it names this very cluster
-        """The reason why nothing may be injected, with the remedy."""
+        """The reason why faults are not allowed, and how to allow them."""
         if not self.cluster_id:
             return f"consent requires the cluster ID, which is unknown: {self.id_failure}"
         return f"faults are not allowed in this cluster; `chaos-console allow {self.option}` allows them"
@@ -148,14 +148,14 @@ class ProcessLab(Lab, ProcessControl):
         return get_cluster_folder() / f"{self.cluster_id}.allowed"
 
     def read_allowed_users(self) -> frozenset[int] | None:
-        """Return the users whose processes the consent covers; None without a consent, or with one that names none."""
+        """Return the UIDs that the consent covers, or None if there is no consent or it lists no users."""
         users = self._read_consent().get("users")
         return frozenset(user for user in users if isinstance(user, int)) if isinstance(users, list) else None
 
     def limit_consent(self, users: Iterable[int]) -> None:
-        """Write the users into a consent that names none, as that of an earlier version."""
+        """Add the user list to a consent record that lacks one, such as a record from an earlier version."""
         if consent := self._read_consent():
-            with contextlib.suppress(OSError):  # nothing is injected while the data folder cannot be written
+            with contextlib.suppress(OSError):  # injection is blocked anyway if the directory is not writable
                 write_whole(self._consent_path, json.dumps({**consent, "users": sorted(users)}).encode())
 
     def _read_consent(self) -> Mapping[str, Any]:
@@ -165,18 +165,18 @@ class ProcessLab(Lab, ProcessControl):
             return {}
 
     async def list_anew(self) -> list[InstanceFacts]:
-        """Return the servers that can be reached, by no earlier search. Raises PlatformError."""
+        """Return the reachable servers from a fresh search, ignoring cached results. Raises PlatformError."""
         return await self.list_reachable()
 
     async def wait_for_cluster_id(self) -> None:
-        """Give a PD that is starting or busy some time to tell the cluster id."""
+        """Wait briefly for a starting or busy PD to report the cluster ID."""
 
     def list_notes(self) -> list[str]:
-        """Return what the operator should know of the list of servers, such as those that are not on it."""
+        """Return notices about the server list, such as servers that are not monitored."""
         return []
 
     def list_users(self) -> list[User]:
-        """Return the users of the servers on this machine, if any process here could pass for one of them."""
+        """Return the users that run local servers, for labs in which any local process could pose as a server."""
         return []
 
     def set_allowed(self, is_allowed: bool, actor: str) -> None:
@@ -189,7 +189,7 @@ class ProcessLab(Lab, ProcessControl):
         write_whole(self._consent_path, json.dumps(consent).encode())
 
     def build_labels(self) -> dict[str, str]:
-        """Return the consent as the label that the guard reads."""
+        """Return the allow label for the guard if consent has been given."""
         return {ALLOW_LABEL: "true"} if self.is_allowed else {}
 
     def describe_start(self) -> str:
@@ -199,9 +199,9 @@ class ProcessLab(Lab, ProcessControl):
         return "; ".join(notes)
 
     def build_facts(self, instance: ServerSpec, **state: Any) -> InstanceFacts:
-        """Return the facts of a server whose process has this state."""
+        """Build a server's `InstanceFacts`, with `state` supplying the process fields."""
         host, port = split_address(instance.status)
-        # PD may know a server on the loopback by that name.
+        # PD may know a loopback server as `localhost`.
         by_name = [a.replace(LOOPBACK_HOST, "localhost") for a in instance.addresses if LOOPBACK_HOST in a]
         facts = InstanceFacts(
             instance.id,
@@ -218,7 +218,7 @@ class ProcessLab(Lab, ProcessControl):
         return replace(facts, **state)
 
     async def open_port(self, container: InstanceFacts, port: int) -> tuple[str, int]:
-        """A server has one port for its clients, whatever its number."""
+        """Return the server's client address. `port` is only used if that address has no port."""
         instance = self.get_instance(container.id)
         host, own_port = split_address(instance.listening or instance.dialled[0])
         return host, own_port or port
@@ -239,12 +239,12 @@ class ProcessLab(Lab, ProcessControl):
 
 
 def get_cluster_folder() -> Path:
-    """Return the folder with what is known of each cluster, by PD's cluster id."""
+    """Return the directory that holds per-cluster state files, which are named by cluster ID."""
     return get_state_dir() / CLUSTER_FOLDER
 
 
 def write_whole(path: Path, content: bytes) -> None:
-    """Replace a file that only its owner reads; a reader sees the old or the new one. Raises OSError."""
+    """Atomically replace a file, with owner-only permissions. Raises OSError."""
     get_state_dir().mkdir(0o700, parents=True, exist_ok=True)
     path.parent.mkdir(0o700, exist_ok=True)
     draft = path.with_name(f"{path.name}.{time.monotonic_ns()}")
@@ -264,9 +264,9 @@ def _read_device(user: User, path: str) -> str:
 
 
 def parse_blocks(text: str) -> list[dict[str, str]]:
-    """Return the `NAME=VALUE` lines of a script's output; a line `#` ends a block.
+    """Parse a script's output into blocks of `NAME=VALUE` lines. A line containing only `#` ends a block.
 
-    Only a line feed ends a line, since a value from outside may hold any other character.
+    Lines are split on line feeds only, because untrusted values may contain any other character.
     """
     blocks: list[dict[str, str]] = [{}]
     for line in text.split("\n"):
@@ -279,7 +279,7 @@ def parse_blocks(text: str) -> list[dict[str, str]]:
 
 
 def read_limits(properties: Mapping[str, str]) -> dict[str, int]:
-    """Return the limits that `SHOW_LIMITS` has printed, by the names that a flight record has; 0 is none."""
+    """Convert `SHOW_LIMITS` output to the limit names used in recordings. 0 means unlimited."""
     quota, _, period = properties.get("cpu.max", "").partition(" ")
     memory = parse_int(properties.get("memory.max") or properties.get("memory.limit_in_bytes")) or 0
     return {
@@ -290,8 +290,8 @@ def read_limits(properties: Mapping[str, str]) -> dict[str, int]:
 
 
 def emit_usage(sink: SourceSink, name: str, cpu_s: float, memory: int, properties: Mapping[str, str]) -> None:
-    """Emit the CPU time and the memory of a process, with what `SHOW_LIMITS` has printed."""
-    throttled_us = parse_int(properties.get("throttled_usec")) or 0  # of version 2; version 1 counts nanoseconds
+    """Emit a process's CPU time and memory usage, along with the counters from `SHOW_LIMITS`."""
+    throttled_us = parse_int(properties.get("throttled_usec")) or 0  # cgroup v2; v1 reports nanoseconds
     throttled_ns = parse_int(properties.get("throttled_time")) or 1000 * throttled_us
     counters = {
         "cpu_total_ns": int(cpu_s * 1e9),

@@ -1,4 +1,4 @@
-"""Starts a server of this machine again as it was, and finds out before its end whether that will work."""
+"""Restarts a local server with its original settings, and checks in advance whether that is possible."""
 
 from __future__ import annotations
 
@@ -26,19 +26,19 @@ from .users import run_as
 _PR_SET_NO_NEW_PRIVS = 38
 _FILE_OPTIONS = ("config", "C", "config-file", "cacert", "cert", "key")
 _NAMESPACES = ("mnt", "user")
-# Both scripts begin so. A command keeps its first word if that still names the program, as a link to it does.
+# The common start of both scripts. The original argv[0] is kept if it still resolves to the same executable.
 _ENTER_FOLDER = """folder=$1 program=$2 output=$3 errors=$4 playground=$5 named=$6; shift 6
 refuse() { printf '%s\\n' "$1" >&2; exit 1; }
 cd -P -- "$folder" 2>/dev/null || refuse "its working directory $folder no longer exists"
 [ "$named" -ef "$program" ] || named=$program
 [ -f "$named" -a -x "$named" ] || refuse "$named no longer exists"
 """
-# The further arguments are the files that it reads at its start.
+# A dry run of the start. The remaining arguments are the files that the server reads at startup.
 _REHEARSE = f"""{_ENTER_FOLDER}for file; do [ -r "$file" ] || refuse "it can no longer read $file"; done
 for file in "$output" "$errors"; do
   [ ! -f "$file" -o -w "$file" ] || refuse "its user cannot open the output file $file"
 done"""
-# Prints the pid. A playground does not know that process, so this script ends it with the playground.
+# Starts the server and prints its PID. The playground does not track it, so this kills it when the playground exits.
 _START = f"""{_ENTER_FOLDER}true 2>/dev/null >>"$output" || output=/dev/null
 true 2>/dev/null >>"$errors" || errors=/dev/null
 server=$( ( "$named" "$@" >>"$output" 2>>"$errors" & server=$!; echo $server; exec >/dev/null 2>&1
@@ -47,9 +47,9 @@ echo $server"""
 
 
 def check_start(server: LocalServer) -> None:
-    """Raise PlatformError with the reason unless a server that still runs could be started again as it is.
+    """Raise PlatformError if a running server could not be restarted with the same settings.
 
-    A script is run with all its settings, so that the system itself says what the console may not give it.
+    This runs a test script with all of the server's settings, so that the OS reports any that cannot be applied.
     """
     if reason := next(_list_obstacles(server), None):
         raise PlatformError(reason)
@@ -58,14 +58,14 @@ def check_start(server: LocalServer) -> None:
 
 
 def start_again(server: LocalServer) -> LocalServer:
-    """Start a server, and return it with its new process. Raises PlatformError."""
+    """Start a server, and return an updated `LocalServer` with the new process. Raises PlatformError."""
     if not server.is_command_whole:
         raise PlatformError("its command contains a secret that was not saved")
     pid = _run_like(server, _START, server.command[1:], joins_groups=True)
     try:
         process = psutil.Process(int(pid))
         identity = discovery.identify_process(process)
-        # The user can make the script print any number, and root would signal that process.
+        # The server's user could make the script print any PID, which root would later signal.
         if process.uids().real != server.owner.uid:
             raise PlatformError("the returned PID belongs to another user")
         return replace(server, process=identity, started_at=discovery.format_start(process), is_child=False)
@@ -78,7 +78,7 @@ def _run_like(
 ) -> str:
     playground = str(server.playground.process.pid) if server.playground else ""
     errors = server.output or os.devnull
-    is_of_old_roster = server.standard_output is None  # which knew one file for both
+    is_of_old_roster = server.standard_output is None  # old rosters used one file for stdout and stderr
     output = errors if is_of_old_roster else (server.standard_output or os.devnull)
     program_name = server.command[0]
     arguments = [
@@ -99,10 +99,10 @@ def _run_like(
 
 
 def _apply_settings(settings: ProcessSettings, libc: ctypes.CDLL, *, joins_groups: bool) -> None:
-    """Give this child process the settings of a server. Raises OSError with the one that it cannot have."""
+    """Apply a server's settings to the current child process. Raises OSError naming a setting that fails."""
     groups = settings.control_groups if joins_groups else ()
     for group in groups:
-        with contextlib.suppress(OSError):  # `check_start` has refused a group whose loss would lift a limit
+        with contextlib.suppress(OSError):  # `check_start` already verified that no limit would be lost
             Path(group, "cgroup.procs").write_text(str(os.getpid()))
     os.umask(settings.umask)
     with _naming(f"its niceness of {settings.niceness}"):
@@ -131,7 +131,7 @@ def _naming(setting: str) -> Iterator[None]:
 
 
 def _list_obstacles(server: LocalServer) -> Iterator[str]:
-    """Yield what the process has that no new one can be given."""
+    """Yield the reasons why the process could not be recreated identically."""
     pid = server.process.pid
     try:
         process = psutil.Process(pid)
@@ -184,7 +184,7 @@ def _has_other_capabilities(status: Mapping[str, str], own_status: Mapping[str, 
         return True
     if uid == 0:
         return status["CapEff"] != own_status["CapEff"]
-    # The capabilities of its program's file come back with it; ambient ones are inherited.
+    # File capabilities are restored on exec, but ambient capabilities must be inherited.
     inherited_capabilities = "0" if os.geteuid() == 0 else own_status.get("CapAmb", "0")
     return bool(int(status.get("CapAmb", "0"), 16) & ~int(inherited_capabilities, 16))
 

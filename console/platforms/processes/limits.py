@@ -1,4 +1,4 @@
-"""Limits of one process by control groups of either version: CPU time, memory, and the rate of writes."""
+"""Faults that limit the CPU time, memory or write rate of one process, using cgroup v1 or v2."""
 
 from __future__ import annotations
 
@@ -24,24 +24,24 @@ DEFAULT_PERIOD_US = 100_000
 
 
 class _LimitFile(NamedTuple):
-    """The place of a limit in one version of control groups."""
+    """The controller and file name of a limit in one cgroup version."""
 
     controller: str
     name: str
 
 
 class _LimitFiles(NamedTuple):
-    """The places of a limit in both versions."""
+    """The files of a limit in cgroup v1 and v2."""
 
     v1: _LimitFile
     v2: _LimitFile
 
 
 class _LimitText(NamedTuple):
-    """The texts for the file of a limit."""
+    """The values to write to a limit file."""
 
     limit: str
-    no_limit: str = ""  # lifts it, where a file without a limit is empty
+    no_limit: str = ""  # removes the limit; needed for files that are empty when unlimited
 
 
 _LIMIT_FILES = {
@@ -51,11 +51,11 @@ _LIMIT_FILES = {
         _LimitFile("blkio", "blkio.throttle.write_bps_device"), _LimitFile("io", "io.max")
     ),
 }
-# The properties by which systemd sets the same limits.
+# The systemd properties that set the same limits.
 _UNIT_PROPERTIES = {FaultWord.CPU: "CPUQuota", FaultWord.DISK_SLOW: "IOWriteBandwidthMax"}
 _LIMIT_PATTERN = re.compile(r"[\w:= -]*", re.ASCII)
-# A limit is for a whole disk, and not for one of its partitions. `giver` is the nearest group above that hands the
-# controller down: in version 2 a group with processes does not.
+# I/O limits apply to a whole disk, not a partition. `giver` is the nearest ancestor cgroup that enables the controller
+# for its children, which a v2 cgroup with processes cannot do.
 _READ_GROUP = """say() {{ printf '%s=%s\\n' "$1" "$2"; }}
 find_group {pid:d} {old}; file={old_file}
 if [ "$root" = $unified ]; then file={new_file}; say version 2; giver=$group
@@ -72,23 +72,23 @@ disk={device}; block=/sys/dev/block/$disk
 
 
 class LimitUndo(HostUndo, ReturnPlan):
-    """The plan of a limit. One of memory may end the process, and so also says how that comes back."""
+    """The revert plan of a limit. A memory limit may kill the process, so its plan also includes restart data."""
 
-    home: str  # the control group that the process was in
-    group: str  # the control group that gets the limit
-    file: str  # of that group
-    limit: str  # the text for that file
-    before: str  # its former text
+    home: str  # the process's original cgroup
+    group: str  # the cgroup that the limit is applied to
+    file: str  # the limit file in that cgroup
+    limit: str  # the value to write
+    before: str  # the original value
     unit: NotRequired[str]  # the service, if systemd sets the limit
-    property: NotRequired[str]  # of that service
-    setting: NotRequired[str]  # of that property
+    property: NotRequired[str]  # the systemd property to set
+    setting: NotRequired[str]  # the value of that property
 
 
 class Limit(HostFault[LimitUndo]):
-    """Limits the CPU time, the memory or the writes of one process.
+    """Limits the CPU time, memory or write rate of one process.
 
-    A process that is alone in its control group gets the limit there. Another is moved to a group of its own. Where
-    the controller is not enabled for a service, systemd enables it and sets the limit.
+    If the process is alone in its cgroup, the limit is set there. Otherwise, the process is moved to a new cgroup. If
+    the controller is not enabled for a systemd service, the limit is set through systemd, which enables it.
     """
 
     slows_store: ClassVar[bool] = True
@@ -118,7 +118,7 @@ class Limit(HostFault[LimitUndo]):
             "limit": text.limit,
             "before": group_output.get("before") or text.no_limit,
         }
-        if word is FaultWord.MEMORY:  # the limit may end the process
+        if word is FaultWord.MEMORY:  # the limit may kill the process
             plan = {**plan, **await lab.plan_signal(target, spec, ends_process=True)}
         if is_alone:
             return plan
@@ -146,7 +146,7 @@ class Limit(HostFault[LimitUndo]):
 
     def build_undoing(self, undo: LimitUndo) -> str:
         if "unit" in undo:
-            # systemd keeps even an empty setting as a file until the next boot.
+            # systemd keeps a drop-in file until the next boot, even for an empty setting.
             drop_in_folder = quote(f"/run/systemd/system.control/{undo['unit']}.d")
             remove_script = (
                 f"rm -f {drop_in_folder}/50-{quote(undo['property'])}.conf; rmdir {drop_in_folder} 2>/dev/null || :"
@@ -154,11 +154,11 @@ class Limit(HostFault[LimitUndo]):
             return f"{_format_property(undo, '')}\n{remove_script}\nsystemctl daemon-reload"
         if undo["group"] == undo["home"]:
             return f"[ ! -e {_quote_file(undo)} ] || printf '%s\\n' {quote(undo['before'])} >{_quote_file(undo)}"
-        home = f'home={quote(undo["home"])}; while [ ! -d "$home" ]; do home=${{home%/*}}; done'  # it may have ended
+        home = f'home={quote(undo["home"])}; while [ ! -d "$home" ]; do home=${{home%/*}}; done'  # it may be gone
         return f'{DISSOLVE_GROUP}{home}\ndissolve {quote(undo["group"])} "$home"'
 
     def build_showing(self, undo: LimitUndo) -> str:
-        _, _, value = undo["limit"].rpartition("=")  # `io.max` shows the other rates between the disk and this one
+        _, _, value = undo["limit"].rpartition("=")  # `io.max` lists other rates between the device and this value
         return f"grep -sw -- {quote(value)} {_quote_file(undo)} || :"
 
     async def check_effect(self, lab: ProcessLab, undo: LimitUndo) -> str:
@@ -197,7 +197,7 @@ async def _read_group(lab: ProcessLab, target: InstanceFacts, word: FaultWord) -
 def _plan_unit_limit(
     plan: LimitUndo, word: FaultWord, spec: InjectionSpec, properties: dict[str, str]
 ) -> LimitUndo | None:
-    """Return the plan for a service of the system that has only this process and no such limit; None for any other."""
+    """Plan a limit through systemd if the process is alone in a system service. Otherwise, return None."""
     unit = find_unit(properties["group"])
     if unit is None or unit.manager_uid is not None or "systemd" not in properties or "known" not in properties:
         return None
@@ -208,7 +208,7 @@ def _plan_unit_limit(
     ):
         return None
     if word is FaultWord.CPU:
-        percent = max(1, round(spec.params["percent"]))  # old versions take no fraction
+        percent = max(1, round(spec.params["percent"]))  # older systemd versions only accept integers
         setting = f"{percent}%"
         limit = f"{percent * DEFAULT_PERIOD_US // 100} {DEFAULT_PERIOD_US}"
     else:
@@ -237,7 +237,7 @@ def _format_limit(
     word: FaultWord, spec: InjectionSpec, properties: dict[str, str], *, is_v2: bool, is_alone: bool
 ) -> _LimitText:
     if word is FaultWord.CPU:
-        own_period = parse_int(properties.get("period")) if is_alone else None  # a new group has the default
+        own_period = parse_int(properties.get("period")) if is_alone else None  # a new cgroup has the default
         period = own_period or DEFAULT_PERIOD_US
         quota = int(period * spec.params["percent"] / 100)
         return _LimitText(f"{quota} {period}" if is_v2 else str(quota))

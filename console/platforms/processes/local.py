@@ -1,4 +1,4 @@
-"""A cluster whose processes run on this machine: from a playground, under a supervisor, or started by hand."""
+"""`LocalLab`, a cluster of processes on this machine, started by a playground, a supervisor or manually."""
 
 from __future__ import annotations
 
@@ -40,31 +40,31 @@ from .shell import DEADLINE_S, Shell
 from .supervisors import SYSTEMD, Supervisor
 from .users import User, run_as
 
-SIGNAL_POLL_S = 0.02  # between two looks at a process that was sent a signal
-SEARCH_PERIOD_S = 5.0  # between two searches for new processes
-URGENT_SEARCH_PERIOD_S = 0.5  # the same while a server is dead
+SIGNAL_POLL_S = 0.02  # polling interval after sending a signal
+SEARCH_PERIOD_S = 5.0  # interval between searches for new processes
+URGENT_SEARCH_PERIOD_S = 0.5  # search interval while a server is down
 
 
 @dataclasses.dataclass
 class _ProcessLife:
-    """The facts about one process that its state does not tell."""
+    """Tracks one process's limits and how it exited, which its current state does not show."""
 
     log: ShutdownLog
     exit_status: ExitStatus
     limits: dict[str, int] = dataclasses.field(default_factory=dict)
     oom_kills: OomCounter = dataclasses.field(default_factory=OomCounter)
-    is_oom_killed: bool | None = None  # None while it runs
-    exit_code: int | None = None  # also None if the system has not told it
+    is_oom_killed: bool | None = None  # None while the process is running
+    exit_code: int | None = None  # also None if the OS did not report it
 
     def note_end(self) -> None:
-        """Find out how the process has ended."""
+        """Record the exit code, and whether the process was OOM-killed."""
         self.exit_code = self.exit_status.read_code()
         may_be_killed = self.exit_code in (None, SIGNAL_BASE + signal.SIGKILL) and not self.log.was_asked
         self.is_oom_killed = may_be_killed and self.oom_kills.has_risen()
         self.close()
 
     def add_end(self, facts: InstanceFacts) -> InstanceFacts:
-        """Return the facts with the end of the process."""
+        """Return `facts` updated with how the process exited."""
         was_asked = self.log.was_asked
         facts = replace(facts, state="exited", running=False, stopping=was_asked, oom=bool(self.is_oom_killed))
         if self.exit_code is None:
@@ -72,13 +72,13 @@ class _ProcessLife:
         return replace(facts, exit_code=self.exit_code)
 
     def close(self) -> None:
-        """Close the descriptors."""
+        """Close the file descriptors."""
         self.log.close()
         self.exit_status.close()
 
 
 class LocalLab(lab.ProcessLab):
-    """The processes of this machine that belong to one cluster id."""
+    """The local processes that belong to one cluster ID."""
 
     def __init__(self, cluster_id: str, project: str, tls: TlsAccess) -> None:
         super().__init__(f"local/{cluster_id}", LOCAL_SCHEME + cluster_id, project, tls)
@@ -87,13 +87,13 @@ class LocalLab(lab.ProcessLab):
         self.option = "--local" if project == "local" else f"--local {project}"
         self._inventory = LocalInventory(cluster_id, self.pd)
         self._searched_at = -math.inf
-        self._servers_before_fault: dict[str, LocalServer] = {}  # as they were right before the fault that is in force
+        self._servers_before_fault: dict[str, LocalServer] = {}  # snapshots taken just before the active fault
         self._lives: dict[discovery.ProcessId, _ProcessLife] = {}
 
     def get_instance(self, container: str) -> ServerSpec:
         return self._inventory.ports.get_instance(self._inventory.get_server(container))
 
-    # -- looking ----------------------------------------------------------------------------------------------------
+    # -- queries ----------------------------------------------------------------------------------------------------
 
     async def list_instances(self) -> list[InstanceFacts]:
         return await self._list_servers(0.0)
@@ -105,12 +105,12 @@ class LocalLab(lab.ProcessLab):
     async def _list_servers(
         self, urgent_search_period_s: float, published_instances: Sequence[InstanceFacts] = ()
     ) -> list[InstanceFacts]:
-        """Return the servers, after a search for new ones if that is due.
+        """Return the servers, searching for new ones first if a search is due.
 
         Args:
-            urgent_search_period_s: The time between two searches while a server is dead.
-            published_instances: The last list. How one of its processes has ended is told before a successor is looked
-                for.
+            urgent_search_period_s: The search interval while a server is down.
+            published_instances: The last published list. If one of its processes has exited, the search is postponed so
+                that the exit is reported before any replacement.
         """
         async with self._inventory.lock:
             listed_instances = await asyncio.to_thread(self._read_facts)
@@ -126,7 +126,7 @@ class LocalLab(lab.ProcessLab):
             return await asyncio.to_thread(self._read_facts)
 
     def _find_covered_users(self, known_servers: Iterable[LocalServer]) -> frozenset[int] | None:
-        """Return the users whose processes may join the cluster; None for all."""
+        """Return the UIDs whose processes may join the cluster, or None for all users."""
         if self.sees_all_users or not self.is_allowed:
             return None
         users = self.read_allowed_users()
@@ -184,7 +184,7 @@ class LocalLab(lab.ProcessLab):
         )
 
     async def read_crash_log(self, ended: InstanceFacts) -> LoggedEnd | None:
-        """The start in the facts may be a second early, in which time the process before may have crashed."""
+        """Read the crash log, correcting the start time, which can be a second early and overlap an earlier crash."""
         return await self.log_files.read_crash_log(ended, (ended.started_s or math.inf) + discovery.read_start_error())
 
     async def observe(self, sink: SourceSink) -> None:
@@ -200,7 +200,7 @@ class LocalLab(lab.ProcessLab):
             await self._inventory.drop_departed(self._servers_before_fault)
 
     def _forget_changed(self, publisher: ListPublisher, listed_instances: Sequence[InstanceFacts]) -> None:
-        """Make the session forget a server that has left, and one whose status port another has taken."""
+        """Make the session forget servers that left the cluster or lost their status port to another server."""
         now = {c.id: c for c in listed_instances}
         for old_facts in publisher.last:
             if old_facts.id not in now and self._inventory.has_departed(old_facts.id):
@@ -226,7 +226,7 @@ class LocalLab(lab.ProcessLab):
             if is_due:
                 due = sink.clock.now() + publisher.health.period_s
                 await self._read_usage(running, sink)
-            # A second look confirms the marks of new processes, and publishes their limits.
+            # After a change, poll again soon to confirm the log marks of new processes and publish their limits.
             is_settled = listed_servers and len(running) == len(listed_servers) and not has_changed
             period_s = SEARCH_PERIOD_S if is_settled else URGENT_SEARCH_PERIOD_S
             wait_s = min(due - sink.clock.now(), period_s)
@@ -249,10 +249,10 @@ class LocalLab(lab.ProcessLab):
             shown_block = blocks[number] if number < len(blocks) else {}
             with contextlib.suppress(psutil.Error, KeyError):
                 process = psutil.Process(container.pid)
-                with contextlib.suppress(psutil.AccessDenied, AttributeError):  # macOS does not count it
+                with contextlib.suppress(psutil.AccessDenied, AttributeError):  # not available on macOS
                     shown_block["write_bytes"] = str(process.io_counters().write_bytes)
                 memory = process.memory_info().rss
-                if memory:  # a process that is ending has none, and shows the limits of the machine
+                if memory:  # an exiting process has no memory and reports the host's limits
                     lives[container.pid].limits = lab.read_limits(shown_block)
                     lives[container.pid].oom_kills.look(shown_block.get("memory_group", ""))
                     times = process.cpu_times()
@@ -263,10 +263,10 @@ class LocalLab(lab.ProcessLab):
         for life in list(self._lives.values()):
             life.close()
 
-    # -- acting -----------------------------------------------------------------------------------------------------
+    # -- actions ----------------------------------------------------------------------------------------------------
 
     async def examine_target(self, target: InstanceFacts) -> LocalServer:
-        """Return the target of a fault as its process is now. Raises PlatformError if the console may not start it."""
+        """Refresh a fault target from its process. Raises PlatformError if the console may not restart it."""
         server = await asyncio.to_thread(discovery.examine_server, self._inventory.get_server(target.id))
         if not server.owner.is_reachable or not server.folder:
             raise PlatformError(f"{target.service} belongs to another user; run the console as that user")
@@ -288,7 +288,10 @@ class LocalLab(lab.ProcessLab):
         return {**plan, UNTIL_REVERTED: list(server.command)} if ends_process else plan
 
     def _check_playground(self, target: LocalServer, spec: InjectionSpec) -> None:
-        """Raise PlatformError if a playground would end with these targets. It counts only its own children."""
+        """Raise PlatformError if stopping these targets would make the playground exit.
+
+        A playground only counts the processes that it started itself.
+        """
         if target.playground is None or not target.is_child:
             return
         role = target.instance.role
@@ -326,7 +329,7 @@ class LocalLab(lab.ProcessLab):
         self._servers_before_fault.pop(undo["container"], None)
 
     def recall_server(self, undo: ReturnPlan, *, will_start: bool = False) -> None:
-        if "server" not in undo:  # a memory limit of an earlier version
+        if "server" not in undo:  # a memory limit planned by an earlier version
             return
         server = msgspec.convert(undo["server"], LocalServer)
         if UNTIL_REVERTED in undo:
@@ -346,7 +349,7 @@ class LocalLab(lab.ProcessLab):
             await self.kill(container)
 
     async def _end_by_supervisor(self, container: str, grace_s: int | None) -> bool:
-        """End a server through its supervisor, without a grace by SIGKILL. Returns False if it has none."""
+        """Stop a server through its supervisor, or kill it if `grace_s` is None. Returns False if it has none."""
         server = self._inventory.get_server(container)
         supervisor = self._servers_before_fault.get(container, server).supervisor
         if supervisor is None:
@@ -372,7 +375,7 @@ class LocalLab(lab.ProcessLab):
     async def _send_signal(
         self, container: str, number: int, has_effect: Callable[[str | None], bool], wait_s: float = DEADLINE_S
     ) -> bool:
-        """Signal the server's process, if that very one still runs. Returns whether it took effect in time."""
+        """Signal the server's process if it is still running. Returns whether the signal took effect in time."""
         server = self._inventory.get_server(container)
         deadline = time.monotonic() + wait_s
         try:
@@ -389,7 +392,7 @@ class LocalLab(lab.ProcessLab):
         return True
 
     async def start(self, container: str) -> None:
-        await self.list_instances()  # somebody else may have started it
+        await self.list_instances()  # it may have been started externally
         ended_server = self._inventory.get_server(container)
         planned_server = self._servers_before_fault.get(container, ended_server)
         try:

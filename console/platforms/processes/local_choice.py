@@ -1,4 +1,4 @@
-"""The choice among the clusters that run on this machine, and the reason why there is none."""
+"""Selects one of the clusters running on this machine, or explains why none can be selected."""
 
 from __future__ import annotations
 
@@ -24,14 +24,14 @@ from .scratch_lab import ScratchLab, find_scratch_name
 
 
 class _PlacedServer(NamedTuple):
-    """A server with the cluster that it belongs to."""
+    """A server and the ID of its cluster."""
 
     cluster_id: str
     server: LocalServer
 
 
 async def find_local_lab(tag: str, tls: TlsAccess) -> LocalLab:
-    """Return the only cluster of this machine, or that with this tag or cluster id. Raises OpenError."""
+    """Return the local cluster with this tag or cluster ID, or the only one if `tag` is empty. Raises OpenError."""
     if read_record(tag) is not None:
         return ScratchLab(tag)
     servers = await asyncio.to_thread(find_servers)
@@ -60,7 +60,10 @@ async def find_local_lab(tag: str, tls: TlsAccess) -> LocalLab:
 async def _place_servers(
     client: PdClient, found_servers: Sequence[LocalServer], tag: str
 ) -> tuple[list[_PlacedServer], list[str]]:
-    """Return the servers whose cluster is known by a roster or by their own word, and why members have not told it."""
+    """Assign servers to clusters, using the rosters or by querying PD members.
+
+    Returns the assigned servers, and the errors of members that did not report a cluster ID.
+    """
     stored = {
         server.process: _PlacedServer(path.stem, server)
         for path in get_cluster_folder().glob("*.json")
@@ -77,7 +80,7 @@ async def _place_servers(
     silent = [server for server, response in zip(new, responses, strict=True) if not response.cluster_id]
     if not silent or _choose_clusters(_map_tags(placed_instances), tag):
         return placed_instances, []
-    # Only a member that has not answered can be of the wanted cluster, so it is worth the wait.
+    # The requested cluster can only be among the unresponsive members, so wait for them.
     responses = await wait_for_cluster_ids(client, [located_instances[server.process] for server in silent])
     return placed_instances + _pair_responses(silent, responses), [
         response.failure for response in responses if response.failure
@@ -90,7 +93,7 @@ def _pair_responses(members: Sequence[LocalServer], responses: Sequence[ClusterI
 
 
 def _map_tags(placed_servers: Sequence[_PlacedServer]) -> dict[str, str]:
-    """Return the tag of each cluster by its id; empty outside a playground."""
+    """Map cluster IDs to playground tags. The tag is empty for a cluster that is not a playground."""
     tags = {cluster_id: "" for cluster_id, _ in placed_servers}
     return tags | {cluster_id: server.playground.tag for cluster_id, server in placed_servers if server.playground}
 

@@ -1,4 +1,4 @@
-"""Which of this machine's servers belong to one cluster, and what each is called."""
+"""Tracks which local servers belong to a cluster, and assigns their names."""
 
 from __future__ import annotations
 
@@ -17,37 +17,37 @@ from .discovery import LocalServer, ProcessId, ServerSpec
 from .ports import PortTracker, is_listening_elsewhere, list_bound_addresses, locate_instance
 from .roster import read_roster, update_roster
 
-# Given the known servers, it returns the users whose processes may join the cluster; None for all.
+# Takes the known servers and returns the UIDs whose processes may join the cluster, or None for all users.
 UserRule = Callable[[Iterable[LocalServer]], frozenset[int] | None]
 
 
 class LocalInventory:
-    """The local servers of one cluster id, dead ones too. Whoever changes them holds `lock`."""
+    """The local servers of one cluster ID, including stopped ones. Callers must hold `lock` to modify them."""
 
     def __init__(self, cluster_id: str, pd: PdClient) -> None:
         self._cluster_id = cluster_id
         self._pd = pd
         self.lock = asyncio.Lock()
-        self.servers: dict[str, LocalServer] = {}  # by id
+        self.servers: dict[str, LocalServer] = {}  # by ID
         self.ports = PortTracker()
-        self.strangers: list[LocalServer] = []  # processes of other users that pass for servers of this cluster
-        self._microservices: list[str] = []  # the names of those of PD that run here
-        self._departed_servers: dict[ProcessId, ServerSpec] = {}  # the servers that have left, by their last process
+        self.strangers: list[LocalServer] = []  # other users' processes that claim to belong to this cluster
+        self._microservices: list[str] = []  # names of the local PD microservices
+        self._departed_servers: dict[ProcessId, ServerSpec] = {}  # removed servers, by their last process
 
     def get_server(self, server_id: str) -> LocalServer:
-        """Return a server by its id. Raises PlatformError."""
+        """Return a server by ID. Raises PlatformError."""
         if server_id not in self.servers:
             raise PlatformError(f"server {server_id} not found", 404)
         return self.servers[server_id]
 
     def has_departed(self, server_id: str) -> bool:
-        """Return whether PD has taken a server out, and no other has its place."""
+        """Return whether a server was removed from PD and has not been replaced."""
         return server_id not in self.servers and any(
             server_id == departed_server.id for departed_server in self._departed_servers.values()
         )
 
     def list_notes(self) -> list[str]:
-        """Return a message for each kind of server that runs here, and that the console cannot watch in full."""
+        """Return notices about local servers that the console cannot fully monitor."""
         notes = []
         if self._microservices:
             notes.append(f"PD microservices are not monitored: {', '.join(self._microservices)}")
@@ -56,15 +56,15 @@ class LocalInventory:
         return notes
 
     async def store(self) -> None:
-        """Write the servers into the roster, for other consoles and later ones."""
+        """Save the servers to the roster, which other and future consoles read."""
         await asyncio.to_thread(update_roster, self._cluster_id, list(self.servers.values()))
 
     async def search(self, find_users: UserRule, *, may_change_user: bool) -> None:
-        """Adopt the new processes of this cluster.
+        """Discover new processes of this cluster and add them to the inventory.
 
         Args:
-            find_users: Tells whose processes may join.
-            may_change_user: Whether a process of another user may take the place of a known server.
+            find_users: Returns the users whose processes may join.
+            may_change_user: Whether another user's process may replace a known server.
         """
         servers = await asyncio.to_thread(self._merge_roster)
         running = [server for server in servers.values() if server.process.find_process()]
@@ -76,7 +76,7 @@ class LocalInventory:
 
         members = await self._list_members(running, new_servers, servers.keys())
         if members and not running:
-            servers = {}  # the cluster was started anew, perhaps with other servers
+            servers = {}  # the whole cluster was restarted, possibly with different servers
         services = [server for server in new_servers if server.instance.role is Role.OTHER]
         candidates = [server for server in new_servers if server.pd and server not in services]
         pd = await self._describe_pd(members, candidates, servers)
@@ -97,7 +97,7 @@ class LocalInventory:
         await self.store()
 
     def _merge_roster(self) -> dict[str, LocalServer]:
-        """Return the known servers, with what other consoles have stored of those that do not run."""
+        """Return the known servers, updating stopped ones from the roster that other consoles have written."""
         servers = dict(self.servers)
         for stored_server in read_roster(self._cluster_id):
             if stored_server.process in self._departed_servers:
@@ -112,10 +112,10 @@ class LocalInventory:
     async def _list_members(
         self, running_servers: Sequence[LocalServer], found_servers: Sequence[LocalServer], known_ids: Collection[str]
     ) -> list[LocalServer]:
-        """Return the members of this cluster's PD that run here.
+        """Return this cluster's local PD members.
 
-        A new process at a known address is that member only while another member still runs. Otherwise it may be of
-        another cluster on the same ports, and has to tell its cluster id.
+        A new process at a known address is trusted only while another member is running. Otherwise, it could belong to
+        a different cluster on the same ports, so its cluster ID is checked.
         """
         members = [server for server in running_servers if server.instance.role is Role.PD]
         for server in found_servers:
@@ -133,7 +133,7 @@ class LocalInventory:
     async def _describe_pd(
         self, members: Sequence[LocalServer], candidates: Sequence[LocalServer], servers: dict[str, LocalServer]
     ) -> _OwnPd:
-        """Return what is known of this cluster's PD. It is asked only as far as a new process needs that."""
+        """Collect information about this cluster's PD, querying it only if there are new processes."""
         pd = _OwnPd(self._pd, members, servers.values(), candidates)
         if candidates:
             await pd.locate_members()
@@ -142,19 +142,19 @@ class LocalInventory:
         return pd
 
     async def drop_departed(self, spared_ids: Collection[str], *, doubts_all: bool = False) -> None:
-        """Drop the servers that PD has taken out of the cluster.
+        """Remove the servers that PD has removed from the cluster.
 
         Args:
-            spared_ids: The ids of servers that stay in any case, because a revert needs them.
-            doubts_all: Whether PD is also asked about the servers that run.
+            spared_ids: IDs of servers to keep regardless, because a revert needs them.
+            doubts_all: Also check running servers against PD.
         """
         servers = [server for server in self.servers.values() if server.instance.id not in spared_ids]
         running = [server for server in servers if server.process.find_process()]
         members = [self.ports.get_instance(server) for server in running if server.instance.role is Role.PD]
-        # A store that the console has added may be on its way into PD's list, so it is doubted only once it has ended.
+        # A store added by the console may not be registered in PD yet, so it is checked only after it exits.
         trusted_servers = [server for server in running if server.instance.is_added or not doubts_all]
         unverified_instances = {server.process: server.instance for server in servers if server not in trusted_servers}
-        # A process at the address of a tombstone may be a new store that has not reached PD yet.
+        # A process at a tombstone's address may be a new store that has not registered with PD yet.
         lingering_instances = {
             process: instance for process, instance in self._departed_servers.items() if process.find_process()
         }
@@ -175,7 +175,7 @@ class LocalInventory:
 
 
 class _OwnPd:
-    """The PD of this cluster during one search: it decides whether a new process is a server of the cluster."""
+    """Decides during one search whether new processes belong to this cluster, based on its PD."""
 
     def __init__(
         self,
@@ -185,27 +185,28 @@ class _OwnPd:
         candidates: Iterable[LocalServer],
     ) -> None:
         self._client = client
-        self._members = members  # those that run here
-        self._located_members: list[ServerSpec] = []  # the same, at the ports that they hold
-        self._names: list[str] = []  # PD's own, of all its members
+        self._members = members  # the local members
+        self._located_members: list[ServerSpec] = []  # the same members, with their actual ports
+        self._names: list[str] = []  # the names of all members, according to PD
         self._addresses = _list_member_addresses((*members, *known_servers))
-        # Those of members here that belong to other clusters.
+        # Addresses of local PD members that belong to other clusters.
         self._foreign_addresses = _list_member_addresses(s for s in candidates if s not in members) - self._addresses
 
     async def locate_members(self) -> None:
-        """Find out where the members can be asked."""
+        """Find the addresses that the members actually listen on."""
         self._located_members = [await asyncio.to_thread(locate_instance, member) for member in self._members]
 
     async def request_members(self) -> None:
-        """Learn the names and addresses of all members, also of those on other hosts."""
+        """Fetch the names and addresses of all members, including those on other hosts."""
         name_by_address = await membership.map_member_addresses(self._client, self._located_members)
         self._addresses |= name_by_address.keys()
         self._names = list(name_by_address.values())
 
     async def correct_address(self, server: LocalServer) -> LocalServer:
-        """Return a store that does not listen where it is thought to, with the address that PD has of it.
+        """Correct a store's address from PD if the store is not listening on its configured port.
 
-        Its configuration was then removed or changed since its start, and it would pass for the store at another port.
+        This happens if its config file was changed or removed after it started. Without the correction, it could be
+        mistaken for another store.
         """
         if server.instance.role is not Role.STORE or not await asyncio.to_thread(is_listening_elsewhere, server):
             return server
@@ -219,21 +220,21 @@ class _OwnPd:
         return replace(server, instance=instance)
 
     def is_named_by(self, server: LocalServer) -> bool:
-        """Return whether the command of a server names this PD."""
+        """Return whether a server is configured with one of this PD's addresses."""
         return not self._addresses.isdisjoint(server.pd)
 
     def list_reserved_names(self, candidates: Iterable[LocalServer]) -> set[str]:
-        """Return the names that mean a certain server, to PD or by its folder, and that no other may get."""
+        """Return the names already implied by PD member names or data directories, which must not be reassigned."""
         own_servers = [server for server in candidates if server in self._members or self.is_named_by(server)]
         return {*map(membership.convert_member_name, self._names), *(_read_own_name(s.instance) for s in own_servers)}
 
     async def is_own(self, server: LocalServer) -> bool:
-        """Return whether a new process is a server of this cluster."""
+        """Return whether a new process belongs to this cluster."""
         if server.instance.role is Role.PD:
             return server in self._members
         if self._members and self.is_named_by(server):
             return True
-        # It may call this PD by an address that PD does not know of itself.
+        # It may reach this PD through an address that PD does not advertise.
         return self._foreign_addresses.isdisjoint(server.pd) and await self._is_listed(server.instance)
 
     async def _is_listed(self, instance: ServerSpec) -> bool:
@@ -249,16 +250,19 @@ def _list_member_addresses(servers: Iterable[LocalServer]) -> set[str]:
 
 
 def _read_own_name(instance: ServerSpec) -> str:
-    """Return the name that a server has by PD or by its folder; empty if that is none of the console's kind."""
+    """Return the name derived from a server's PD name or directory, or an empty string unless it is like `tikv1`."""
     name = membership.convert_member_name(instance.name) or extract_service_name(instance.name)
     return name if re.fullmatch(rf"{instance.role.traits.family}\d+", name) else ""
 
 
 def _add_server(servers: dict[str, LocalServer], server: LocalServer, reserved_names: set[str]) -> None:
-    """A server keeps its name and its playground. A new one takes its own name, else one outside `reserved_names`."""
+    """Add or replace a server. A replacement keeps the previous name and playground.
+
+    A new server uses its own name if that is free, and otherwise a name outside `reserved_names`.
+    """
     before = servers.get(server.instance.id)
     if before is not None and before.process.find_process():
-        return  # it wants an address that is taken, and will end
+        return  # its address is in use, so the new process will exit
     name = _read_own_name(server.instance)
     taken_names = {s.instance.name for s in servers.values()}
     if before is not None:

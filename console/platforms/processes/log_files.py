@@ -1,7 +1,7 @@
-"""The crash log of a bare process, from its log file and from the file behind its standard error.
+"""Reads a bare process's crash log from its log file and its stderr file.
 
-Every process of a server appends to the same files. Their sizes are therefore noted when a process is first seen, and
-only what follows is its own.
+Successive processes of a server append to the same files. File sizes are therefore recorded when a process is first
+seen, and only later output is attributed to it.
 """
 
 from __future__ import annotations
@@ -37,28 +37,30 @@ from .users import User, open_as
 
 
 class FileEnd(NamedTuple):
-    """The end of a file."""
+    """The tail of a file, with the file's size and modification time."""
 
     size: int
-    written_s: float  # when it was last written, by the clock of its host
+    written_s: float  # modification time, on the host's clock
     text: str
 
 
-# Prints the size of a file, when it was last written, and its end.
+# Prints a file's size, modification time and tail.
 _PRINT_END = """[ -e {file} ] || exit 0
 [ -f {file} -a -r {file} ] || {{ printf '%s cannot be read\\n' {file} >&2; exit 1; }}
 size=$(($(wc -c <{file}))); offset={offset:d}; [ $size -ge $offset ] || offset=0
 [ $((size - offset)) -le {most:d} ] || offset=$((size - {most:d}))
 echo $size; date -r {file} +%s.%N; [ {most:d} = 0 ] || tail -c +$((offset + 1)) {file} | head -c {most:d}"""
 _PRINT_PAGE = "tail -c +{first:d} {file} | head -c {most:d}"
-PAGE_BYTES = caps.LAST_OUTPUT.most_bytes  # the response of a host has a limit
+PAGE_BYTES = caps.LAST_OUTPUT.most_bytes  # script output is limited, so larger tails are read in pages
 
 FileReader = Callable[[ServerSpec, str, int, int], Awaitable[FileEnd | None]]
 
 
 async def read_remote_end(shell: Shell, path: str, offset: int, max_bytes: int) -> FileEnd | None:
-    """Return up to `max_bytes` bytes of a file's end that lie behind an offset, as the user of a shell; None if there
-    is no such file. One that is shorter than the offset has been rotated. Raises PlatformError."""
+    """Read up to the last `max_bytes` of a file, but nothing before `offset`, as the shell's user.
+
+    Returns None if the file does not exist. A file shorter than `offset` is treated as rotated. Raises PlatformError.
+    """
     output = await shell.run(_PRINT_END.format(file=quote(path), offset=offset, most=min(max_bytes, PAGE_BYTES)))
     if not output:
         return None
@@ -78,7 +80,7 @@ async def read_remote_end(shell: Shell, path: str, offset: int, max_bytes: int) 
 
 
 def read_local_end(user: User, path: str, offset: int, max_bytes: int) -> FileEnd | None:
-    """Return the same as `read_remote_end` of a file of this machine, as a user. It blocks."""
+    """Like `read_remote_end`, but read a local file as the given user. This call blocks."""
     try:
         with open(open_as(user, path), "rb") as file:
             status = os.fstat(file.fileno())
@@ -93,23 +95,23 @@ def read_local_end(user: User, path: str, offset: int, max_bytes: int) -> FileEn
 
 
 class _Mark(Struct):
-    """The place in the files of a server at which the output of one process begins."""
+    """The offsets in a server's files at which the output of one process begins."""
 
     started_at: str
     sizes: Sequence[int]
-    is_confirmed: bool = False  # the process still ran afterwards, so its crash log lies behind the mark
+    is_confirmed: bool = False  # the process was seen running afterward, so any crash log follows the mark
 
 
 class LogFiles:
-    """The files of a cluster's servers."""
+    """Tracks and reads the log files of a cluster's servers."""
 
     def __init__(self, read_end: FileReader, get_instance: Callable[[str], ServerSpec]) -> None:
         self._read_end = read_end
         self._get_instance = get_instance
-        self._marks: dict[str, list[_Mark]] = {}  # by server: of its present process, and of the one before
+        self._marks: dict[str, list[_Mark]] = {}  # by server, for its current and previous process
 
     async def mark_processes(self, listed_instances: Iterable[InstanceFacts]) -> None:
-        """Note where the output of each new process begins."""
+        """Record the file offsets at which each new process's output begins."""
         new = []
         for facts in listed_instances:
             if not facts.pid:
@@ -124,7 +126,7 @@ class LogFiles:
     async def _mark_process(self, facts: InstanceFacts) -> None:
         instance = self._get_instance(facts.id)
         sizes = []
-        with contextlib.suppress(PlatformError):  # without sizes, only the very end of the files counts
+        with contextlib.suppress(PlatformError):  # without offsets, only the last lines are considered
             ends = [await self._read_end(instance, file, 0, 0) for file in instance.files]
             sizes = [end.size if end else 0 for end in ends]
         self._marks[facts.id] = [_Mark(facts.started_at, sizes), *self._marks.get(facts.id, ())[:1]]
@@ -133,9 +135,9 @@ class LogFiles:
         return next((mark for mark in self._marks.get(facts.id, ()) if mark.started_at == facts.started_at), None)
 
     async def read_crash_log(self, ended: InstanceFacts, started_s: float) -> LoggedEnd | None:
-        """Return the crash or the shutdown of a process that began at this time of its host.
+        """Return the crash or shutdown logged by a process that started at `started_s` on its host's clock.
 
-        Raises PlatformError if no file shows either and one cannot be read.
+        Raises PlatformError if neither is found and a file could not be read.
         """
         instance = self._get_instance(ended.id)
         mark = self._find_mark(ended)
@@ -146,7 +148,7 @@ class LogFiles:
         shutdown: Shutdown | None = None
         for file, offset in zip(instance.files, offsets, strict=True):
             since_s = started_s if offset is None else -math.inf
-            if shutdown is not None and shutdown.logged_s is not None:  # it has survived what it wrote before
+            if shutdown is not None and shutdown.logged_s is not None:  # ignore output from well before the shutdown
                 since_s = max(since_s, shutdown.logged_s - MAX_DYING_S)
             try:
                 lines = await self._read_file(instance, file, offset, since_s)
@@ -161,7 +163,7 @@ class LogFiles:
         return shutdown
 
     async def _read_file(self, instance: ServerSpec, file: str, offset: int | None, since_s: float) -> LoggedEnd | None:
-        """Return what a file shows behind an offset, or at its end without one; None if it is older than `since_s`."""
+        """Search a file after `offset`, or its tail if that is None. A file not written since `since_s` is ignored."""
 
         async def read_lines(cap: caps.Cap) -> list[str]:
             end = await self._read_end(instance, file, offset or 0, cap.most_bytes)
@@ -179,7 +181,7 @@ def _find_at_end(lines: Sequence[str]) -> LoggedEnd | None:
 
 
 def _parse_seconds(text: str) -> float:
-    """Return the time that `date` has printed, which on macOS knows no fraction; 0 for anything else."""
+    """Parse a timestamp from `date`, which prints no fraction on macOS. Returns 0 if it is invalid."""
     try:
         return float(text.removesuffix(".N"))
     except ValueError:

@@ -1,4 +1,4 @@
-"""What PD says of its cluster, asked at the members' own addresses, and the names that the servers get."""
+"""Queries PD members directly for the cluster ID and membership, and derives server names."""
 
 from __future__ import annotations
 
@@ -20,25 +20,25 @@ from console.util.safe_output import clean_line
 
 from .discovery import ServerSpec, complete_address
 
-ID_TIMEOUT_S = 10.0  # a playground says "started" some seconds before PD has a leader
+ID_TIMEOUT_S = 10.0  # a playground reports "started" a few seconds before PD has a leader
 ID_RETRY_S = 0.5
-DEPARTURE_PERIOD_S = 5.0  # between two questions whether a server has left the cluster
+DEPARTURE_PERIOD_S = 5.0  # interval between checks for servers that have left the cluster
 _NUMBERED_MEMBER_PATTERN = re.compile(r"pd[-_]?(\d{1,9})", re.ASCII | re.IGNORECASE)
 
 
 class ClusterIdResponse(NamedTuple):
-    """A member's response to the question for its cluster id."""
+    """The result of asking a member for its cluster ID."""
 
-    cluster_id: str  # empty if it has told none
-    failure: str = ""  # the cause of that, with the remedy
-    may_pass: bool = False  # the cause may be gone in some seconds
+    cluster_id: str  # empty if the request failed
+    failure: str = ""  # the cause of the failure, with a suggested fix
+    may_pass: bool = False  # whether the failure may be transient
 
 
 class Membership(NamedTuple):
-    """PD's word on some servers, by their ids. One that is in neither set is as it was."""
+    """The membership of some servers according to PD, by ID. Servers in neither set keep their previous status."""
 
-    listed: frozenset[str] = frozenset()  # they belong to the cluster
-    departed: frozenset[str] = frozenset()  # they were taken out of it
+    listed: frozenset[str] = frozenset()  # still in the cluster
+    departed: frozenset[str] = frozenset()  # removed from the cluster
 
 
 async def _request(pd: PdClient, member: ServerSpec, path: str, post: Any = None) -> PdResponse:
@@ -48,17 +48,17 @@ async def _request(pd: PdClient, member: ServerSpec, path: str, post: Any = None
 
 
 async def request_cluster_id(pd: PdClient, member: ServerSpec) -> ClusterIdResponse:
-    """Ask one member for the id of its cluster."""
+    """Ask one member for its cluster ID."""
     response = await _request(pd, member, f"{PD_API}/members")
     cluster_id = read_cluster_id(response.body)
-    if cluster_id.isascii() and cluster_id.isdecimal():  # it becomes the name of a file
+    if cluster_id.isascii() and cluster_id.isdecimal():  # it is used as a file name
         return ClusterIdResponse(cluster_id)
     cause, may_pass = _explain_failure(response)
     return ClusterIdResponse("", clean_line(f"PD at {member.status} {cause}", 400), may_pass)
 
 
 def _explain_failure(response: PdResponse) -> tuple[str, bool]:
-    """Return the cause of a response without an id, and whether it may pass by itself."""
+    """Return why a response has no cluster ID, and whether the failure may be transient."""
     if response.status >= 500:
         return f"returned {response.status} ({response.text[:150]}); it may be starting or have no leader", True
     if response.status >= 300:
@@ -73,7 +73,7 @@ def _explain_failure(response: PdResponse) -> tuple[str, bool]:
 
 
 async def wait_for_cluster_ids(pd: PdClient, members: Sequence[ServerSpec]) -> list[ClusterIdResponse]:
-    """Return the response of each member. While none tells an id for a cause that may pass, all are asked again."""
+    """Return each member's response, retrying for up to `ID_TIMEOUT_S` while none has an ID and any may recover."""
     deadline = time.monotonic() + ID_TIMEOUT_S
     while True:
         responses = await asyncio.gather(*(request_cluster_id(pd, member) for member in members))
@@ -84,7 +84,7 @@ async def wait_for_cluster_ids(pd: PdClient, members: Sequence[ServerSpec]) -> l
 
 
 async def _request_first(pd: PdClient, members: Iterable[ServerSpec], path: str, post: Any = None) -> Any:
-    """Return the first good response of the members; None if there is none. A frozen member delays no other."""
+    """Query all members concurrently, and return the first successful response, or None."""
     tasks = [asyncio.create_task(_request(pd, member, path, post)) for member in members]
     try:
         for next_response in asyncio.as_completed(tasks):
@@ -97,12 +97,12 @@ async def _request_first(pd: PdClient, members: Iterable[ServerSpec], path: str,
 
 
 async def list_store_addresses(pd: PdClient, members: Iterable[ServerSpec]) -> set[str]:
-    """Return the addresses of PD's stores, without its tombstones; none if no member answers."""
+    """Return the addresses of all stores except tombstones, or an empty set if no member responds."""
     return set(await map_status_addresses(pd, members))
 
 
 async def map_status_addresses(pd: PdClient, members: Iterable[ServerSpec]) -> dict[str, str]:
-    """Return the status address of each of PD's stores by its own address, without the tombstones."""
+    """Map each store's address to its status address, excluding tombstones."""
     stores = _read_stores(await _request_first(pd, members, f"{PD_API}/stores"))
     return {
         _read_store_address(store): complete_address(str(store.get("status_address") or ""), "", Role.STORE.traits.port)
@@ -125,7 +125,7 @@ def _read_store_address(store: Mapping[str, Any]) -> str:
 
 
 async def map_member_addresses(pd: PdClient, members: Iterable[ServerSpec]) -> dict[str, str]:
-    """Return PD's name of a member by each address that it advertises; none if no member answers."""
+    """Map advertised client addresses to PD member names. The result is empty if no member responds."""
     body = await _request_first(pd, members, f"{PD_API}/members")
     rows = map(read_mapping, read_list(read_mapping(body).get("members")))
     return {
@@ -136,7 +136,7 @@ async def map_member_addresses(pd: PdClient, members: Iterable[ServerSpec]) -> d
 
 
 async def list_sql_addresses(pd: PdClient, members: Iterable[ServerSpec]) -> set[str]:
-    """Return the addresses of the TiDBs that hold a lease in PD."""
+    """Return the addresses of the TiDB servers that hold a lease in PD."""
     body = await _request_first(pd, members, "/v3/kv/range", build_sql_servers_query())
     try:
         return {complete_address(row["addr"], "", 0) for row in reduce_sql_servers(body) if row["alive"]}
@@ -150,13 +150,12 @@ async def read_membership(
     doubted_servers: Sequence[ServerSpec],
     leaving_ids: Collection[str] = (),
 ) -> Membership:
-    """Ask PD whether some servers are still its own.
+    """Ask PD whether the given servers still belong to the cluster.
 
     Args:
-        members: The members of PD that run.
-        doubted_servers: The servers in question, such as those that have ended.
-        leaving_ids: The ids of stores that are known to be on their way out, so that PD need not have their
-            tombstone.
+        members: The running PD members.
+        doubted_servers: The servers to check, such as those that have exited.
+        leaving_ids: IDs of stores that are known to be leaving. These are checked even if PD has no tombstone for them.
     """
     of_stores, of_members = await asyncio.gather(
         _read_store_membership(
@@ -177,7 +176,7 @@ async def _read_store_membership(
         store for store in stores if store.id in leaving_ids or store.is_added or _is_among(store, tombstone_addresses)
     ]
     present = await list_store_addresses(pd, members) if suspects else set()
-    # A new store may have the address of a tombstone, so only the list of the present ones decides.
+    # A new store may reuse a tombstone's address, so only the list of current stores is conclusive.
     return _divide_by_list(suspects, present) if present else Membership()
 
 
@@ -187,7 +186,7 @@ async def _read_member_membership(
     if not doubted_servers or not running_servers:
         return Membership()
     present = set(await map_member_addresses(pd, running_servers))
-    # A member that is missing has left only if PD's addresses are those that the console knows.
+    # A missing member counts as removed only if PD's addresses match the console's for all running members.
     is_comparable = all(_is_among(member, present) for member in running_servers)
     return _divide_by_list(doubted_servers, present) if is_comparable else Membership()
 
@@ -202,12 +201,12 @@ def _is_among(server: ServerSpec, addresses: set[str]) -> bool:
 
 
 def convert_member_name(name: str) -> str:
-    """Return the console's name for the member that PD calls `pd1` or `pd-1`; empty for a name without a number."""
+    """Normalize a PD member name such as `pd1` or `pd-1` to `pd1`. Returns an empty string for other names."""
     match = _NUMBERED_MEMBER_PATTERN.fullmatch(name)
     return f"pd{match[1]}" if match else ""
 
 
 def find_free_name(role: Role, taken_names: Collection[str]) -> str:
-    """Return the name with the lowest number that is not taken."""
+    """Return the lowest-numbered unused name for a role."""
     names = (f"{role.traits.family}{number}" for number in itertools.count())
     return next(name for name in names if name not in taken_names)

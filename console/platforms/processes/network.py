@@ -1,7 +1,7 @@
-"""Network faults of one process on a shared host, by a table of nftables whose rules the kernel lets expire.
+"""Network faults for one process on a shared host, implemented as an nftables table whose rules expire.
 
-Ports and users do not tell the servers of a host apart. A control group matches the connections that a process makes
-from now on, but a socket keeps the group in which it was made; so its present connections are matched by their ports.
+Ports and users cannot distinguish servers on the same host. A cgroup match covers the connections that a process opens
+after the fault starts. Existing sockets stay in their original cgroup, so those are matched by port.
 """
 
 from __future__ import annotations
@@ -29,14 +29,14 @@ from .lab import ProcessLab
 from .shell import Shell
 
 TABLE_PREFIX = "chaos_console_"
-MARK_BASE = 0x43480000  # of the packets to delay; the lower half is the number of their queue
+MARK_BASE = 0x43480000  # marks packets to delay; the low 16 bits hold the queue number
 _GROUP_PREFIX = f"{NAME_PREFIX}net-"
 _CUT_FAULTS = (FaultWord.ISOLATE_PD, FaultWord.ISOLATE_PEERS, FaultWord.ONE_WAY, FaultWord.CUT_BETWEEN)
 _SOURCE = "s"  # as in `saddr` and `sport`
 _DESTINATION = "d"
-_SS_COLUMNS = 6  # the state, two queues, both ends and the process
-_DELAYER_PATH = "docker/nettools/chx-delay"  # the helper image of Docker has the same program
-# A group below its own keeps the process's limits and its unit. Faults share it, and the last one removes it.
+_SS_COLUMNS = 6  # state, two queues, local address, peer address and process
+_DELAYER_PATH = "docker/nettools/chx-delay"  # shared with the Docker helper image
+# Use a child cgroup, so the process keeps its limits and its unit. Faults share it, and the last one removes it.
 _ENTER_GROUP = f"""find_group $pid ''
 case $group in */{_GROUP_PREFIX}*) ;;
   *) group=$group/{_GROUP_PREFIX}$pid; mkdir -p "$group"; echo $pid >"$group/cgroup.procs";; esac
@@ -48,7 +48,7 @@ _LEAVE_GROUPS = f"""{DISSOLVE_GROUP}if [ -d $unified ] && ! nft list tables | gr
 find $unified -type d -name '{_GROUP_PREFIX}*' -prune -print |
 while read -r made; do dissolve "$made" "${{made%/*}}"; done
 fi"""
-# iptables makes its table with the first rule, and leaves it after the last. Another delay may have made it.
+# iptables creates the mangle table with its first rule and never removes it. Another delay may have created it.
 _LIST_NEW_TABLES = f"""for family in ip ip6; do
 if ! rules=$(nft list table $family mangle 2>/dev/null); then echo $family
 else case $rules in *{MARK_BASE >> 16:#x}*) echo $family;; esac; fi; done"""
@@ -62,7 +62,7 @@ echo 'cgroup matching requires Linux 5.13 and nftables 0.9.9'"""
 
 
 class Direction(IntEnum):
-    """The values of a fault's parameter `direction`."""
+    """The values of the `direction` fault parameter."""
 
     INBOUND = 0
     OUTBOUND = 1
@@ -72,28 +72,28 @@ class Direction(IntEnum):
 class Endpoint(NamedTuple):
     """One end of a TCP connection."""
 
-    ip: str  # empty for any
+    ip: str  # empty matches any address
     port: int
 
 
 class Connection(NamedTuple):
-    """A TCP connection that a process has made."""
+    """An outgoing TCP connection of a process."""
 
     own: Endpoint
     peer: Endpoint
 
 
 class Phase(NamedTuple):
-    """A stretch of a fault's time."""
+    """A period during which a fault is either active or inactive."""
 
-    ends_s: int  # since the fault began
+    ends_s: int  # measured from the start of the fault
     is_in_force: bool
 
 
 class Sockets(Struct, frozen=True):
-    """The sockets of a process, as nftables can match them."""
+    """The sockets of a process, in a form that nftables can match."""
 
-    match: str  # the expression for those that it will make
+    match: str  # the expression that matches its future sockets
     listening: frozenset[Endpoint]
     outgoing: frozenset[Connection]
 
@@ -110,8 +110,8 @@ class Sender(TypedDict):
 
     host: str
     pid: int
-    dials: list[str]  # the addresses of its peers
-    has_groups: bool  # its host can match a control group
+    dials: list[str]  # the peer addresses that it connects to
+    has_groups: bool  # whether its host supports cgroup matching
 
 
 class InternalTraffic(TypedDict):
@@ -123,16 +123,16 @@ class InternalTraffic(TypedDict):
 
 
 class NetworkUndo(HostUndo):
-    """The plan of a network fault."""
+    """The revert plan of a network fault."""
 
     senders: list[Sender]
     params: dict[str, float]
     internal: NotRequired[InternalTraffic]
-    new_tables: NotRequired[list[str]]  # the families whose table `mangle` a delay makes
+    new_tables: NotRequired[list[str]]  # the families whose `mangle` table is created by a delay
 
 
 class NetworkFault(HostFault[NetworkUndo]):
-    """A cut between servers, or a fault of all packets of one: partition, flapping, loss, latency."""
+    """Partitions a server from some peers, or applies a partition, flapping, loss or latency to all its traffic."""
 
     def __init__(self, word: FaultWord, mechanism: str, about: str = "") -> None:
         super().__init__(FAULTS[word].with_mechanism(mechanism, about=about))
@@ -144,7 +144,7 @@ class NetworkFault(HostFault[NetworkUndo]):
         others = list_cut_off(word, target, spec) if is_cut else spec.others
         if not others:
             raise PlatformError(f"no server to partition {target.service} from")
-        # Only its maker's side of a connection tells whose it is, so each one is matched on the host that dials.
+        # Only the initiating side can attribute a connection to a process, so each is matched on the dialing host.
         is_one_way = word == FaultWord.ONE_WAY
         is_inbound = is_one_way and spec.params.get("direction") == Direction.INBOUND
         pairs: list[tuple[InstanceFacts, Sequence[InstanceFacts]]] = []  # a sender, and the servers that it dials
@@ -222,11 +222,11 @@ class NetworkFault(HostFault[NetworkUndo]):
         return phases
 
     def _list_queue_rules(self, undo: NetworkUndo, verb: str) -> list[str]:
-        """Return the commands of iptables for the delayer's queue. Without its reader, or the mark, packets pass."""
+        """Return the iptables commands for the delay queue. Packets bypass the queue if nothing is reading it."""
         if self.spec.kind != FaultWord.LATENCY:
             return []
         queue = _choose_queue(undo)
-        is_ipv6 = "[" in undo["container"]  # the id of a server holds its address
+        is_ipv6 = "[" in undo["container"]  # a server ID contains its address
         tools = ("iptables", "ip6tables") if is_ipv6 else ("iptables",)
         rule = f"POSTROUTING -m mark --mark {MARK_BASE + queue} -j NFQUEUE --queue-num {queue} --queue-bypass"
         return [f"{tool} -w -t mangle {verb} {rule}" for tool in tools]
@@ -257,12 +257,15 @@ def _choose_queue(undo: NetworkUndo) -> int:
 
 
 async def find_match_obstacle(shell: Shell) -> str | None:
-    """Return why nftables cannot match a control group on a host; None if it can. Raises PlatformError."""
+    """Return why nftables cannot match by cgroup on a host, or None if it can. Raises PlatformError."""
     return (await shell.run(_TRY_MATCH, as_root=True)).strip() or None
 
 
 async def _check_groups(lab: ProcessLab, sender: InstanceFacts, other_instances: Sequence[InstanceFacts]) -> bool:
-    """Return whether a server's sockets are matched by its control group. Otherwise only its user tells them."""
+    """Return whether a server's sockets can be matched by cgroup. If not, they are matched by user.
+
+    Raises PlatformError if cgroup matching is unavailable and the server shares its host.
+    """
     shell = lab.get_shell(sender.host)
     obstacle = await find_match_obstacle(shell)
     if obstacle is None:
@@ -308,7 +311,7 @@ async def _build_exemptions(shell: Shell, sockets: Sockets, internal: InternalTr
 
 
 async def _resolve(shell: Shell, addresses: Sequence[str]) -> set[Endpoint]:
-    """Return the endpoints behind addresses, as this host resolves their names."""
+    """Resolve addresses to endpoints, using the given host's resolver."""
     ports: dict[str, list[int]] = {}
     for host, port in map(split_address, addresses):
         ports.setdefault(host, []).append(port or 0)
@@ -324,11 +327,11 @@ async def _resolve(shell: Shell, addresses: Sequence[str]) -> set[Endpoint]:
 
 
 async def _read_sockets(shell: Shell, sender: Sender) -> Sockets:
-    """Return the sockets of a process. It enters a group of its own first, so that each is listed or in that group."""
+    """Return a process's sockets. It is moved to a new cgroup first, so every socket is listed or matched by cgroup."""
     identity_script = _ENTER_GROUP if sender["has_groups"] else "stat -c %u /proc/$pid; echo\n"
     output = await shell.run(f"pid={sender['pid']:d}\n{identity_script}{_LIST_SOCKETS}", as_root=True)
-    owner, _, rest = output.partition("\n")  # the folder of its group, or its user
-    path, _, table = rest.partition("\n")  # of that group below its root
+    owner, _, rest = output.partition("\n")  # the cgroup directory, or the UID
+    path, _, table = rest.partition("\n")  # the cgroup path relative to its root
     if sender["has_groups"]:
         group = check_group(owner).removeprefix(f"{MOUNT}/")
         match = f'socket cgroupv2 level {path.count("/")} "{group}"'
@@ -340,7 +343,7 @@ async def _read_sockets(shell: Shell, sender: Sender) -> Sockets:
 
 
 def _parse_sockets(match: str, table: str) -> Sockets:
-    """Read the rows of `ss`. A connection at a port on which the process listens was made by its peer."""
+    """Parse `ss` output. Connections on one of the process's listening ports are incoming, and are skipped."""
     listening_ports = set()
     connections = set()
     for row in map(str.split, table.split("\n")):
@@ -357,7 +360,7 @@ def _parse_sockets(match: str, table: str) -> Sockets:
 
 
 def _parse_ip(text: str) -> str:
-    """Return an IP address in its plain form; empty for any address, and for what is none."""
+    """Return a normalized IP address, or an empty string for a wildcard or invalid address."""
     try:
         address = ipaddress.ip_address(text.partition("%")[0].strip("[]"))
     except ValueError:
@@ -379,7 +382,7 @@ def _match_endpoint(side: str, endpoint: Endpoint) -> str:
 
 
 def _match_connections(sockets: Sockets, dialled_endpoints: set[Endpoint]) -> Iterator[str]:
-    """Yield the matches of what a process sends on its connections to some endpoints."""
+    """Yield match expressions for the packets that a process sends on its connections to the given endpoints."""
     yield from (f"{_match_endpoint(_DESTINATION, peer)} {sockets.match}" for peer in sorted(dialled_endpoints))
     for own_endpoint, peer in sorted(sockets.outgoing):
         if peer in dialled_endpoints:
@@ -387,7 +390,10 @@ def _match_connections(sockets: Sockets, dialled_endpoints: set[Endpoint]) -> It
 
 
 def _match_all(sockets: Sockets, dialled_endpoints: set[Endpoint], own_side: str, peer_side: str) -> Iterator[str]:
-    """Yield the matches of all packets of a process in one direction. A packet that comes in has no user."""
+    """Yield match expressions for all of a process's packets in one direction.
+
+    Incoming packets cannot be matched by user.
+    """
     yield from (_match_endpoint(own_side, own_endpoint) for own_endpoint in sorted(sockets.listening))
     if own_side == _SOURCE or not sockets.match.startswith("meta"):
         yield from (f"{_match_endpoint(peer_side, peer)} {sockets.match}" for peer in sorted(dialled_endpoints))
@@ -403,10 +409,11 @@ def _format_table(
     incoming_rules: Sequence[str],
     exemptions: Exemptions,
 ) -> str:
-    """Return the table of a fault for nftables.
+    """Return the nftables table for a fault.
 
-    Each phase is a set whose only element expires with it. The first set that is left decides, and after the last one
-    nothing matches. So the kernel ends the fault even if the console and the timer are gone.
+    Each phase is a set with one element that expires when the phase ends. The first nonempty set determines the
+    verdict, and nothing matches after the last one. The kernel therefore ends the fault even if the console and the
+    timer are gone.
     """
     lines = [f"table inet {TABLE_PREFIX}{injection} {{", f"chain hit {{ {action}; }}"]
     for number, phase in enumerate(phases):

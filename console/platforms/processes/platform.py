@@ -1,4 +1,4 @@
-"""Bare processes as a platform: its faults, its two kinds of labs, and its checks for `doctor`."""
+"""The `Platform` implementation for bare processes, with its fault types and `doctor` checks."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ LAST_GRACE_S = 5
 
 
 class _ProcessHooks(process.SignalHooks):
-    """The part that a fault of a process has here: its lab journals how it starts again, or sets the host's timer."""
+    """Signal hooks for bare processes. The lab journals how to restart the process, or sets a timer on its host."""
 
     async def check_availability(self, lab: Lab) -> Availability:
         lab = _as_process_lab(lab)
@@ -68,7 +68,10 @@ class _ProcessHooks(process.SignalHooks):
 
 
 async def _finish_stop(lab: ProcessLab, undo: SignalUndo) -> None:
-    """End a process that is still shutting down: it would end after the revert, and nobody would start it."""
+    """Finish stopping a process that is still shutting down.
+
+    Otherwise, it would exit after the revert and stay down.
+    """
     facts = await lab.inspect_instance(undo["container"])
     if facts is not None and facts.stopping and facts.started_at == undo["started_at"]:
         await lab.stop(facts.id, LAST_GRACE_S)
@@ -139,7 +142,7 @@ KINDS: tuple[FaultKind[Any, Any], ...] = (
 
 
 class ProcessPlatform(Platform[ProcessLab]):
-    """The processes of this machine, and the clusters of TiUP."""
+    """The platform for local processes and `tiup cluster` deployments."""
 
     scratch_host = ProcessScratchHost()
 
@@ -200,7 +203,7 @@ async def _check_cluster(lab: ProcessLab) -> list[DoctorCheck]:
 
 
 async def _check_host(shell: Shell, needs_root: bool) -> list[DoctorCheck]:
-    """Check each need of a host. One that is missing is a note, unless no fault works without it."""
+    """Check each host requirement. A missing one is only a note, unless all faults depend on it."""
     checks = []
     try:
         await shell.run(":")

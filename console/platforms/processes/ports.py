@@ -1,4 +1,4 @@
-"""Where the ports of a server really are: by the sockets of a local process, or by connecting from this machine."""
+"""Finds the ports that a server actually listens on, from its sockets or by connecting to it."""
 
 from __future__ import annotations
 
@@ -18,30 +18,30 @@ CONNECT_DEADLINE_S = 1.0
 
 
 class PortTracker:
-    """The ports that local servers hold.
+    """Tracks the ports that local servers listen on.
 
-    TiKV keeps running when its status port is taken, so the port in its command may be another program's. A server is
-    therefore asked only at a port that it, or its last process, was seen to hold.
+    TiKV keeps running if its status port is already in use, so the port on its command line may belong to another
+    program. A server is therefore queried only on a port that its current or previous process was seen listening on.
     """
 
     def __init__(self) -> None:
-        self._status_addresses: dict[str, str] = {}  # by id; empty for a server that has no such port
-        self._client_addresses: dict[str, str] = {}  # by id, the port of its clients
-        self._with_status_port: set[ProcessId] = set()  # the processes that hold their status port
-        self._without_status_port: set[ProcessId] = set()  # those that serve clients without it
+        self._status_addresses: dict[str, str] = {}  # by ID; empty if the server has no status port
+        self._client_addresses: dict[str, str] = {}  # by ID
+        self._with_status_port: set[ProcessId] = set()  # processes that listen on their status port
+        self._without_status_port: set[ProcessId] = set()  # processes that only listen on their client port
 
     def get_instance(self, server: LocalServer) -> ServerSpec:
-        """Return a server with the addresses at which it was found to listen."""
+        """Return a server with the addresses that it was seen listening on."""
         instance = server.instance
         status = self._status_addresses.get(instance.id, instance.status)
         return replace(instance, status=status, listening=self._client_addresses.get(instance.id, instance.listening))
 
     def lacks_status_port(self, server: LocalServer) -> bool:
-        """Return whether a server runs, and has no status port at which it could be asked."""
+        """Return whether a server is running without a usable status port."""
         return server.process in self._without_status_port and not self.get_instance(server).status
 
     def update(self, servers: Sequence[LocalServer]) -> None:
-        """Look at the sockets of the servers whose status port is in doubt. It blocks."""
+        """Inspect the sockets of servers whose status port is not yet verified. This call blocks."""
         unverified_servers = [
             s for s in servers if s.process not in self._with_status_port or not s.process.find_process()
         ]
@@ -63,10 +63,10 @@ class PortTracker:
                 self._status_addresses[server.instance.id] = ""
 
     def _locate(self, server: LocalServer, *, is_ambiguous: bool) -> None:
-        """Find the ports on which a server really listens.
+        """Find the ports that a server actually listens on.
 
         Args:
-            is_ambiguous: The command of another server names the same status port.
+            is_ambiguous: Whether another server is configured with the same status port.
         """
         instance = server.instance
         sockets = _list_listening(server.process)
@@ -79,33 +79,33 @@ class PortTracker:
             self._status_addresses[instance.id] = status
             self._with_status_port.add(server.process)
             return
-        # One that starts again opens the port of its last process soon.
+        # Keep any known address, because a restarting server will soon reopen the same port.
         self._status_addresses.setdefault(instance.id, "")
         if bound_address:
             self._without_status_port.add(server.process)
 
 
 def locate_instance(server: LocalServer) -> ServerSpec:
-    """Return a server with the status port that its process holds, or else the one that it was given. It blocks."""
+    """Return a server with its actual status address, falling back to the configured one. This call blocks."""
     instance = server.instance
     status = _find_bound(instance.status, _list_listening(server.process) or ())
     return replace(instance, status=status or instance.status)
 
 
 def is_listening_elsewhere(server: LocalServer) -> bool:
-    """Return whether a process holds ports, but not the one that it is thought to serve on. It blocks."""
+    """Return whether a process listens on some ports, but not on its configured client port. This call blocks."""
     sockets = _list_listening(server.process) or []
     return bool(sockets) and not _find_bound(server.instance.listening, sockets)
 
 
 def list_bound_addresses(server: LocalServer, addresses: Iterable[str]) -> list[str]:
-    """Return those addresses that a process may be listening at. It blocks."""
+    """Return the given addresses that the process may be listening on. This call blocks."""
     sockets = _list_listening(server.process) or ()
     return [address for address in addresses if _find_bound(address, sockets) == address]
 
 
 def _list_listening(identity: ProcessId) -> list[tuple[str, int]] | None:
-    """Return the addresses at which a process listens; None if it has ended, or is another user's."""
+    """Return a process's listening addresses, or None if it has exited or belongs to another user."""
     with contextlib.suppress(psutil.Error, OSError):
         if process := identity.find_process():
             sockets = process.net_connections("tcp")
@@ -114,7 +114,7 @@ def _list_listening(identity: ProcessId) -> list[tuple[str, int]] | None:
 
 
 def _find_bound(address: str, sockets: Iterable[tuple[str, int]]) -> str:
-    """Return the address at which the port of an address is bound; empty if it is not."""
+    """Return the address that the given address's port is actually bound to, or an empty string."""
     host, port = split_address(address)
     bound = sorted(ip for ip, own_port in sockets if own_port == port)
     if not bound:
@@ -125,7 +125,7 @@ def _find_bound(address: str, sockets: Iterable[tuple[str, int]]) -> str:
 
 
 async def find_open(addresses: Sequence[str]) -> str:
-    """Return the first of some addresses that accepts a connection from this machine; empty if none does."""
+    """Return the first address that accepts a connection from this machine, or an empty string."""
     responses = await asyncio.gather(*map(_is_open, addresses))
     return next((address for address, is_open in zip(addresses, responses, strict=True) if is_open), "")
 
@@ -141,5 +141,5 @@ async def _is_open(address: str) -> bool:
 
 
 def move_to_host(address: str, host: str) -> str:
-    """Return the same port at another host."""
+    """Replace the host in an address, keeping the port."""
     return join_address(host, split_address(address)[1])

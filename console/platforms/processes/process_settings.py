@@ -1,4 +1,4 @@
-"""The settings that a process of Linux inherits from whoever started it, as the kernel tells them."""
+"""Reads the settings that a Linux process inherits from its parent, such as resource limits and priorities."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _LIMIT_ROW = re.compile(r"^Max (.+?) +(\d+|unlimited) +(\d+|unlimited)", re.MULT
 
 
 class ResourceLimit(Struct, frozen=True):
-    """One limit of `ulimit`."""
+    """A resource limit, as set by `ulimit`."""
 
     name: str
     soft: int
@@ -28,36 +28,36 @@ class ResourceLimit(Struct, frozen=True):
 
 
 class ProcessSettings(Struct, frozen=True):
-    """The settings that a server gets back when the console starts it."""
+    """The settings that the console restores when it restarts a server."""
 
-    limits: tuple[ResourceLimit, ...]  # in the order of their numbers
+    limits: tuple[ResourceLimit, ...]  # ordered by RLIMIT number
     umask: int
     niceness: int
     cores: tuple[int, ...]
     has_no_new_privileges: bool
     oom_score_adj: int
     disk_priority: tuple[int, int]  # class and level
-    control_groups: tuple[str, ...]  # their folders
+    control_groups: tuple[str, ...]  # cgroup directories
 
 
 def read_proc_status(pid: int) -> dict[str, str]:
-    """Return the fields of /proc/PID/status, in which the kernel escapes the name. Raises OSError."""
+    """Return the fields of /proc/PID/status. The kernel escapes the process name in it. Raises OSError."""
     lines = Path(f"/proc/{pid}/status").read_bytes().decode(errors="replace").split("\n")
     return {name: value.strip() for name, _, value in (line.partition(":") for line in lines)}
 
 
 def is_setuid(pid: int) -> bool:
-    """Return whether a program runs as its owner. Any user can give such a process any command line."""
+    """Return whether a process runs a setuid binary. Any user can control the command line of such a process."""
     with contextlib.suppress(OSError):
         return bool(os.stat(f"/proc/{pid}/exe").st_mode & stat.S_ISUID)
     return False
 
 
 def read_user(process: psutil.Process) -> User:
-    """Return the user whose rights a process has.
+    """Return the user that a process runs as.
 
-    Of differing ids it is one that is not root's, who did not choose the command line then. Raises OSError and
-    psutil.Error.
+    If its real, effective and saved IDs differ, a non-root one is returned, because that user chose the command line.
+    Raises OSError or psutil.Error.
     """
     uid = next((number for number in process.uids() if number), 0)
     gid = next((number for number in process.gids() if number), 0)
@@ -67,7 +67,7 @@ def read_user(process: psutil.Process) -> User:
 
 
 def read_settings(process: psutil.Process) -> ProcessSettings | None:
-    """Return the settings of a process; None on another system. Raises OSError and psutil.Error."""
+    """Return a process's settings, or None on systems other than Linux. Raises OSError or psutil.Error."""
     if sys.platform != "linux":
         return None
     status = read_proc_status(process.pid)

@@ -1,7 +1,7 @@
-"""Notices at little cost that a process of this machine has ended, is frozen, or has begun to shut down.
+"""Cheaply detects when a local process exits, is paused, or starts shutting down.
 
-The kernel tells of an end through a pidfd. It tells only a parent of a stop, so the state and the log
-of each process are kept open and looked at on the console's beat.
+Exits are reported through a pidfd. The kernel notifies only the parent about a stopped process, so each process's stat
+file and log are kept open and polled.
 """
 
 from __future__ import annotations
@@ -26,16 +26,16 @@ from console.util.finite_number import parse_int
 from .discovery import LocalServer, ProcessId
 from .users import open_as
 
-_STAT_BYTES = 128  # the number, the name and the state come first
-_EXIT_STATUS_FIELD = 49  # of /proc/PID/stat, counted from the state (proc(5))
-# <linux/pidfd.h>: the request, its flag for the exit status, and the first and the last field of `struct pidfd_info`.
+_STAT_BYTES = 128  # enough for the first fields: PID, name and state
+_EXIT_STATUS_FIELD = 49  # index in /proc/PID/stat, counted from the state field (proc(5))
+# From <linux/pidfd.h>: the ioctl, its exit status flag, and the first and last fields of `struct pidfd_info`.
 _PIDFD_GET_INFO = 0xC040FF0B
 _PIDFD_INFO_EXIT = 1 << 3
 _PIDFD_INFO = struct.Struct("Q52xi")
 
 
 def read_status(process: ProcessId) -> str | None:
-    """Return the status of a process; None if it has ended."""
+    """Return a process's status, or None if it has exited."""
     with contextlib.suppress(psutil.Error):
         if live_process := process.find_process():
             return live_process.status()
@@ -43,14 +43,14 @@ def read_status(process: ProcessId) -> str | None:
 
 
 class ProcessWatch:
-    """The running processes of a cluster."""
+    """Watches a cluster's running processes for exits and pauses."""
 
     def __init__(self) -> None:
         self._watched_processes: dict[ProcessId, _WatchedProcess] = {}
         self._has_ended = asyncio.Event()
 
     def watch(self, processes: Iterable[ProcessId]) -> None:
-        """Watch these processes, and no others."""
+        """Replace the set of watched processes."""
         wanted_processes = set(processes)
         for process in self._watched_processes.keys() - wanted_processes:
             self._watched_processes.pop(process).close()
@@ -58,14 +58,14 @@ class ProcessWatch:
             self._watched_processes[process] = _WatchedProcess(process, self._has_ended)
 
     async def wait_for_end(self, seconds: float) -> None:
-        """Wait until the kernel tells of an end, or for so many seconds."""
+        """Wait until a watched process exits, for at most `seconds`."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(seconds):
                 await self._has_ended.wait()
         self._has_ended.clear()
 
     def list_paused(self) -> set[int] | None:
-        """Return the numbers of the frozen processes; None if one has ended."""
+        """Return the PIDs of the paused processes, or None if any watched process has exited."""
         statuses = {
             process.pid: watched_process.read_status() for process, watched_process in self._watched_processes.items()
         }
@@ -74,23 +74,23 @@ class ProcessWatch:
         return {pid for pid, status in statuses.items() if status == psutil.STATUS_STOPPED}
 
     def close(self) -> None:
-        """Watch nothing any more."""
+        """Stop watching all processes."""
         self.watch(())
 
 
 class _WatchedProcess:
-    """The descriptors of one process. A system without them is asked through psutil."""
+    """The pidfd and stat file of one process. Falls back to psutil where these are unavailable."""
 
     def __init__(self, process: ProcessId, has_ended: asyncio.Event) -> None:
         self._process = process
         self._has_ended = has_ended
         self._pidfd: int | None = None
         self._stat: int | None = None
-        with contextlib.suppress(OSError):  # the file of the whole process would sum up its hundreds of threads
+        with contextlib.suppress(OSError):  # the process-level file would aggregate hundreds of threads
             self._stat = os.open(f"/proc/{process.pid}/task/{process.pid}/stat", os.O_RDONLY)
-        with contextlib.suppress(OSError, AttributeError):  # Linux has it since 5.3
+        with contextlib.suppress(OSError, AttributeError):  # requires Linux 5.3
             self._pidfd = os.pidfd_open(process.pid)
-        if process.find_process() is None:  # the number may be another process's by now
+        if process.find_process() is None:  # the PID may have been reused
             self.close()
             has_ended.set()
         elif self._pidfd is not None:
@@ -122,9 +122,9 @@ class _WatchedProcess:
 
 
 class ExitStatus:
-    """Learns the exit code of a process that is no child of the console. It is created while the process runs.
+    """Reads the exit code of a process that is not a child of the console. Create it while the process is running.
 
-    Every Linux shows the status of a zombie. From 6.15 on, a pidfd keeps it after the parent has collected it.
+    Linux exposes the exit status of a zombie in /proc. Since 6.15, a pidfd also retains it after the process is reaped.
     """
 
     def __init__(self, process: ProcessId, uid: int) -> None:
@@ -135,11 +135,11 @@ class ExitStatus:
             self._stat = os.open(f"/proc/{process.pid}/stat", os.O_RDONLY)
         with contextlib.suppress(OSError, AttributeError):
             self._pidfd = os.pidfd_open(process.pid)
-        if process.find_process() is None:  # the number may be another process's by now
+        if process.find_process() is None:  # the PID may have been reused
             self.close()
 
     def read_code(self) -> int | None:
-        """Return the exit code of the ended process as a shell would; None if the system does not tell it."""
+        """Return the exit code in shell convention (128 + N for signal N), or None if it is unavailable."""
         status = self._read_zombie()
         if status is None:
             status = self._read_pidfd()
@@ -155,7 +155,7 @@ class ExitStatus:
             status = int(fields[_EXIT_STATUS_FIELD])
         except (OSError, IndexError, ValueError):
             return None
-        is_shown = status != 0 or self._is_own  # a reader that may not trace the process sees 0
+        is_shown = status != 0 or self._is_own  # the field reads 0 without ptrace permission
         return status if fields[0] in (b"Z", b"X") and is_shown else None
 
     def _read_pidfd(self) -> int | None:
@@ -169,7 +169,7 @@ class ExitStatus:
         return int(status) if mask & _PIDFD_INFO_EXIT else None
 
     def close(self) -> None:
-        """Close the descriptors."""
+        """Close the file descriptors."""
         descriptors = (self._pidfd, self._stat)
         self._pidfd = None
         self._stat = None
@@ -179,26 +179,26 @@ class ExitStatus:
 
 
 class ShutdownLog:
-    """The log of one process, which says whether it was asked to end. Any thread may use it."""
+    """Follows a process's log to detect a shutdown request. This class is thread-safe."""
 
     def __init__(self, server: LocalServer, *, is_running: bool) -> None:
         self.was_asked = False
         self._server = server
         self._lock = threading.Lock()
         self._file = self._open()
-        self._changed_ns = 0  # the time of the file's last change that was looked at
+        self._changed_ns = 0  # the file's ctime when it was last opened
         self._offset = 0
         if is_running and self._file is not None:
             self._offset = os.fstat(self._file).st_size
 
     def _open(self) -> int | None:
         if self._server.instance.log:
-            with contextlib.suppress(OSError):  # without a log every end is a kill
+            with contextlib.suppress(OSError):  # without a log, every exit is treated as a kill
                 return open_as(self._server.owner, self._server.instance.log)
         return None
 
     def has_news(self) -> bool:
-        """Read what is new without opening anything; return whether `update` has more to do or to tell."""
+        """Read new lines from the open file, and return whether a shutdown or a possible rotation was detected."""
         if not self._lock.acquire(blocking=False):
             return False
         try:
@@ -208,7 +208,7 @@ class ShutdownLog:
             self._lock.release()
 
     def update(self) -> None:
-        """Read what is new, in the next file too if the log was rotated. It may block."""
+        """Read new lines, reopening the log if it was rotated. This call may block."""
         with self._lock:
             if self._file is not None and not self._read_new_lines():
                 return
@@ -223,7 +223,7 @@ class ShutdownLog:
                 self._read_new_lines()
 
     def _read_new_lines(self) -> bool:
-        """Return whether the file was changed other than by a write, as by a new name."""
+        """Read new lines, and return whether the file changed other than by a write, such as by a rename."""
         if self._file is None:
             return False
         try:
@@ -243,7 +243,6 @@ class ShutdownLog:
             self.was_asked = True
 
     def close(self) -> None:
-        """Close the file."""
         with self._lock:
             if self._file is not None:
                 os.close(self._file)
@@ -251,25 +250,27 @@ class ShutdownLog:
 
 
 class OomCounter:
-    """Tells whether the kernel has killed for lack of memory since the last look: in the control group of a process,
-    or on the machine where that group has ended with it."""
+    """Detects OOM kills since the last `look`.
+
+    It uses the counter of the process's cgroup, or the host's counter if that cgroup was removed with the process.
+    """
 
     def __init__(self) -> None:
         self._files: list[Path] = []
         self._counts: list[int | None] = []
 
     def look(self, group: str) -> None:
-        """Note the counts while the process runs.
+        """Record the current OOM kill counts. Call this while the process is running.
 
         Args:
-            group: The folder of its memory's control group.
+            group: The directory of the process's memory cgroup.
         """
         group_files = [Path(group, name) for name in ("memory.events", "memory.oom_control")] if group else []
         self._files = [*group_files, Path("/proc/vmstat")]
         self._counts = [_read_oom_kills(file) for file in self._files]
 
     def has_risen(self) -> bool:
-        """Return whether the nearest count that can still be read has risen."""
+        """Return whether the most specific counter that is still readable has increased."""
         for file, old_count in zip(self._files, self._counts, strict=True):
             now = _read_oom_kills(file)
             if old_count is not None and now is not None:

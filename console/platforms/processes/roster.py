@@ -1,5 +1,7 @@
-"""The roster of a local cluster. The system forgets a process that has died, so a file in the data folder keeps each
-server with what starts it again."""
+"""The roster: a file in the data directory that lists a local cluster's servers and how to restart them.
+
+It is needed because the OS keeps no information about a process after it exits.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +21,7 @@ from .lab import get_cluster_folder, write_whole
 
 
 def read_roster(cluster_id: str) -> list[LocalServer]:
-    """Return the servers that were last seen in a cluster. A roster that cannot be read is built anew."""
+    """Return the servers last seen in a cluster. An unreadable roster is treated as empty, and is rebuilt later."""
     try:
         return msgspec.json.decode(read_file(_get_path(cluster_id), caps.OWN_FILE), type=list[LocalServer])
     except (OSError, msgspec.MsgspecError, caps.ExcessError):
@@ -27,21 +29,21 @@ def read_roster(cluster_id: str) -> list[LocalServer]:
 
 
 def update_roster(cluster_id: str, servers: Iterable[LocalServer]) -> None:
-    """Store the servers without the secrets in their commands, unless the roster has them so already."""
+    """Save the servers, with secrets redacted from their commands, if the roster has changed."""
     redacted_servers = [remove_secrets(server) for server in servers]
     if redacted_servers != read_roster(cluster_id):
-        # The journal is in the same folder, and without it nothing is injected.
+        # Errors can be ignored: the journal is in the same directory, so injection is blocked if it is not writable.
         with contextlib.suppress(OSError, UnicodeError):
             write_whole(_get_path(cluster_id), msgspec.json.encode(redacted_servers))
 
 
 def remove_roster(cluster_id: str) -> None:
-    """Forget the servers of a cluster that is gone. Raises OSError."""
+    """Delete the roster of a removed cluster. Raises OSError."""
     _get_path(cluster_id).unlink(missing_ok=True)
 
 
 def remove_secrets(server: LocalServer) -> LocalServer:
-    """Return a server as it may be stored for good. One that has lost a secret cannot be started from that."""
+    """Redact secrets from a server's command for storage. A server cannot be restarted from a redacted command."""
     line = " ".join(server.command)
     redacted_line = redact_secrets(line)
     if redacted_line == line:

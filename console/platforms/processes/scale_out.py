@@ -1,4 +1,4 @@
-"""A store that joins and leaves, as a process of this machine: the target's program, run by the target's user."""
+"""`scale-out` for local processes. The new store runs the target's binary as the target's user."""
 
 from __future__ import annotations
 
@@ -35,14 +35,14 @@ _MAKE_FOLDER = 'mkdir -m 700 -- "$1" && printf %s "$2" >"$1/tikv.toml"'
 
 
 class ProcessJoinUndo(JoinUndo):
-    """The plan of a store that joins as a process."""
+    """The revert plan of a scale-out with a local process."""
 
-    folder: str  # beside the target's data; it holds all files of the new store
-    launch: dict[str, Any]  # the new store as a `LocalServer`, without a process of its own
+    folder: str  # holds all of the new store's files, next to the target's data directory
+    launch: dict[str, Any]  # the new store as a serialized `LocalServer`, used as a launch template
 
 
 class ProcessScaleOut(ScaleOut[ProcessLab, ProcessJoinUndo]):
-    """The new store has free ports at the target's address. Its files are touched only as the target's user."""
+    """Adds a store on free ports at the target's address. Its files are only accessed as the target's user."""
 
     spec = FAULTS[FaultWord.SCALE_OUT].with_mechanism("another tikv-server process with an empty data directory")
 
@@ -77,7 +77,7 @@ class ProcessScaleOut(ScaleOut[ProcessLab, ProcessJoinUndo]):
             f"--config={folder}/tikv.toml",
             f"--log-file={folder}/tikv.log",
         )
-        # In the control groups of the target it would share its limits, and end with its service.
+        # Do not join the target's cgroups, or the store would share its limits and stop with its service.
         settings = replace(model.settings, control_groups=()) if model.settings else None
         output = f"{folder}/tikv.out"
         store = replace(model, command=command, settings=settings, output=output, standard_output=output)
@@ -103,7 +103,7 @@ class ProcessScaleOut(ScaleOut[ProcessLab, ProcessJoinUndo]):
         for process in await asyncio.to_thread(_find_processes, undo):
             with contextlib.suppress(psutil.NoSuchProcess):
                 return process.create_time()
-        # Its configuration was written right before its launch.
+        # The config file is written just before the launch, so use its modification time.
         config = await asyncio.to_thread(read_local_end, _read_owner(undo), f"{undo['folder']}/tikv.toml", 0, 0)
         return config.written_s if config else None
 
@@ -121,7 +121,7 @@ def _read_owner(undo: ProcessJoinUndo) -> User:
 
 
 def _find_processes(undo: ProcessJoinUndo) -> list[psutil.Process]:
-    """Return the process of the new store, by its user and its folder. It blocks."""
+    """Find the new store's processes by user and data directory. This call blocks."""
     uid = _read_owner(undo).uid
     own_servers = [
         s for s in discovery.find_servers() if s.owner.uid == uid and s.instance.data == f"{undo['folder']}/data"
@@ -130,7 +130,7 @@ def _find_processes(undo: ProcessJoinUndo) -> list[psutil.Process]:
 
 
 def _end_processes(undo: ProcessJoinUndo) -> None:
-    """Kill the new store: it holds nothing that an orderly stop would save. Raises PlatformError."""
+    """Kill the new store. It holds no data, so a graceful stop is unnecessary. Raises PlatformError."""
     for process in _find_processes(undo):
         try:
             with contextlib.suppress(psutil.NoSuchProcess):

@@ -1,4 +1,4 @@
-"""Makes and removes scratch labs of bare processes. They have their files in one folder, and run as its owner."""
+"""Creates and removes bare-process scratch labs. Each lab lives in one directory and runs as the directory's owner."""
 
 from __future__ import annotations
 
@@ -56,8 +56,8 @@ _DATA_OPTION = re.compile(rf"--(?:data|temp)-dir=(?P<lab>/.+)/{DATA_FOLDER}/(?P<
 _PROXY_DATA = re.compile(rf"(?P<lab>/.+)/{DATA_FOLDER}/(?P<server>{PROXY_NAME})", re.DOTALL)
 _HOLDER_NAME = "full-folder"
 _CHECK_CONFIG = '"$1" --config-check "--config=$2" "--data-dir=$3" 2>&1; rm -rf "$3"'
-# A mount in a namespace of its own needs no root, and ends with the process that holds it. The store reaches it through
-# that process's root folder. The holder names the folder as its data, and so is killed with the lab.
+# A mount in a private namespace needs no root, and disappears with the process that holds it. The store accesses it
+# through `/proc/PID/root`. The holder passes the directory as `--data-dir`, so that it is killed with the lab.
 _TRY_MOUNT = "unshare -Urm mount -t tmpfs -o size=4k tmpfs /tmp"
 _HOLD_MOUNT = """set -e; folder=${1#*=}; mount -t tmpfs -o size=4k tmpfs "$folder"
 head -c 4096 /dev/zero >"$folder/filler"; echo $$; exec >/dev/null 2>&1
@@ -67,7 +67,7 @@ pid=$(unshare -Urm sh -c "$2" {_HOLDER_NAME} "--data-dir=$1" &); [ "$pid" ] && e
 
 
 class ProcessScratchHost(ScratchHost):
-    """Scratch labs on this machine's loopback. A process belongs to a lab if its data lies in that lab's folder."""
+    """Hosts scratch labs on the loopback interface. A process belongs to a lab if its data is in the lab directory."""
 
     async def choose_place(self, name: str, spec: ScratchSpec, folder: str) -> ScratchPlace:
         if sys.platform != "linux":
@@ -154,7 +154,7 @@ class ProcessScratchHost(ScratchHost):
 
 
 def is_same_folder(path: str | Path, folder: Path) -> bool:
-    """Return whether a path leads to a folder, however it is spelled."""
+    """Return whether a path refers to the given directory, following symlinks."""
     try:
         return folder.samefile(path)
     except OSError:
@@ -162,7 +162,7 @@ def is_same_folder(path: str | Path, folder: Path) -> bool:
 
 
 def _find_owner(record: ScratchRecord) -> User:
-    """Return the user who has made a lab. Root may act on the lab of another user. Raises OSError."""
+    """Return the user who created a lab, which may differ from the caller if that is root. Raises OSError."""
     status = record.folder.stat()
     if status.st_uid == os.geteuid():
         return get_own_user()
@@ -173,7 +173,7 @@ def _find_owner(record: ScratchRecord) -> User:
 
 
 def _refuse_outward_links(record: ScratchRecord, server: str) -> None:
-    """Look at the server's folder, at the files that faults keep beside it, and at the folders above it."""
+    """Raise PlatformError if a server's files or their parent directories have a symlink that leaves the lab."""
     data = record.folder / DATA_FOLDER
     places = [folder for folder in (record.folder, data) if folder.is_symlink()] or data.glob(f"{server}*")
     for place in places:
@@ -212,7 +212,10 @@ def _limit_memory(limit_bytes: int) -> None:
 
 
 def _parse_command(command: Sequence[str]) -> re.Match[str] | None:
-    """Return the `lab` and the `server` of a command that the console has built; a tool names the data alone."""
+    """Extract `lab` and `server` from a command that the console built.
+
+    The lab's config file is also required, so that a tool that only names the data directory does not match.
+    """
     proxy_data = next(filter(None, map(_PROXY_DATA.fullmatch, command)), None)
     if proxy_data is not None and list(command[-2:]) == ["-f", f"{proxy_data['lab']}/{PROXY_NAME}.cfg"]:
         return proxy_data
@@ -224,7 +227,7 @@ def _parse_command(command: Sequence[str]) -> re.Match[str] | None:
 
 
 def _map_processes(record: ScratchRecord) -> dict[psutil.Process, str]:
-    """Return the processes whose data lies in the lab, each with the name of its folder there. Raises OSError."""
+    """Map the lab's processes to the names of their data directories. Raises OSError."""
     owner = _find_owner(record)
     processes = {}
     for pid in psutil.pids():
@@ -233,7 +236,7 @@ def _map_processes(record: ScratchRecord) -> dict[psutil.Process, str]:
             named_server = _parse_command(process.cmdline())
             if named_server is None or os.path.basename(named_server["lab"]) != record.name:
                 continue
-            # Any user can imitate a command. The working folder is a proof too, and follows a folder that was moved.
+            # Any user can imitate a command line, so check the UID. The working directory also works for a moved lab.
             is_named = is_same_folder(named_server["lab"], record.folder) and process.uids().real in (owner.uid, 0)
             if is_named or any(is_same_folder(above, record.folder) for above in Path(process.cwd()).parents):
                 processes[process] = named_server["server"]
@@ -241,7 +244,7 @@ def _map_processes(record: ScratchRecord) -> dict[psutil.Process, str]:
 
 
 def _kill_processes(record: ScratchRecord) -> None:
-    """Kill the lab's processes, and wait until their threads have ended and their ports are free."""
+    """Kill the lab's processes, and wait until their threads have exited and their ports are free."""
     deadline = time.monotonic() + DEADLINE_S
     killed_processes: set[psutil.Process] = set()
     while killed_processes := {

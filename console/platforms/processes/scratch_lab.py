@@ -1,5 +1,7 @@
-"""A scratch lab of bare processes as a lab. It is known by its folder, because PD's cluster id changes when it is made
-anew."""
+"""`ScratchLab`, the `Lab` implementation for a bare-process scratch lab.
+
+The lab is identified by its directory, because its cluster ID changes with every rebuild.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +23,7 @@ from .scratch_programs import DATA_FOLDER
 
 
 class _ScratchInventory(LocalInventory):
-    """The servers of a scratch lab: the members whose data lies in its folder, and the stores that name them."""
+    """A scratch lab's servers: the PD members with data in its directory, and the servers that use them."""
 
     async def _list_members(
         self, running_servers: Sequence[LocalServer], found_servers: Sequence[LocalServer], known_ids: Collection[str]
@@ -31,7 +33,7 @@ class _ScratchInventory(LocalInventory):
 
 
 class ScratchLab(LocalLab):
-    """The processes that the console has started for itself. They need no consent."""
+    """A lab of processes that the console started itself, so no consent is required."""
 
     def __init__(self, name: str) -> None:
         super().__init__(name, name, NO_TLS)
@@ -54,7 +56,7 @@ class ScratchLab(LocalLab):
 
 
 def find_scratch_name(server: LocalServer) -> str | None:
-    """Return the scratch lab of this data folder that holds a server's data; None if there is none."""
+    """Return the name of the scratch lab that contains a server's data, or None."""
     data = Path(server.instance.data).parent
     name = data.parent.name
     if server.owner.uid != os.getuid() or data.name != DATA_FOLDER or read_record(name) is None:

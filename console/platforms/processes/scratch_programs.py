@@ -20,14 +20,14 @@ from .discovery import LOOPBACK_HOST
 from .topology import get_tiup_home
 from .users import get_own_user, run_as
 
-DATA_FOLDER = "data"  # in the lab's folder; it has a folder for each server
+DATA_FOLDER = "data"  # inside the lab directory, with one subdirectory per server
 MAX_NAMED_VERSIONS = 6
 SYSTEM_PATH = "/usr/local/sbin:/usr/sbin:/sbin"  # packages install HAProxy outside a normal user's PATH
 _PRODUCT_BY_KIND = {"pd": "PD", "tikv": "TiKV", "tidb": "TiDB"}
 
 
 def find_programs(spec: ScratchSpec, folder: str) -> dict[str, str]:
-    """Return the binaries of a lab by kind, from a directory or else from TiUP. It blocks. Raises PlatformError."""
+    """Find a lab's binaries by server type, in `folder` or else in TiUP. This call blocks. Raises PlatformError."""
     programs = _find_in_folder(Path(folder), spec.kinds) if folder else _find_in_tiup(spec.tag, spec.kinds)
     if folder and spec.version:
         _check_version(programs["tikv"], spec)
@@ -57,7 +57,7 @@ def _find_in_folder(folder: Path, kinds: Sequence[str]) -> dict[str, str]:
 
 
 def _find_in_tiup(tag: str, kinds: Sequence[str]) -> dict[str, str]:
-    """Return TiUP's programs of a version. Without one, a release comes before a preview and a nightly build."""
+    """Return TiUP's binaries for a version. If `tag` is empty, prefer releases, then prereleases, then nightlies."""
     installed_versions = {kind: _list_installed(kind) for kind in kinds}
     common = [
         version
@@ -82,7 +82,7 @@ def _find_in_tiup(tag: str, kinds: Sequence[str]) -> dict[str, str]:
 
 
 def _list_installed(kind: str) -> dict[str, str]:
-    """Return TiUP's programs of one kind by their versions, the newest first."""
+    """Map the installed TiUP versions of a server type to their binaries, newest first."""
     programs = (get_tiup_home().absolute() / "components" / kind).glob(f"*/{kind}-server")
     newest_first = sorted(programs, key=lambda path: natural_sort_key(path.parent.name), reverse=True)
     return {path.parent.name: str(path) for path in newest_first if _is_program(str(path))}
@@ -111,7 +111,7 @@ def get_config_file(record: ScratchRecord, name: str) -> Path:
 
 
 def format_config(record: ScratchRecord, name: str) -> str:
-    """Return the content of `get_config_file`."""
+    """Return the contents of the config file for a server or the proxy."""
     if name != PROXY_NAME:
         return record.format_config(name)
     servers = {server: f"{LOOPBACK_HOST}:{record.ports[server].client}" for server in record.spec.tidb_names}

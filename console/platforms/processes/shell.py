@@ -1,4 +1,4 @@
-"""Scripts for `sh` on a host, here or over ssh, and the timer by which a host ends a fault without the console."""
+"""Runs `sh` scripts on a host, and sets the timers that revert faults there even if the console is gone."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ from console.util.safe_output import clean_line
 from .script_runner import ScriptRunner
 
 DEADLINE_S = 10.0
-MAX_LOCAL_SCRIPTS = 16  # at once, and as many again for reverts
+MAX_LOCAL_SCRIPTS = 16  # concurrent scripts; reverts have a separate limit of the same size
 _AS_ROOT = 'if [ "$(id -u)" = 0 ]; then exec sh -s; else exec sudo -n sh -s; fi'
-# `find_group PID CONTROLLER` sets $group, the folder of a process's control group, and $root, that of its hierarchy.
-# The controller "" stands for version 2. It starts no process, because it is called every second.
+# `find_group PID CONTROLLER` sets $group to the process's cgroup directory and $root to the hierarchy's root. An empty
+# controller means cgroup v2. It uses only shell builtins, because it runs every second.
 _SCRIPT_START = """set -e; PATH=$PATH:/usr/sbin:/sbin; export LC_ALL=C
 unified=/sys/fs/cgroup; [ -e $unified/cgroup.controllers ] || unified=$unified/unified
 find_group() {
@@ -29,7 +29,7 @@ find_group() {
   done < "/proc/$1/cgroup"
 }
 """
-# A scope of systemd outlives the login, which may take all its processes along.
+# Use a systemd scope so that the timer survives logout, which may kill all of the session's processes.
 _ARM_TIMER = """mkdir -m 700 {folder}
 scope=; if [ "$(id -u)" = 0 ] && [ -d /run/systemd/system ]; then scope='systemd-run --quiet --scope'; fi
 printf %s {script} | setsid $scope sh >{folder}/output 2>&1 &
@@ -44,7 +44,7 @@ rm -rf {folder}; fi"""
 
 
 class LoginError(PlatformError):
-    """A host answers, and lets the console run nothing. Another attempt would fail too."""
+    """A host is reachable, but the console cannot run scripts on it. Retrying will not help."""
 
 
 class ScriptError(PlatformError):
@@ -59,11 +59,11 @@ class Shell:
     """Runs scripts on this machine."""
 
     def __init__(self, host: str = "") -> None:
-        self.host = host  # its name in messages and in the journal; empty for `--local`
+        self.host = host  # used in messages and the journal; empty for `--local`
         self._scripts = ScriptRunner(MAX_LOCAL_SCRIPTS, MAX_LOCAL_SCRIPTS)
 
     async def run(self, script: str, *, as_root: bool = False, deadline_s: float = DEADLINE_S) -> str:
-        """Return the output of a script, which ends at its first error. Raises PlatformError."""
+        """Run a script with `set -e` and return its output. Raises PlatformError."""
         try:
             async with asyncio.timeout(deadline_s):
                 code, output, errors = await self._execute(_AS_ROOT if as_root else "exec sh -s", _wrap(script))
@@ -77,14 +77,14 @@ class Shell:
 
     @property
     def title(self) -> str:
-        """The host in a message."""
+        """The name of the host in messages."""
         return self.host or "this host"
 
     async def arm_timer(self, injection: str, seconds: int, undo: str, *, as_root: bool, helper: str = "") -> None:
-        """Let the host run `undo` in so many seconds.
+        """Start a timer on the host that runs `undo` after `seconds`.
 
         Args:
-            helper: A command that runs until then, and says `ready`.
+            helper: A command to keep running until then. It must print `ready` once it has started.
         """
         folder = self._name_timer(injection)
         in_background = f"{helper} &" if helper else ""
@@ -95,19 +95,19 @@ class Shell:
         await self.run(timer_script, as_root=as_root)
 
     async def cancel_timer(self, injection: str, *, as_root: bool, undo: str = "") -> None:
-        """Run `undo`, and then let the timer end without an action."""
+        """Run `undo`, then cancel the timer."""
         await self.run(f"{undo}\nrm -rf {self._name_timer(injection)}", as_root=as_root)
 
     async def close(self) -> None:
-        """End the connection, if there is one."""
+        """Close the connection, if there is one."""
 
     def _name_timer(self, injection: str) -> str:
-        """Return the folder whose presence keeps a timer alive. Hosts may share a file system."""
+        """Return the directory whose existence keeps a timer armed. It is unique per host, as hosts may share /tmp."""
         return quote(f"/tmp/chaos-console-{injection}-{hashlib.sha256(self.host.encode()).hexdigest()[:8]}")  # noqa: S108
 
     def _build_error(self, code: int, errors: str) -> PlatformError:
         lines = [line for line in errors.splitlines() if line.strip(" ^~\t")] or [""]
-        # nft follows its `Error:` with the rule and a line that points into it; other programs end with their cause.
+        # nft prints the offending rule after its `Error:` line. Other programs print the cause last.
         cause = next((line for line in lines if "rror" in line), lines[-1])
         return ScriptError(self.title, code, cause)
 
@@ -116,5 +116,5 @@ class Shell:
 
 
 def _wrap(script: str) -> str:
-    """Return a script for the input of `sh`: it runs only if it has arrived whole, and no command reads its rest."""
+    """Wrap a script so that `sh` runs it only once fully received, and its commands cannot consume it from stdin."""
     return f"{{\n{_SCRIPT_START}{script}\n}} </dev/null\n"

@@ -1,4 +1,4 @@
-"""The shell of another host. It works whatever a login prints, and whatever the user has set for interactive ssh."""
+"""Runs scripts on a remote host over SSH, tolerating login banners and the user's interactive SSH settings."""
 
 from __future__ import annotations
 
@@ -19,16 +19,16 @@ from console.util.safe_output import clean_line
 from .script_runner import ScriptRunner, communicate
 from .shell import DEADLINE_S, LoginError, Shell
 
-MAX_SESSIONS = 6  # at once; sshd allows ten on a connection
-MAX_REVERT_SESSIONS = 4  # the rest of those ten
+MAX_SESSIONS = 6  # concurrent sessions; sshd allows ten per connection
+MAX_REVERT_SESSIONS = 4  # the remaining sessions are reserved for reverts
 SSH_FAILED = 255
-FIRST_LOGIN_S = 15  # a busy host is slow to let anybody in
-LATER_LOGIN_S = 4  # beyond the time that the first login took
-MAX_SOCKET_FOLDER_LENGTH = 48  # the path of a socket has 104 bytes at most, and ssh adds to it
-# A login may print anything before and after the command, with or without a line feed.
+FIRST_LOGIN_S = 15  # logins can be slow on a busy host
+LATER_LOGIN_S = 4  # added to the duration of the first login
+MAX_SOCKET_FOLDER_LENGTH = 48  # socket paths are limited to 104 bytes, and ssh appends a suffix
+# These markers delimit the script's output, because a login may print arbitrary text before and after it.
 _BEGIN_MARK = "chaos-console-begins"
 _END_MARK = "chaos-console-ends"
-_SPARE_LINES = "\n" * 8  # a login that asks a question reads one of these, and no line of the script
+_SPARE_LINES = "\n" * 8  # a login prompt consumes these blank lines instead of the script
 _FIXED_SETTINGS = {
     "BatchMode": "yes",
     "StrictHostKeyChecking": "yes",
@@ -52,7 +52,7 @@ _FIXED_SETTINGS = {
 _KEY_SETTINGS = {
     "PubkeyAuthentication": "yes",
     "PreferredAuthentications": "publickey,gssapi-with-mic,hostbased",
-    "IdentitiesOnly": "yes",  # the agent's keys would come first, and sshd allows six attempts
+    "IdentitiesOnly": "yes",  # otherwise agent keys could use up sshd's six attempts
 }
 _UNKNOWN_SETTING_PATTERN = re.compile(r"command.line:? line 0: Bad configuration option: (\w+)")
 _BAD_CONFIG_PATTERN = re.compile(r".*(?:Bad owner or permissions|line \d+: ).*")
@@ -61,7 +61,7 @@ _REMOVE_AT_END = 'exec 3<&0; (read -r _ <&3; rm -f "$1/socket"; rmdir "$1") &'
 
 
 class SshShell(Shell):
-    """The shell of another host, over one connection of the system's ssh. The host's key must be known."""
+    """Runs scripts on a remote host over one multiplexed OpenSSH connection. The host key must already be known."""
 
     def __init__(self, host: str, port: int, user: str, key: Path) -> None:
         super().__init__(host)
@@ -73,15 +73,15 @@ class SshShell(Shell):
         if os.path.isfile(key):
             self._options += ["-i", str(key)]
             self._settings |= _KEY_SETTINGS
-        self._folder = ""  # of the connection's socket
-        self._lifeline = -1  # the folder lasts until this descriptor is closed
+        self._folder = ""  # the directory of the control socket
+        self._lifeline = -1  # the directory is removed when this descriptor closes
         self._connect_lock = asyncio.Lock()
         self._scripts = ScriptRunner(MAX_SESSIONS, MAX_REVERT_SESSIONS)
-        self._login_s: float | None = None  # how long the first login took; 0 if it failed, None before it
+        self._login_s: float | None = None  # duration of the first login; 0 if it failed, None until tried
         self._login_deadline_s = FIRST_LOGIN_S
 
     async def run(self, script: str, *, as_root: bool = False, deadline_s: float = DEADLINE_S) -> str:
-        """Each script is a login, and may need a new connection. The deadline grows by the time of both."""
+        """Run a script, extending the deadline to allow for a new connection and a new session."""
         if self._login_s is None:
             await self._log_in_first()
         return await super().run(script, as_root=as_root, deadline_s=deadline_s + 2 * int(self._login_s or 0))
@@ -107,7 +107,7 @@ class SshShell(Shell):
                 self._login_deadline_s = LATER_LOGIN_S + int(taken_s)
 
     async def _execute(self, command: str, script: str) -> tuple[int, str, str]:
-        async with self._connect_lock:  # or each caller would make a connection of its own
+        async with self._connect_lock:  # prevents concurrent callers from opening separate connections
             if not self._folder or not await asyncio.to_thread(Path(self._folder, "socket").exists):
                 await self._log_in()
         code, output, errors = await self._call_host(command, script)
@@ -116,7 +116,7 @@ class SshShell(Shell):
         return code, _remove_login_text(output), _remove_login_text(errors)
 
     async def _call_host(self, command: str, script: str) -> tuple[int, str, str]:
-        """The script prints the first mark itself, which proves that `sh` has read it."""
+        """Run a command between the output markers. The script prints the first one, proving that `sh` read it."""
         framed_command = f"cd; printf {_BEGIN_MARK} >&2; ({command}); code=$?; printf {_END_MARK} >&2; "
         framed_command += f"printf {_END_MARK}; exit $code"
         words = self._build_command("--", self.host, f"sh -c {shlex.quote(framed_command)}")
@@ -133,7 +133,7 @@ class SshShell(Shell):
         return ["ssh", "-T", *settings, *self._options, "-l", self._user, *words]
 
     async def _log_in(self) -> None:
-        """Make the connection. Raises PlatformError with the cause."""
+        """Open the connection. Raises PlatformError with the cause."""
         if not self._folder:
             self._folder, self._lifeline = await asyncio.to_thread(_make_temporary_folder)
         code, output, errors = await self._call_host("exec sh -s", "")
@@ -150,7 +150,7 @@ class SshShell(Shell):
             raise self._build_script_error(output + errors)
 
     def _drop_unknown_setting(self, errors: str) -> bool:
-        """Leave out a setting that an older ssh does not know. Returns whether there was one."""
+        """Drop a setting that an older ssh rejected as unknown. Returns whether one was dropped."""
         unknown = _UNKNOWN_SETTING_PATTERN.search(errors)
         names = [name for name in self._settings if unknown and name.lower() == unknown[1].lower()]
         for name in names:
@@ -158,7 +158,10 @@ class SshShell(Shell):
         return bool(names)
 
     async def _try_other_keys(self) -> bool:
-        """Return whether a key of the agent opens a host that has refused the cluster's. It is tried once."""
+        """Retry the first login with the agent's keys after the cluster's key was rejected.
+
+        Returns whether it worked.
+        """
         if self._login_s is not None or "IdentitiesOnly" not in self._settings or not os.environ.get("SSH_AUTH_SOCK"):
             return False
         del self._settings["IdentitiesOnly"]
@@ -169,7 +172,7 @@ class SshShell(Shell):
         return False
 
     def _format_login(self) -> str:
-        """Return the command by which the operator logs in as the console does."""
+        """Return an `ssh` command that the user can run to log in the same way as the console."""
         return shlex.join(["ssh", *self._options, f"{self._user}@{self.host}"])
 
     def _build_script_error(self, output: str) -> LoginError:
@@ -207,7 +210,7 @@ class SshShell(Shell):
 
 
 def _remove_login_text(output: str) -> str:
-    """Return what stands between the marks. A log that the script prints may hold them too."""
+    """Return the text between the outermost markers. A log printed by the script may also contain markers."""
     _, has_begun, rest = output.partition(_BEGIN_MARK)
     own, has_ended, _ = rest.rpartition(_END_MARK)
     if has_ended:
@@ -216,7 +219,7 @@ def _remove_login_text(output: str) -> str:
 
 
 def _explain_key(key: Path) -> str:
-    """Return why a login with the cluster's key may have been refused, with the remedy. It blocks."""
+    """Return the likely reason why the cluster's key was rejected, with a suggested fix. This call blocks."""
     quoted_key = shlex.quote(str(key))
     if not os.path.isfile(key):
         return f"the cluster's key {quoted_key} is missing; restore it, or add a key for that user with ssh-add"
@@ -236,7 +239,10 @@ def _explain_key(key: Path) -> str:
 
 
 def _make_temporary_folder() -> tuple[str, int]:
-    """Return a private folder, and a descriptor with whose end it is removed, also if the console is killed."""
+    """Create a private directory, and return it with a descriptor.
+
+    The directory is removed when the descriptor is closed, even if the console is killed.
+    """
     parent = tempfile.gettempdir()
     is_usable = len(parent) <= MAX_SOCKET_FOLDER_LENGTH and re.fullmatch(r"[\w/.-]+", parent, re.ASCII)
     folder = tempfile.mkdtemp(prefix="chaos-console-ssh-", dir=parent if is_usable else "/tmp")  # noqa: S108

@@ -37,7 +37,10 @@ rm -f "$2.exit"; printf %s "$3" >"$5"
 
 
 def list_exits(record: ScratchRecord, owner: User) -> list[ServerExit]:
-    """Return the recorded exits. A SIGKILL is an OOM kill if the kernel's OOM counter rose meanwhile. It blocks."""
+    """Return the recorded exits. This call blocks.
+
+    A SIGKILL counts as an OOM kill if the kernel's OOM counter increased while the server was running.
+    """
     exits = []
     for server in record.spec.process_names:
         status = read_local_end(owner, f"{record.folder / server}.exit", 0, MAX_STATUS_BYTES)

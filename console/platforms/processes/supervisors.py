@@ -1,5 +1,7 @@
-"""The supervisors that own servers: a server is stopped and started through its own, which would else undo a kill, or
-fail for ever beside the console's copy."""
+"""Detects a server's supervisor, and provides scripts to stop and start the server through it.
+
+If it were bypassed, a supervisor would undo a kill, or keep failing to start a duplicate of the console's process.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +23,7 @@ from .process_settings import is_setuid, read_user
 from .users import User, get_own_user, read_as, run_as
 
 SYSTEMD = "systemd"
-# `await_end SECONDS` waits for the end of the process $pid by the host's clock, however slow each round is.
+# `await_end SECONDS` waits for process $pid to exit. It measures elapsed time, so slow iterations do not extend it.
 _AWAIT_END = """await_end() {
   read -r now _ </proc/uptime; until=$((${now%.*} + $1))
   until has_ended; do read -r now _ </proc/uptime; [ "${now%.*}" -le $until ] || return 1; sleep 0.2; done
@@ -36,23 +38,23 @@ _STOP_PROCESS = "await_end $grace || kill -KILL $pid; await_end 2"
 
 
 class SupervisorScripts(Struct, frozen=True):
-    """The scripts that end a server so that it stays down, and start it. `stop` reads `$grace`, in seconds."""
+    """The scripts that stop a server so that it stays down, and start it again. `stop` reads `$grace`, in seconds."""
 
     kill: str
     stop: str
     start: str
 
 
-# A unit restarts by itself, which only a stop prevents. systemd sends each signal, to its own child. A stop that is
-# late leaves a newer process alone.
+# A unit restarts automatically unless it is stopped. Signals are sent through systemd, and a delayed stop does not
+# affect a newer process.
 UNIT_SCRIPTS = SupervisorScripts(
     kill=f'{_OF_UNIT}$systemctl kill -s KILL "$unit"; await_end 2 || :; $systemctl stop "$unit"',
     stop=f"""{_OF_UNIT}$systemctl stop --no-block "$unit"
 await_end $grace || {{ $systemctl kill -s KILL "$unit"; await_end 2; }}""",
     start='$systemctl reset-failed "$unit" 2>/dev/null || :; $systemctl start "$unit"',
 )
-# runit, s6 and daemontools share this pipe: after `o` the process is not started again, and `u` starts it. `k` and `t`
-# send a signal, which reaches only a wrapper of the server if there is one.
+# runit, s6 and daemontools use the same control pipe: `o` disables restarts and `u` starts the process. `k` and `t`
+# send a signal, which only reaches the wrapper if the server has one.
 _CONTROL_PIPE = 'cd "$folder"; [ -p supervise/control ]; printf {} >supervise/control\n'
 _SIGNAL_WRAPPED = '[ -z "$is_wrapped" ] || kill -{} $pid\n'
 _PIPE_SCRIPTS = SupervisorScripts(
@@ -60,7 +62,8 @@ _PIPE_SCRIPTS = SupervisorScripts(
     stop=_OF_PROCESS + _CONTROL_PIPE.format("ot") + _SIGNAL_WRAPPED.format("TERM") + _STOP_PROCESS,
     start=_CONTROL_PIPE.format("u"),
 )
-# supervisord starts a process again unless it was stopping it. Frozen, the process cannot answer that request.
+# supervisord restarts a process unless it was stopping it. The kill script pauses the process first, so that it cannot
+# shut down gracefully in response to the stop request.
 _CONTROL = 'cd "$folder"; control() { "$program" ${config:+-c} ${config:+"$config"} "$@"; }\n'
 _ASK_TO_STOP = 'control stop "$unit" >/dev/null 2>&1 &\n'
 _SUPERVISORD_SCRIPTS = SupervisorScripts(
@@ -79,8 +82,8 @@ _SCRIPTS_BY_PROGRAM: Mapping[str, SupervisorScripts] = {
 }
 _OTHER_SUPERVISOR = re.compile(r".*supervis.*|circusd|PM2.*|pm2|daemon|immortal|nomad|forever|launchd", re.IGNORECASE)
 _SHELLS = ("sh", "bash", "dash", "ash", "zsh", "ksh")
-_WRAPPERS = (*_SHELLS, "sudo", "su", "runuser", "timeout", "time", "flock")  # they stay as the parent of their command
-# A loop that holds a command in the foreground: only that can start a server again.
+_WRAPPERS = (*_SHELLS, "sudo", "su", "runuser", "timeout", "time", "flock")  # these remain the parent process
+# Matches a shell loop and captures its body, which could restart a server.
 _ENDLESS_LOOP = re.compile(r"(?:^|[;&|({])\s*(?:while|until)\s.*?\bdo\b(.*?)\bdone\b", re.DOTALL | re.MULTILINE)
 
 
@@ -88,26 +91,26 @@ class Supervisor(Struct, frozen=True):
     """The supervisor of one server."""
 
     program: str
-    user: User  # its scripts have the rights of this user, who controls it
-    values: dict[str, str]  # the variables of its scripts
+    user: User  # the user who controls it; scripts run as this user
+    values: dict[str, str]  # the variables passed to its scripts
 
     @property
     def scripts(self) -> SupervisorScripts:
-        """The scripts that control it."""
+        """The scripts that control this supervisor."""
         return _SCRIPTS_BY_PROGRAM[self.program]
 
     def format_script(self, script: str, **more: int) -> str:
-        """Return one of its scripts with the variables that it reads."""
+        """Prefix a script with the variable assignments that it needs."""
         values = {**self.values, **more}
         return "".join(f"{name}={quote(str(value))}\n" for name, value in values.items()) + f"set -e\n{script}"
 
 
 def find_supervisor(process: psutil.Process, groups: Sequence[str], program: str) -> Supervisor | None:
-    """Return the supervisor of a server; None if nothing starts it again. It blocks.
+    """Return a server's supervisor, or None if nothing would restart it. This call blocks.
 
-    Raises PlatformError for one that the console cannot control, OSError and psutil.Error.
+    Raises PlatformError if the console cannot control the supervisor. May also raise OSError or psutil.Error.
     """
-    family = [process]  # the process, and the wrappers that end with it
+    family = [process]  # the process, and the wrappers that exit with it
     parent = process.parent()
     while parent is not None and name_program(parent.cmdline()) in _WRAPPERS:
         if _is_looping(parent, program):
@@ -117,7 +120,7 @@ def find_supervisor(process: psutil.Process, groups: Sequence[str], program: str
         family.append(parent)
         parent = parent.parent()
     name = name_program(parent.cmdline()) if parent is not None else ""
-    # The first process of a system adopts all orphans; only systemd says which are its own.
+    # PID 1 adopts all orphans, so it is not necessarily the supervisor. Only systemd can confirm that.
     is_adopted = parent is not None and parent.pid == 1 and name != "supervisord"
     if parent is None or is_adopted or name == SYSTEMD:
         return _find_service(family, groups)
@@ -132,7 +135,7 @@ def find_supervisor(process: psutil.Process, groups: Sequence[str], program: str
 
 
 def name_program(command: Sequence[str]) -> str:
-    """Return the name of the program, or of the script that Python runs."""
+    """Return the program's name, or the script's name for a Python command."""
     names = [os.path.basename(word) for word in command[:4] if not word.startswith("-")][:2]
     if not names:
         return ""
@@ -149,7 +152,7 @@ def _read_controller(supervisor: psutil.Process, name: str) -> User:
 
 
 def _is_looping(shell: psutil.Process, program: str) -> bool:
-    """Return whether the command or the script of a shell has a loop that runs the program, or its own arguments."""
+    """Return whether a shell's command or script contains a loop that runs the program or the shell's arguments."""
     words = shell.cmdline()
     if name_program(words) not in _SHELLS:
         return False
@@ -164,7 +167,10 @@ def _is_looping(shell: psutil.Process, program: str) -> bool:
 
 
 def _find_service(family: Sequence[psutil.Process], groups: Sequence[str]) -> Supervisor | None:
-    """Return the service whose main process is the server, or a wrapper of it. A terminal is a service too."""
+    """Return the systemd service whose main process is the server or its wrapper.
+
+    The cgroup alone is not enough, because a terminal also runs as a service.
+    """
     unit = next(filter(None, map(find_unit, groups)), None)
     if unit is None:
         return None
@@ -205,7 +211,7 @@ def _find_program_of_supervisord(parent: psutil.Process, pid: int) -> Supervisor
     programs = run_as(user, listing)
     match = re.search(rf"^(\w\S*) +RUNNING +pid {pid},", programs, re.MULTILINE)
     if match is None and parent.pid == 1 and " RUNNING " in programs and " STARTING " not in programs:
-        return None  # it has only adopted an orphan
+        return None  # it only adopted an orphaned process
     if match is None:
         raise PlatformError("supervisord manages the process, but `supervisorctl status` does not list it as running")
     return Supervisor("supervisord", user, {**values, "unit": match[1]})

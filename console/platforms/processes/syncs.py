@@ -1,4 +1,4 @@
-"""Faults of the disk of one process: strace changes each of its syncs. The kernel lets go when strace ends."""
+"""Disk faults that use strace to block or fail one process's sync calls. The fault ends when strace exits."""
 
 from __future__ import annotations
 
@@ -25,9 +25,9 @@ from .held_fault import HostFault, HostUndo
 from .lab import ProcessLab
 from .shell import Shell
 
-# It sets $tracer to the process that traces one, or to nothing.
+# Sets $tracer to the PID of the process's tracer, or to an empty string.
 _FIND_TRACER = "tracer=$(sed -n 's/^TracerPid:[^0-9]*\\([1-9][0-9]*\\)$/\\1/p' /proc/{pid:d}/status 2>/dev/null || :)"
-# The variable of -E reaches no process. It marks this strace, so that a revert ends no other tracer.
+# The -E variable has no effect when attaching. It tags this strace so that a revert never kills another tracer.
 _CHANGE_SYNCS = (
     "(echo ready; exec strace -f -qq -I1 -o /dev/null -E {mark} -p {pid:d}"
     " -e trace=fsync,fdatasync -e inject=fsync,fdatasync:{change})"
@@ -35,21 +35,21 @@ _CHANGE_SYNCS = (
 
 
 class HostSyncUndo(HostUndo, SelfEndUndo, ReturnPlan):
-    """The plan of changed syncs. For a store that will end itself, it also says how that comes back."""
+    """The revert plan of a sync fault. It includes restart data if the target is expected to exit."""
 
 
 class SyncFault(HostFault[HostSyncUndo]):
-    """Changes every `fsync` and `fdatasync` of one process. Other users of its disk are not affected."""
+    """Intercepts every `fsync` and `fdatasync` of one process. Other processes on the same disk are not affected."""
 
     needs = ("root", "strace")
 
     @abstractmethod
     def build_change(self, undo: HostSyncUndo) -> str:
-        """Return what becomes of each sync, as strace's option `inject` takes it."""
+        """Return the action for strace's `inject` option."""
 
     @abstractmethod
     async def plan_self_end(self, lab: ProcessLab, target: InstanceFacts) -> SelfEndPlan:
-        """Return when the target will end itself under this fault."""
+        """Return when the target is expected to exit under this fault."""
 
     async def plan(self, lab: ProcessLab, target: InstanceFacts, spec: InjectionSpec) -> HostSyncUndo:
         script = f"{_FIND_TRACER.format(pid=target.pid)}\necho $tracer"
@@ -64,7 +64,7 @@ class SyncFault(HostFault[HostSyncUndo]):
         return _CHANGE_SYNCS.format(mark=_build_mark(undo), pid=undo["pid"], change=self.build_change(undo))
 
     async def apply_on(self, shell: Shell, undo: HostSyncUndo) -> None:
-        """The timer has started strace, so nothing is left to do."""
+        """Do nothing, because the timer has already started strace."""
 
     def build_undoing(self, undo: HostSyncUndo) -> str:
         return _build_for_own_tracer(undo, 'kill -9 "$tracer" || :')
@@ -83,7 +83,7 @@ class SyncFault(HostFault[HostSyncUndo]):
 
 
 class DiskHang(SyncFault):
-    """Holds every sync."""
+    """Blocks every sync call."""
 
     slows_store: ClassVar[bool] = True
     spec = FAULTS[FaultWord.DISK_HANG].with_mechanism("strace blocks every fsync and fdatasync")
@@ -96,7 +96,7 @@ class DiskHang(SyncFault):
 
 
 class DiskError(SyncFault):
-    """Fails every sync with EIO."""
+    """Fails every sync call with EIO."""
 
     spec = FAULTS[FaultWord.DISK_ERROR].with_mechanism("strace fails each fsync and fdatasync of the process with EIO")
 
@@ -107,7 +107,7 @@ class DiskError(SyncFault):
         return plan_end_at_next_sync(lab)
 
     async def check_effect(self, lab: ProcessLab, undo: HostSyncUndo) -> str:
-        """strace ends with its target, which may be at once."""
+        """Check for an exited target first, because it may crash immediately and strace exits with it."""
         return await describe_ended(lab, undo) or await super().check_effect(lab, undo)
 
 
@@ -119,6 +119,6 @@ def _build_mark(undo: HostSyncUndo) -> str:
 
 
 def _build_for_own_tracer(undo: HostSyncUndo, command: str) -> str:
-    """Return a script that runs a command if the strace of this injection holds the process."""
+    """Return a script that runs a command only if this injection's strace is attached to the process."""
     is_own = f'[ -n "$tracer" ] && grep -qsa {_build_mark(undo)} "/proc/$tracer/cmdline"'
     return f"{_FIND_TRACER.format(pid=undo['pid'])}\nif {is_own}; then {command}; fi"

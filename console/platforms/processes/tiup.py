@@ -1,4 +1,4 @@
-"""A cluster of `tiup cluster`: its servers are read from `meta.yaml`, and are units of systemd on their hosts."""
+"""`TiupLab`, the `Lab` implementation for `tiup cluster`. Servers come from `meta.yaml` and run as systemd units."""
 
 from __future__ import annotations
 
@@ -31,21 +31,21 @@ from .supervisors import UNIT_SCRIPTS
 from .users import User, find_account, get_own_user
 
 POLL_S = 1.0
-ANSWER_DEADLINE_S = 5.0  # of a look that is repeated anyway
-PATIENT_DEADLINE_S = 15.0  # of one on which a command depends; ssh itself gives up a silent host sooner
-TIMER_MARGIN_S = 10  # the console or its watchdog reverts first, and verifies
+ANSWER_DEADLINE_S = 5.0  # for periodic polls, which are retried anyway
+PATIENT_DEADLINE_S = 15.0  # for queries that a command depends on; ssh times out sooner on a dead host
+TIMER_MARGIN_S = 10  # lets the console or its watchdog revert and verify before the timer fires
 _RESUME_UNIT = "$systemctl kill -s CONT $unit"
 
 
 class ShownUnit(NamedTuple):
-    """A server as its host has shown it."""
+    """A server's state, as reported by its host."""
 
     facts: InstanceFacts
-    shown: Mapping[str, str]  # all that was printed of its unit and of the host
+    shown: Mapping[str, str]  # all properties printed for the unit and its host
 
 
 class TiupLab(lab.ProcessLab):
-    """One cluster that TiUP has deployed. Raises PlatformError, TlsError."""
+    """A cluster deployed by TiUP. The constructor raises PlatformError or TlsError."""
 
     def __init__(self, folder: Path, settings: Settings) -> None:
         self.inventory = Inventory(folder)
@@ -54,11 +54,11 @@ class TiupLab(lab.ProcessLab):
         self.shells = self.inventory.shells
         self.needs_root = not self.inventory.deployment.has_user_units
         self._systemctl = "systemctl" if self.needs_root else "systemctl --user"
-        self._confirmed_processes: set[tuple[str, str]] = set()  # the processes of PD that have told the cluster id
+        self._confirmed_processes: set[tuple[str, str]] = set()  # PD processes whose cluster ID has been verified
         self._clock_leads: dict[str, float] = {}
 
     def load_tls(self, settings: Settings) -> TlsAccess:
-        """The key of the authority lies beside the client's, and is never read."""
+        """Load the cluster's client certificate. The CA key in the same directory is never read."""
         if not self.inventory.deployment.has_tls:
             return super().load_tls(settings)
         folder = self.inventory.folder / "tls"
@@ -79,7 +79,7 @@ class TiupLab(lab.ProcessLab):
             return None
         return find_account(self.inventory.deployment.user) or get_own_user()
 
-    # -- looking ----------------------------------------------------------------------------------------------------
+    # -- queries ----------------------------------------------------------------------------------------------------
 
     async def list_instances(self) -> list[InstanceFacts]:
         return await self._list_hosts(needs_all=True)
@@ -110,7 +110,7 @@ class TiupLab(lab.ProcessLab):
         return await self.complete_list(listed_instances)
 
     async def complete_list(self, listed_instances: Sequence[InstanceFacts]) -> list[InstanceFacts]:
-        """Return those of the servers that are part of the cluster, in order, each with the operator's consent."""
+        """Return the servers that belong to the cluster, sorted by name and labeled with the consent status."""
         await self._confirm_cluster_id(facts for facts in listed_instances if self.inventory.is_present(facts.id))
         labels = self.build_labels()
         present = [replace(facts, labels=labels) for facts in listed_instances if self.inventory.is_present(facts.id)]
@@ -123,7 +123,7 @@ class TiupLab(lab.ProcessLab):
         return next((unit.facts for unit in responses if unit.facts.id == container), None)
 
     async def _confirm_cluster_id(self, listed_instances: Iterable[InstanceFacts]) -> None:
-        """Once all processes of PD are new ones, it may be another cluster under the same name."""
+        """Recheck the cluster ID if all PD processes are new, since the name may now refer to a different cluster."""
         running = [c for c in listed_instances if c.role is Role.PD and c.state == "running"]
         processes = {(c.id, c.started_at) for c in running}
         if processes and not processes & self._confirmed_processes:
@@ -161,7 +161,7 @@ class TiupLab(lab.ProcessLab):
         )
         responses = []
         for server_id, properties in shown_by_id.items():
-            if server_id in self.inventory.deployment.servers:  # the file may have changed meanwhile
+            if server_id in self.inventory.deployment.servers:  # the file may have changed during the query
                 facts = self.build_facts(self.get_instance(server_id))
                 responses.append(
                     ShownUnit(units.add_unit_state(facts, unit_by_id[server_id], properties), of_host | properties)
@@ -178,7 +178,7 @@ class TiupLab(lab.ProcessLab):
     async def observe(self, sink: SourceSink) -> None:
         await _HostWatch(self, sink).run()
 
-    # -- acting -----------------------------------------------------------------------------------------------------
+    # -- actions ----------------------------------------------------------------------------------------------------
 
     async def plan_signal(self, target: InstanceFacts, spec: InjectionSpec, *, ends_process: bool) -> SignalPlan:
         return {"id": spec.id, "seconds": int(spec.duration_s) + TIMER_MARGIN_S, "ends_process": ends_process}
@@ -188,7 +188,7 @@ class TiupLab(lab.ProcessLab):
         await self.get_shell(undo["host"]).arm_timer(undo["id"], undo["seconds"], script, as_root=self.needs_root)
 
     async def end_signal(self, undo: SignalUndo) -> None:
-        """The timer stays until the unit runs."""
+        """Cancel the revert timer, but only once the unit is running again."""
         if undo["ends_process"]:
             facts = await self.inspect_instance(undo["container"])
             if facts is not None and (not facts.running or facts.stopping):
@@ -220,19 +220,19 @@ class TiupLab(lab.ProcessLab):
 
 
 class _HostWatch:
-    """Polls each host by a task of its own, so that a silent one delays no other, and publishes one list of all."""
+    """Polls each host in a separate task, so that a hung host delays no others, and publishes a merged list."""
 
     def __init__(self, tiup: TiupLab, sink: SourceSink) -> None:
         self._lab = tiup
         self._sink = sink
         self._publisher = ListPublisher(PLATFORM, sink, ANSWER_DEADLINE_S)
-        self._known_instances: dict[str, InstanceFacts] = {}  # by id, as last shown
-        self._awaited_hosts = set(tiup.hosts)  # the first list has the first response, or the silence, of every host
+        self._known_instances: dict[str, InstanceFacts] = {}  # the last known state, by ID
+        self._awaited_hosts = set(tiup.hosts)  # nothing is published until every host has responded or failed
         self._polled_hosts: set[str] = set()
         self._tasks = Tasks()
 
     async def run(self) -> None:
-        """Follow the hosts and their servers until cancelled."""
+        """Watch the hosts and their servers until canceled."""
         try:
             while True:
                 await self._update_tasks()
@@ -247,7 +247,7 @@ class _HostWatch:
         for host in self._polled_hosts - hosts:
             await self._tasks.stop(host)
             self._awaited_hosts.discard(host)
-            self._publisher.forget(_name_source(host))  # the guard would take its silence for stale monitoring
+            self._publisher.forget(_name_source(host))  # otherwise the guard would report stale monitoring
         for host in hosts - self._polled_hosts:
             health = HealthReporter(_name_source(host), self._sink.emit, self._sink.clock, ANSWER_DEADLINE_S)
             self._tasks.start(host, supervise(health.name, health, partial(self._poll_host, host, health)))

@@ -1,4 +1,4 @@
-"""The servers of a `tiup cluster` as its `meta.yaml` lists them, and the names that they keep."""
+"""Parses the servers of a `tiup cluster` deployment from `meta.yaml`, and assigns stable names."""
 
 from __future__ import annotations
 
@@ -30,24 +30,24 @@ from .discovery import ANY_HOSTS, PD_PEER_PORT, ServerSpec, complete_address
 from .lab import get_cluster_folder, write_whole
 from .membership import convert_member_name, find_free_name
 
-_NAME_PATTERN = re.compile(r"\w[\w.-]{0,252}", re.ASCII)  # of a cluster or a user; never an option
+_NAME_PATTERN = re.compile(r"\w[\w.-]{0,252}", re.ASCII)  # cluster or user name; cannot start with a dash
 _HOST_PATTERN = re.compile(r"[\w:][\w.:-]{0,252}", re.ASCII)
 _UNIT_BY_FAMILY = {"ticdc": "cdc"}
 
 
 class _PortField(NamedTuple):
-    """A field of a row that holds a port."""
+    """A port field of a server entry."""
 
     name: str
-    baseline: int  # where the row leaves it out
+    baseline: int  # the default value
 
 
 class _UnitPorts(NamedTuple):
-    """The ports of one kind of unit."""
+    """The port fields of one unit type."""
 
-    main: _PortField  # its number is in the name of the unit
-    status: _PortField  # of HTTP
-    other: _PortField | None = None  # a further one that servers dial
+    main: _PortField  # appears in the unit name
+    status: _PortField  # the HTTP status port
+    other: _PortField | None = None  # an additional port that other servers connect to
 
 
 _PORTS_BY_UNIT = {
@@ -59,44 +59,44 @@ _PORTS_BY_UNIT = {
     "tiflash": _UnitPorts(
         _PortField("tcp_port", 9000),
         _PortField("flash_proxy_status_port", 20292),
-        _PortField("flash_service_port", 3930),  # PD knows TiFlash by this one
+        _PortField("flash_service_port", 3930),  # the port that TiFlash registers in PD
     ),
     "cdc": _UnitPorts(_PortField("port", 8300), _PortField("port", 8300)),
     "tiproxy": _UnitPorts(_PortField("port", 6000), _PortField("status_port", 3080)),
 }
 _MONITORING_KINDS = ("monitoring", "grafana", "alertmanager")  # no client depends on them
 _ADVERTISED_FIELDS = ("advertise_addr", "advertise_client_addr", "advertise_address")
-_LOCAL_HOST_PATTERN = re.compile(r"127\..*|localhost|::1?|0\.0\.0\.0")  # from elsewhere, these mean another machine
+_LOCAL_HOST_PATTERN = re.compile(r"127\..*|localhost|::1?|0\.0\.0\.0")  # not reachable from other hosts
 
 
 class DeployedServer(Struct, frozen=True):
-    """One row of `meta.yaml`."""
+    """One server entry in `meta.yaml`."""
 
     instance: ServerSpec
     unit: str
     ssh_port: int
-    status_choices: tuple[str, ...]  # the addresses at which this machine may reach its HTTP port, the likeliest first
-    is_offline: bool  # it was scaled in, and stays in the file until `tiup cluster prune`
+    status_choices: tuple[str, ...]  # candidate addresses for its HTTP port, most likely first
+    is_offline: bool  # scaled in, but listed until `tiup cluster prune`
 
 
 class Deployment(Struct, frozen=True):
-    """The content of `meta.yaml`."""
+    """The parsed contents of `meta.yaml`."""
 
-    servers: Mapping[str, DeployedServer]  # by their ids
-    unwatched: tuple[str, ...]  # the rows of roles that the console does not know, each in a few words
+    servers: Mapping[str, DeployedServer]  # by ID
+    unwatched: tuple[str, ...]  # short descriptions of the entries with unsupported roles
     user: str
-    has_user_units: bool  # they need no root
+    has_user_units: bool  # systemd user units, which need no root
     has_tls: bool
     has_ssh: bool
 
 
 def get_tiup_home() -> Path:
-    """Return the folder in which TiUP keeps its programs and clusters."""
+    """Return the directory in which TiUP stores its components and clusters."""
     return Path(os.environ.get("TIUP_HOME") or Path.home() / ".tiup")
 
 
 def find_cluster_folder(name: str) -> Path:
-    """Return the folder of a cluster; an absolute path is the folder itself. Raises PlatformError."""
+    """Return a cluster's directory, given its name or an absolute path. Raises PlatformError."""
     clusters = Path(get_tiup_home(), "storage", "cluster", "clusters").absolute()
     is_name = os.path.isabs(name) or _NAME_PATTERN.fullmatch(name)
     if not is_name or not os.path.isfile(clusters / name / "meta.yaml"):
@@ -111,7 +111,7 @@ def find_cluster_folder(name: str) -> Path:
 
 
 def read_topology(folder: Path) -> Deployment:
-    """Read `meta.yaml`, all of which is outside input. Raises PlatformError."""
+    """Read and validate `meta.yaml`, which is untrusted input. Raises PlatformError."""
     try:
         text = read_text_file(folder / "meta.yaml", caps.EXPERIMENT_FILE)
         meta, _ = decode_yaml(text, caps.EXPERIMENT_FILE)
@@ -150,14 +150,14 @@ def _parse_topology(meta: Mapping[str, Any], folder: Path) -> Deployment:
 def _parse_server(
     role: Role, unit: str, row: Mapping[str, Any], common: Mapping[str, Any], place: str
 ) -> DeployedServer:
-    """Return a server under the name that PD has for it, if any."""
+    """Parse a server entry. Its name is the one in the file, if any, and is replaced later."""
     host = _read_word(row.get("host"), f"{place}.host", _HOST_PATTERN)
     manage_host = _read_word(row.get("manage_host") or host, f"{place}.manage_host", _HOST_PATTERN)
     ports = [
         _read_port(row.get(f.name) or f.baseline, f"{place}.{f.name}") for f in _PORTS_BY_UNIT[unit] if f is not None
     ]
     port, status_port, *more_ports = ports
-    # A relative folder begins in the user's home, where the shell begins too.
+    # Relative paths are resolved from the user's home directory, which is also where scripts start.
     default_folder = posixpath.join(str(common.get("deploy_dir") or "deploy"), f"{unit}-{port}")
     deploy_folder = posixpath.join(".", str(row.get("deploy_dir") or default_folder))
     log = posixpath.join(deploy_folder, str(row.get("log_dir") or "log"))
@@ -166,7 +166,7 @@ def _parse_server(
     advertised_status = _read_addresses(row, ("advertise_status_addr",), status_port, place)
     own_addresses = [join_address(host, number) for number in (port, *more_ports)]
     status = join_address(host, status_port)
-    # PD may list `localhost` by its number.
+    # PD may list `localhost` as an IP address.
     as_numbers = [complete_address(address, "", 0) for address in own_addresses]
     instance = ServerSpec(
         name=str(row.get("name") or ""),
@@ -205,7 +205,7 @@ def _read_zone(config: Mapping[str, Any]) -> str:
 
 
 def _list_hosts_to_try(host: str, manage_host: str, listen_host: str) -> list[str]:
-    """Return the names under which this machine may reach a server. Its loopback is ours only if it runs here."""
+    """Return the hosts to try for a server. A loopback listen address is used only if the server is local."""
     hosts = [host, manage_host]
     if _LOCAL_HOST_PATTERN.fullmatch(host) or not _LOCAL_HOST_PATTERN.fullmatch(listen_host):
         hosts.append(listen_host)
@@ -213,7 +213,7 @@ def _list_hosts_to_try(host: str, manage_host: str, listen_host: str) -> list[st
 
 
 def _read_addresses(row: Mapping[str, Any], fields: Sequence[str], default_port: int, place: str) -> list[str]:
-    """Return `host:port` of the hosts, addresses or URLs in some fields."""
+    """Normalize the hosts, addresses or URLs in the given fields to `host:port`."""
     addresses = []
     for field in fields:
         for text in filter(None, str(row.get(field) or "").split(",")):
@@ -231,10 +231,10 @@ def _list_unwatched(topology: Mapping[str, Any]) -> Iterator[str]:
 
 
 def _choose_names(folder: Path, instances: Sequence[ServerSpec]) -> dict[str, str]:
-    """Return the names by id.
+    """Return the server names, by ID.
 
-    A member that PD numbers has that number. Any other server keeps its name when rows before its own are removed, for
-    which the names are stored.
+    A PD member with a numbered name keeps that number. Other names are saved to a file, so that they stay stable when
+    earlier entries are removed.
     """
     path = get_cluster_folder() / f"{hashlib.sha256(os.fsencode(folder)).hexdigest()[:16]}.names"
     try:
@@ -242,7 +242,7 @@ def _choose_names(folder: Path, instances: Sequence[ServerSpec]) -> dict[str, st
     except (OSError, msgspec.MsgspecError, caps.ExcessError):
         stored = {}
     members = [instance for instance in instances if instance.role is Role.PD]
-    # The first wish for a name is granted, so no stored name can take one that means a member to PD.
+    # Earlier entries take precedence, so a saved name cannot displace a PD member's own name.
     wishes = [
         *((member, member.name) for member in members),
         *((member, convert_member_name(member.name)) for member in members),
@@ -256,7 +256,7 @@ def _choose_names(folder: Path, instances: Sequence[ServerSpec]) -> dict[str, st
         if instance.id not in names:
             names[instance.id] = find_free_name(instance.role, set(names.values()))
     if names != stored:
-        with contextlib.suppress(OSError):  # a console that cannot write there names by the order of the rows
+        with contextlib.suppress(OSError):  # if the file is not writable, names follow the order of the entries
             write_whole(path, msgspec.json.encode(names))
     return names
 

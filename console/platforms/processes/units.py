@@ -1,4 +1,4 @@
-"""The state of a host's units of systemd: the script that shows it, and the reading of what it prints."""
+"""The script that prints the state of a host's systemd units, and functions that parse its output."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from console.util.structs import replace
 
 from .lab import SHOW_LIMITS, read_limits
 
-# Prints a block on the host, and then one for each of $units.
+# Prints one block for the host, then one for each unit in $units.
 SHOW_UNITS = f"""echo "clock=$(date +%s.%N)"; echo "page=$(getconf PAGESIZE)"; echo '#'
 for unit in $units; do
 shown=$(TZ=UTC $systemctl show $unit -p LoadState,SubState,MainPID,ExecMainCode,ExecMainStatus,Result \\
@@ -20,10 +20,10 @@ shown=$(TZ=UTC $systemctl show $unit -p LoadState,SubState,MainPID,ExecMainCode,
 printf '%s\\n' "$shown"; pid=${{shown#*MainPID=}}; pid=${{pid%%[!0-9]*}}
 if [ -r "/proc/$pid/stat" ]; then {SHOW_LIMITS}fi
 if read -r stat 2>/dev/null <"/proc/$pid/stat"; then printf 'stat=%s\\n' "${{stat##*) }}"; fi; echo '#'; done"""
-CLOCK_TICKS_PER_S = 100  # of /proc, on every architecture
-_EXITED_CODE = "1"  # of ExecMainCode: the process has ended by itself, and not by a signal
+CLOCK_TICKS_PER_S = 100  # the unit of /proc CPU times on every architecture
+_EXITED_CODE = "1"  # the ExecMainCode of a process that exited rather than being killed by a signal
 _EXITING_FLAG = 0x4
-# The places of values in /proc/PID/stat, counted from the first behind the program's name (proc(5)).
+# Field indexes in /proc/PID/stat, counted from the field after the program name (proc(5)).
 _FLAGS_FIELD = 6
 _USER_TICKS_FIELD = 11
 _SYSTEM_TICKS_FIELD = 12
@@ -31,12 +31,12 @@ _RESIDENT_PAGES_FIELD = 21
 
 
 def read_pid(properties: Mapping[str, str]) -> int:
-    """Return the main process of a unit; 0 if it has none."""
+    """Return a unit's main PID, or 0 if it has none."""
     return parse_int(properties.get("MainPID")) or 0
 
 
 def add_unit_state(server: InstanceFacts, unit: str, properties: Mapping[str, str]) -> InstanceFacts:
-    """Return the facts of a server with the state of its unit."""
+    """Return a server's facts, updated with the state of its unit."""
     facts = replace(server, started_at=_read_start(properties), pid=read_pid(properties))
     if facts.pid:
         is_paused = properties.get("stat", "").startswith("T")
@@ -58,19 +58,19 @@ def add_unit_state(server: InstanceFacts, unit: str, properties: Mapping[str, st
 
 
 def is_alive(properties: Mapping[str, str]) -> bool:
-    """Return whether a process was alive after its limits were read. One that ends shows those of its host."""
+    """Return whether the process was alive after its limits were read. An exiting process reports the host's limits."""
     flags = _read_stat_field(properties, _FLAGS_FIELD)
     return flags is not None and not flags & _EXITING_FLAG
 
 
 def read_cpu_seconds(properties: Mapping[str, str]) -> float:
-    """Return the CPU time that the process of a unit has used."""
+    """Return the total CPU time of the unit's main process."""
     ticks = sum(_read_stat_field(properties, field) or 0 for field in (_USER_TICKS_FIELD, _SYSTEM_TICKS_FIELD))
     return ticks / CLOCK_TICKS_PER_S
 
 
 def read_memory_bytes(properties: Mapping[str, str]) -> int:
-    """Return the resident memory of the process of a unit. `properties` includes the block on its host."""
+    """Return the resident memory of the unit's main process. `properties` must include the host's block."""
     pages = _read_stat_field(properties, _RESIDENT_PAGES_FIELD) or 0
     return pages * (parse_int(properties.get("page")) or 0)
 
@@ -87,7 +87,11 @@ def _read_exit_code(properties: Mapping[str, str]) -> int:
 
 
 def _read_start(properties: Mapping[str, str]) -> str:
-    """Return the start of a unit's process. systemd tells whole seconds, so its monotonic time tells two apart."""
+    """Return the start time of the unit's process.
+
+    systemd reports whole seconds, so the microseconds are taken from the monotonic timestamp to distinguish quick
+    restarts.
+    """
     timestamp = properties.get("ExecMainStartTimestamp", "")
     try:
         started = datetime.strptime(timestamp, "%a %Y-%m-%d %H:%M:%S UTC").replace(tzinfo=UTC)

@@ -1,7 +1,7 @@
-"""Acts with the rights of a server's user (docs/security.md, "Root on a shared host").
+"""Opens files and runs scripts as a server's user (docs/security.md, "Root on a shared host").
 
-That user chooses the server's paths, and can put a link anywhere in them. The console therefore opens and runs nothing
-of a server by itself: a child process first becomes that user.
+That user controls the server's paths and could place a symlink anywhere in them. The console therefore never accesses
+them with its own privileges. A child process switches to that user first.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ class User(Struct, frozen=True):
 
     @property
     def name(self) -> str:
-        """The name of the account, or its number."""
+        """The account name, or the UID if there is no account."""
         try:
             return pwd.getpwuid(self.uid).pw_name
         except KeyError:
@@ -43,11 +43,11 @@ class User(Struct, frozen=True):
 
     @property
     def is_reachable(self) -> bool:
-        """Whether this process is that user, or may become it."""
+        """Whether this process runs as the user or can switch to it."""
         return os.geteuid() in (0, self.uid)
 
     def become(self) -> None:
-        """Give up all rights but this user's, for good. Only a child process calls it. Raises OSError."""
+        """Permanently drop privileges to this user. Call this only in a child process. Raises OSError."""
         if set(os.getgroups()) != set(self.groups):
             os.setgroups(self.groups)
         os.setgid(self.gid)
@@ -55,12 +55,12 @@ class User(Struct, frozen=True):
 
 
 def get_own_user() -> User:
-    """Return the user of the console."""
+    """Return the user that the console runs as."""
     return User(os.geteuid(), os.getegid(), tuple(os.getgroups()))
 
 
 def find_account(name: str) -> User | None:
-    """Return the user of an account of this machine; None if there is none."""
+    """Look up a local account by name, or return None."""
     try:
         account = pwd.getpwnam(name)
     except KeyError:
@@ -69,9 +69,9 @@ def find_account(name: str) -> User | None:
 
 
 def open_as(user: User, path: str) -> int:
-    """Return a descriptor for reading a file or a folder that the user may read. It may block. Raises OSError.
+    """Open a file or directory for reading as the given user. This call may block. Raises OSError.
 
-    A console that cannot become the user accepts only a file that belongs to that user, or root's own choice.
+    If the console cannot switch to that user, the file must be owned by the user, unless the user is root.
     """
     is_changing = os.geteuid() == 0 and user.uid != 0
     file = _open_in_child(user, path) if is_changing else os.open(path, _READ_FLAGS)
@@ -88,13 +88,13 @@ def _open_in_child(user: User, path: str) -> int:
 
     def send_descriptor() -> None:
         signal.signal(signal.SIGALRM, signal.SIG_DFL)
-        signal.alarm(int(DEADLINE_S))  # the path may lead to a file system that hangs
+        signal.alarm(int(DEADLINE_S))  # the path may be on a hung file system
         try:
             user.become()
             socket.send_fds(theirs, [b"0"], [os.open(path, _READ_FLAGS)])
         except OSError as error:
             theirs.send(str(error.errno).encode())
-        os._exit(0)  # it runs no program, so the user cannot trace it
+        os._exit(0)  # exit before exec, so that the user cannot trace this process
 
     with ours, theirs:
         try:
@@ -109,7 +109,7 @@ def _open_in_child(user: User, path: str) -> int:
 
 
 def read_as(user: User, path: str, cap: caps.Cap) -> bytes:
-    """Return a file that the user may read. Raises OSError, and ExcessError."""
+    """Read a file as the given user. Raises OSError or ExcessError."""
     with open(open_as(user, path), "rb") as file:
         content = file.read(cap.most_bytes + 1)
     cap.check_size(len(content))
@@ -125,11 +125,11 @@ def run_as(
     prepare: Callable[[], None] | None = None,
     deadline_s: float = DEADLINE_S,
 ) -> str:
-    """Return the output of a script for `sh`, which begins in `/`. It blocks. Raises PlatformError.
+    """Run an `sh` script in `/` as the given user and return its output. This call blocks. Raises PlatformError.
 
     Args:
-        environment: Its whole environment, which gets the console's `PATH` unless it has one.
-        prepare: Is called in the child while that still has the console's rights.
+        environment: The script's entire environment. `PATH` defaults to the console's.
+        prepare: Called in the child process before it drops the console's privileges.
     """
 
     def enter() -> None:
@@ -142,7 +142,7 @@ def run_as(
             os.write(2, f"{error}\n".encode())
             os._exit(1)
 
-    # Files, unlike pipes, keep nobody waiting for a process that the script leaves running.
+    # Use files rather than pipes, so that a background process started by the script does not block the read.
     with tempfile.TemporaryFile() as output, tempfile.TemporaryFile() as errors:
         try:
             code = subprocess.run(

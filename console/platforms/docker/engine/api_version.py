@@ -1,7 +1,7 @@
-"""The choice of the Engine API version: the newest that both this console and the engine support.
+"""Negotiates the newest Engine API version that both the console and the engine support.
 
-Docker 20.10 supports 1.41, Docker 29 refuses everything below 1.44, and Podman's socket reports 1.41. Sources: the
-engine's own `GET /version` (`ApiVersion`, `MinAPIVersion`) and Docker's API version history.
+Docker 20.10 supports 1.41, Docker 29 rejects anything below 1.44, and Podman's socket reports 1.41. Sources: `GET
+/version` (`ApiVersion`, `MinAPIVersion`) and Docker's API version history.
 """
 
 from __future__ import annotations
@@ -12,16 +12,16 @@ from typing import Any
 
 from .errors import EngineError
 
-OLDEST_API = (1, 40)  # needed by the calls of this console (Docker 19.03); `one-shot` statistics came with 1.41
+OLDEST_API = (1, 40)  # the minimum that the console needs (Docker 19.03); `one-shot` stats require 1.41
 NEWEST_TESTED_API = (1, 44)  # the newest version that this console was tested with
 _VERSION = re.compile(r"^(\d{1,3})\.(\d{1,3})$")
 
 
 def choose_version(version_response: Mapping[str, Any]) -> str:
-    """Return the version to use, from the response to `GET /version`. Raises EngineError if there is none.
+    """Choose the API version from a `GET /version` response. Raises EngineError if none is supported.
 
-    If even the engine's oldest version is newer than the tested ones, that oldest version is used: answers only gain
-    fields.
+    If the engine's minimum version is newer than the tested ones, that version is used, since newer versions only add
+    response fields.
     """
     newest = _parse_version(version_response.get("ApiVersion"))
     min_version = _parse_version(version_response.get("MinAPIVersion"))
@@ -37,7 +37,7 @@ def choose_version(version_response: Mapping[str, Any]) -> str:
 
 
 def is_at_least(version: str, least: str) -> bool:
-    """Return whether a version is known, and as new as another one."""
+    """Return whether `version` is valid and not older than `least`."""
     return (_parse_version(version) or (0, 0)) >= (_parse_version(least) or OLDEST_API)
 
 

@@ -1,8 +1,8 @@
-"""The Docker engine behind one async facade: every call has a deadline.
+"""An async Docker Engine client in which every call has a deadline.
 
-Reads, and the commands without a body that begin and end most faults, are sent by the console's own HTTP client
-(`transport.py`). The other commands use the Docker SDK (`sdk_caller.py`). The request and response shapes
-follow the Docker Engine API 1.41 to 1.44; `api_version.py` chooses the version together with the engine.
+Reads and commands without a body, which start and end most faults, use the console's HTTP client (`transport.py`).
+Other commands use the Docker SDK (`sdk_caller.py`). Requests and responses follow Engine API 1.41 to 1.44, and
+`api_version.py` negotiates the version.
 """
 
 from __future__ import annotations
@@ -29,10 +29,10 @@ if TYPE_CHECKING:
     import docker
 
 StepListener = Callable[[Mapping[str, Any]], None]  # called from another thread
-NO_SAMPLE_STATUSES = (404, 409)  # the container is gone, or does not run
+NO_SAMPLE_STATUSES = (404, 409)  # the container is missing or not running
 ONE_SHOT_API = "1.41"
 PROMPT_STATS_API = "1.44"
-SAMPLE_S = 2.0  # an old engine waits for up to two rounds of its collector
+SAMPLE_S = 2.0  # older engines wait for up to two rounds of the stats collector
 MAX_TRANSFER_S = 24 * 3600.0
 EXECUTE_TIMEOUT_S = 10.0
 EXIT_CODE_TIMEOUT_S = 2.0
@@ -51,9 +51,10 @@ class ConnectOptions(TypedDict, total=False):
 
 
 class Engine:
-    """A client of one Docker engine.
+    """A client for one Docker engine.
 
-    It is safe to use from one event loop; blocking work never runs in the loop's own threads.
+    Create it from an `EngineEndpoint`, use it from a single event loop, and call `close` when done. Calls raise
+    EngineError on failure or timeout. Blocking SDK calls run in dedicated daemon threads.
     """
 
     def __init__(self, where: EngineEndpoint, *, deadline_s: float | None = None) -> None:
@@ -63,14 +64,14 @@ class Engine:
         self._sdk = SdkCaller(self._transport)
 
     async def close(self) -> None:
-        """End streams and connections, without waiting for calls that hang."""
+        """Close streams and connections, without waiting for hung calls."""
         self._sdk.close()
         await self._transport.close()
 
     # -- reading ----------------------------------------------------------------------------------------------------
 
     async def read_info(self) -> dict[str, Any]:
-        """Return the response to `GET /info`. Raises EngineError, as all calls do."""
+        """Return the response to `GET /info`."""
         return await self._transport.read_object("info", "/info")
 
     async def read_version(self) -> dict[str, Any]:
@@ -84,9 +85,9 @@ class Engine:
         return bool(self._transport.is_podman)
 
     async def read_identity(self) -> str:
-        """Return a name of this engine that is the same in every session, for the journal.
+        """Return an engine identifier that is stable across sessions, for use in the journal.
 
-        Podman has no identity: `/info` answers a new one each time. Its host and its storage folder stay.
+        Podman returns a new ID from `/info` on every call, so its host name and storage directory are used instead.
         """
         info = await self.read_info()
         if await self.is_podman():
@@ -94,8 +95,7 @@ class Engine:
         return str(info.get("ID") or self.where.url)
 
     async def list_containers(self, labels: dict[str, str | None] | None = None) -> list[dict[str, Any]]:
-        """Return all containers, running or not, with these labels (`None`: any value), as `GET /containers/json`
-        does."""
+        """List all containers with these labels, including stopped ones. A label value of None matches any value."""
         label_filters = [k if v is None else f"{k}={v}" for k, v in (labels or {}).items()]
         filters = {"filters": json.dumps({"label": label_filters})} if label_filters else {}
         async with self._transport.request(
@@ -111,20 +111,19 @@ class Engine:
 
     @property
     def samples_at_once(self) -> bool:
-        """Whether a sample is taken when it is asked for.
+        """Whether the engine collects stats immediately on request.
 
-        Before Docker 25, requests wait for the next round of a collector, which serves all waiting ones once a second
-        (moby pull request 46448).
+        Before Docker 25, requests wait for a collector that runs once per second (moby pull request 46448).
         """
         return is_at_least(self._transport.api_version, PROMPT_STATS_API)
 
     async def read_stats(self, containers: Sequence[str]) -> dict[str, dict[str, Any]]:
-        """Return a sample of each container by id, read one after the other, without stopped ones."""
+        """Read a stats sample for each running container, sequentially, and return them by container ID."""
         samples = {container: await self._read_sample(container) for container in containers}
         return {container: sample for container, sample in samples.items() if sample is not None}
 
     async def _read_sample(self, container: str) -> dict[str, Any] | None:
-        """Return a sample of a container, or None if it is gone or does not run."""
+        """Return a stats sample, or None if the container is missing or not running."""
         if not self._transport.api_version:
             await self.read_version()
         one_shot = {"one-shot": "true"} if is_at_least(self._transport.api_version, ONE_SHOT_API) else {}
@@ -141,7 +140,7 @@ class Engine:
             raise
 
     async def read_log_tail(self, container: str, lines: int = 200, *, with_times: bool = False) -> str:
-        """Return the last lines of a container's output, both streams, with undecodable bytes replaced."""
+        """Return the last lines of a container's stdout and stderr, with undecodable bytes replaced."""
         query = {"stdout": 1, "stderr": 1, "tail": lines, "timestamps": int(with_times)}
         path = build_path(container, "logs")
         async with self._transport.request(f"logs {shorten_id(container)}", "GET", path, query) as response:
@@ -149,7 +148,7 @@ class Engine:
             return FrameDecoder(caps.ENGINE_RESPONSE).decode(content).decode("utf-8", "replace")
 
     async def read_file_end(self, container: str, path: str, size: int) -> str:
-        """Return the last bytes of a file in a container, which need not run. The engine sends the whole file."""
+        """Return the last `size` bytes of a file in a running or stopped container. This downloads the whole file."""
         kept_bytes = b""
         archive = build_path(container, "archive")
         async with self._transport.request(
@@ -157,11 +156,11 @@ class Engine:
         ) as response:
             async for piece in response.aiter_raw():
                 kept_bytes = (kept_bytes + piece)[-size:]
-        # Zeroes end the head of the archive, and fill it up after the file.
+        # The tar header ends with NUL bytes, and the archive is padded with them after the file.
         return kept_bytes.rstrip(b"\0").rpartition(b"\0")[2].decode("utf-8", "replace")
 
     async def follow_events(self) -> AsyncIterator[dict[str, Any]]:
-        """Yield the events of all containers and networks, until the stream breaks."""
+        """Stream container and network events until the connection ends."""
         query = {"filters": json.dumps({"type": ["container", "network"]})}
         splitter = LineSplitter()
         with self._transport.explain_failure("events", self.deadline_s):
@@ -173,8 +172,7 @@ class Engine:
                             yield event
 
     async def follow_log(self, container: str, tail: int) -> AsyncIterator[str]:
-        """Yield the lines of a container's output as they are written, beginning with the last `tail`, until it
-        stops."""
+        """Stream a container's output, starting with the last `tail` lines, until the container stops."""
         query = {"stdout": 1, "stderr": 1, "follow": 1, "tail": tail}
         decoder = FrameDecoder(caps.ENGINE_PIECE)
         splitter = LineSplitter()
@@ -187,7 +185,7 @@ class Engine:
     # -- writing: called from faults only ---------------------------------------------------------------------------
 
     async def kill(self, container: str, signal: str = "SIGKILL") -> None:
-        """Send a signal to the container's first process."""
+        """Send a signal to the container's main process."""
         await self._transport.send_command("kill", container, {"signal": signal})
 
     async def stop(self, container: str, grace_s: int) -> None:
@@ -200,7 +198,7 @@ class Engine:
         )
 
     async def start(self, container: str) -> None:
-        """Start a container; starting a running one does nothing."""
+        """Start a container. Does nothing if it is already running."""
         await self._transport.send_command("start", container, deadline_s=15)
 
     async def restart(self, container: str, grace_s: int) -> None:
@@ -213,10 +211,10 @@ class Engine:
         )
 
     async def pause(self, container: str) -> None:
-        """Freeze all processes of a container.
+        """Freeze all processes in a container.
 
-        runc gives up a freeze that meets a process which just enters the container, as on a busy machine, and leaves
-        the next try to the caller.
+        runc fails the freeze if a process is entering the container at that moment, which happens on busy hosts, so
+        this retries.
         """
         for tries_left in reversed(range(FREEZE_TRIES)):
             try:
@@ -247,7 +245,7 @@ class Engine:
         )
 
     async def update(self, container: str, limits: dict[str, int]) -> None:
-        """Change a container's limits, given in the engine's own names (CpuQuota, NanoCpus, Memory, ...)."""
+        """Update a container's limits, using Engine API names such as CpuQuota, NanoCpus and Memory."""
 
         def work(api: docker.APIClient) -> None:
             response = api._post_json(api._url("/containers/{0}/update", container), data=limits)
@@ -256,21 +254,20 @@ class Engine:
         await self._sdk.call(f"update {shorten_id(container)}", work, urgent=True)
 
     async def create(self, name: str, image: str, command: list[str], body: dict[str, Any]) -> str:
-        """Create a container and return its id. `body` adds fields of the engine's API to image and command."""
+        """Create a container and return its ID. `body` holds additional Engine API fields."""
 
         def work(api: docker.APIClient) -> str:
             data = {"Image": image, "Cmd": command, **body}
             response = api._post_json(api._url("/containers/create"), data=data, params={"name": name})
             return str(api._result(response, json=True)["Id"])
 
-        # After a time-out the engine may still create the container, and then nobody would remove it.
+        # Use a long deadline, because the engine may still create the container after a timeout and leak it.
         return await self._sdk.call(f"create {name}", work, urgent=True, deadline_s=CREATE_FACTOR * self.deadline_s)
 
     async def remove(self, container: str, *, with_volumes: bool = False) -> None:
-        """Remove a container, running or not; a missing one is no error.
+        """Force-remove a container. Does nothing if it does not exist.
 
-        If the engine closes the connection, the call is repeated once, because nobody may come back to remove the
-        container later.
+        A retryable failure is retried once, because there may be no later chance to remove the container.
         """
         try:
             await self._remove(container, with_volumes)
@@ -292,12 +289,12 @@ class Engine:
                 raise
 
     async def execute(self, container: str, command: list[str]) -> tuple[int, str]:
-        """Run a command in a running container. Returns its exit code and output."""
+        """Run a command in a running container, and return its exit code and output."""
 
         def work(api: docker.APIClient) -> tuple[int, str]:
             exec_id = api.exec_create(container, command)["Id"]
             stream = api.exec_start(exec_id, stream=True)
-            try:  # the SDK's own iterator takes a broken connection for the end of the output
+            try:  # the SDK's iterator treats a broken connection as the end of the output
                 output = collect_output(stream._stream, caps.COMMAND_OUTPUT, EXECUTE_TIMEOUT_S)
             finally:
                 stream._response.close()
@@ -306,7 +303,7 @@ class Engine:
         return await self._sdk.call(f"exec in {shorten_id(container)}", work, urgent=True, deadline_s=EXECUTE_TIMEOUT_S)
 
     async def build(self, folder: str, tag: str, on_step: StepListener) -> None:
-        """Build an image whose base is on Docker Hub. The caller detects a stall from the steps."""
+        """Build an image whose base image is on Docker Hub. The caller can detect stalls through `on_step`."""
 
         def start(api: docker.APIClient) -> Any:
             return api.build(path=folder, tag=tag, rm=True, forcerm=True, decode=True)
@@ -323,7 +320,7 @@ class Engine:
             raise
 
     async def pull(self, image: str, on_step: StepListener) -> None:
-        """Download an image. The caller detects a stall from the steps."""
+        """Pull an image. The caller can detect stalls through `on_step`."""
         await self._transfer(
             f"pull {image}", find_registry(image), lambda api: api.pull(image, stream=True, decode=True), on_step
         )
@@ -348,7 +345,7 @@ class Engine:
     async def create_network(
         self, name: str, *, ipam: dict[str, Any] | None = None, labels: dict[str, str] | None = None
     ) -> None:
-        """Create a bridge network, unless one has that name."""
+        """Create a bridge network if none with this name exists."""
         try:
             await self.inspect_network(name)
         except EngineError as error:
@@ -361,7 +358,7 @@ class Engine:
             )
 
     async def remove_network(self, name: str) -> None:
-        """Remove a network; a missing one is no error."""
+        """Remove a network. Does nothing if it does not exist."""
         try:
             await self._sdk.call(f"remove the network {name}", lambda api: api.remove_network(name), urgent=True)
         except EngineError as error:
@@ -381,12 +378,12 @@ def _report_steps(steps: Iterator[Mapping[str, Any]], on_step: StepListener) -> 
             if step.get("error"):
                 raise EngineError(str(step["error"]))
             on_step(step)
-    except HTTPError as error:  # The SDK reads streams below `requests`, which would wrap this.
+    except HTTPError as error:  # The SDK reads streams directly from urllib3, so `requests` does not wrap this.
         raise EngineError("the engine closed the connection") from error
 
 
 def _wait_for_exit_code(api: docker.APIClient, exec_id: str) -> int:
-    """Return the exit code of a command whose output has ended; the engine may report it a moment later.
+    """Return the exit code of a finished command, polling briefly because the engine may report it late.
 
     Raises EngineError.
     """

@@ -1,4 +1,4 @@
-"""The Compose program: it starts and stops the shipped lab and reports the progress and the cause of a failure."""
+"""Runs Docker Compose to start and stop the bundled lab, and extracts the cause of a failure from its output."""
 
 from __future__ import annotations
 
@@ -19,13 +19,13 @@ T = TypeVar("T")
 DEFAULT_PROJECT = "chaos-console"
 _ERROR_WORDS = re.compile(r"(?i)error|denied|failed|invalid|no such|cannot|limit")
 _WITHOUT_CAUSE = re.compile(r"\.\.\. error$|^Encountered errors while")
-# The beginning of an error line, before the cause: the service, and the layers of the engine that passed the error on.
+# Prefixes that precede the cause in an error line: the service name, and the engine layers that wrapped the error.
 _SERVICE_PREFIX = re.compile(r"(?:ERROR: for \S+\s+)?(?:Cannot start service (\S+): )?")
 _ENGINE_PREFIXES = re.compile(
     r"(?:failed to create [\w ]*task[\w ]*|OCI runtime create failed|runc create failed|[\w.]+\.go:\d+"
     r"|(?:unable to start|starting) container process|error during container init|Error response from daemon): "
 )
-MAX_TAIL_LINES = 30  # last lines of output that are searched for the cause of a failure
+MAX_TAIL_LINES = 30  # number of trailing output lines searched for the cause of a failure
 MAX_CAUSES = 3
 STALL_TIMEOUT_S = 240.0
 STOP_TIMEOUT_S = 10.0
@@ -33,18 +33,18 @@ PACKAGE_FOLDER = Path(__file__).resolve().parents[3]
 
 
 class ComposeError(Exception):
-    """Compose cannot be used, or it failed; the message is one line."""
+    """Compose is unavailable or failed."""
 
 
 class ComposeService(NamedTuple):
-    """A service of the Compose file."""
+    """The image and memory limit of a Compose service."""
 
     image: str  # empty if Compose builds it
     memory_bytes: int
 
 
 def find_compose_file() -> Path:
-    """Return the shipped file: at the top of a checkout, or inside the package of an installed wheel.
+    """Return the bundled Compose file, from the repository root or from the installed package.
 
     Raises ComposeError.
     """
@@ -99,7 +99,7 @@ async def run_compose(
     stall_s: float = STALL_TIMEOUT_S,
     docker_config: Path | None = None,
 ) -> AsyncIterator[str]:
-    """Run Compose on the shipped file and yield its output line by line. Raises ComposeError if it fails.
+    """Run Compose with the bundled file and yield its output line by line. Raises ComposeError if it fails.
 
     Args:
         variables: Defaults for the file's variables. The environment overrides them.
@@ -147,7 +147,7 @@ async def _wait_at_most(work: Awaitable[T], seconds: float) -> T:
 
 
 def _build_environment(project: str, variables: Mapping[str, str]) -> dict[str, str]:
-    """Return the environment with the variables that the file needs; existing values stay."""
+    """Return the environment with the Compose file's variables added. Existing values take precedence."""
     known_variables = {
         "OBSERVABILITY": str(PACKAGE_FOLDER / "extras/watch/observability"),
         "COMPOSE_PROJECT_NAME": project,
@@ -156,14 +156,14 @@ def _build_environment(project: str, variables: Mapping[str, str]) -> dict[str, 
 
 
 def _find_verb(arguments: Sequence[str]) -> str:
-    """Return the command of the arguments: `up` of `--profile NAME up -d`."""
+    """Return the Compose subcommand, such as `up` in `--profile NAME up -d`."""
     return next((word for word in arguments if word in ("up", "down", "config")), arguments[0])
 
 
 def _describe_cause(tail: Sequence[str]) -> str:
-    """Return the lines that name the cause, each once, and what may help.
+    """Return the distinct causes of a failure, with a suggested fix for known ones.
 
-    Compose repeats the same line for every service that fails, and then once more for all of them.
+    Compose repeats an error for every failed service, and again in its summary.
     """
     services: dict[str, list[str]] = {}
     for line in tail:

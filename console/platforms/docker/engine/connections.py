@@ -1,4 +1,4 @@
-"""The HTTP connections to one engine: by a Unix socket, by TCP with or without TLS, or by `ssh`."""
+"""HTTP connections to a Docker engine over a Unix socket, TCP, TLS or SSH."""
 
 from __future__ import annotations
 
@@ -22,12 +22,12 @@ from .endpoint import DEFAULT_URL, UNIX_SCHEMES, EngineEndpoint, EngineTls
 from .errors import EngineError
 from .refusals import MAX_REFUSAL_BYTES, build_refusal, is_refusal
 
-IDLE_SSH_S = 600.0  # a new connection needs a new login
-_HIDDEN_FROM_SSH = ("LD_LIBRARY_PATH", "SSL_CERT_FILE")  # the SDK, which sends most commands, hides them too
+IDLE_SSH_S = 600.0  # keep idle connections, because each new one requires a login
+_HIDDEN_FROM_SSH = ("LD_LIBRARY_PATH", "SSL_CERT_FILE")  # matches the SDK, which also removes them
 
 
 class EngineConnections:
-    """The connections to one engine. They ignore the proxies of the environment."""
+    """The connection pool for one engine. Proxy environment variables are ignored."""
 
     def __init__(self, where: EngineEndpoint) -> None:
         self._where = where
@@ -38,10 +38,10 @@ class EngineConnections:
     async def stream(
         self, method: str, path: str, query: Mapping[str, str | int], connect_s: float
     ) -> AsyncIterator[Response]:
-        """Yield a successful response before its body is read. The caller has to limit the time.
+        """Send a request and yield the successful response with its body unread. The caller must set a deadline.
 
-        Raises EngineError for a refusal or an invalid address, OSError for unreadable certificates, HttpError and
-        ExcessError.
+        Raises EngineError for an error response or an invalid address, OSError for unreadable certificates, HttpError,
+        or ExcessError.
         """
         pool = self._get_pool()
         url = f"{self._base_url}{path}?{urlencode(query)}"
@@ -90,7 +90,7 @@ class EngineConnections:
 
 
 class _SshPool(HttpPool):
-    """Connections that each run `docker system dial-stdio` on the engine's host, as the docker CLI's do."""
+    """A pool whose connections each run `docker system dial-stdio` over SSH, like the Docker CLI."""
 
     def __init__(self, address: SplitResult) -> None:
         super().__init__(idle_s=IDLE_SSH_S)
@@ -98,8 +98,8 @@ class _SshPool(HttpPool):
             raise ValueError("the URL must have the form ssh://[USER@]HOST[:PORT]")
         user = ["-l", address.username] if address.username else []
         port = ["-p", str(address.port)] if address.port else []
-        host = address.netloc.rpartition("@")[2].removesuffix(f":{address.port}").strip("[]")  # an alias keeps its case
-        # Ctrl-C and a hangup reach all processes of a terminal, and the revert that follows needs the connection.
+        host = address.netloc.rpartition("@")[2].removesuffix(f":{address.port}").strip("[]")  # keeps an alias's case
+        # Ctrl-C and SIGHUP reach every process on the terminal, but the revert that follows needs this connection.
         ignoring_interrupts = ["/bin/sh", "-c", 'trap "" INT HUP; exec "$@"', "sh"]
         self._command = [*ignoring_interrupts, "ssh", *user, *port, "--", host, "docker system dial-stdio"]
 
@@ -123,7 +123,7 @@ class _SshPool(HttpPool):
 
 
 class _SshConnection(HttpConnection):
-    """A connection that ends its `ssh` when it ends itself."""
+    """A connection that terminates its `ssh` process when it closes."""
 
     def __init__(self, process: subprocess.Popen[bytes]) -> None:
         super().__init__()

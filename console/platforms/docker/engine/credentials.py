@@ -83,7 +83,7 @@ async def _transfer_after_helper_failure(
 
 
 async def read_credentials(registry: str) -> Credentials:
-    """Return the stored credentials for a registry, in the Docker CLI's order. Raises CredentialError."""
+    """Return the stored credentials for a registry, using the Docker CLI's lookup order. Raises CredentialError."""
     config = read_cli_config()
     helper = read_mapping(config.get("credHelpers")).get(registry) or config.get("credsStore")
     if helper and (credentials := await _query_helper(f"docker-credential-{helper}", registry)):

@@ -1,4 +1,4 @@
-"""Blocking work in daemon threads, for an event loop: a call that hangs is abandoned and never delays the exit."""
+"""Runs blocking calls in daemon threads, so that a hung call can be abandoned and never delays process exit."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ T = TypeVar("T")
 
 
 async def run_in_thread(name: str, work: Callable[[], T]) -> T:
-    """Return the result of blocking work, done in a thread of this name. Raises what the work raises."""
+    """Run `work` in a new daemon thread with the given name, and return its result or raise its exception."""
     loop = asyncio.get_running_loop()
     future: asyncio.Future[T] = loop.create_future()
 
@@ -33,7 +33,7 @@ async def run_in_thread(name: str, work: Callable[[], T]) -> T:
         try:
             loop.call_soon_threadsafe(deliver, result, error)
         except RuntimeError:
-            return  # the loop is closed, so nobody waits for the result
+            return  # the loop is closed, so the result is no longer needed
 
     threading.Thread(target=run, name=name, daemon=True).start()
     return await future

@@ -1,6 +1,7 @@
-"""The addresses of engines: from the argument, the environment, the docker CLI's context, or the default socket.
+"""Resolves engine addresses from an argument, the environment, the Docker CLI context, or the default socket.
 
-`a=ssh://root@one b=two` names several engines: each by the name of its host, with an address or a docker context.
+A value such as `a=ssh://root@one b=two` specifies several engines. Each entry maps a host name to an address or a
+Docker context.
 """
 
 from __future__ import annotations
@@ -24,18 +25,18 @@ from .errors import EngineError
 
 DEFAULT_SOCKET = "default socket"
 DEFAULT_URL = "unix:///var/run/docker.sock"
-DESKTOP_SOCKET = ".docker/run/docker.sock"  # in the home folder; Docker Desktop may leave out its link in /var/run
+DESKTOP_SOCKET = ".docker/run/docker.sock"  # relative to the home directory; the /var/run symlink is optional
 UNIX_SCHEMES = ("unix", "http+unix")
 DEADLINE_S = 5.0
 MAX_DEADLINE_S = 60.0
-DEADLINE_VARIABLE = "DOCKER_CLIENT_TIMEOUT"  # Compose and other clients of the SDK read it too
+DEADLINE_VARIABLE = "DOCKER_CLIENT_TIMEOUT"  # also read by Compose and other SDK clients
 
 
 class EngineTls(Struct, frozen=True):
-    """The files of the certificates for one engine."""
+    """The TLS certificate files for one engine."""
 
     cert: tuple[str, str] | None = None  # the client's certificate and key
-    ca: str | None = None  # None for the system's authorities
+    ca: str | None = None  # None to use the system CAs
     verify: bool = True
 
     def build_context(self) -> ssl.SSLContext:
@@ -50,37 +51,38 @@ class EngineTls(Struct, frozen=True):
 
 
 class EngineEndpoint(Struct, frozen=True):
-    """The way to one engine."""
+    """The address and connection settings of one engine."""
 
     url: str
     source: str  # where the address comes from, for messages
-    remote: bool = False  # its published ports are not on this machine
+    remote: bool = False  # its published ports are on another machine
     tls: EngineTls | None = None
-    deadline_s: float = DEADLINE_S  # for one answer
-    host: str = ""  # its name among several engines; empty for a single one
+    deadline_s: float = DEADLINE_S  # per request
+    host: str = ""  # the host name if there are several engines, otherwise empty
     is_current_context: bool = False  # taken from the docker CLI's config file
 
     @property
     def label(self) -> str:
-        """Return the engine in the words of a message."""
+        """The name of the engine in messages."""
         return f"the engine on {self.host}" if self.host else "the engine"
 
     @property
     def chosen(self) -> bool:
-        """Return whether the address comes from an argument, the environment or a context."""
+        """Whether the address comes from an argument, the environment or a context."""
         return self.source != DEFAULT_SOCKET
 
     @property
     def is_explicit(self) -> bool:
-        """Return whether the user asked for this engine, so that the simulator must not replace it.
+        """Whether the user requested this engine, in which case the console must not fall back to the simulator.
 
-        Docker Desktop, Colima and rootless Docker make their own context current, so a local one does not count.
+        A local current context does not count, because Docker Desktop, Colima and rootless Docker set one
+        automatically.
         """
         return self.chosen and not (self.is_current_context and self.socket_path)
 
     @property
     def socket_path(self) -> str:
-        """Return the path of the engine's Unix socket; empty for other transports."""
+        """The path of the engine's Unix socket, or an empty string for other transports."""
         scheme, _, path = self.url.partition("://")
         return path if scheme in UNIX_SCHEMES else ""
 
@@ -89,7 +91,7 @@ _HOST_NAME = re.compile(r"(?P<host>[A-Za-z0-9][\w.-]{0,30})=(?P<place>\S+)", re.
 
 
 def find_endpoints(address: str | None = None) -> tuple[EngineEndpoint, ...]:
-    """Return the engine that an address names, or the several engines. Raises EngineError, as `find_endpoint` does."""
+    """Return the endpoints of all engines in an address. Raises EngineError."""
     words = (address or "").split()
     name_matches = [_HOST_NAME.fullmatch(word) for word in words]
     if not any(name_matches):
@@ -108,15 +110,15 @@ def find_endpoints(address: str | None = None) -> tuple[EngineEndpoint, ...]:
 
 
 def format_addresses(endpoints: Iterable[EngineEndpoint]) -> str:
-    """Return the text from which `find_endpoints` finds the same engines."""
+    """Format endpoints as an address that `find_endpoints` can parse."""
     return " ".join(f"{e.host}={e.url}" if e.host else e.url for e in endpoints)
 
 
 def find_endpoint(host: str | None = None) -> EngineEndpoint:
-    """Return the engine that the docker CLI would use. Raises EngineError for a broken context or deadline.
+    """Return the engine that the Docker CLI would use. Raises EngineError for an invalid context or timeout.
 
-    An address that a context names is used with that context's certificates, so that a process which only gets the
-    address can connect too.
+    If the address matches a context, that context's certificates are used, so that a process that only knows the
+    address can also connect.
     """
     return replace(_find_address(host), deadline_s=_read_deadline())
 
@@ -149,7 +151,7 @@ def _build_context_endpoint(context: Any) -> EngineEndpoint:
     if context is not None and context.Host and context.Name != "default":
         url = str(context.Host)
         tls = _read_context_tls(context)
-        if tls is not None and url.startswith("http://"):  # the SDK writes this for a context without verification
+        if tls is not None and url.startswith("http://"):  # the SDK does this if the context skips verification
             url = url.replace("http://", "https://", 1)
         return EngineEndpoint(url, f"context {context.Name}", _is_remote(url), tls)
     return EngineEndpoint(_find_default_url(), DEFAULT_SOCKET)
@@ -176,7 +178,7 @@ def _read_context(name: str | None) -> Any:
 
 
 def _read_current_context_name() -> str:
-    """Return the context that the docker CLI has chosen. Reading it here saves most users the import of the SDK."""
+    """Return the Docker CLI's current context. Reading it directly avoids importing the SDK in most cases."""
     return str(read_cli_config().get("currentContext") or "default")
 
 
@@ -192,8 +194,8 @@ def read_cli_config() -> Mapping[str, Any]:
 def _read_context_tls(context: Any) -> EngineTls | None:
     """Return a context's certificates, or None if it has none.
 
-    The SDK itself needs all three files, but a context may have a CA alone or a certificate pair alone (docker context
-    create --docker host=...,ca=...).
+    The SDK requires all three files, but a context may have only a CA or only a certificate and key (`docker context
+    create --docker host=...,ca=...`).
     """
     folder = Path(str(context.tls_path or "")) / "docker"
     files = {path.stem: str(path) for path in sorted(folder.glob("*.pem"))} if folder.is_dir() else {}
@@ -205,8 +207,7 @@ def _read_context_tls(context: Any) -> EngineTls | None:
 
 
 def _find_tls(url: str) -> EngineTls | None:
-    """Return the certificates for a TCP address, from a context that names it, else from the environment; None without
-    TLS."""
+    """Return the certificates for a TCP address from a matching context or the environment, or None without TLS."""
     if not url.startswith(("tcp://", "https://")):
         return None
     return _find_context_tls(url) or _read_environment_tls(url)
@@ -226,7 +227,7 @@ def _find_context_tls(url: str) -> EngineTls | None:
 
 
 def _read_environment_tls(url: str) -> EngineTls | None:
-    """Return the certificates that DOCKER_CERT_PATH and DOCKER_TLS_VERIFY ask for, as the SDK reads them."""
+    """Return the certificates configured by DOCKER_CERT_PATH and DOCKER_TLS_VERIFY, following the SDK's rules."""
     given_folder = os.environ.get("DOCKER_CERT_PATH")
     verify = bool(os.environ.get("DOCKER_TLS_VERIFY"))
     if not given_folder and not verify:

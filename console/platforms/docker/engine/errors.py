@@ -1,4 +1,4 @@
-"""Errors of the Docker engine."""
+"""`EngineError`, and helpers for formatting Docker engine error messages."""
 
 from __future__ import annotations
 
@@ -11,19 +11,19 @@ _FULL_ID = re.compile(r"[0-9a-f]{64}")
 
 
 class EngineError(PlatformError):
-    """The Docker engine refused, failed or did not answer."""
+    """The Docker engine rejected a request, failed, or did not respond."""
 
 
 def shorten_id(container: str) -> str:
-    """Return how an error names a container: by its whole name, or by its id as short as `docker ps` shows it."""
+    """Shorten a full container ID to 12 characters, as in `docker ps`. Names are returned unchanged."""
     return container[:12] if _FULL_ID.fullmatch(container) else container
 
 
 def describe_engine_error(error: BaseException) -> str:
-    """Return one line for the operator in place of the words of the system, of TLS or of urllib3."""
+    """Translate an OS, TLS or urllib3 error into a one-line message for the user."""
     if isinstance(error, HttpError):
         error = error.__cause__ or error
-    text = str(getattr(error, "explanation", None) or error)  # the engine's own words, without the request's address
+    text = str(getattr(error, "explanation", None) or error)  # the engine's message, without the request URL
     for known, message in (
         ("FileNotFoundError", "the engine socket does not exist"),
         ("Connection refused", "connection refused"),

@@ -1,4 +1,4 @@
-"""The facts about a container: `docker inspect` reduced to what the console needs, with reachable port addresses."""
+"""Parses `docker inspect` output into `InstanceFacts`, including the addresses at which ports are reachable."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ from .endpoint import EngineEndpoint
 PROJECT_LABEL = "com.docker.compose.project"
 SERVICE_LABEL = "com.docker.compose.service"
 NUMBER_LABEL = "com.docker.compose.container-number"
-ONE_OFF_LABEL = "com.docker.compose.oneoff"  # "True": started by `compose run`, so not one of the service's containers
+ONE_OFF_LABEL = "com.docker.compose.oneoff"  # "True" for a one-off container started by `compose run`
 
 
 _LIMIT_NAMES = (
@@ -44,7 +44,7 @@ _LIMIT_NAMES = (
 
 
 def parse_container(inspected: Mapping[str, Any], where: EngineEndpoint) -> InstanceFacts:
-    """Read one inspect answer. Fields that the engine leaves out get their empty value."""
+    """Parse an inspect response. Missing fields get empty values."""
     state = read_mapping(inspected.get("State"))
     config = read_mapping(inspected.get("Config"))
     host = read_mapping(inspected.get("HostConfig"))
@@ -92,7 +92,7 @@ def parse_container(inspected: Mapping[str, Any], where: EngineEndpoint) -> Inst
     )
 
 
-# Podman's Docker-compatible answers contain these words of its own.
+# Podman-specific states that appear in its Docker-compatible responses.
 _PODMAN_STATES = {"stopped": "exited", "configured": "created", "initialized": "created", "stopping": "running"}
 
 
@@ -101,7 +101,7 @@ def _normalize_state(status: str) -> str:
 
 
 def _find_role(service: str, image: str, command: Sequence[str]) -> Role:
-    """Return the role by the service's name, which an operator chose, else by the program that runs."""
+    """Infer the role from the service name, falling back to the program that the container runs."""
     named_role = guess_role(service)
     return named_role if named_role is not Role.OTHER else find_program_role(image, command)
 
@@ -122,8 +122,10 @@ def _list_addresses(
     published: Mapping[str, tuple[str, int]],
     command: Sequence[str],
 ) -> tuple[str, ...]:
-    """Return everything that may refer to this container: names, aliases and own addresses in its networks, the
-    addresses on its command line, and its published ports on this host."""
+    """Return every name and address that may refer to this container.
+
+    These are its names, network aliases, IP addresses, advertised addresses and published ports.
+    """
     all_names = [
         *names,
         str(read_mapping(inspected.get("Config")).get("Hostname", "")),
@@ -142,13 +144,13 @@ def _list_addresses(
 
 
 def read_ipv4_address(endpoint: Mapping[str, Any]) -> str:
-    """Return a container's address on one network. A stopped container has only its fixed one, or none."""
+    """Return a container's IPv4 address on one network. A stopped container has one only if it is static."""
     fixed_address = read_mapping(endpoint.get("IPAMConfig")).get("IPv4Address")
     return _parse_ip(endpoint.get("IPAddress")) or _parse_ip(fixed_address)
 
 
 def _parse_ip(value: Any) -> str:
-    """Return a valid address or an empty string: engines write "invalid IP" and worse for a container without one."""
+    """Return a valid IP address or an empty string. Engines may report a missing address as "invalid IP"."""
     try:
         return str(ipaddress.ip_address(str(value or "")))
     except ValueError:
@@ -160,8 +162,7 @@ def _parse_int(value: Any) -> int:
 
 
 def _list_published_ports(ports: Mapping[str, Any], where: EngineEndpoint) -> dict[str, tuple[str, int]]:
-    """Return the published ports with their addresses as seen from this machine, without those on the loopback of a
-    remote engine."""
+    """Map published ports to addresses reachable from this machine, omitting those on a remote engine's loopback."""
     reachable: dict[str, tuple[str, int]] = {}
     for port, bindings in ports.items():
         if isinstance(bindings, list):
@@ -179,8 +180,10 @@ def _list_published_ports(ports: Mapping[str, Any], where: EngineEndpoint) -> di
 def _list_host_ports(
     host: Mapping[str, Any], where: EngineEndpoint, command: Sequence[str]
 ) -> dict[str, tuple[str, int]]:
-    """Return the ports of a container in its host's network, which publishes none: they are the host's own ports, with
-    the numbers on the command line, else the default ones."""
+    """Return the ports of a container that uses host networking, which publishes none.
+
+    Port numbers come from the command line, falling back to each role's default.
+    """
     if str(host.get("NetworkMode", "")) != "host":
         return {}
     return {

@@ -1,4 +1,4 @@
-"""The engine's streams: the frames of a container's output, and lines of limited length."""
+"""Decoders for engine streams: multiplexed container output, and length-limited lines."""
 
 from __future__ import annotations
 
@@ -6,21 +6,21 @@ import struct
 
 from console.boundary import caps
 
-_FRAME_HEAD = struct.Struct(">BxxxL")  # the number of the stream, and the size of the payload
+_FRAME_HEAD = struct.Struct(">BxxxL")  # stream number and payload size
 _FRAME_MARKS = tuple(bytes((stream, 0, 0, 0)) for stream in range(4))  # stdin, stdout, stderr, the engine's errors
 
 
 class FrameDecoder:
-    """The output of a container without its frames. A container with a terminal has none, as its first bytes show."""
+    """Strips the frame headers from container output. Unframed TTY output is detected from the first bytes."""
 
     def __init__(self, frame_cap: caps.Cap) -> None:
         self._frame_cap = frame_cap
         self._is_framed: bool | None = None
         self._partial_head = b""
-        self._missing_bytes = 0  # of the present frame's payload
+        self._missing_bytes = 0  # payload bytes remaining in the current frame
 
     def decode(self, piece: bytes) -> bytes:
-        """Return the output in the next bytes of the stream. Raises ExcessError for a frame above the limit."""
+        """Return the payload in the next chunk of the stream. Raises ExcessError for an oversized frame."""
         data = self._partial_head + piece
         self._partial_head = b""
         if self._is_framed is None and not any(mark.startswith(data) for mark in _FRAME_MARKS):
@@ -45,13 +45,13 @@ class FrameDecoder:
 
 
 class LineSplitter:
-    """The lines of a stream as they end, each cut after `max_bytes`."""
+    """Splits a stream into lines, truncating each to `max_bytes`."""
 
     def __init__(self, max_bytes: int = caps.MAX_LINE_LENGTH) -> None:
         self._max_bytes = max_bytes
         self._partial_line = b""
 
     def split(self, piece: bytes) -> list[bytes]:
-        """Return the lines that end in the next bytes of the stream."""
+        """Return the lines completed by the next chunk of the stream."""
         *lines, self._partial_line = (line[: self._max_bytes] for line in (self._partial_line + piece).split(b"\n"))
         return lines

@@ -1,8 +1,8 @@
-"""The containers of one cluster, and their component names.
+"""Finds the containers of a cluster and assigns their component names.
 
-A cluster is a Compose project. Containers without Compose's labels (`docker run`) that run PD, TiKV or go-ycsb form a
-cluster of their own. A component has the name of its service if the service has one container. A scaled service (`tikv`
-x 3) has as many components: `tikv-1`, `tikv-2`, `tikv-3`. A service that runs on several hosts has `a/tikv`, `b/tikv`.
+A cluster is a Compose project. Containers without Compose labels (from `docker run`) that run PD, TiKV or go-ycsb form
+one additional cluster. A component is named after its service. A service scaled to three containers becomes `tikv-1`,
+`tikv-2` and `tikv-3`, and a service on several hosts becomes `a/tikv` and `b/tikv`.
 """
 
 from __future__ import annotations
@@ -33,14 +33,14 @@ NO_COMPOSE_PROJECT = "docker-run"  # project name for containers that were not s
 
 
 class ComponentMap(Struct, frozen=True):
-    """Roles and addresses from the settings, which fill gaps in what the engine reports."""
+    """Role and address mappings from the config file, which supplement the engine's data."""
 
-    roles: Mapping[str, str] = field(default_factory=dict)  # by the name of a container or a service
-    # The component at each address, as PD or the client's log writes it.
+    roles: Mapping[str, str] = field(default_factory=dict)  # keyed by container or service name
+    # Maps addresses, as they appear in PD or the client's log, to components.
     addresses: Mapping[str, str] = field(default_factory=dict)
 
     def find_role(self, *names: str) -> Role | None:
-        """Return the role of the first of these names that has one, or None."""
+        """Return the configured role of the first name that has one, or None."""
         role = next((self.roles[n] for n in names if n in self.roles), None)
         return Role(role) if role is not None else None
 
@@ -49,12 +49,12 @@ NO_MAP = ComponentMap()
 
 
 class ComposeProject:
-    """The containers of one cluster, on one Docker engine or on several.
+    """The containers of one cluster, on one or more Docker engines.
 
-    Each of several engines has the name of its host; a single one has none, and its containers no host.
+    With several engines, each is keyed by its host name. With a single engine, the host name is empty.
 
-    The name of one of several clusters in a project is followed by its PD members, as in `shop:pd0,pd1,pd2`, so that
-    another process reverts through the same PD.
+    If a project contains several clusters, the name includes the PD members, as in `shop:pd0,pd1,pd2`, so that a revert
+    in another process uses the same PD.
     """
 
     def __init__(self, name: str, engines: Iterable[Engine], mapping: ComponentMap = NO_MAP) -> None:
@@ -62,20 +62,20 @@ class ComposeProject:
         self.name, _, members = name.partition(MEMBERS_MARK)
         self.mapping = mapping
         self._members = members.split(",") if members else []
-        self.hidden: frozenset[str] = frozenset()  # further components that belong to the other clusters
+        self.hidden: frozenset[str] = frozenset()  # components that belong to other clusters
         self.engines = {e.where.host: e for e in engines}
-        self._containers: dict[str, list[InstanceFacts]] = {}  # of each host, as listed last
-        self._names: dict[str, tuple[str, str]] = {}  # host and component by container id
+        self._containers: dict[str, list[InstanceFacts]] = {}  # the latest listing, by host
+        self._names: dict[str, tuple[str, str]] = {}  # host and component name, by container ID
 
     @property
     def address(self) -> str:
-        """Return the addresses of the engines, as `find_endpoints` reads them."""
+        """The engine addresses, in the format that `find_endpoints` parses."""
         return format_addresses(e.where for e in self.engines.values())
 
     def adopt(self, host: str, containers: Iterable[InstanceFacts]) -> list[InstanceFacts]:
-        """Remember what a host's engine shows now.
+        """Record a host's current containers, and return the containers of all hosts with component names.
 
-        Returns the containers of all hosts with their component names: an engine that does not answer changes no name.
+        Other hosts keep their last listing, so names stay stable while an engine is unreachable.
         """
         self._containers[host] = list(containers)
         named_containers = name_components((c for found in self._containers.values() for c in found), self.mapping)
@@ -85,18 +85,19 @@ class ComposeProject:
         return [c for c in named_containers if c.service not in self.hidden]
 
     async def may_have_several_clusters(self) -> bool:
-        """Return False if the command lines show at little cost that all PD members form one cluster."""
+        """Cheaply check for multiple clusters. Returns False if the PD command lines show a single cluster."""
         listings = (list_project_containers(engine, self.name, self.mapping) for engine in self.engines.values())
-        # The session reports an engine that is away.
+        # Errors are ignored here, because the session reports unreachable engines.
         responses = await asyncio.gather(*listings, return_exceptions=True)
         rows = [r for a in responses if isinstance(a, list) for r in a if _find_role(r, self.mapping) is Role.PD]
         peers = {read_flags(split_command([r.get("Command") or ""])).get("--initial-cluster", "") for r in rows}
         return len(rows) > 1 and (len(peers) > 1 or peers.pop().count("=") < len(rows))
 
     async def list_containers(self, *, reachable: bool = False) -> list[InstanceFacts]:
-        """Return every container, sorted by component.
+        """Return all containers, sorted by component.
 
-        Raises EngineError if an engine does not answer; with `reachable` its containers are left out instead.
+        Raises EngineError if an engine is unreachable. With `reachable`, that engine's containers are omitted instead,
+        unless all engines are unreachable.
         """
         responses = await asyncio.gather(*(self._list_host(host) for host in self.engines), return_exceptions=True)
         named_containers = []
@@ -116,10 +117,10 @@ class ComposeProject:
         engine = self.engines[host]
         rows = await list_project_containers(engine, self.name, self.mapping)
         results = await asyncio.gather(*(inspect_container(engine, str(r["Id"])) for r in rows))
-        return [c for c in results if c is not None]  # one that vanished meanwhile is left out
+        return [c for c in results if c is not None]  # skip containers removed since the listing
 
     async def inspect_container(self, container: str, engine: Engine | None = None) -> InstanceFacts | None:
-        """Return the present state of one container with its component name, or None if it does not exist."""
+        """Return a container's current state with its component name, or None if it does not exist."""
         facts = await inspect_container(engine or self.find_engine(container), container)
         return None if facts is None else replace(facts, service=self._names.get(facts.id, ("", facts.service))[1])
 
@@ -136,7 +137,7 @@ class ComposeProject:
         return self.engines[self._names[container][0]]
 
     async def inspect(self, container: str) -> dict[str, Any]:
-        """Return the engine's whole description of a container."""
+        """Return a container's full inspect response."""
         return await self.find_engine(container).inspect(container)
 
     async def close(self) -> None:
@@ -145,7 +146,7 @@ class ComposeProject:
 
 
 async def inspect_container(engine: Engine, container: str) -> InstanceFacts | None:
-    """Return the present state of one container, or None if it does not exist. Raises EngineError."""
+    """Return a container's current state, or None if it does not exist. Raises EngineError."""
     try:
         return parse_container(await engine.inspect(container, urgent=True), engine.where)
     except EngineError as error:
@@ -155,7 +156,7 @@ async def inspect_container(engine: Engine, container: str) -> InstanceFacts | N
 
 
 async def list_project_containers(engine: Engine, project: str, mapping: ComponentMap = NO_MAP) -> list[dict[str, Any]]:
-    """Return the project's containers as the engine lists them, without helpers and without those of `compose run`.
+    """Return the engine's list entries for the project, excluding helpers and `compose run` containers.
 
     Raises EngineError.
     """
@@ -172,7 +173,7 @@ async def list_project_containers(engine: Engine, project: str, mapping: Compone
 
 
 async def find_projects(engine: Engine, mapping: ComponentMap = NO_MAP) -> dict[str, bool]:
-    """Return the clusters on an engine: project names, and whether one of the containers allows faults.
+    """Map each cluster's project name on an engine to whether any of its servers allows faults.
 
     Raises EngineError.
     """
@@ -189,7 +190,7 @@ async def find_projects(engine: Engine, mapping: ComponentMap = NO_MAP) -> dict[
 
 
 def name_components(containers: Iterable[InstanceFacts], mapping: ComponentMap = NO_MAP) -> list[InstanceFacts]:
-    """Return the containers sorted, each with a unique component name and the roles and addresses of the settings."""
+    """Assign unique component names, apply the configured roles and addresses, and sort the containers."""
     current = _drop_replaced(containers)
     services = Counter(b.service for b in current)
     named_containers = [
@@ -201,8 +202,8 @@ def name_components(containers: Iterable[InstanceFacts], mapping: ComponentMap =
 def _drop_replaced(containers: Iterable[InstanceFacts]) -> list[InstanceFacts]:
     """Return one container per name.
 
-    While Compose recreates a container there are two, one with a prefix; the running one counts, else the one that ran
-    last.
+    While Compose recreates a container, a second one exists with a name prefix. Prefer the running one, then the most
+    recently started.
     """
     newest: dict[tuple[str, str], InstanceFacts] = {}
     for container in containers:
@@ -217,7 +218,7 @@ def _drop_replaced(containers: Iterable[InstanceFacts]) -> list[InstanceFacts]:
 
 
 def _choose_name(container: InstanceFacts, containers: Sequence[InstanceFacts]) -> str:
-    """Return a unique name among containers of one service: by Compose's number, else by the container's name."""
+    """Return a unique name for a container of a scaled service, based on its Compose number or container name."""
     siblings = [b for b in containers if b.service == container.service]
     if len({b.host for b in siblings}) > 1:
         host_siblings = [b for b in siblings if b.host == container.host]
@@ -248,7 +249,7 @@ def _apply_map(container: InstanceFacts, mapping: ComponentMap) -> InstanceFacts
 
 
 def _find_role(row: Mapping[str, Any], mapping: ComponentMap) -> Role:
-    """Return the role of a row of the engine's list, which has fewer fields than an inspect answer."""
+    """Infer the role from a container list entry, which has fewer fields than an inspect response."""
     names = [str(n).lstrip("/") for n in read_list(row.get("Names"))]
     service = str(_read_labels(row).get(SERVICE_LABEL) or (extract_service_name(names[0]) if names else ""))
     role = mapping.find_role(service, *names) or guess_role(service)

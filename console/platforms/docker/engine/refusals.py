@@ -1,4 +1,4 @@
-"""Turns an HTTP error response into an EngineError, and tells a proxy's responses from the engine's."""
+"""Converts HTTP error responses to EngineError, and distinguishes proxy responses from engine responses."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def is_refusal(status: int, headers: Mapping[str, str]) -> bool:
 
 
 def build_refusal(method: str, path: str, status: int, content: bytes) -> EngineError:
-    """Return the error for a response. The engine's errors are JSON; for any other body, name request and status."""
+    """Build the error for a response. If the body is not an engine JSON error, include the request and status."""
     content = content[:MAX_REFUSAL_BYTES]
     if message := _read_engine_message(content):
         return EngineError(f"{message} (HTTP {status})" if status in _DENIED_STATUSES else message, status)

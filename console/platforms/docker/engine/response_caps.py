@@ -1,7 +1,6 @@
-"""Size limits for the engine's responses to the docker SDK.
+"""Enforces size limits on engine responses received through the Docker SDK.
 
-The docker SDK reads every response to its end and accepts any JSON, so a hook of `requests`, which the SDK uses, checks
-each response first.
+The SDK reads every response in full and accepts any JSON, so a `requests` response hook validates each one first.
 """
 
 from __future__ import annotations
@@ -21,13 +20,13 @@ PIECE_BYTES = 65_536
 
 
 class _CappedStream:
-    """The raw stream of an endless answer, with a limit on the size of one read."""
+    """Wraps the raw stream of a streaming response and limits the size of each read."""
 
     def __init__(self, raw: Any) -> None:
         self._raw = raw
 
     def read(self, amount: int | None = None, *how: Any, **named: Any) -> Any:
-        """Read as urllib3 does. Raises EngineError if the engine announces a piece above the limit."""
+        """Read from the stream. Raises EngineError if the requested chunk exceeds the limit."""
         try:
             caps.ENGINE_PIECE.check_size(caps.ENGINE_PIECE.most_bytes + 1 if amount is None else amount)
         except caps.ExcessError as error:
@@ -39,10 +38,10 @@ class _CappedStream:
 
 
 def build_response_hook(whole_s: float) -> Any:
-    """Return the hook, which raises EngineError.
+    """Return a `requests` response hook that raises EngineError for a rejected response.
 
     Args:
-        whole_s: Seconds for a whole response; `requests` itself limits only the time between two pieces.
+        whole_s: The deadline for the entire response. `requests` only limits the time between chunks.
     """
 
     def check_response(response: Any, *, stream: bool = False, **_: Any) -> None:
@@ -63,14 +62,14 @@ def build_response_hook(whole_s: float) -> Any:
             response.close()
             raise EngineError(f"response rejected: {error}") from error
         except ValueError:
-            pass  # the SDK reports answers that are no JSON
+            pass  # the SDK reports invalid JSON
         response.raw = io.BytesIO(content)
 
     return check_response
 
 
 def _join_pieces(pieces: Iterable[bytes], cap: caps.Cap, whole_s: float) -> bytes:
-    """Join all pieces. Raises ExcessError for more bytes than the cap allows, or for more than `whole_s` seconds."""
+    """Join all chunks. Raises ExcessError if they exceed the size cap or take longer than `whole_s` seconds."""
     parts = []
     size = 0
     until = time.monotonic() + whole_s
@@ -84,9 +83,9 @@ def _join_pieces(pieces: Iterable[bytes], cap: caps.Cap, whole_s: float) -> byte
 
 
 def collect_output(pieces: Iterable[bytes], cap: caps.Cap, whole_s: float) -> bytes:
-    """Return the output of a command while it runs.
+    """Collect the output of a running command.
 
-    Raises EngineError for more bytes than the cap allows, or for more than `whole_s` seconds.
+    Raises EngineError if it exceeds the size cap or takes longer than `whole_s` seconds.
     """
     try:
         return _join_pieces(pieces, cap, whole_s)

@@ -1,7 +1,7 @@
-"""The docker SDK, imported as a whole on first use.
+"""Imports the Docker SDK in one step, on first use.
 
-If several threads imported different parts of it at once, Python would give them half-loaded packages to avoid a
-deadlock. The SDK works without paramiko, which takes half of its loading time, for every engine but one behind SSH.
+If several threads imported parts of it concurrently, Python could hand them partially initialized packages to avoid a
+deadlock. paramiko accounts for half of the import time, so it is skipped unless an engine uses SSH.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ import ssl
 import sys
 from typing import Any
 
-sys.modules["paramiko"] = None  # type: ignore[assignment]  # Python's way to say that a module is not to be had
+sys.modules["paramiko"] = None  # type: ignore[assignment]  # makes importing it raise ImportError
 try:
     import docker
     import docker.api.client
@@ -36,23 +36,23 @@ __all__ = [
 
 
 class TlsAdapter(HTTPAdapter):
-    """TLS to an engine with the console's own context."""
+    """A `requests` adapter that uses the console's SSL context."""
 
     def __init__(self, context: ssl.SSLContext) -> None:
         super().__init__()
         self._context = context
 
     def build_connection_pool_key_attributes(self, request: Any, verify: Any, cert: Any = None) -> tuple[Any, Any]:
-        """Return the host of a request, and the context in place of the files."""
+        """Return the pool key, using the SSL context instead of certificate files."""
         host, _ = super().build_connection_pool_key_attributes(request, verify, cert)
         return host, {"ssl_context": self._context, "cert_reqs": self._context.verify_mode}
 
     def cert_verify(self, *_: Any, **__: Any) -> None:
-        """Load nothing more: the context has the certificates."""
+        """Do nothing, because the SSL context already holds the certificates."""
 
 
 def load_ssh_support() -> None:
-    """Load what the SDK needs for an engine behind SSH."""
+    """Load the SDK's SSH adapter."""
     from docker.transport.sshconn import SSHHTTPAdapter
 
     docker.api.client.SSHHTTPAdapter = SSHHTTPAdapter

@@ -30,11 +30,11 @@ class SdkCaller:
     def __init__(self, transport: EngineTransport) -> None:
         self._transport = transport
         self._where = transport.where
-        self._clients: dict[float, docker.APIClient] = {}  # by deadline, which the SDK takes only for a whole client
+        self._clients: dict[float, docker.APIClient] = {}  # by deadline, since the SDK sets timeouts per client
         self._lock = threading.Lock()
 
     def _connect(self, timeout: float) -> docker.APIClient:
-        """Return a client of the SDK for the chosen API version. Blocks."""
+        """Create an SDK client for the negotiated API version. This call blocks."""
         from .sdk import TlsAdapter, TLSConfig, docker, load_ssh_support
 
         behind_ssh = self._where.url.startswith("ssh://")
@@ -51,7 +51,7 @@ class SdkCaller:
         )
         client.hooks["response"].append(build_response_hook(timeout))
         client.headers.update(http_body.PLAIN_ONLY)
-        client.trust_env = False  # the environment's proxies are not for the engine
+        client.trust_env = False  # ignore proxy environment variables
         if self._where.tls:
             client.mount("https://", TlsAdapter(self._where.tls.build_context()))
         return client
@@ -65,11 +65,11 @@ class SdkCaller:
     async def call(
         self, what: str, work: Callable[[docker.APIClient], T], *, deadline_s: float | None = None, urgent: bool = False
     ) -> T:
-        """Return the result of a call of the SDK. The time for loading the SDK does not count against the deadline."""
+        """Run an SDK call and return its result. Importing the SDK does not count against the deadline."""
         deadline = deadline_s or self._transport.deadline_s
         if not self._clients:
             await run_in_thread("engine-sdk", lambda: importlib.import_module(".sdk", __package__))
-        if urgent:  # changes are logged, together with the intent behind them
+        if urgent:  # log calls that change state
             LOG.info("engine: %s", what)
         try:
             async with asyncio.timeout(deadline), self._transport.choose_limit(urgent=urgent):

@@ -35,7 +35,7 @@ class EngineTransport:
         self.host_prefix = f"{where.host}: " if where.host else ""
         self.closed = False
         self.api_version = ""
-        self.is_podman: bool | None = None  # until it was asked
+        self.is_podman: bool | None = None  # None until the version has been fetched
         self._connections = EngineConnections(where)
         self._commands: set[asyncio.Task[None]] = set()
 
@@ -45,7 +45,7 @@ class EngineTransport:
 
     @contextmanager
     def explain_failure(self, what: str, deadline_s: float) -> Iterator[None]:
-        """Raise each failure of a request as an EngineError that names the request."""
+        """Convert any request failure in the block to an EngineError that names the request."""
         if self.closed:
             raise EngineError(f"the engine connection is closed: {what}")
         try:
@@ -65,7 +65,7 @@ class EngineTransport:
         return EngineError(f"{self.where.label} did not respond within {deadline_s:g}s: {what}", retryable=True)
 
     async def get_api_version(self) -> str:
-        """Return the chosen API version; the first call asks the engine for it."""
+        """Return the API version, negotiating it on the first call."""
         if not self.api_version:
             await self._fetch_version()
         return self.api_version
@@ -88,7 +88,7 @@ class EngineTransport:
         deadline_s: float | None = None,
         urgent: bool = False,
     ) -> AsyncIterator[Response]:
-        """Yield a successful response. The deadline and the wording of errors also hold for the caller's block."""
+        """Yield a successful response. The deadline and error conversion also apply to the caller's block."""
         deadline = deadline_s or self.deadline_s
         with self.explain_failure(what, deadline):
             async with asyncio.timeout(deadline), self.choose_limit(urgent=urgent):
@@ -105,7 +105,11 @@ class EngineTransport:
     async def send_command(
         self, command: str, container: str, query: Query = NO_QUERY, *, deadline_s: float | None = None
     ) -> None:
-        """Send a command without a body. It outlives a cancelled caller: an engine may drop it if its client leaves."""
+        """Send a command without a body.
+
+        The request continues if the caller is canceled, because the engine may abort a command when its client
+        disconnects.
+        """
         what = f"{command} {shorten_id(container)}"
         path = build_path(container, command)
 
@@ -123,10 +127,10 @@ class EngineTransport:
     def _forget_command(self, task: asyncio.Task[None]) -> None:
         self._commands.discard(task)
         if not task.cancelled():
-            task.exception()  # asyncio logs the failure of a task that nobody has looked at
+            task.exception()  # prevents asyncio's "exception was never retrieved" log message
 
     async def follow(self, path: str, query: Query) -> AsyncGenerator[bytes, None]:
-        """Yield the pieces of an endless response. A broken connection ends it like any other end."""
+        """Yield the chunks of a streaming response. A broken connection ends the stream without an error."""
         async with asyncio.timeout(self.deadline_s):
             version = await self.get_api_version()
         async with self._connections.stream("GET", f"/v{version}{path}", query, self.deadline_s) as response:

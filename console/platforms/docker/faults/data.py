@@ -1,7 +1,7 @@
-"""Data faults: a second store at an address that is taken, and a damaged record.
+"""Data faults: a second store with a duplicate address, and a corrupted record.
 
-The second store has an empty folder of its own, which is removed with its container. The damaged record is a canary
-record of this console; no other data is touched.
+The second store has its own empty data directory, which is removed with its container. The corrupted record is one of
+the console's canary records, and no other data is modified.
 """
 
 from __future__ import annotations
@@ -23,21 +23,21 @@ from . import second_container
 from .helper import build_helper_name
 
 TWIN_ROLE = "twin"
-PD_REFUSAL = "duplicated store address"  # PD's words in the last lines of the refused store's log
-REFUSAL_TIMEOUT_S = 40.0  # a store creates its folders and contacts PD before it is refused
+PD_REFUSAL = "duplicated store address"  # PD's error, as it appears in the rejected store's log
+REFUSAL_TIMEOUT_S = 40.0  # a store initializes its directories before PD can reject it
 REFUSAL_POLL_S = 0.25
-COUNTED_STATES = ("Up", "Disconnected", "Down", "Offline")  # states of a store that PD has not given up
+COUNTED_STATES = ("Up", "Disconnected", "Down", "Offline")  # the states other than Tombstone
 
 
 class TwinUndo(second_container.SecondStoreUndo):
-    """The plan of a second store."""
+    """The revert plan of a duplicate store."""
 
-    store: int  # PD's id of the first store
-    address: str  # that both announce
+    store: int  # the original store's ID
+    address: str  # advertised by both stores
 
 
 class DuplicateStore(FaultKind[DockerLab, TwinUndo]):
-    """A second store that announces the address of the first one; PD must refuse it."""
+    """Starts a second store that advertises the target's address. PD is expected to reject it."""
 
     outlives_instance: ClassVar[bool] = True
     writes_to_cluster: ClassVar[bool] = True
@@ -104,7 +104,7 @@ class DuplicateStore(FaultKind[DockerLab, TwinUndo]):
 
 
 class CorruptRecord(FaultKind[DockerLab, MarkedUndo]):
-    """A fault that damages one of eight canary records."""
+    """Corrupts one of eight canary records."""
 
     outlives_instance: ClassVar[bool] = True
     writes_to_cluster: ClassVar[bool] = True
@@ -136,7 +136,7 @@ class CorruptRecord(FaultKind[DockerLab, MarkedUndo]):
         return f"detected by checksum: {message}"
 
     async def revert(self, lab: DockerLab, undo: MarkedUndo) -> None:
-        """Write the records anew before removing them, so that what is read back answers the write and not a delete."""
+        """Rewrite the records before removing them, so that the read-back verifies a write rather than a delete."""
         canary = Canary(undo["id"])
         access = LabCanaryAccess(lab)
         if await self._count_records(lab, undo) == 0:

@@ -1,6 +1,6 @@
-"""Deviations of a cluster from its normal state that carry no mark of this console.
+"""Detects drift: deviations from a cluster's normal state that are not tagged by the console.
 
-They may be faults that a lost journal recorded, or somebody else's work, so they are reported and never changed.
+Drift may come from faults in a lost journal or from someone else's changes, so it is reported but never reverted.
 """
 
 from __future__ import annotations
@@ -29,8 +29,10 @@ _NANO_CPUS_PER_CORE = 1_000_000_000
 
 
 def read_declared_limits(containers: Iterable[InstanceFacts]) -> dict[str, dict[str, int]]:
-    """Return the limits by service, in the engine's own names and units, from the files that the containers were made
-    from. Empty if the files are not on this machine or cannot be read."""
+    """Return the limits declared in the containers' Compose files, by service, in Engine API names and units.
+
+    Files that are not on this machine or cannot be read are skipped.
+    """
     limits: dict[str, dict[str, int]] = {}
     for file in dict.fromkeys(
         f for container in containers for f in container.labels.get(CONFIG_FILES_LABEL, "").split(",") if f
@@ -42,7 +44,7 @@ def read_declared_limits(containers: Iterable[InstanceFacts]) -> dict[str, dict[
 
 def _read_services(path: Path) -> dict[str, Mapping[str, Any]]:
     try:
-        if not path.is_file():  # a label may name anything, even a pipe
+        if not path.is_file():  # the label could point to anything, including a FIFO
             return {}
         read, _ = yaml_text.decode_yaml(text_file.read_text_file(path, caps.EXPERIMENT_FILE), caps.EXPERIMENT_FILE)
     except (OSError, ValueError):
@@ -52,7 +54,7 @@ def _read_services(path: Path) -> dict[str, Mapping[str, Any]]:
 
 
 def _parse_limits(service: Mapping[str, Any]) -> dict[str, int]:
-    """Return a service's limits: 0 for no limit, without values that cannot be read, such as bare variables."""
+    """Return a service's limits, with 0 for unlimited. Unparsable values, such as bare variables, are skipped."""
     from ..engine.sdk import DockerException, parse_bytes
 
     deployed_limits = service.get("deploy", {}).get("resources", {}).get("limits", {}) if "deploy" in service else {}
@@ -71,11 +73,11 @@ def _parse_limits(service: Mapping[str, Any]) -> dict[str, int]:
     return limits
 
 
-NO_RATES_STATUS = 400  # of a PD whose store limits are of version 2: those are no rates
+NO_RATES_STATUS = 400  # returned by PD with store limit v2, which has no rates
 
 
 async def find_drift(lab: DockerLab) -> list[str]:
-    """Return one message per deviation. Raises EngineError where the engine does not answer."""
+    """Return one message per deviation. Raises EngineError if the engine does not respond."""
     containers = await lab.list_instances()
     declared_limits = await asyncio.to_thread(read_declared_limits, containers)
     drifts = [
@@ -113,7 +115,7 @@ def _find_peer_limits(container: InstanceFacts, containers: Sequence[InstanceFac
 
 
 async def _find_pd_drift(lab: DockerLab) -> list[str]:
-    """Return evictions, shuffles, schedule limits of 0, and stores with rates of their own. Raises EngineError."""
+    """Report evictions, shuffle schedulers, zero schedule limits and nonuniform store limits. Raises EngineError."""
     names = {row["id"]: str(row["component"] or row["addr"]) for row in await lab.pd_queries.list_stores()}
     drifts = [
         f"PD is evicting leaders from {names.get(number, number)}" for number in sorted(await list_evicted_stores(lab))
@@ -145,5 +147,5 @@ def _find_most_common(values: Iterable[Any]) -> Any:
 
 
 def _normalize_limit(limit: int | None) -> int:
-    """Return 0 for no limit: engines report that as 0, as -1 or as a missing value."""
+    """Normalize "unlimited" to 0. Engines report it as 0, -1 or a missing value."""
     return max(0, limit or 0)

@@ -1,5 +1,7 @@
-"""Faults that a helper container holds. They are shown and reverted inside that container: a slow or full disk may keep
-the engine from starting another one."""
+"""Verifies and reverts faults that a helper container keeps active.
+
+Commands run inside the existing helper, because a slow or full disk may prevent the engine from starting a new one.
+"""
 
 from __future__ import annotations
 
@@ -24,16 +26,16 @@ def _list_lines(output: str) -> list[str]:
 
 
 class HeldFault(Struct, frozen=True):
-    """The `chx` commands that show and revert one held fault."""
+    """The `chx` commands that inspect and revert a fault held by a helper."""
 
     show: tuple[str, ...]
     revert: tuple[str, ...]
-    spec: helper.HelperSpec  # the helper that runs them if the one that held the fault was killed
+    spec: helper.HelperSpec  # the fallback helper, used if the original one was killed
     find_traces: Callable[[str], list[str]] = _list_lines  # returns the lines of `show` that belong to the fault
 
 
 async def check_effect(lab: DockerLab, undo: HelperUndo, held_fault: HeldFault, absent: str) -> list[str]:
-    """Return the traces of the fault. Raises NoEffectError with the message `absent` if there are none."""
+    """Return the output lines that show the fault. Raises NoEffectError with `absent` if there are none."""
     traces = held_fault.find_traces(await _run_command(lab, undo, held_fault, held_fault.show))
     if not traces:
         raise NoEffectError(absent)
@@ -41,7 +43,7 @@ async def check_effect(lab: DockerLab, undo: HelperUndo, held_fault: HeldFault, 
 
 
 async def revert(lab: DockerLab, undo: HelperUndo, held_fault: HeldFault) -> None:
-    """Revert the fault, read back that it is gone, and only then remove its helper. Raises EngineError."""
+    """Revert the fault, verify that it is gone, and only then remove its helper. Raises EngineError."""
     name = helper.build_helper_name(undo["id"])
     if not undo.get("seen_clean") and not await _has_ended_itself(lab, name):
         await _run_command(lab, undo, held_fault, held_fault.revert)
@@ -52,12 +54,12 @@ async def revert(lab: DockerLab, undo: HelperUndo, held_fault: HeldFault) -> Non
 
 
 async def verify(lab: DockerLab, undo: HelperUndo, held_fault: HeldFault, clean: str) -> list[Check]:
-    """Check that neither the fault nor its helper is left, and that the target is well.
+    """Check that the fault and its helper are gone, and that the target is healthy.
 
-    A fault that `revert` has seen gone can only come back with its helper, so it is not looked for again.
+    If `revert` already verified the removal, the fault is not checked again, since only its helper could reapply it.
 
     Args:
-        clean: The message if nothing is left.
+        clean: The message to report on success.
     """
     if await _read_state(lab, helper.build_helper_name(undo["id"])):
         return [Check(ok=False, message="its helper still exists", final=False)]
@@ -81,7 +83,7 @@ async def _run_command(lab: DockerLab, undo: HelperUndo, held_fault: HeldFault, 
 
 
 async def _has_ended_itself(lab: DockerLab, name: str) -> bool:
-    """Return whether the helper's time was up, and it reverted its fault."""
+    """Return whether the helper expired and reverted its fault automatically."""
     state = await _read_state(lab, name)
     if not state or state.get("Running") or state.get("ExitCode"):
         return False
@@ -89,7 +91,7 @@ async def _has_ended_itself(lab: DockerLab, name: str) -> bool:
 
 
 async def _read_state(lab: DockerLab, name: str) -> dict[str, Any]:
-    """Return the state of a container as the engine reports it; empty if the container does not exist."""
+    """Return a container's `State` from the engine, or an empty dict if the container does not exist."""
     try:
         return dict((await lab.engine.inspect(name, urgent=True)).get("State") or {})
     except EngineError as error:

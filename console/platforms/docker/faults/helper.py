@@ -1,7 +1,7 @@
-"""Helper containers: one per injection, in the target's network namespace, labelled, reverting itself at its end.
+"""Helper containers, which apply a fault in the target's namespaces and revert it automatically on expiry.
 
-The helper runs `chx` (nettools/chx). No image is ever pulled: if the helper image is not on the engine, the kinds that
-need it are unavailable, and the reason says so.
+Each injection has one labeled helper, which runs `chx` (nettools/chx). The helper image is never pulled. If it is
+missing from the engine, the faults that need it are reported as unavailable.
 """
 
 from __future__ import annotations
@@ -24,17 +24,17 @@ from ..lab import LAB_LABEL, DockerLab
 HELPER_IMAGE = "chaos-console/nettools:1"
 BUILD_IMAGE_HINT = "`chaos-console dev nettools` builds it on the engine"
 READY_TIMEOUT_S = 12.0
-EXTRA_LIFETIME_S = 8.0  # the helper ends by itself this long after the end of its injection
+EXTRA_LIFETIME_S = 8.0  # the helper exits this long after its injection expires
 ONE_SHOT_TIMEOUT_S = 8.0
-REMOVAL_GRACE_S = 20.0  # after the helper's end, the time its maker has to remove it before it counts as abandoned
+REMOVAL_GRACE_S = 20.0  # time for the owner to remove a finished helper before it counts as abandoned
 _MEMORY_BYTES = 96 << 20
 _log = logging.getLogger(__name__)
 
 
 class HelperUndo(MarkedUndo):
-    """The plan of a fault that a helper container holds."""
+    """The revert plan of a fault held by a helper container."""
 
-    seconds: int  # after which the helper reverts the fault by itself
+    seconds: int  # the helper reverts the fault automatically after this time
     seen_clean: NotRequired[bool]  # set during a revert, and never stored
 
 
@@ -44,22 +44,22 @@ def build_helper_name(injection: str, role: str = "hold") -> str:
 
 
 def is_one_shot(container: str) -> bool:
-    """Return whether the helper runs a single command, so that its maker may still be reading the output."""
+    """Return whether this is a single-command helper, whose creator may still be reading its output."""
     return container.startswith(build_helper_name("", "once"))
 
 
 class HelperSpec(Struct, frozen=True):
-    """The command of a helper container, and what it may see of its target and the host."""
+    """A helper container's command, and its access to the target and the host."""
 
-    join: str  # the container whose network namespace it enters; empty for no network
+    join: str  # the container whose network namespace to join; empty for no network
     command: tuple[str, ...]
     capabilities: tuple[str, ...] = ("NET_ADMIN",)
     volumes_from: str = ""
     binds: tuple[str, ...] = ()
     cgroup_parent: str = ""
-    sees_control_groups: bool = False  # from a namespace of its own, version 2 lets no process move to another group
-    sees_processes_of: str = ""  # the container whose process namespace it enters
-    shell_image: str = ""  # another image than the helper's, whose shell runs the command
+    sees_control_groups: bool = False  # use the host's cgroup namespace, required to move processes on cgroup v2
+    sees_processes_of: str = ""  # the container whose PID namespace to join
+    shell_image: str = ""  # if set, run the command in this image's shell instead of the helper image
     memory_bytes: int = _MEMORY_BYTES
 
 
@@ -67,7 +67,7 @@ def build_labels(lab: DockerLab, injection: str, seconds: float, *, held: bool =
     """Return the labels of a helper that is needed for `seconds`.
 
     Args:
-        held: The journal lists it; False for one command.
+        held: True if the helper belongs to an injection in the journal, and False for a one-shot helper.
     """
     owner = helper_owner.build_owner_labels(lab.folder if held else None, seconds + REMOVAL_GRACE_S)
     return {HELPER_LABEL: injection, LAB_LABEL: lab.id, **owner}
@@ -120,7 +120,7 @@ async def run_once(lab: DockerLab, injection: str, command: tuple[str, ...], spe
     """Run one `chx` command in a short-lived helper and return its output.
 
     Args:
-        injection: The id that marks it.
+        injection: The ID to label the helper with.
     """
     engine = lab.engine
     name = build_helper_name(injection, f"once-{time.monotonic_ns() % 10**9}")
@@ -148,28 +148,30 @@ async def run_once(lab: DockerLab, injection: str, command: tuple[str, ...], spe
 
 
 async def _remove_container(lab: DockerLab, name: str, create_task: asyncio.Task[str]) -> None:
-    await asyncio.wait({create_task})  # a cancelled call still creates the container, so removing has to wait for it
+    await asyncio.wait({create_task})  # a canceled call still creates the container, so wait before removing it
     if not create_task.cancelled() and (error := create_task.exception()) is not None:
         _log.info("%s: %s; if it is created later, the orphan sweep will find it", name, error)
     deadline = time.monotonic() + ONE_SHOT_TIMEOUT_S
     while True:
         try:
             return await lab.engine.remove(name)
-        except EngineError as error:  # the engine refuses while a container starts or ends ("device or resource busy")
+        except EngineError as error:  # "device or resource busy" while the container is starting or stopping
             if error.retryable or time.monotonic() > deadline:
                 raise
         await asyncio.sleep(0.2)
 
 
 async def is_process_alive(lab: DockerLab, undo: InstanceUndo) -> bool:
-    """Return whether the target's process still runs: its namespace and control group end with it, and with them all
-    rules and limits."""
+    """Return whether the target's original process is running.
+
+    When it exits, its namespace and cgroup are removed, along with any fault rules and limits.
+    """
     facts = await lab.inspect_instance(str(undo["container"]))
     return facts is not None and facts.running and facts.started_at == undo["started_at"]
 
 
 async def require_own_processes(lab: DockerLab, target: InstanceFacts) -> None:
-    """Raise EngineError if a helper that sees the target's processes would see those of others too."""
+    """Raise EngineError if the target shares its PID namespace, since a helper would affect other processes."""
     mode = str(((await lab.engine.inspect(target.id)).get("HostConfig") or {}).get("PidMode") or "")
     if mode not in ("", "private"):
         raise EngineError(
@@ -178,7 +180,7 @@ async def require_own_processes(lab: DockerLab, target: InstanceFacts) -> None:
 
 
 async def find_data_volume(lab: DockerLab, target: InstanceFacts) -> str | None:
-    """Return the named volume with the target's data; None if the data is in the container's own layer."""
+    """Return the target's data volume, or None if its data is in the container's writable layer."""
     mounts = (await lab.engine.inspect(target.id)).get("Mounts") or []
     named_volumes = [m for m in mounts if m.get("Type") == "volume" and m.get("RW")]
     data = [m for m in named_volumes if "data" in str(m.get("Destination", ""))]
@@ -186,7 +188,7 @@ async def find_data_volume(lab: DockerLab, target: InstanceFacts) -> str | None:
 
 
 async def check_kernel_support(lab: DockerLab, *needs: tuple[str, ...]) -> Availability:
-    """Return whether the engine's kernel supports the helper's work; each of `needs` is a list of alternatives."""
+    """Check that the engine's kernel has the required features. Each item of `needs` lists alternatives."""
     kernel_abilities = await read_kernel_abilities(lab)
     if isinstance(kernel_abilities, Availability):
         return kernel_abilities
@@ -200,9 +202,9 @@ async def check_kernel_support(lab: DockerLab, *needs: tuple[str, ...]) -> Avail
 
 
 async def read_kernel_abilities(lab: DockerLab) -> dict[str, str] | Availability:
-    """Return what `chx probe` says of the engine's kernel: ability -> why it is missing, empty if it is there.
+    """Return the `chx probe` results, mapping each feature to an error, or an empty string if it is supported.
 
-    The kernel is probed once per lab.
+    Returns an `Availability` if the helper image is missing. The result is cached per lab and host.
     """
     if await lab.engine.find_image(HELPER_IMAGE) is None:
         return Availability(

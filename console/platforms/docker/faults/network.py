@@ -1,4 +1,4 @@
-"""The network partition: a container is disconnected from all its networks."""
+"""The `partition` fault, which disconnects a container from all its networks."""
 
 from __future__ import annotations
 
@@ -27,23 +27,23 @@ from .shaping import DomainPartition
 
 
 class Endpoint(TypedDict):
-    """What identifies a container on one network."""
+    """A container's aliases, links and addresses on one network."""
 
     aliases: list[str]
     links: list[str]
-    ipv4: str | None  # None if the engine may choose
+    ipv4: str | None  # None if dynamically assigned
     ipv6: str | None
     driver_opt: dict[str, str] | None
 
 
 class PartitionUndo(InstanceUndo):
-    """The plan of a partition."""
+    """The revert plan of a partition."""
 
-    networks: dict[str, Endpoint]  # by the name of the network
+    networks: dict[str, Endpoint]  # by network name
 
 
 class Partition(FaultKind[DockerLab, PartitionUndo]):
-    """A fault that disconnects the container from all its networks; the revert restores its names and addresses."""
+    """Disconnects the container from all its networks. The revert restores its aliases and addresses."""
 
     spec = FAULTS[FaultWord.PARTITION].with_mechanism("docker network disconnect from all its networks")
 
@@ -51,7 +51,7 @@ class Partition(FaultKind[DockerLab, PartitionUndo]):
         return DomainPartition()
 
     async def plan(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> PartitionUndo:
-        # Podman does not say which addresses were fixed, and gives a new one to who comes back without.
+        # Podman does not report which addresses are static, and assigns a new one on reconnect unless one is given.
         keeps_address = await lab.engine.is_podman()
         return {
             **build_undo(target),
@@ -80,7 +80,7 @@ class Partition(FaultKind[DockerLab, PartitionUndo]):
             if present is not None and not _list_missing(present, endpoint):
                 continue
             try:
-                if present is not None:  # attached by hand without its alias, so nobody can find it by name
+                if present is not None:  # reconnected manually without its alias or address
                     await lab.engine.disconnect(name, facts.id)
                 await lab.engine.connect(name, facts.id, **_build_connect_arguments(endpoint))
             except EngineError as error:
@@ -112,10 +112,10 @@ class Partition(FaultKind[DockerLab, PartitionUndo]):
 
 
 def _read_endpoint(target: InstanceFacts, endpoint: Mapping[str, Any], keeps_address: bool) -> Endpoint:
-    """Return what identifies the container on a network, without the short id that the engine adds to the aliases.
+    """Return the container's settings on a network, without the short ID that the engine adds as an alias.
 
     Args:
-        keeps_address: Its present address counts as fixed.
+        keeps_address: Treat the current address as static.
     """
     aliases = [a for a in endpoint.get("Aliases") or () if a and not target.id.startswith(a)]
     ipam = endpoint.get("IPAMConfig") or {}

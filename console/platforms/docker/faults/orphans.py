@@ -1,8 +1,8 @@
-"""Leftovers of dead consoles that carry this console's mark: helpers, rules, queueing disciplines, files.
+"""Finds and removes tagged leftovers of crashed consoles: helpers, iptables rules, qdiscs and files.
 
-They are found without a journal. A leftover is removed only if it belongs to no live injection, and nothing else is
-touched; whatever another data folder's journal lists is left alone (`helper_owner.py`). Unmarked changes, such as a
-paused container, a changed limit or a PD scheduler, can only be found through the journal.
+This needs no journal. A leftover is removed only if it belongs to no live injection and is not owned by another data
+directory (`helper_owner.py`). Untagged changes, such as a paused container, a changed limit or a PD scheduler, can only
+be reverted from the journal.
 """
 
 from __future__ import annotations
@@ -26,18 +26,18 @@ from .scale_out import remove_helper
 HELPER_GRACE_S = 20.0  # a new helper may belong to a console that is about to write its journal
 MAX_PARALLEL_SCANS = 8
 LARGE_LAB_CONTAINERS = 16
-MAX_PARALLEL_SCANS_LARGE_LAB = 2  # fewer, so that the scan helpers put no load on a large lab
-SCAN_MARK = "scan"  # stands for the id of an injection on the helpers of a scan
+MAX_PARALLEL_SCANS_LARGE_LAB = 2  # lower, to avoid adding load to a large lab
+SCAN_MARK = "scan"  # used as the injection ID on scan helpers
 T = TypeVar("T")
 
 
 async def sweep(lab: DockerLab, live_ids: Collection[str], containers: Collection[str]) -> Sweep:
-    """Remove every leftover that belongs to no injection of `live_ids`.
+    """Remove every leftover that belongs to no injection in `live_ids`.
 
-    Returns what was found, each with the error if it could not be removed.
+    Returns each leftover with its removal error, if any.
 
     Args:
-        containers: Ids of the containers that carry live injections; they are not scanned.
+        containers: IDs of the containers that have live injections. These are not scanned.
     """
     swept = await sweep_helpers(lab, live_ids)
     injections, joined_containers = await _find_owned_elsewhere(lab)
@@ -47,9 +47,9 @@ async def sweep(lab: DockerLab, live_ids: Collection[str], containers: Collectio
 
 
 async def sweep_helpers(lab: DockerLab, live_ids: Collection[str]) -> Sweep:
-    """Remove leftover helper containers only, which costs one query. Raises EngineError.
+    """Remove only leftover helper containers, which takes a single query. Raises EngineError.
 
-    They are helpers that were created late, or whose maker died while it used them.
+    These are helpers that the engine created late, or whose creator crashed.
     """
     rows = await _list_orphaned_rows(lab, live_ids)
     return [(_build_orphan(row), await _try_removal(remove_helper(lab, row))) for row in rows]
@@ -70,9 +70,9 @@ async def list_orphans(lab: DockerLab, live_ids: Collection[str], containers: Co
 async def _scan_containers(
     lab: DockerLab, left_alone: Collection[str], send_request: Callable[[InstanceFacts], Awaitable[list[T]]]
 ) -> list[T]:
-    """Return the responses for every running container that is not to be left alone."""
+    """Run `send_request` for every running container not in `left_alone`, and combine the results."""
     if await lab.engine.find_image(helper.HELPER_IMAGE) is None:
-        return []  # without the helper image no fault can be in a namespace, and no scan is possible
+        return []  # without the helper image, no such faults can exist and scanning is impossible
     host_containers = [c for c in await lab.list_reachable() if c.host == lab.host]
     to_scan = [c for c in host_containers if c.running and c.id not in left_alone]
     gate = asyncio.Semaphore(
@@ -83,7 +83,7 @@ async def _scan_containers(
         async with gate:
             return await send_request(container)
 
-    async with asyncio.TaskGroup() as group:  # when cancelled, it waits until every scan has removed its helper
+    async with asyncio.TaskGroup() as group:  # on cancellation, waits for every scan to remove its helper
         scans = [group.create_task(scan_with_limit(c)) for c in to_scan]
     return [response for task in scans for response in task.result()]
 
@@ -120,10 +120,10 @@ async def _list_helper_rows(lab: DockerLab) -> list[dict[str, Any]]:
 
 
 def _may_be_in_use(row: Mapping[str, Any], name: str, lead: float) -> bool:
-    """Return whether the helper is new and its maker runs, and may still write to the journal or read the output.
+    """Return whether the helper is new and its creator is alive, and so may still journal it or read its output.
 
     Args:
-        lead: Seconds by which the engine's clock is ahead.
+        lead: How many seconds the engine's clock is ahead of the local clock.
     """
     in_use = row.get("State") in ("created", "running") or helper.is_one_shot(name)
     young = -1 <= time.time() + lead - float(row.get("Created") or 0) < HELPER_GRACE_S
@@ -131,7 +131,7 @@ def _may_be_in_use(row: Mapping[str, Any], name: str, lead: float) -> bool:
 
 
 async def _find_owned_elsewhere(lab: DockerLab) -> tuple[set[str], set[str]]:
-    """Return the injections that other data folders own, and the containers whose namespaces they are in."""
+    """Return the injection IDs owned by other data directories, and the containers that their helpers joined."""
     foreign_helpers = [
         r for r in await _list_helper_rows(lab) if helper_owner.is_owned_elsewhere(r.get("Labels") or {}, lab.folder)
     ]
@@ -157,20 +157,20 @@ async def _sweep_container(lab: DockerLab, container: InstanceFacts, live_ids: C
 
 
 async def _find_marks(lab: DockerLab, container: InstanceFacts) -> list[Orphan]:
-    """Return everything with this console's mark in a container's namespaces and on its volume."""
+    """Return all resources tagged by the console in a container's namespaces and on its volume."""
     try:
         output = await helper.run_once(lab, SCAN_MARK, ("marks",), await _build_scan_spec(lab, container))
     except EngineError as error:
         with contextlib.suppress(EngineError):
             now = await lab.inspect_instance(container.id)
             if now is None or not now.running or now.started_at != container.started_at:
-                return []  # the container ended meanwhile, and its namespace with it
+                return []  # the container exited during the scan, which removed its namespace
         return [Orphan("unseen", container.id, container.service, unchecked_reason=str(error))]
     return _parse_marks(output, container)
 
 
 def _parse_marks(output: str, container: InstanceFacts) -> list[Orphan]:
-    """Parse the output of `chx marks`: an injection's id, `qdisc`, or `file ID`, a line each."""
+    """Parse the output of `chx marks`. Each line is an injection ID, `qdisc`, or `file ID`."""
     orphans = []
     for words in (line.split() for line in output.splitlines() if line.strip()):
         leftover_kind = words[0] if words[0] in ("qdisc", "file") else "rules"
@@ -180,7 +180,7 @@ def _parse_marks(output: str, container: InstanceFacts) -> list[Orphan]:
 
 
 async def _build_scan_spec(lab: DockerLab, container: InstanceFacts) -> helper.HelperSpec:
-    """Return a helper that sees the container's network namespace and its data volume, if it has one."""
+    """Return a helper spec that joins the container's network namespace and mounts its data volume, if any."""
     volume = await helper.find_data_volume(lab, container)
     return helper.HelperSpec(join=container.id, command=(), binds=(f"{volume}:/fill",) if volume else ())
 

@@ -1,4 +1,4 @@
-"""Workload faults that add load: a second client of the same image runs beside the first."""
+"""Workload faults that add load by running a second client from the load generator's image."""
 
 from __future__ import annotations
 
@@ -21,12 +21,12 @@ CLIENT_MEMORY_BYTES = 512 << 20
 
 
 class _SecondClient(FaultKind[DockerLab, SecondContainerUndo]):
-    """The base of kinds that start a copy of the load generator with other properties; the revert removes it."""
+    """Base class for faults that start a copy of the load generator with different properties."""
 
     slows_store: ClassVar[bool] = True
 
     def build_properties(self, spec: InjectionSpec) -> list[str]:
-        """Return the go-ycsb properties that differ; the last one given wins."""
+        """Return the go-ycsb properties to override. go-ycsb uses the last value given for a property."""
         raise NotImplementedError
 
     async def plan(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> SecondContainerUndo:
@@ -59,16 +59,16 @@ class _SecondClient(FaultKind[DockerLab, SecondContainerUndo]):
 
 
 def add_properties(entry: Sequence[str], command: Sequence[str], properties: Sequence[str]) -> list[str]:
-    """Return a go-ycsb command with the properties added. Raises EngineError for a command that is not a go-ycsb one.
+    """Add properties to a go-ycsb command. Raises EngineError if the command does not run go-ycsb.
 
-    `sh -c "... exec go-ycsb run ..."` gets them at the end of its text, an argument list as further arguments.
+    For `sh -c "... exec go-ycsb run ..."`, they are appended to the script. Otherwise, they become extra arguments.
     """
     words = [*entry, *command]
     flags = [word for p in properties for word in ("-p", p)]
     if len(words) >= 3 and words[0].rsplit("/", 1)[-1] in ("sh", "bash", "ash") and "-c" in words[:-1]:
         if not command or "go-ycsb" not in command[-1]:
             raise EngineError("the load generator is not running go-ycsb")
-        last = command[-1].rsplit(";", 1)[-1].strip()  # only the run: the records are loaded already
+        last = command[-1].rsplit(";", 1)[-1].strip()  # skip the load phase, since the records already exist
         return [*command[:-1], f"{last} {' '.join(flags)}"]
     if not any("go-ycsb" in word for word in words):
         raise EngineError("the load generator is not running go-ycsb")
@@ -92,7 +92,7 @@ class HotKeys(_SecondClient):
     spec = FAULTS[FaultWord.HOT_KEYS].with_mechanism("a second go-ycsb whose requests all go to one record")
 
     def build_properties(self, spec: InjectionSpec) -> list[str]:
-        # go-ycsb's own hotspot takes a share of the records, whose keys are hashed, so it would load all regions.
+        # go-ycsb's hotspot distribution picks a fraction of the hashed keys, which would spread over all regions.
         hot = ["recordcount=1", "insertstart=0", "insertcount=1", "requestdistribution=uniform"]
         return [f"threadcount={int(spec.params['threads'])}", "target=0", *hot]
 

@@ -1,4 +1,4 @@
-"""Resource faults: less CPU, less memory, a slow or a full disk. Reverting restores the exact former limits."""
+"""Resource faults: CPU and memory limits, CPU stress, and slow or full disks. Reverts restore the exact limits."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ from .helper import HelperUndo
 
 NANO_CPUS_PER_CORE = 1_000_000_000
 MEMORY_MARGINS_MIB = (-32, -16, -8, -4, 0, 4, 16, 64)  # relative to the usage, which includes some page cache
-CPU_PERIOD_US = 100_000  # the kernel's default; this console never changes it, so it is never reverted
+CPU_PERIOD_US = 100_000  # the kernel default; the console never changes the period
 BYTES_PER_MIB = 1 << 20
 
 
@@ -42,54 +42,54 @@ HelperUndoT = TypeVar("HelperUndoT", bound=HelperUndo)
 
 
 class LimitUndo(InstanceUndo):
-    """The plan of a change of a container's limits."""
+    """The revert plan of a container limit change."""
 
-    before: dict[str, int]  # by the engine's name of the limit
+    before: dict[str, int]  # the original limits, by Engine API name
 
 
 class CpuUndo(LimitUndo):
-    """The plan of a CPU quota."""
+    """The revert plan of a CPU quota."""
 
     wanted: dict[str, int]
 
 
 class MemoryUndo(LimitUndo):
-    """The plan of a memory limit."""
+    """The revert plan of a memory limit."""
 
     wanted: int  # bytes
 
 
 class StressUndo(HelperUndo):
-    """The plan of busy loops. It has either `group` or `members`."""
+    """The revert plan of CPU stress. Exactly one of `group` and `members` is set."""
 
     words: list[str]  # the arguments of `chx hold`
-    group: NotRequired[str]  # the control group below which the helper runs
-    members: NotRequired[str]  # the file by which a loop joins the control group
+    group: NotRequired[str]  # the helper's parent cgroup
+    members: NotRequired[str]  # the `cgroup.procs` file that each busy loop adds itself to
 
 
 class FillUndo(HelperUndo):
-    """The plan of a file that fills a volume."""
+    """The revert plan of a disk fill."""
 
     volume: str
     megabytes: int
 
 
 class ThrottleUndo(HelperUndo):
-    """The plan of a limit on writes."""
+    """The revert plan of a disk write limit."""
 
     volume: str
-    rate: int  # bytes a second
-    file: str  # of the control group, which takes the limit
+    rate: int  # bytes per second
+    file: str  # the cgroup file that the limit is written to
     device: str  # the text before the rate in that file
     none: str  # the rate that means "no limit"
 
 
 class _LimitFault(FaultKind[DockerLab, UndoT]):
-    """The base of kinds that change the limits of a running container."""
+    """Base class for faults that change the limits of a running container."""
 
     async def check_availability(self, lab: DockerLab) -> Availability:
         if await lab.engine.is_podman():
-            # Podman 4.3 has no such call; later ones drop the container's restart policy with it.
+            # Podman 4.3 lacks the update call, and in later versions it resets the container's restart policy.
             return Availability(
                 ok=False, reason="Podman cannot change a running container's limits without other changes"
             )
@@ -97,14 +97,14 @@ class _LimitFault(FaultKind[DockerLab, UndoT]):
 
 
 class CpuQuota(_LimitFault[CpuUndo]):
-    """A fault that limits the container to a fraction of one core."""
+    """Limits the container to a fraction of one core."""
 
     slows_store: ClassVar[bool] = True
     spec = FAULTS[FaultWord.CPU].with_mechanism("docker update: CPU quota of the container")
 
     async def plan(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> CpuUndo:
         share = spec.params["percent"] / 100
-        if target.limits.get("NanoCpus"):  # the engine accepts only one of the two limits, the one that was set first
+        if target.limits.get("NanoCpus"):  # NanoCpus and CpuQuota are mutually exclusive
             wanted_limits = {"NanoCpus": int(share * NANO_CPUS_PER_CORE)}
             before = {"NanoCpus": target.limits["NanoCpus"]}
         else:
@@ -127,7 +127,7 @@ class CpuQuota(_LimitFault[CpuUndo]):
         return await find_lost_effect(self, lab, undo)
 
     async def revert(self, lab: DockerLab, undo: CpuUndo) -> None:
-        # An update writes -1 where the engine had no value.
+        # Skip a no-op update, which would write -1 where the engine had no value.
         if _find_changed_limit(await require_instance(lab, undo), undo):
             await lab.engine.update(undo["container"], undo["before"])
 
@@ -149,9 +149,9 @@ class CpuQuota(_LimitFault[CpuUndo]):
 
 
 def _find_changed_limit(target: InstanceFacts, undo: LimitUndo) -> str:
-    """Return the first limit that differs from its former value, or an empty string.
+    """Describe the first limit that differs from its original value, or return an empty string.
 
-    CPU quotas of 0 and -1 both mean no limit.
+    CPU quotas of 0 and -1 both mean unlimited.
     """
     for name, value in undo["before"].items():
         now = target.limits.get(name) or 0
@@ -168,7 +168,7 @@ def _format_cpu_limit(limits: dict[str, int], target: InstanceFacts) -> str:
 
 
 class MemoryLimit(_LimitFault[MemoryUndo]):
-    """A memory limit below what the process needs: the kernel may kill the process, and the revert then starts it."""
+    """Lowers the container's memory limit. If the process is OOM-killed, the revert restarts it."""
 
     spec = FAULTS[FaultWord.MEMORY].with_mechanism("docker update: memory limit of the container")
 
@@ -183,7 +183,10 @@ class MemoryLimit(_LimitFault[MemoryUndo]):
         return {**build_undo(target), "wanted": wanted_bytes, "before": {"Memory": before, "MemorySwap": swap}}
 
     async def apply(self, lab: DockerLab, undo: MemoryUndo) -> None:
-        """cgroup v2 OOM-kills a process above the new limit. cgroup v1 rejects it, so use the lowest possible."""
+        """Apply the limit, or the lowest one that the kernel accepts.
+
+        If usage exceeds the new limit, cgroup v2 OOM-kills the process, but cgroup v1 rejects the limit.
+        """
         container = undo["container"]
         if await _try_memory_limit(lab, container, undo["wanted"]):
             return
@@ -239,7 +242,7 @@ async def _try_memory_limit(lab: DockerLab, container: str, limit: int) -> bool:
 
 
 class _HelperFault(FaultKind[DockerLab, HelperUndoT]):
-    """The base of kinds whose effect ends with their helper container."""
+    """Base class for faults that end when their helper container exits."""
 
     ends_by_itself: ClassVar[bool] = True
 
@@ -247,7 +250,7 @@ class _HelperFault(FaultKind[DockerLab, HelperUndoT]):
         return await helper.check_kernel_support(lab)
 
     def build_helper_spec(self, undo: HelperUndoT) -> helper.HelperSpec:
-        """Return how the helper runs."""
+        """Return the spec of the helper that applies the fault."""
         raise NotImplementedError
 
     async def apply(self, lab: DockerLab, undo: HelperUndoT) -> None:
@@ -260,7 +263,7 @@ class _HelperFault(FaultKind[DockerLab, HelperUndoT]):
 
 
 class _HelperPlan(HelperUndo, closed=True):
-    """The part of a plan that all faults of a helper have."""
+    """The revert plan keys common to all helper-based faults."""
 
 
 def _plan_helper(target: InstanceFacts, spec: InjectionSpec) -> _HelperPlan:
@@ -268,19 +271,19 @@ def _plan_helper(target: InstanceFacts, spec: InjectionSpec) -> _HelperPlan:
 
 
 async def _find_control_group(lab: DockerLab, target: InstanceFacts) -> str:
-    """Return the path of a container's control group, as the engine's driver names it."""
+    """Return a container's cgroup path, which depends on the engine's cgroup driver."""
     parent = str(((await lab.engine.inspect(target.id)).get("HostConfig") or {}).get("CgroupParent") or "").strip("/")
     if await lab.engine.is_podman():
         return f"/{parent or 'libpod_parent'}/libpod-{target.id}"
     if (await lab.engine.read_info()).get("CgroupDriver") != "systemd":
         return f"/{parent or 'docker'}/{target.id}"
-    names = (parent or "system.slice").removesuffix(".slice").split("-")  # a-b.slice lies in a.slice
+    names = (parent or "system.slice").removesuffix(".slice").split("-")  # a-b.slice is nested in a.slice
     slices = "".join(f"/{'-'.join(names[: n + 1])}.slice" for n in range(len(names)))
     return f"{slices}/docker-{target.id}.scope"
 
 
 async def _check_control_groups(lab: DockerLab) -> Availability:
-    """Return whether a helper can find and change the control group of a container."""
+    """Return whether a helper can locate and modify a container's cgroup."""
     availability = await helper.check_kernel_support(lab)
     if not availability.ok:
         return availability
@@ -297,10 +300,11 @@ async def _check_control_groups(lab: DockerLab) -> Availability:
 
 
 class CpuStress(_HelperFault[StressUndo]):
-    """Busy loops of a helper that share the container's CPU limit.
+    """Runs busy loops in a helper that shares the container's CPU limit.
 
-    With control groups of version 1 and the driver `cgroupfs`, the helper runs below the target's group. Elsewhere a
-    group with processes has no children (docs/facts/platforms.md 1.1), so each loop moves itself into the group.
+    With cgroup v1 and the `cgroupfs` driver, the helper runs in a child of the target's cgroup. In other setups, a
+    cgroup that has processes cannot have children (docs/facts/platforms.md 1.1), so each loop moves itself into the
+    target's cgroup.
     """
 
     slows_store: ClassVar[bool] = True
@@ -330,7 +334,7 @@ class CpuStress(_HelperFault[StressUndo]):
         if not await lab.engine.list_containers({HELPER_LABEL: undo["id"]}):
             raise NoEffectError("no helper is running")
         if "members" in undo:
-            # The helper sees its own processes there, and all others as 0 or not at all.
+            # The file lists the helper's own PIDs. Other processes appear as 0 or are omitted.
             _, listed = await lab.engine.execute(helper.build_helper_name(undo["id"]), ["chx", "read", undo["members"]])
             if not any(word.isdecimal() and int(word) for word in listed.split()):
                 raise NoEffectError(
@@ -353,7 +357,7 @@ class CpuStress(_HelperFault[StressUndo]):
 
 
 class DiskFill(_HelperFault[FillUndo]):
-    """A fault that fills the target's volume with one file."""
+    """Fills the target's volume with a single file."""
 
     spec = FAULTS[FaultWord.DISK_FULL].with_mechanism(
         "one file on the target's data volume, written by a helper that mounts it"
@@ -398,7 +402,7 @@ def _list_files(output: str) -> list[str]:
 
 
 async def _require_data_volume(lab: DockerLab, target: InstanceFacts) -> str:
-    """Return the volume with the target's data. Raises EngineError if the data is in the container's own layer."""
+    """Return the target's data volume. Raises EngineError if its data is in the container's writable layer."""
     volume = await helper.find_data_volume(lab, target)
     if volume is None:
         raise EngineError(f"{target.service} has no data volume, and disk faults never target the engine's own disk")
@@ -415,7 +419,7 @@ async def _read_free_mb(lab: DockerLab, undo: FillUndo) -> int:
 
 
 class DiskThrottle(_HelperFault[ThrottleUndo]):
-    """A limit on the target's write rate to its data device, set in its control group."""
+    """Limits the target's write rate to its data device, using its cgroup."""
 
     slows_store: ClassVar[bool] = True
     spec = FAULTS[FaultWord.DISK_SLOW].with_mechanism(

@@ -1,4 +1,4 @@
-"""A store that joins and leaves, as a container of the target's image. Its data lies in that container's own layer."""
+"""`scale-out` on Docker. The new store runs the target's image and keeps its data in the container's writable layer."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ from . import second_container
 from .helper import build_helper_name
 
 STORE_ROLE = "store"
-LABELLED_LABEL = "chaos-console.store-is-labelled"  # it tells a sweep, which has no journal, how PD shows the store
+LABELLED_LABEL = "chaos-console.store-is-labelled"  # lets the orphan sweep identify the store without a journal
 CONFIG_VARIABLE = "CHAOS_CONSOLE_TIKV_TOML"
 CONFIG_FILE = "/tmp/chaos-console.toml"  # noqa: S108 - in the container
 LOG_LINES = 40
@@ -35,15 +35,16 @@ _PROGRAM_PATTERN = re.compile(r"[\w./-]*tikv-server\b")
 
 
 class ContainerJoinUndo(JoinUndo, second_container.SecondStoreUndo):
-    """The plan of a store that joins as a container."""
+    """The revert plan of a scale-out on Docker."""
 
-    published: NotRequired[dict[str, str]]  # the host's address by port, where the target publishes its own
+    published: NotRequired[dict[str, str]]  # host IP by port, if the target publishes its client port
 
 
 class ContainerScaleOut(ScaleOut[DockerLab, ContainerJoinUndo]):
-    """The new store gets the next free name, such as `tikv3`, on the target's network.
+    """Adds a store with the next free name, such as `tikv3`, on the target's network.
 
-    In a scratch lab with fixed addresses it gets the next of those instead, so that a client on the host reaches it.
+    In a scratch lab with static addresses, the store gets the next free address instead, so that clients on the host
+    can reach it.
     """
 
     spec = FAULTS[FaultWord.SCALE_OUT].with_mechanism("a new container with the store's image and no data")
@@ -107,7 +108,7 @@ class ContainerScaleOut(ScaleOut[DockerLab, ContainerJoinUndo]):
 
 
 async def remove_helper(lab: DockerLab, row: Mapping[str, Any]) -> None:
-    """Remove a helper that the engine lists. A store among them leaves PD first. Raises PlatformError."""
+    """Remove a helper container. If it runs a store, remove the store from PD first. Raises PlatformError."""
     remove = partial(lab.engine.remove, str(row["Id"]))
     labels = read_mapping(row.get("Labels"))
     if ADDRESS_LABEL not in labels:
@@ -128,7 +129,7 @@ async def _read_start(lab: DockerLab, container: str) -> float | None:
 
 
 async def _plan_published(lab: DockerLab, target: InstanceFacts) -> dict[str, str]:
-    """Publish the port of clients as widely as the target does: the new store may lead keys of the console's own."""
+    """Publish the client port on the same host IP as the target, since the store may lead the console's keys."""
     port = find_bound_port(target.command, "--addr") or STORE_PORT
     ports = read_mapping(read_mapping((await lab.engine.inspect(target.id)).get("NetworkSettings")).get("Ports"))
     bindings = read_list(ports.get(f"{port}/tcp"))

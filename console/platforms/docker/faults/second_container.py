@@ -1,6 +1,6 @@
-"""A second container beside a target: same image and network, but no volume and no restart policy.
+"""Runs a copy of a target container with the same image and network, but no volumes or restart policy.
 
-It carries the labels of a helper, by which every revert finds it.
+The copy carries helper labels so that any revert can find it.
 """
 
 from __future__ import annotations
@@ -22,23 +22,23 @@ from ..preflight import MEMORY_REMEDY, build_budget
 from ..source import reduce_stats
 from .helper import EXTRA_LIFETIME_S, build_helper_name, build_labels
 
-_RESOLVER_KEYS = ("ExtraHosts", "Dns", "DnsSearch", "DnsOptions")  # the target may find PD by these alone
+_RESOLVER_KEYS = ("ExtraHosts", "Dns", "DnsSearch", "DnsOptions")  # may be required to resolve PD's address
 
 
 class SecondContainerUndo(MarkedUndo):
-    """The plan of a fault that runs a copy of its target."""
+    """The revert plan of a fault that runs a copy of its target."""
 
     image: str
     entrypoint: list[str]
     command: list[str]
     env: list[str]
     network: str
-    resolver: dict[str, list[str]]  # the engine's settings for names
-    seconds: float  # for which the container is needed
+    resolver: dict[str, list[str]]  # the target's name resolution settings
+    seconds: float  # how long the container is needed
 
 
 class SecondStoreUndo(SecondContainerUndo):
-    """The plan of a fault that runs an additional store."""
+    """The revert plan of a fault that runs an additional store."""
 
     memory: int  # the limit in bytes
 
@@ -46,7 +46,7 @@ class SecondStoreUndo(SecondContainerUndo):
 async def plan_store(lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> SecondStoreUndo:
     """Plan a store with the target's memory limit.
 
-    Raises EngineError if it does not fit the engine, because the kernel could then kill any of the stores.
+    Raises EngineError if the engine has too little memory, because the kernel could then OOM-kill any store.
     """
     container = await plan_container(lab, target, spec)
     stores = sum(c.role is Role.STORE and c.host == target.host and c.running for c in await lab.list_instances())
@@ -60,7 +60,7 @@ async def plan_store(lab: DockerLab, target: InstanceFacts, spec: InjectionSpec)
 
 
 async def plan_container(lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> SecondContainerUndo:
-    """Return what the container is made of. Raises EngineError."""
+    """Copy the target's image, command, environment and network settings into a plan. Raises EngineError."""
     if not target.networks:
         raise EngineError(
             f"{target.service} has no dedicated network namespace, so a second container cannot use its ports"
@@ -94,10 +94,10 @@ async def start_container(
     """Create and start the container. Raises EngineError.
 
     Args:
-        memory: Its limit in bytes, swap included.
-        host: A further name on its network, or its fixed IP address there.
-        labels: Further labels.
-        published: For each port that is to be published, the host's address. The engine chooses the number.
+        memory: The memory limit in bytes, including swap.
+        host: A network alias or a static IP address for the container.
+        labels: Additional labels.
+        published: The host IP for each port to publish. The engine chooses the host port.
     """
     name = build_helper_name(undo["id"], role)
     body: dict[str, Any] = {
@@ -124,5 +124,5 @@ async def start_container(
 
 
 async def read_state(lab: DockerLab, undo: SecondContainerUndo, role: str) -> dict[str, Any]:
-    """Return the container's state as the engine reports it: `Running`, `ExitCode`."""
+    """Return the container's `State` from the engine, which includes `Running` and `ExitCode`."""
     return dict((await lab.engine.inspect(build_helper_name(undo["id"], role))).get("State") or {})

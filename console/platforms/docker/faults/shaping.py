@@ -1,4 +1,4 @@
-"""Network faults inside the target's namespace, applied by a helper container: cuts, loss, delay, limits, flapping."""
+"""Network faults that a helper applies in the target's namespace: partitions, loss, latency, limits and flapping."""
 
 from __future__ import annotations
 
@@ -35,13 +35,13 @@ _DIRECTION_WORDS = ("in", "out", "both")
 
 
 class ShapingUndo(helper.HelperUndo):
-    """The plan of a fault in a network namespace."""
+    """The revert plan of a network namespace fault."""
 
     words: list[str]  # the arguments of `chx hold`
 
 
 class NamespaceFault(FaultKind[DockerLab, ShapingUndo]):
-    """The base of kinds that act in one network namespace only. Subclasses return the arguments of `chx hold`."""
+    """Base class for faults confined to one network namespace. Subclasses provide the `chx hold` arguments."""
 
     ends_by_itself: ClassVar[bool] = True
     needs: ClassVar[tuple[tuple[str, ...], ...]] = (("iptables",), ("comment",))
@@ -99,10 +99,10 @@ def _get_direction(spec: InjectionSpec) -> str:
 
 
 def list_addresses(target: InstanceFacts, other_instances: Iterable[InstanceFacts], spec: InjectionSpec) -> str:
-    """Return the others' addresses as the target reaches them, comma separated.
+    """Return the comma-separated IP addresses at which the target reaches the given instances.
 
-    Raises PlatformError if there is none, if one on another host is unknown, or if they cannot be told apart from those
-    of containers that are not meant.
+    Raises PlatformError if there are none, if the address of an instance on another host is unknown, or if an address
+    is shared with a container that should not be affected.
     """
     peers = [o for o in other_instances if o.id != target.id]
     for peer in peers:
@@ -125,8 +125,11 @@ def list_addresses(target: InstanceFacts, other_instances: Iterable[InstanceFact
 
 
 def _list_reached(target: InstanceFacts, peer: InstanceFacts) -> set[str]:
-    """Return the IP addresses at which the target reaches another container: on a network that both are on, or across
-    hosts the addresses that it advertises or that the target's hosts file has for it."""
+    """Return the IP addresses at which the target reaches another container.
+
+    These are its addresses on shared networks. For a container on another host, they are its advertised addresses,
+    resolved through the target's hosts file.
+    """
     shared_addresses = {
         address
         for name, endpoint in peer.networks.items()
@@ -142,7 +145,7 @@ def _list_reached(target: InstanceFacts, peer: InstanceFacts) -> set[str]:
 
 
 class Cut(NamespaceFault):
-    """A cut between the target and one group of containers, by their addresses."""
+    """Partitions the target from one group of containers by dropping traffic for their addresses."""
 
     async def build_arguments(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> list[str]:
         direction = _get_direction(spec) if self.spec.kind == FaultWord.ONE_WAY else "both"
@@ -182,7 +185,7 @@ def exclude_addresses(addresses: Iterable[str]) -> list[str]:
 
 
 class PacketLoss(NamespaceFault):
-    """A fault that drops a random share of packets."""
+    """Drops a percentage of packets at random."""
 
     needs: ClassVar[tuple[tuple[str, ...], ...]] = (("iptables",), ("statistic",))
     spec = FAULTS[FaultWord.LOSS].with_mechanism("iptables statistic match, random DROP")
@@ -192,7 +195,7 @@ class PacketLoss(NamespaceFault):
 
 
 class Latency(NamespaceFault):
-    """A delay for every packet that leaves the target."""
+    """Delays every packet that the target sends."""
 
     needs: ClassVar[tuple[tuple[str, ...], ...]] = (("netem", "nfqueue"), ("netem", "python"))
     spec = FAULTS[FaultWord.LATENCY].with_mechanism(
@@ -208,7 +211,7 @@ class Latency(NamespaceFault):
 
 
 class Reorder(NamespaceFault):
-    """A delay for most packets, so that the others overtake them."""
+    """Reorders packets by delaying most of them."""
 
     needs: ClassVar[tuple[tuple[str, ...], ...]] = Latency.needs
     spec = FAULTS[FaultWord.REORDER].with_mechanism(
@@ -224,7 +227,7 @@ class Reorder(NamespaceFault):
 
 
 class NetemOnly(NamespaceFault):
-    """A fault of a share of packets that only the kernel's own network emulator (netem) supports, by the same word."""
+    """A percentage-based packet fault that requires netem. The fault name is also the netem option name."""
 
     needs: ClassVar[tuple[tuple[str, ...], ...]] = (("netem",),)
 
@@ -233,7 +236,7 @@ class NetemOnly(NamespaceFault):
 
 
 class Bandwidth(NamespaceFault):
-    """A limit on the rate at which data leaves the target."""
+    """Limits the target's outbound bandwidth."""
 
     needs: ClassVar[tuple[tuple[str, ...], ...]] = (("tbf",),)
     spec = FAULTS[FaultWord.BANDWIDTH].with_mechanism("tc tbf on the target's egress")
@@ -242,9 +245,9 @@ class Bandwidth(NamespaceFault):
         return ["rate", f"{int(spec.params['rate'])}"]
 
     def predict_signs(self, cluster: Cluster, targets: Sequence[str], params: Mapping[str, float]) -> str:
-        """A cap above the present traffic shows nothing."""
+        """Predict no symptoms if the limit is above the current traffic."""
         stats = [container.stats for t in targets if (container := cluster.instances.get(t)) is not None]
-        # kbit/s, as the cap.
+        # Convert to kbit/s, the unit of the limit.
         sent_kbit = max((s.tx_rate or 0.0 for s in stats if s is not None), default=0.0) * 8 / 1000
         if 0 < sent_kbit < params["rate"]:
             return f"none currently: {' and '.join(targets)} sent {sent_kbit:,.0f} kbit/s, less than the cap"
@@ -252,7 +255,7 @@ class Bandwidth(NamespaceFault):
 
 
 class DnsFailure(NamespaceFault):
-    """A fault that blocks name resolution; open connections are not affected."""
+    """Blocks name resolution. Established connections are not affected."""
 
     spec = FAULTS[FaultWord.DNS].with_mechanism("iptables DROP to the engine's resolver and to port 53")
 
@@ -261,7 +264,7 @@ class DnsFailure(NamespaceFault):
 
 
 class Flapping(NamespaceFault):
-    """A cut that comes and goes faster than PD reports a store as disconnected."""
+    """Toggles a partition faster than PD can report the store as Disconnected."""
 
     spec = FAULTS[FaultWord.FLAPPING].with_mechanism("iptables DROP of all traffic, toggled by the helper")
 

@@ -1,4 +1,4 @@
-"""Faults of the disk of one container: strace, in a helper that sees its processes, changes each of their syncs."""
+"""Disk faults that use strace, from a helper in the target's PID namespace, to block or fail sync calls."""
 
 from __future__ import annotations
 
@@ -26,22 +26,22 @@ from . import helper
 
 
 class ContainerSyncUndo(helper.HelperUndo, SelfEndUndo):
-    """The plan of changed syncs in a container."""
+    """The revert plan of a sync fault in a container."""
 
 
 class SyncFault(FaultKind[DockerLab, ContainerSyncUndo]):
-    """Changes every `fsync` and `fdatasync` in a container. The kernel lets go when the helper ends."""
+    """Intercepts every `fsync` and `fdatasync` in a container. The kernel detaches strace when the helper exits."""
 
     ends_by_itself: ClassVar[bool] = True
-    ability: ClassVar[str]  # that `chx probe` has to report
+    ability: ClassVar[str]  # the feature that `chx probe` must report
 
     @abstractmethod
     def build_arguments(self, undo: ContainerSyncUndo) -> tuple[str, ...]:
-        """Return the fault as `chx hold` takes it."""
+        """Return the `chx hold` arguments for this fault."""
 
     @abstractmethod
     async def plan_self_end(self, lab: DockerLab, target: InstanceFacts) -> SelfEndPlan:
-        """Return when the target will end itself under this fault."""
+        """Return when the target is expected to exit under this fault."""
 
     async def check_availability(self, lab: DockerLab) -> Availability:
         abilities = await helper.read_kernel_abilities(lab)
@@ -63,7 +63,7 @@ class SyncFault(FaultKind[DockerLab, ContainerSyncUndo]):
         await helper.start_helper(lab, undo, spec)
 
     async def check_effect(self, lab: DockerLab, undo: ContainerSyncUndo) -> str:
-        """The helper has read back that strace is attached before it says that the fault is applied."""
+        """Check that the helper is running. It reports the fault as applied only after strace has attached."""
         inspection = await lab.engine.inspect(helper.build_helper_name(undo["id"]))
         if not (inspection.get("State") or {}).get("Running"):
             raise NoEffectError("the helper exited")
@@ -87,7 +87,7 @@ class SyncFault(FaultKind[DockerLab, ContainerSyncUndo]):
 
 
 class DiskHang(SyncFault):
-    """Holds every sync."""
+    """Blocks every sync call."""
 
     slows_store: ClassVar[bool] = True
     ability: ClassVar[str] = "strace"
@@ -101,7 +101,7 @@ class DiskHang(SyncFault):
 
 
 class DiskError(SyncFault):
-    """Fails every sync with EIO. The helper ends with the container of its target, which may be at once."""
+    """Fails every sync call with EIO. The target may exit immediately, which also stops the helper."""
 
     ability: ClassVar[str] = "eio"
     spec = FAULTS[FaultWord.DISK_ERROR].with_mechanism("strace in a helper fails each fsync and fdatasync with EIO")

@@ -1,4 +1,4 @@
-"""Requests to a Kubernetes API server: limited in time and size, with its refusals as one line."""
+"""A Kubernetes API client with deadlines, response size limits and one-line error messages."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from .websocket import WebSockets
 
 DEADLINE_S = 10.0
-MAX_WAIT_S = 5.0  # of a server that asks to come back later
+MAX_WAIT_S = 5.0  # cap on the server's Retry-After delay
 MAX_REFUSAL_BYTES = 20_000
 JSON_TYPE = "application/json"
 MERGE_PATCH = "application/merge-patch+json"
@@ -48,9 +48,11 @@ LogIn = Callable[[], Awaitable[Credentials]]
 
 
 class KubeApi:
-    """One API server.
+    """A client for one Kubernetes API server.
 
-    `path` of a request begins with `/api` or `/apis`. Raises PlatformError for credentials that cannot be used.
+    Use `request` for JSON calls, `open` for streaming responses and `connect` for WebSockets, then call `close`. Paths
+    start at the server root, such as `/api` or `/apis`. Credentials are renewed automatically, and unusable ones raise
+    PlatformError.
     """
 
     def __init__(self, access: KubeAccess) -> None:
@@ -69,10 +71,10 @@ class KubeApi:
         headers: Mapping[str, str] | None = None,
         deadline_s: float = DEADLINE_S,
     ) -> Any:
-        """Return the decoded answer.
+        """Send a request and return the decoded response. Raises PlatformError.
 
-        Waits as long as a busy server asks for. The time of a login does not count against the deadline. Raises
-        PlatformError.
+        Rate-limited requests are retried after the server's Retry-After delay. Time spent logging in does not count
+        against the deadline.
         """
         operation = f"{method} {path}"
         status = None
@@ -113,12 +115,12 @@ class KubeApi:
         headers: Mapping[str, str] | None = None,
         waits_for_login: bool = True,
     ) -> contextlib.AbstractAsyncContextManager[Response]:
-        """Yield a response whose body has not been read yet.
+        """Send a request and yield the response with its body unread.
 
-        Raises PlatformError if there is no response, if it is a gateway's, or if the credentials are refused.
+        Raises PlatformError if there is no response, a gateway responded instead, or the credentials are rejected.
 
         Args:
-            body: Sent as JSON_TYPE, or as it is if it is bytes.
+            body: Bytes are sent unchanged. Other values are encoded as JSON.
         """
         log_in = self._login.wait_for_credentials if waits_for_login else self._get_credentials
         return self._open(method, path, body, parameters, headers=headers, log_in=log_in)
@@ -168,16 +170,16 @@ class KubeApi:
                 refused_credentials = credentials
                 if not is_last:
                     credentials = await log_in()
-                if credentials == refused_credentials:  # Only other credentials are worth a second request.
+                if credentials == refused_credentials:  # Retry only with different credentials.
                     reason = "; ".join(filter(None, (str(refusal), self._login.reread_failure)))
                     raise PlatformError(reason, UNAUTHORIZED_STATUS, retryable=True)
         except (HttpError, OSError) as error:
             raise self._build_failure(error, credentials) from error
 
     async def _read_refusal(self, response: ApiResponse, credentials: Credentials, what: str) -> PlatformError:
-        """Return the error for a 401, a gateway's response or a refused WebSocket.
+        """Build the error for a 401, a gateway response or a rejected WebSocket.
 
-        A gateway's status says nothing about an object.
+        A gateway's status code is dropped, because it says nothing about the requested object.
         """
         raw = await read_refusal_body(response)
         message = read_status_message(raw)
@@ -194,7 +196,7 @@ class KubeApi:
         return PlatformError(describe_foreign_answer(self.access, response, raw), retryable=True)
 
     def _read_answer(self, response: ApiResponse, raw: bytes, what: str) -> Any:
-        """Return the decoded body. Raises PlatformError with the server's own message for a refusal."""
+        """Return the decoded body. For an error response, raise PlatformError with the server's message."""
         if response.status_code < 400:
             try:
                 return json_text.decode_json(raw, caps.KUBE_RESPONSE) if raw else None
@@ -204,7 +206,7 @@ class KubeApi:
                 pass
         elif (message := read_status_message(raw)) is not None:
             raise PlatformError(f"{what}: {message}", response.status_code)
-        elif response.status_code == NOT_FOUND_STATUS:  # the API server has no Status for a path that it does not know
+        elif response.status_code == NOT_FOUND_STATUS:  # unknown paths return a 404 without a Status object
             raise PlatformError(f"{what}: {quote_body(raw) or 'HTTP 404'}", response.status_code)
         raise PlatformError(describe_foreign_answer(self.access, response, raw), retryable=True)
 
@@ -212,7 +214,7 @@ class KubeApi:
     async def connect(
         self, path: str, parameters: Mapping[str, str], protocol: str
     ) -> AsyncIterator[aiohttp.ClientWebSocketResponse]:
-        """Yield a WebSocket that the API server connects with a pod. Raises PlatformError."""
+        """Yield a WebSocket to a pod through the API server. Raises PlatformError."""
         from .websocket import NoUpgradeError, WebSockets
 
         credentials = await self._login.wait_for_credentials()
@@ -236,11 +238,11 @@ class KubeApi:
 
     def _build_failure(self, error: Exception, credentials: Credentials) -> PlatformError:
         if isinstance(error.__cause__ or error, ssl.SSLError):
-            self._login.note_refusal(credentials)  # a certificate may have been replaced in its file
+            self._login.note_refusal(credentials)  # the certificate file may have been rotated
         return PlatformError(describe_connection_error(self.access, error), retryable=True)
 
     async def close(self) -> None:
-        """Close all connections, and end a plugin that still runs. Idempotent."""
+        """Close all connections and stop any running credential plugin. This is idempotent."""
         await self._login.close()
         await self._pool.close()
         websockets = self._websockets
@@ -250,7 +252,7 @@ class KubeApi:
 
 
 async def read_refusal_body(response: ApiResponse) -> bytes:
-    """Return the beginning of a body; nothing if it is compressed or late."""
+    """Return the start of an error body, or empty bytes if it is compressed or the read times out."""
     with contextlib.suppress(caps.ExcessError, TimeoutError):
         async with asyncio.timeout(MAX_WAIT_S):
             return await http_body.read_body(response, caps.KUBE_RESPONSE, MAX_REFUSAL_BYTES)
@@ -258,7 +260,7 @@ async def read_refusal_body(response: ApiResponse) -> bytes:
 
 
 async def wait_as_asked(response: ApiResponse) -> None:
-    """Wait as long as a busy server asks for, and a little at random: requests refused together would meet again."""
+    """Sleep for the Retry-After delay, with jitter so that throttled requests do not all retry together."""
     wait_s = min(parse_int(response.headers.get("retry-after", "")) or 1, MAX_WAIT_S)
     await asyncio.sleep(wait_s * random.uniform(1.0, 1.25))
 

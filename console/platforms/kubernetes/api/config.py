@@ -1,7 +1,7 @@
-"""The kubeconfig: which API server, as whom, in which namespace. It is found, merged and read as kubectl does it.
+"""Loads the API server, user and namespace from the kubeconfig, following kubectl's lookup and merge rules.
 
-The client libraries at hand ignore `as`, and need many times the time for a list of pods. docs/kubernetes.md has the
-meaning of each field.
+The available client libraries ignore `as` and are many times slower at listing pods, so none is used.
+docs/kubernetes.md describes each field.
 """
 
 from __future__ import annotations
@@ -30,14 +30,14 @@ _NAMESPACE_PATTERN = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?")
 
 
 class Extension(Struct, frozen=True):
-    """A value that a cluster's entry holds for another program."""
+    """An entry in a cluster's `extensions` list, which holds data for other programs."""
 
     name: str = ""
     extension: Any = None
 
 
 class ClusterEntry(Struct, frozen=True, rename="kebab"):
-    """An entry of `clusters`."""
+    """An entry in the kubeconfig's `clusters` list."""
 
     server: str = ""
     tls_server_name: str = ""
@@ -45,19 +45,19 @@ class ClusterEntry(Struct, frozen=True, rename="kebab"):
     certificate_authority: str = ""
     certificate_authority_data: str = ""
     proxy_url: str = ""
-    disable_compression: bool = False  # only a plugin is told: the console never asks for compression
+    disable_compression: bool = False  # only passed to plugins; the console never requests compression
     extensions: tuple[Extension, ...] = ()
 
 
 class Variable(Struct, frozen=True):
-    """A variable of a plugin's environment."""
+    """An environment variable for a credential plugin."""
 
     name: str
     value: str = ""
 
 
 class PluginEntry(Struct, frozen=True, rename="camel"):
-    """The field `exec` of a user."""
+    """A user's `exec` field, which configures a credential plugin."""
 
     command: str = ""
     api_version: str = ""
@@ -69,14 +69,14 @@ class PluginEntry(Struct, frozen=True, rename="camel"):
 
 
 class ProviderEntry(Struct, frozen=True):
-    """The field `auth-provider` of a user."""
+    """A user's `auth-provider` field."""
 
     name: str = ""
     config: dict[str, Any] = {}
 
 
 class UserEntry(Struct, frozen=True, rename="kebab"):
-    """An entry of `users`."""
+    """An entry in the kubeconfig's `users` list."""
 
     client_certificate: str = ""
     client_certificate_data: str = ""
@@ -95,27 +95,26 @@ class UserEntry(Struct, frozen=True, rename="kebab"):
 
 
 class KubeAccess(Struct, frozen=True):
-    """The way to one API server, as a kubeconfig or a service account gives it."""
+    """The connection settings for one API server, from a kubeconfig or a service account."""
 
     context: str
     server: str
     namespace: str
     proxy: str | None
     cluster: ClusterEntry
-    cluster_folder: Path  # the paths in `cluster` are relative to it
+    cluster_folder: Path  # base directory for relative paths in `cluster`
     user: UserEntry
-    user_folder: Path  # the paths in `user` are relative to it
-    files: tuple[Path, ...] = ()  # from which all this can be read again; none for a service account
+    user_folder: Path  # base directory for relative paths in `user`
+    files: tuple[Path, ...] = ()  # the kubeconfig files, for reloading; empty for a service account
 
 
 def load_access(context: str = "", namespace: str = "", files: Sequence[Path] = ()) -> KubeAccess:
-    """Return the access of a context, or of the current one; in a pod without a kubeconfig, that of its service
-    account.
+    """Load the connection settings for a context, or for the current context by default.
 
-    Raises PlatformError with one line that names file and field.
+    In a pod without a kubeconfig, the service account is used. Raises PlatformError with the file and field at fault.
 
     Args:
-        files: Instead of the ones that kubectl reads.
+        files: Kubeconfig files to use instead of kubectl's defaults.
     """
     files = files or list_files()
     merged_files = _MergedFiles(files)
@@ -130,18 +129,18 @@ def load_access(context: str = "", namespace: str = "", files: Sequence[Path] = 
 
 
 def list_files() -> list[Path]:
-    """Return the files that kubectl reads."""
+    """Return the existing kubeconfig files from KUBECONFIG, or the default `~/.kube/config`."""
     named_paths = [Path(p) for p in os.environ.get("KUBECONFIG", "").split(os.pathsep) if p]
     return [p.absolute() for p in (named_paths or [Path.home() / ".kube" / "config"]) if text_file.has_file(p)]
 
 
 class _MergedFiles:
-    """Several files as one: the first that has a name, or a current context, counts. Raises PlatformError."""
+    """Merged kubeconfig files. The first file to define a name or a current context wins. Raises PlatformError."""
 
     def __init__(self, files: Sequence[Path]) -> None:
         self.files = tuple(files)
         self.current_context = ""
-        self.entries: dict[tuple[str, str], tuple[Any, Path]] = {}  # by kind and name, each with its folder
+        self.entries: dict[tuple[str, str], tuple[Any, Path]] = {}  # (entry, directory) by kind and name
         for file in files:
             try:
                 self._add_file(file)
@@ -167,7 +166,7 @@ class _MergedFiles:
         self.entries = entries | self.entries
 
     def read_entry(self, kind: str, name: str, shape: type[T]) -> tuple[T, Path]:
-        """Return an entry and its folder; an empty entry for an unknown name. Raises ValueError."""
+        """Return an entry and its directory. An unknown name gives an empty entry. Raises ValueError."""
         entry, folder = self.entries.get((kind, name), ({}, Path()))
         try:
             return msgspec.convert(_drop_nulls(entry), shape), folder
@@ -176,7 +175,7 @@ class _MergedFiles:
 
 
 def decode_document(text: str) -> Any:
-    """Return the first document of JSON or YAML; PyYAML does not read all JSON. Raises ValueError."""
+    """Decode JSON or the first YAML document. PyYAML cannot parse all JSON. Raises ValueError."""
     try:
         return json_text.decode_json(text.encode(), caps.KUBECONFIG)
     except ValueError:
@@ -190,7 +189,7 @@ def _drop_nulls(value: Any) -> Any:
 
 
 def _choose_access(merged: _MergedFiles, chosen: str, namespace: str) -> KubeAccess:
-    """Return the access of a context. Raises ValueError."""
+    """Validate a context and return its connection settings. Raises ValueError."""
     if not chosen:
         raise ValueError("current-context is not set; specify one with --kube CONTEXT")
     if ("context", chosen) not in merged.entries:
@@ -229,7 +228,7 @@ def _choose_access(merged: _MergedFiles, chosen: str, namespace: str) -> KubeAcc
 
 
 def _parse_server(text: str) -> str:
-    """Return the URL that comes before `/api`. Without a scheme kubectl speaks plain HTTP. Raises ValueError."""
+    """Return the API server's base URL. As in kubectl, the scheme defaults to HTTP. Raises ValueError."""
     try:
         parts = urlsplit(text.strip() if "://" in text else f"http://{text.strip()}")
         is_valid = parts.scheme in ("http", "https") and bool((parts.hostname or "").encode("idna")) and parts.port != 0
@@ -243,7 +242,7 @@ def _parse_server(text: str) -> str:
 
 
 def _find_flaw(user: UserEntry) -> str:
-    """Return why kubectl or the console cannot act as this user, or an empty text."""
+    """Return why a user entry is invalid or unsupported, or an empty string."""
     plugin = user.exec
     provider = user.auth_provider
     has_certificate = user.client_certificate or user.client_certificate_data
@@ -294,7 +293,7 @@ def _load_service_account(namespace: str) -> KubeAccess | None:
 
 
 def read_file(path: Path, named_by: str = "") -> bytes:
-    """Return a kubeconfig, or the file of its field `named_by`. Raises PlatformError."""
+    """Read a kubeconfig, or a file referenced by its `named_by` field. Raises PlatformError."""
     try:
         return text_file.read_file(path, caps.KUBECONFIG)
     except (OSError, ValueError) as error:

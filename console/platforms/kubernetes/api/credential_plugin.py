@@ -1,4 +1,4 @@
-"""One run of a kubeconfig's credential plugin (`exec`), by the protocol `client.authentication.k8s.io`."""
+"""Runs a kubeconfig credential plugin (`exec`) using the `client.authentication.k8s.io` protocol."""
 
 from __future__ import annotations
 
@@ -24,16 +24,16 @@ from console.util.safe_output import clean_line
 
 from .config import KubeAccess, PluginEntry, decode_document
 
-ATTENDED_TIMEOUT_S = 300.0  # a person may be logging in
-SILENT_TIMEOUT_S = 45.0  # of a plugin that has printed nothing and has no person before it
-QUIET_WAIT_S = 5.0  # then the person is told what the console waits for
+ATTENDED_TIMEOUT_S = 300.0  # allows time for an interactive login
+SILENT_TIMEOUT_S = 45.0  # for a plugin with no prompt output and no terminal
+QUIET_WAIT_S = 5.0  # delay before showing a waiting message
 POLL_S = 0.02
 MAX_SHOWN_BYTES = 64_000
 CLUSTER_EXTENSION = "client.authentication.k8s.io/exec"
 
 
 class PluginResponse(msgspec.Struct, frozen=True, rename="camel"):
-    """The `status` of a plugin's response."""
+    """The `status` field of an ExecCredential response."""
 
     token: str | None = None
     client_certificate_data: str | None = None
@@ -42,7 +42,7 @@ class PluginResponse(msgspec.Struct, frozen=True, rename="camel"):
 
 
 async def run_plugin(plugin: PluginEntry, access: KubeAccess, authority: bytes) -> PluginResponse:
-    """Run the plugin and return its credentials. Raises PlatformError, in the plugin's own words if it has any."""
+    """Run the plugin and return its credentials. Raises PlatformError, quoting the plugin's output if there is any."""
     is_interactive = plugin.interactive_mode != "Never" and os.isatty(0) and not is_screen_open()
     spec: dict[str, Any] = {"interactive": is_interactive}
     if plugin.provide_cluster_info:
@@ -79,9 +79,9 @@ def _describe_cluster(access: KubeAccess, authority: bytes) -> dict[str, Any]:
 
 
 async def _run_command(words: list[str], environment: dict[str, str], *, is_interactive: bool) -> bytes:
-    """Return the standard output, and show the standard error as it comes. Raises OSError and ValueError.
+    """Run a command and return its stdout, showing its stderr as it arrives. Raises OSError or ValueError.
 
-    The end of the process counts, not that of its pipes: a browser that it opened keeps them.
+    This waits for the process to exit rather than for EOF, because a browser that it opened may inherit the pipes.
     """
     has_terminal = (os.isatty(0) or os.isatty(2)) and not is_screen_open()
     output = bytearray()
@@ -120,7 +120,7 @@ async def _run_command(words: list[str], environment: dict[str, str], *, is_inte
 def _start_process(
     words: list[str], environment: dict[str, str], is_interactive: bool, has_terminal: bool
 ) -> Iterator[subprocess.Popen[bytes]]:
-    """Yield the process, and kill it if it still runs at the end. In a session of its own it cannot open /dev/tty."""
+    """Yield the process, and kill it on exit. Without a terminal it gets a new session, so it cannot open /dev/tty."""
     with subprocess.Popen(
         words,
         env=environment,
@@ -133,7 +133,7 @@ def _start_process(
             yield process
         finally:
             if process.poll() is None:
-                kill = os.kill if has_terminal else os.killpg  # Without a terminal it leads a group of its own.
+                kill = os.kill if has_terminal else os.killpg  # Without a terminal, it has its own process group.
                 kill(process.pid, signal.SIGKILL)
 
 
@@ -145,7 +145,7 @@ def _read_waiting(pipe: Any, take: Callable[[bytes], None]) -> None:
 
 
 def _quote_output(output: bytes | bytearray) -> str:
-    """Return the first and the last line that are words, which credentials are not."""
+    """Quote the first and last lines that look like prose, skipping lines that may be credentials."""
     lines = [line.strip() for line in output.decode("utf-8", "replace").partition('{"')[0].splitlines()]
     readable_lines = [line[:250] for line in lines if (" " in line or 0 < len(line) < 16) and line[0] not in '{}"']
     return f": {' … '.join(dict.fromkeys((readable_lines[0], readable_lines[-1])))}" if readable_lines else ""

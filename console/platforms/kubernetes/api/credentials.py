@@ -1,4 +1,4 @@
-"""The headers and certificates of a request to an API server, made from a kubeconfig's entries."""
+"""Builds the authentication headers and TLS context for API server requests from kubeconfig entries."""
 
 from __future__ import annotations
 
@@ -19,24 +19,24 @@ from console.tikv.tls import build_client_context
 from .config import KubeAccess, PluginEntry, UserEntry, read_file
 from .credential_plugin import PluginResponse
 
-FILE_CACHE_S = 60.0  # the kubelet renews the token of a pod, and other programs renew certificates
+FILE_CACHE_S = 60.0  # token and certificate files are rotated externally, for example by the kubelet
 _CERTIFICATE_PATTERN = re.compile(rb"-----BEGIN CERTIFICATE-----[\sA-Za-z0-9+/=]+-----END CERTIFICATE-----")
 _CONTROL_CHARACTER = re.compile(r"[\x00-\x1f\x7f\ud800-\udfff]")
-_HEADER_PUNCTUATION = "!#$&'*+^`|"  # what a header's name may have beside letters, digits and `-._~`
+_HEADER_PUNCTUATION = "!#$&'*+^`|"  # allowed in header names, in addition to letters, digits and `-._~`
 
 
 @dataclass(frozen=True, slots=True)
 class Credentials:
-    """The proof of identity that goes with each request."""
+    """The headers and TLS context that authenticate a request."""
 
     headers: tuple[tuple[str, str], ...] = field(repr=False)
     tls: ssl.SSLContext | None  # None if the server has no TLS
-    origin: str = field(compare=False)  # what they are, in the words of a message
+    origin: str = field(compare=False)  # a description of their source, for messages
     expires: float = field(default=math.inf, compare=False)  # Unix time
 
 
 def find_plugin(access: KubeAccess) -> PluginEntry | None:
-    """Return the plugin that has to be run. kubectl runs none if the user has other credentials."""
+    """Return the credential plugin to run, or None. As in kubectl, other credentials take precedence."""
     user = access.user
     other_credentials = (
         user.token,
@@ -49,7 +49,7 @@ def find_plugin(access: KubeAccess) -> PluginEntry | None:
 
 
 def build_credentials(access: KubeAccess, response: PluginResponse | None = None) -> Credentials:
-    """Return the credentials of the kubeconfig and its files, or of its plugin's response. Raises PlatformError."""
+    """Build credentials from the kubeconfig and its files, or from a plugin response. Raises PlatformError."""
     user = access.user
     folder = access.user_folder
     headers = _list_impersonation(user)
@@ -75,7 +75,7 @@ def build_credentials(access: KubeAccess, response: PluginResponse | None = None
 
 
 def read_authority(access: KubeAccess) -> bytes:
-    """Return the cluster's authority, or nothing. Raises PlatformError."""
+    """Return the cluster's CA certificate, or empty bytes if none is set. Raises PlatformError."""
     data = access.cluster.certificate_authority_data
     file = access.cluster.certificate_authority
     return _read_data("certificate-authority", data, file, access.cluster_folder)
@@ -93,7 +93,7 @@ def _list_impersonation(user: UserEntry) -> tuple[tuple[str, str], ...]:
 
 
 def _choose_authorization(user: UserEntry, folder: Path) -> tuple[str, str]:
-    """Return the header's value, which may be empty, and its origin. A token's file counts before the token."""
+    """Return the Authorization header value, if any, and its origin. `tokenFile` takes precedence over `token`."""
     if user.token_file:
         origin = f"the token in the kubeconfig tokenFile {folder / user.token_file}"
         try:
@@ -110,7 +110,7 @@ def _choose_authorization(user: UserEntry, folder: Path) -> tuple[str, str]:
         pair = base64.b64encode(f"{user.username}:{user.password}".encode()).decode()
         return f"Basic {pair}", "the kubeconfig username and password"
     if user.auth_provider is not None:
-        # A refresh uses up the refresh-token, so it is left to kubectl, which writes the next one into the file.
+        # Refreshing consumes the refresh token, so leave it to kubectl, which saves the new one to the file.
         origin = "the id-token of the auth-provider oidc (only kubectl renews it: run any kubectl command)"
         if not (token := str(user.auth_provider.config.get("id-token") or "")):
             raise PlatformError(f"the kubeconfig lacks {origin}")
@@ -126,7 +126,7 @@ def _format_bearer(token: str, origin: str) -> str:
 
 
 def _read_data(name: str, data: str, file: str, folder: Path) -> bytes:
-    """Return a certificate or key that an entry holds as base64, or names as a file."""
+    """Return a certificate or key from inline base64 data or from a file."""
     if not data:
         return read_file(folder / file, name) if file else b""
     try:
@@ -135,7 +135,7 @@ def _read_data(name: str, data: str, file: str, folder: Path) -> bytes:
         raise PlatformError(f"the kubeconfig {name}-data is not base64") from error
 
 
-@lru_cache(maxsize=4)  # connections are kept as long as the context is the same
+@lru_cache(maxsize=4)  # reusing the context lets the pool reuse its connections
 def _build_tls(authority: bytes, is_insecure: bool, certificate: bytes, key: bytes, holder: str) -> ssl.SSLContext:
     try:
         trusted_certificates = b"\n".join(_CERTIFICATE_PATTERN.findall(authority)).decode()
@@ -149,7 +149,7 @@ def _build_tls(authority: bytes, is_insecure: bool, certificate: bytes, key: byt
         context.verify_mode = ssl.CERT_NONE
     if certificate:
         try:
-            with tempfile.NamedTemporaryFile() as file:  # Python reads a key from a file only; this one has mode 0600
+            with tempfile.NamedTemporaryFile() as file:  # `ssl` loads keys only from files; the mode is 0600
                 file.write(certificate + b"\n" + key)
                 file.flush()
                 context.load_cert_chain(file.name, password=_refuse_password)
@@ -159,4 +159,4 @@ def _build_tls(authority: bytes, is_insecure: bool, certificate: bytes, key: byt
 
 
 def _refuse_password() -> str:
-    raise ValueError("the key is encrypted")  # OpenSSL would ask on the terminal
+    raise ValueError("the key is encrypted")  # otherwise OpenSSL would prompt on the terminal

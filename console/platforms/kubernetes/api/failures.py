@@ -1,4 +1,4 @@
-"""The failure of a request to an API server as one line that names who failed: a proxy, a gateway, or the server."""
+"""Formats API request failures as one-line messages that say whether a proxy, a gateway or the server failed."""
 
 from __future__ import annotations
 
@@ -18,18 +18,18 @@ from .config import KubeAccess
 from .proxy import describe_proxy
 
 PROXY_LOGIN_STATUS = 407
-_GATEWAY_STATUSES = (502, 504)  # neither PD nor a store answers so, and the API server only with a Status
+_GATEWAY_STATUSES = (502, 504)  # PD and TiKV never return these, and the API server only with a Status
 
 
 class ApiResponse(HttpResponse, Protocol):
-    """The response to a request, or the refusal of a WebSocket."""
+    """An HTTP response, or the error response to a WebSocket handshake."""
 
     status_code: int
     reason: str
 
 
 def read_status_message(raw: bytes) -> str | None:
-    """Return the message of the API server's own refusal; None for any other body."""
+    """Return the message of a Kubernetes Status object, or None for any other body."""
     try:
         body = read_mapping(json_text.decode_json(raw, caps.KUBE_OBJECT))
     except (caps.ExcessError, ValueError):
@@ -38,14 +38,14 @@ def read_status_message(raw: bytes) -> str | None:
 
 
 def may_be_foreign(response: ApiResponse) -> bool:
-    """Return whether status or type of a response are those of a gateway: a redirect, a page, a failure to pass on."""
+    """Return whether a response may be from a gateway: a redirect, an HTML page, or a proxy error status."""
     is_redirect = 300 <= response.status_code < 400
     is_page = "html" in response.headers.get("content-type", "").partition(";")[0].lower()
     return is_redirect or is_page or response.status_code in (PROXY_LOGIN_STATUS, *_GATEWAY_STATUSES)
 
 
 def describe_foreign_answer(access: KubeAccess, response: ApiResponse, raw: bytes) -> str:
-    """Return who answered in the API server's place, and its words."""
+    """Describe a response that came from a proxy or gateway instead of the API server."""
     if location := response.headers.get("location"):
         content = f"a redirect to {clean_line(location.partition('?')[0], 200)}, which is not followed"
     else:

@@ -1,5 +1,7 @@
-"""The credentials of all requests to one API server: one renewal serves them all, and a failed one is followed by a
-growing pause."""
+"""Caches and renews the credentials for one API server.
+
+All requests share a single renewal, and failed renewals are retried with exponential backoff.
+"""
 
 from __future__ import annotations
 
@@ -20,39 +22,44 @@ from .credentials import FILE_CACHE_S, Credentials, build_credentials, find_plug
 
 FIRST_PAUSE_S = 1.0
 MAX_PAUSE_S = 30.0
-PROVEN_S = 2.0  # without a refusal for so long credentials are good: one of several servers may refuse them
-LEAD_MARGIN_S = 2.0  # a renewal begins so long before the expiry, and twice the time that the last one took
+PROVEN_S = 2.0  # time without a rejection before backoff resets; one of several servers may still reject them
+LEAD_MARGIN_S = 2.0  # renewal starts this long before expiry, plus twice the last renewal's duration
 LOG = logging.getLogger(__name__)
 _handed_over: list[tuple[KubeAccess, Credentials]] = []
 
 
 async def log_in_ahead(context: str) -> None:
-    """Run the plugin, if there is one, and keep its credentials for the next login of this process: a plugin can ask
-    questions only before a screen takes the terminal. Raises PlatformError."""
+    """Run the credential plugin, if any, and keep the result for this process's next login.
+
+    A plugin can only prompt the user before the UI takes over the terminal. Raises PlatformError.
+    """
     try:
         access = None if _has_pipe(list_files()) else load_access(context)
     except PlatformError:
-        return  # the screen reports a kubeconfig that cannot be read, and can read it again
+        return  # the UI reports an unreadable kubeconfig and can retry
     if access is not None and find_plugin(access) is not None:
         _handed_over[:] = [(access, await KubeLogin(access).wait_for_credentials())]
 
 
 def _has_pipe(files: Sequence[Path]) -> bool:
-    """Return whether one of the files can be read only once."""
+    """Return whether any of the files is a pipe, which can be read only once."""
     return any(os.path.exists(file) and not os.path.isfile(file) for file in files)
 
 
 class KubeLogin:
-    """The login of one context. Raises PlatformError for credentials in files that cannot be used."""
+    """Manages the credentials of one kubeconfig context.
+
+    Raises PlatformError if the static credentials are unusable.
+    """
 
     def __init__(self, access: KubeAccess) -> None:
         self.access = access
-        self._present: Credentials | None = None  # None until the plugin has run, and after a refusal
-        self._refused: Credentials | None = None  # the last refused ones, until others are accepted
-        self._failure: PlatformError | None = None  # of the last renewal
-        self.reread_failure = ""  # why the kubeconfig could not be read again
+        self._present: Credentials | None = None  # None until the plugin has run, and after a rejection
+        self._refused: Credentials | None = None  # the last rejected credentials, until a later success
+        self._failure: PlatformError | None = None  # the error from the last renewal
+        self.reread_failure = ""  # why reloading the kubeconfig failed
         self._renewal: asyncio.Task[None] | None = None
-        self._renew_at = 0.0  # Unix time, as an expiry is: it goes on while the machine sleeps
+        self._renew_at = 0.0  # Unix time, like the expiry, so it advances while the machine sleeps
         self._adopted_at = 0.0  # monotonic
         self._paused_until = 0.0  # monotonic
         self._pause_s = 0.0
@@ -62,21 +69,20 @@ class KubeLogin:
             self._adopt(_handed_over.pop()[1], 0.0)
 
     def get_credentials(self) -> Credentials:
-        """Return the present credentials without waiting, and begin a renewal that is due.
+        """Return the current credentials without waiting, and start a renewal if one is due.
 
-        Raises PlatformError if there are none.
-
-        Expired ones serve until the next are there: the server decides whether they still hold.
+        Expired credentials are used until new ones arrive, since the server may still accept them. Raises PlatformError
+        if there are none.
         """
         self._begin_due_renewal()
         if self._present is not None:
             return self._present
         if self._renewal is None and self._failure is None and self._refused is not None:
-            return self._refused  # the server's own refusal is the best message during the pause
+            return self._refused  # during backoff, let the server report the rejection
         raise PlatformError(str(self._failure or "waiting for the kubeconfig login"), retryable=True)
 
     async def wait_for_credentials(self) -> Credentials:
-        """Return credentials, after the renewal if there are no valid ones. Raises PlatformError."""
+        """Return valid credentials, waiting for a renewal if necessary. Raises PlatformError."""
         self._begin_due_renewal()
         if self._renewal is not None and (self._present is None or self._present.expires <= time.time()):
             await asyncio.wait({self._renewal})
@@ -85,13 +91,13 @@ class KubeLogin:
         return self.get_credentials()
 
     def note_refusal(self, credentials: Credentials) -> None:
-        """Record that the server refused these credentials. A late refusal of earlier ones changes nothing."""
+        """Record that the server rejected these credentials. This is ignored if they have already been replaced."""
         if credentials is self._present:
             self._present = None
             self._refused = credentials
 
     def note_acceptance(self, credentials: Credentials) -> None:
-        """Record that the server accepted these credentials, which ends the growth of the pause."""
+        """Record that the server accepted these credentials, which resets the backoff."""
         if credentials is self._refused and self._present is None and self._renewal is None:
             self._present = credentials
             self._adopted_at = time.monotonic()
@@ -121,12 +127,12 @@ class KubeLogin:
         finally:
             self._renewal = None
         if is_after_failure or self._failure is not None:
-            longest_s = MAX_PAUSE_S if find_plugin(self.access) else FIRST_PAUSE_S  # reading files disturbs nobody
+            longest_s = MAX_PAUSE_S if find_plugin(self.access) else FIRST_PAUSE_S  # rereading files is cheap
             self._pause_s = min(max(2 * self._pause_s, FIRST_PAUSE_S), longest_s)
             self._paused_until = time.monotonic() + self._pause_s
 
     def _reread_access(self) -> None:
-        """Adopt what a new login wrote into the kubeconfig."""
+        """Reload the kubeconfig to pick up credentials from a new login."""
         before = self.access
         if not before.files or _has_pipe(before.files):
             return
@@ -141,10 +147,10 @@ class KubeLogin:
 
     def _adopt(self, credentials: Credentials, took_s: float) -> None:
         now = time.time()
-        if credentials.expires <= now:  # a clock is wrong, and each request would run the plugin
+        if credentials.expires <= now:  # clock skew; avoid running the plugin for every request
             credentials = dataclasses.replace(credentials, expires=now + FILE_CACHE_S)
         left_s = credentials.expires - now
-        # A plugin may answer from its cache until the token's very end.
+        # A plugin may return its cached token until the token expires.
         is_same = self._present is not None and self._present.expires == credentials.expires
         lead_s = 0.0 if is_same else min(2 * took_s + LEAD_MARGIN_S, left_s / 4)
         self._present = credentials
@@ -152,7 +158,7 @@ class KubeLogin:
         self._adopted_at = time.monotonic()
 
     async def close(self) -> None:
-        """End a plugin that still runs."""
+        """Cancel a running renewal and its plugin."""
         if (renewal := self._renewal) is not None:
             renewal.cancel()
             await asyncio.wait({renewal})

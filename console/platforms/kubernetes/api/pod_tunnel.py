@@ -1,7 +1,7 @@
-"""Connections to a pod's port inside a port-forward of the API server: one of HTTPS, or one of any bytes.
+"""HTTPS and raw TCP connections to a pod's port through an API server port-forward.
 
-Each message begins with the number of its channel: 0 for data, 1 for an error. The first message on a channel names the
-port.
+Each WebSocket message starts with a channel number: 0 for data, 1 for errors. The first message on each channel holds
+the port number.
 """
 
 from __future__ import annotations
@@ -27,15 +27,16 @@ DATA_CHANNEL = 0
 ERROR_CHANNEL = 1
 PIECE_SIZE = 64 * 1024
 MAX_WAITING_PIECES = 8
-HANDSHAKE_DEADLINE_S = 8.0  # with its port-forward; a port that needs longer is silent
-_CLOSED_BY_SERVER = 1000  # the code of a WebSocket that the other side ended in order
+HANDSHAKE_DEADLINE_S = 8.0  # includes opening the port-forward; a slower port counts as unresponsive
+_CLOSED_BY_SERVER = 1000  # the WebSocket close code for a normal closure
 
 
 class PodTunnel:
-    """A connection that serves one request after the other. A call that is cancelled loses no bytes.
+    """An HTTPS connection over a port-forward that handles requests sequentially. Canceling a call loses no data.
 
-    Calls raise ConnectionError if the pod's side has ended, PlatformError if the API server's has, and ssl.SSLError.
-    Whoever opens a tunnel has to close it: a store's status port serves nobody else while a handshake is open.
+    Methods raise ConnectionError if the pod closed the connection, PlatformError if the API server did, and
+    ssl.SSLError for TLS failures. Always close a tunnel, because a store's status port blocks other clients while a
+    handshake is pending.
     """
 
     def __init__(self, api: KubeApi, pod_path: str, port: int, context: ssl.SSLContext, name: str) -> None:
@@ -43,11 +44,11 @@ class PodTunnel:
         self._incoming = ssl.MemoryBIO()
         self._outgoing = ssl.MemoryBIO()
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_hostname=name)
-        self.is_answering = False  # whether a response, or the rest of one, is still to come
+        self.is_answering = False  # whether a response is still pending or partly unread
         self._response = ResponseParser()
         self._is_reusable = True
         self._socket: aiohttp.ClientWebSocketResponse | None = None
-        self._pieces: asyncio.Queue[bytes] = asyncio.Queue(MAX_WAITING_PIECES)  # an empty one only wakes the reader
+        self._pieces: asyncio.Queue[bytes] = asyncio.Queue(MAX_WAITING_PIECES)  # an empty chunk only wakes the reader
         self._end: Exception | None = None
         self._carrier = asyncio.create_task(self._carry_bytes(api, pod_path, port), name="port-forward")
 
@@ -58,7 +59,7 @@ class PodTunnel:
 
     @property
     def is_ready(self) -> bool:
-        """Whether it can take a request."""
+        """Whether the tunnel can accept a request."""
         return self._end is None and self._is_reusable
 
     async def shake_hands(self) -> None:
@@ -74,7 +75,7 @@ class PodTunnel:
                 await self._flush()
 
     async def send_request(self, method: str, target: str, headers: Mapping[str, str], body: bytes) -> ResponseParser:
-        """Send a request and return the head of its response."""
+        """Send a request, and return once the response headers have arrived."""
         self._tls.write(encode_request(method, target, self._host, headers.items(), body))
         self._response = ResponseParser(method)
         self._is_reusable = False
@@ -85,7 +86,7 @@ class PodTunnel:
         return self._response
 
     async def read_body(self) -> AsyncIterator[bytes]:
-        """Yield what is left of the response's body."""
+        """Yield the rest of the response body."""
         while self.is_answering:
             if self._response.unread_bytes:
                 yield self._response.take_body()
@@ -114,7 +115,7 @@ class PodTunnel:
 
     async def _flush(self) -> None:
         if self._socket is not None and self._end is None and (data := self._outgoing.read()):
-            with contextlib.suppress(ConnectionError):  # the next read tells which side has ended
+            with contextlib.suppress(ConnectionError):  # the next read reports which side closed
                 await self._socket.send_bytes(bytes([DATA_CHANNEL]) + data)
 
     async def _carry_bytes(self, api: KubeApi, pod_path: str, port: int) -> None:
@@ -131,7 +132,7 @@ class PodTunnel:
             self._pieces.put_nowait(b"")
 
     def close(self) -> asyncio.Task[None]:
-        """End the port-forward. Returns the task that is done when it has ended."""
+        """Close the port-forward, and return a task that completes when it is closed."""
         self._set_end(PlatformError("the port-forward was closed", retryable=True))
         if not self._carrier.cancelling():
             self._carrier.cancel()
@@ -141,7 +142,7 @@ class PodTunnel:
 async def _receive_messages(
     socket: aiohttp.ClientWebSocketResponse, take: Callable[[bytes], Awaitable[None]], host: str
 ) -> Exception:
-    """Pass on the pod's bytes, and return why no more come."""
+    """Pass the pod's data to `take` until the stream ends, and return the reason as an exception."""
     opened_channels: set[int] = set()
     async for message in socket:
         if not isinstance(message.data, bytes) or not message.data:
@@ -162,9 +163,9 @@ async def _receive_messages(
 async def forward_connection(
     api: KubeApi, pod_path: str, port: int, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
 ) -> None:
-    """Carry the bytes of a local connection to a pod's port and back, until either side ends.
+    """Forward a local connection to a pod's port until either side closes.
 
-    It lends the console's credentials, so it serves no other user.
+    Connections from other local users are rejected, because forwarding uses the console's credentials.
     """
 
     async def write_piece(piece: bytes) -> None:
@@ -195,7 +196,7 @@ async def is_tls_port(api: KubeApi, pod_path: str, port: int) -> bool:
         async with asyncio.timeout(HANDSHAKE_DEADLINE_S):
             await tunnel.shake_hands()
     except (OSError, PlatformError) as error:
-        return isinstance(error, ssl.SSLError) and "ALERT" in str(error)  # it wants a client certificate
+        return isinstance(error, ssl.SSLError) and "ALERT" in str(error)  # it requires a client certificate
     finally:
         await asyncio.wait({tunnel.close()})
     return True

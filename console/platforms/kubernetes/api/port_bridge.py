@@ -1,10 +1,10 @@
-"""Ports of pods as plain HTTP on this machine's loopback: everything that asks PD and the stores works as on Docker.
+"""Exposes pod ports as plain HTTP on the loopback interface, so that PD and store clients work as on Docker.
 
-A request goes to the pod through the API server's own proxy. That shows no client certificate to a pod, so with TLS
-between the components it goes through a kept port-forward, in which the bridge speaks TLS. The bridge lends the
-console's credentials to whoever connects, so it serves no other user.
+Requests go through the API server's pod proxy. The proxy cannot present a client certificate, so for a cluster with TLS
+the bridge uses a persistent port-forward and performs the handshake itself. Connections from other local users are
+rejected, because the bridge uses the console's credentials.
 
-A failure of the API server says nothing about a pod: such a request is answered with a status of `NOT_ASKED`.
+An API server failure says nothing about a pod's health, so such requests get one of the `NOT_ASKED` statuses.
 """
 
 from __future__ import annotations
@@ -35,33 +35,33 @@ if TYPE_CHECKING:
     PassOn = Callable[[web.BaseRequest, Mapping[str, str], bytes], Awaitable[web.StreamResponse]]
 
 MAX_SILENCE_S = 60.0
-# How long a request waits for a tunnel that is being opened. A probe has 0.5 s in all, and its time is measured.
+# How long a request waits for a tunnel to open. Probes wait less, because they are timed and limited to 0.5s.
 PROBE_TIMEOUT_S = 0.1
 TIMEOUT_S = 1.5
 TLS_CHECK_PERIOD_S = 60.0
 TLS_CHECK_WAIT_S = 0.3
-_NOT_REACHED = "error trying to reach service"  # the API server's words for a pod that does not answer
+_NOT_REACHED = "error trying to reach service"  # the API server's error for an unreachable pod
 _CLOSED_WORDS = ("connection refused", "connection reset", "EOF", "malformed HTTP response")
 _PASSED_HEADERS = ("content-type", "pd-allow-follower-handle")
 _RETURNED_HEADERS = ("content-type", "date")
 
 
 class PortBridge:
-    """Local ports that lead to the ports of pods."""
+    """Manages local ports that forward to pod ports."""
 
     def __init__(self, api: KubeApi) -> None:
         self._api = api
-        self.tls = NO_TLS  # of the pods' ports; it is set before the first one is opened
+        self.tls = NO_TLS  # for the pods' ports; set before the first `open`
         self._servers: dict[tuple[str, int], tuple[int, web.Server, asyncio.Server]] = {}
         self._forwards: dict[tuple[str, int], asyncio.Server] = {}
         self._ways: list[TunnelPool | _ProxyWay] = []
 
     async def open(self, pod_path: str, port: int, names: Iterable[str] = ()) -> int:
-        """Return the local port that leads to a pod's port; it stays the same until `close`.
+        """Return a local HTTP port for a pod's port. The mapping is stable until `close`.
 
         Args:
-            pod_path: As in `/api/v1/namespaces/NS/pods/NAME`.
-            names: Those that the pod's certificate may have.
+            pod_path: The pod's API path, such as `/api/v1/namespaces/NS/pods/NAME`.
+            names: The names that the pod's certificate may contain.
         """
         from aiohttp import web
 
@@ -73,16 +73,16 @@ class PortBridge:
             listener = await asyncio.get_running_loop().create_server(server, "127.0.0.1", 0)
             bridge = (listener.sockets[0].getsockname()[1], server, listener)
             if self._servers.setdefault((pod_path, port), bridge) is not bridge:
-                listener.close()  # another caller was faster
+                listener.close()  # a concurrent call already opened this port
         return self._servers[pod_path, port][0]
 
     async def forward(self, pod_path: str, port: int) -> int:
-        """Return a local port whose connections are passed on as they are, each by a port-forward.
+        """Return a local port that forwards raw TCP, with one port-forward per connection.
 
-        Raises PlatformError if the API server gives none.
+        Raises PlatformError if the API server does not allow port-forwarding.
         """
         async with self._api.connect(f"{pod_path}/portforward", {"ports": str(port)}, TUNNEL_PROTOCOL):
-            pass  # a client would only see a connection that is closed
+            pass  # fail early, because a client would only see a closed connection
         if (pod_path, port) not in self._forwards:
             carry = partial(forward_connection, self._api, pod_path, port)
             self._forwards[pod_path, port] = await asyncio.start_server(carry, "127.0.0.1", 0)
@@ -117,7 +117,7 @@ async def _handle_request(pass_on: PassOn, request: web.BaseRequest) -> web.Stre
         return _hang_up(request)
     if "Origin" in request.headers or request.host.partition(":")[0] != "127.0.0.1":
         return web.Response(status=403, text="browser requests are not forwarded")
-    if ".." in request.path.split("/"):  # it would lead away from the pod, with the console's rights
+    if ".." in request.path.split("/"):  # could escape the pod's path using the console's credentials
         return web.Response(status=400, text="paths containing .. are not forwarded")
     headers = {name.title(): request.headers[name] for name in _PASSED_HEADERS if name in request.headers}
     try:
@@ -128,12 +128,15 @@ async def _handle_request(pass_on: PassOn, request: web.BaseRequest) -> web.Stre
                 status=PROXY_FORBIDS if error.status == FORBIDDEN_STATUS else PROXY_UNREACHABLE, text=str(error)
             )
     except ConnectionError:
-        pass  # whoever asks sees a connection that was reset, as from a process that has ended
+        pass  # the client sees a connection reset, as if the process had exited
     return _hang_up(request)
 
 
 class _ProxyWay:
-    """The way to a port through the API server's proxy. A port that hangs up and has never answered may want TLS."""
+    """Forwards requests through the API server's pod proxy.
+
+    If a port resets connections and has never responded, it is checked for TLS.
+    """
 
     def __init__(self, api: KubeApi, pod_path: str, port: int) -> None:
         self._api = api
@@ -143,7 +146,7 @@ class _ProxyWay:
         self._next_check = 0.0  # monotonic
 
     async def pass_on(self, request: web.BaseRequest, headers: Mapping[str, str], body: bytes) -> web.StreamResponse:
-        """Answer as the pod itself would: a closed port hangs up at once, a silent one says nothing."""
+        """Forward a request, and mimic a direct connection: a closed port resets, and an unresponsive one hangs."""
         from aiohttp import web
 
         path = f"{self._pod_path}:{self._port}/proxy{request.path_qs}"
@@ -157,7 +160,7 @@ class _ProxyWay:
         message = read_status_message(raw)
         if response.status_code == TOO_MANY_REQUESTS:
             raise PlatformError("the API server is rate limiting requests", response.status_code)
-        if message is None:  # the pod's own error
+        if message is None:  # an error response from the pod
             return web.Response(status=response.status_code, body=raw[: caps.MAX_TEXT_LENGTH])
         if _NOT_REACHED not in message:
             if response.status_code not in NO_POD_STATUSES:
@@ -178,7 +181,7 @@ class _ProxyWay:
         return check.done() and check.result()
 
     async def close(self) -> None:
-        """End a check that still runs."""
+        """Cancel a running TLS check."""
         if self._tls_check is not None:
             self._tls_check.cancel()
             await asyncio.wait({self._tls_check})
@@ -187,7 +190,7 @@ class _ProxyWay:
 async def _pass_by_tunnel(
     pool: TunnelPool, request: web.BaseRequest, headers: Mapping[str, str], body: bytes
 ) -> web.StreamResponse:
-    """Ask the pod. A kept tunnel may have ended unnoticed, so a GET that loses one is sent once more."""
+    """Send a request through a tunnel. A GET is retried once, because an idle tunnel may have closed unnoticed."""
     timeout_s = TIMEOUT_S if request.keep_alive else PROBE_TIMEOUT_S
     may_repeat = request.method == "GET"
     while True:

@@ -1,4 +1,4 @@
-"""The proxy before an API server: the one of `proxy-url`, else the one that Go takes from the environment."""
+"""Selects the proxy for an API server from `proxy-url`, or from the environment using Go's rules."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from console.util.secrets import register_credentials
 
 
 def is_socks(proxy: str | None) -> bool:
-    """Return whether the URL is that of a SOCKS5 proxy."""
+    """Return whether the URL is a SOCKS5 proxy."""
     return (proxy or "").partition(":")[0] in SOCKS_SCHEMES
 
 
@@ -26,7 +26,7 @@ def build_pool(proxy: str | None) -> HttpPool:
 
 
 def choose_proxy(server: str, proxy_url: str) -> str | None:
-    """Return the URL of the proxy that leads to a server, or None. Raises ValueError for one that cannot be used."""
+    """Return the proxy URL for a server, or None. Raises ValueError if the URL is invalid."""
     origin = "proxy-url"
     proxy = proxy_url
     if not proxy:
@@ -48,7 +48,7 @@ def choose_proxy(server: str, proxy_url: str) -> str | None:
 
 
 def describe_proxy(proxy: str) -> str:
-    """Return the URL without its login."""
+    """Return the proxy URL without its credentials."""
     scheme, separator, rest = proxy.rpartition("://")
     return scheme + separator + rest.rpartition("@")[2]
 
@@ -58,7 +58,7 @@ def _read_variable(name: str) -> str:
 
 
 def _is_exempt(server: str) -> bool:
-    """Return whether the server is on the loopback, or `no_proxy` lists it."""
+    """Return whether the server is a loopback address or is listed in `no_proxy`."""
     parts = urlsplit(server)
     host = parts.hostname or ""
     port = parts.port or (443 if parts.scheme == "https" else 80)
@@ -67,8 +67,10 @@ def _is_exempt(server: str) -> bool:
 
 
 def _is_listed(host: str, port: int, entry: str) -> bool:
-    """Return whether an entry names the host: as `*`, a network, an address, a domain, or `.domain` for the names
-    below it."""
+    """Return whether a `no_proxy` entry matches the host.
+
+    An entry is `*`, a CIDR block, an address, a domain, or `.domain` for subdomains only.
+    """
     entry = entry.removesuffix(f":{port}").strip("[]")
     try:
         return ipaddress.ip_address(host) in ipaddress.ip_network(entry, strict=False)

@@ -1,7 +1,7 @@
-"""The kept tunnels to one port of a pod: one, and another only while a long request keeps the others busy.
+"""A pool of persistent tunnels to one pod port. Additional tunnels open only while the existing ones are busy.
 
-A tunnel is opened by a task of its own, and a response that nobody waits for any more is still read. So a request that
-gives up costs no port-forward, and never leaves a handshake half done.
+Tunnels open in background tasks, and abandoned responses are drained. A canceled request therefore never wastes a
+port-forward or leaves a handshake unfinished.
 """
 
 from __future__ import annotations
@@ -20,45 +20,45 @@ from console.tikv.tls import TlsAccess
 from .client import KubeApi
 from .pod_tunnel import HANDSHAKE_DEADLINE_S, PodTunnel
 
-MAX_TUNNELS = 6  # so many kinds of requests go to a PD member at once
-SHARING_WAIT_S = 0.1  # for a busy tunnel, before another one is opened
-ABANDONED_DEADLINE_S = 10.0  # for reading a response that nobody waits for
-MAX_ABANDONED_BYTES = 4_000_000  # of such a response
-RETRY_PAUSE_S = 1.0  # after a closed port
-REFUSED_PAUSE_S = 10.0  # after a refused certificate or port-forward
+MAX_TUNNELS = 6  # the number of distinct concurrent requests to a PD member
+SHARING_WAIT_S = 0.1  # how long to wait for a busy tunnel before opening another
+ABANDONED_DEADLINE_S = 10.0  # for draining an abandoned response
+MAX_ABANDONED_BYTES = 4_000_000  # for draining an abandoned response
+RETRY_PAUSE_S = 1.0  # after a connection to a closed port
+REFUSED_PAUSE_S = 10.0  # after a rejected certificate or port-forward
 NO_POD_STATUSES = (400, 404)  # the pod has no node or no address yet, or does not exist
-_NO_UPGRADE = "Upgrade request required"  # the words of a 400 behind a gateway that passes no WebSocket on
+_NO_UPGRADE = "Upgrade request required"  # the 400 error behind a gateway that does not forward WebSockets
 
 
 class TunnelPool:
-    """The tunnels to one port of a pod, which its requests share."""
+    """The tunnels shared by all requests to one pod port."""
 
     def __init__(self, api: KubeApi, pod_path: str, port: int, tls: TlsAccess, url: str) -> None:
         self._api = api
         self._pod_path = pod_path
         self._port = port
         self._tls = tls
-        self._url = url  # the key under which `tls` knows the names of its certificate
+        self._url = url  # the key for the certificate names in `tls`
         self._free: list[PodTunnel] = []
-        self._busy: dict[PodTunnel, str] = {}  # each with its request
+        self._busy: dict[PodTunnel, str] = {}  # maps each tunnel to its request
         self._is_opening = False
-        self._failure: Exception | None = None  # holds until a tunnel opens or answers; TimeoutError for silence
+        self._failure: Exception | None = None  # cleared on success; TimeoutError if the pod is unresponsive
         self._paused_until = 0.0
         self._changed = asyncio.Event()
         self._tasks: set[asyncio.Task[None]] = set()
 
     @contextlib.asynccontextmanager
     async def lend_tunnel(self, request: str, timeout_s: float) -> AsyncIterator[PodTunnel]:
-        """Yield a tunnel for one request. Waits without end as long as the pod is silent.
+        """Yield a tunnel for one request. This waits indefinitely while the pod is unresponsive.
 
-        Raises ConnectionError for a closed port. Raises PlatformError if the pod could not be asked, also if a tunnel
-        takes more than `timeout_s` to open: that time says nothing about the pod.
+        Raises ConnectionError if the port is closed. Raises PlatformError if the request could not reach the pod,
+        including when opening a tunnel takes longer than `timeout_s`, which says nothing about the pod's health.
         """
         tunnel = await self._take_tunnel(request, timeout_s)
         self._busy[tunnel] = request
         try:
             yield tunnel
-        except ssl.SSLError as error:  # with TLS 1.3 a client's certificate is refused after the handshake
+        except ssl.SSLError as error:  # TLS 1.3 rejects a client certificate after the handshake
             raise self._note_failure(error) from error
         finally:
             if tunnel.is_answering:
@@ -69,12 +69,12 @@ class TunnelPool:
     async def _take_tunnel(self, request: str, timeout_s: float) -> PodTunnel:
         began = time.monotonic()
         while True:
-            if request in self._busy.values():  # the pod owes this very answer, and another tunnel would not help
+            if request in self._busy.values():  # the same request is pending, so another tunnel would not help
                 await self._wait_for_change(None)
                 began = time.monotonic()
                 continue
             while self._free:
-                if (tunnel := self._free.pop(0)).is_ready:  # in turn: a gateway may drop an idle one unnoticed
+                if (tunnel := self._free.pop(0)).is_ready:  # round-robin, since gateways drop idle tunnels
                     return tunnel
                 self._close_tunnel(tunnel)
             waited_s = time.monotonic() - began
@@ -125,7 +125,7 @@ class TunnelPool:
         return tunnel
 
     def _note_failure(self, error: Exception) -> Exception:
-        """Keep a failure for the requests of the next moments, and return it as they get it."""
+        """Convert an error to the form that callers expect, cache it for the retry pause, and return it."""
         if isinstance(error, ssl.SSLError):
             error = PlatformError(describe_tls_error(error))
         elif isinstance(error, PlatformError) and error.status in NO_POD_STATUSES and _NO_UPGRADE not in str(error):
@@ -145,7 +145,7 @@ class TunnelPool:
         except TimeoutError as error:
             self._failure = self._failure if self._free else error
         except (OSError, PlatformError):
-            pass  # the next request opens a tunnel, and learns why this one has ended
+            pass  # the next request opens a new tunnel and gets the error
         finally:
             self._release(tunnel)
 
@@ -169,7 +169,7 @@ class TunnelPool:
         task.add_done_callback(self._tasks.discard)
 
     async def close(self) -> None:
-        """End all port-forwards, and wait until they have ended."""
+        """Close all port-forwards, and wait until they are closed."""
         self._paused_until = float("inf")
         for task in self._tasks:
             if not task.cancelling():

@@ -1,4 +1,4 @@
-"""WebSockets to an API server, by aiohttp. This module is imported only for a port-forward."""
+"""WebSocket connections to an API server, using aiohttp. This module is only imported for port-forwarding."""
 
 from __future__ import annotations
 
@@ -17,12 +17,12 @@ from .config import KubeAccess
 from .credentials import Credentials
 from .proxy import is_socks
 
-CLOSE_DEADLINE_S = 1.0  # for the other side's response to the end of a WebSocket
+CLOSE_DEADLINE_S = 1.0  # how long to wait for the peer's close frame
 SWITCHING_STATUS = 101
 
 
 class NoUpgradeError(Exception):
-    """The response to a request for a WebSocket that is none, in the form of an `ApiResponse`. It has to be closed."""
+    """A WebSocket handshake got a regular HTTP response. Implements `ApiResponse`, and must be closed."""
 
     def __init__(self, response: aiohttp.ClientResponse) -> None:
         self._response = response
@@ -31,7 +31,7 @@ class NoUpgradeError(Exception):
         self.headers: Mapping[str, str] = response.headers
 
     async def aiter_raw(self) -> AsyncIterator[bytes]:
-        """Yield the bytes of the body, as far as they arrive."""
+        """Yield the response body, stopping silently on a connection error."""
         with contextlib.suppress(aiohttp.ClientError):
             async for piece in self._response.content.iter_any():
                 yield piece
@@ -42,7 +42,7 @@ class NoUpgradeError(Exception):
 
 
 class WebSockets:
-    """The WebSockets to one API server."""
+    """Opens WebSocket connections to one API server."""
 
     def __init__(self, access: KubeAccess, connect_s: float) -> None:
         self._access = access
@@ -84,13 +84,13 @@ def _translate_error(error: aiohttp.ClientError) -> HttpError:
         return ProxyError(error.message, error.status)
     if isinstance(error, aiohttp.ClientProxyConnectionError):
         return ProxyError(str(error))
-    if isinstance(error, aiohttp.ClientResponseError):  # its own text has the whole request
+    if isinstance(error, aiohttp.ClientResponseError):  # its default message includes the whole request
         return HttpError("RemoteProtocolError", f"the response is not HTTP ({' '.join(error.message.split())[:100]})")
     return HttpError("ConnectError", str(error))
 
 
 async def _demand_upgrade(request: aiohttp.ClientRequest, send: aiohttp.ClientHandlerType) -> aiohttp.ClientResponse:
-    """Raise NoUpgradeError before aiohttp follows a redirect, or drops the words of a refusal."""
+    """Raise NoUpgradeError before aiohttp can follow a redirect or discard the error body."""
     response = await send(request)
     if response.status != SWITCHING_STATUS:
         raise NoUpgradeError(response)
@@ -98,7 +98,7 @@ async def _demand_upgrade(request: aiohttp.ClientRequest, send: aiohttp.ClientHa
 
 
 class _SocksConnector(aiohttp.BaseConnector):
-    """A connector whose connections all go through one proxy. A failure of the proxy is a ProxyError."""
+    """An aiohttp connector that connects through a SOCKS5 proxy. Proxy failures raise ProxyError."""
 
     allowed_protocol_schema_set = frozenset({"http", "https", "ws", "wss"})
 

@@ -1,4 +1,4 @@
-"""The faults that Chaos Mesh causes, each by one object for one pod, so that each can be taken back alone."""
+"""Faults implemented with Chaos Mesh. Each injection uses one object per pod, so it can be reverted independently."""
 
 from __future__ import annotations
 
@@ -32,33 +32,33 @@ from ..lab import KubeLab
 from . import chaos_objects
 from .pod_end import check_ended, wait_until_ended
 
-EXTRA_LIFETIME_S = 10  # Chaos Mesh ends a fault by itself this long after the end of its injection
-AVAILABILITY_CACHE_S = 5.0  # several kinds are objects of one resource, and are asked for at once
-MAX_PD_S = 240  # TiDB Operator v1 replaces a PD member, with its data, that was ill for five minutes
+EXTRA_LIFETIME_S = 10  # Chaos Mesh ends a fault automatically this long after its injection expires
+AVAILABILITY_CACHE_S = 5.0  # several fault types share a resource type and are checked concurrently
+MAX_PD_S = 240  # TiDB Operator v1 replaces a PD member and its data if it is unhealthy for five minutes
 OPERATOR_2_LABEL = "pingcap.com/managed-by"
 PROCESSOR_LABEL = "kubernetes.io/arch"
-# A bandwidth cap has the same burst and queue as on Docker.
+# The bandwidth limit uses the same burst and queue sizes as on Docker.
 BURST_S = 0.016
 QUEUE_S = 0.4
-MIN_BURST_BYTES = 10_000  # a burst holds a large packet
+MIN_BURST_BYTES = 10_000  # large enough for one big packet
 _DATA_WARNING = "Chaos Mesh warns that its disk faults can corrupt data."
 
 
 class ChaosUndo(MarkedUndo):
-    """The plan of a fault of Chaos Mesh."""
+    """The revert plan of a Chaos Mesh fault."""
 
-    object: dict[str, Any]  # as the API server gets it
-    offset: NotRequired[int]  # seconds of a clock skew
-    lead: NotRequired[float]  # seconds that the pod's clock was ahead before a skew
+    object: dict[str, Any]  # the manifest sent to the API server
+    offset: NotRequired[int]  # the clock skew in seconds
+    lead: NotRequired[float]  # how many seconds the pod's clock was ahead before the skew
 
 
 class ChaosFault(FaultKind[KubeLab, ChaosUndo]):
-    """The base of these kinds. Subclasses return the part of the object's `spec` that makes the fault."""
+    """Base class for Chaos Mesh faults. Subclasses provide the fault-specific part of the object's `spec`."""
 
     outlives_instance: ClassVar[bool] = True  # the object stays when its pod is replaced
     ends_by_itself: ClassVar[bool] = True
     object_kind: ClassVar[str] = "NetworkChaos"
-    ends_with_process: ClassVar[bool] = False  # the pod's next container does not have the fault, nor gets it anew
+    ends_with_process: ClassVar[bool] = False  # the fault is not reapplied when the container restarts
 
     async def check_availability(self, lab: KubeLab) -> Availability:
         try:
@@ -80,11 +80,11 @@ class ChaosFault(FaultKind[KubeLab, ChaosUndo]):
         return target.role is Role.PD and self.spec.removes_target and not self.spec.momentary
 
     def build_spec(self, lab: KubeLab, target: InstanceFacts, spec: InjectionSpec) -> dict[str, Any]:
-        """Return the action with its parameters. Raises PlatformError if it is not possible here."""
+        """Return the action and its parameters. Raises PlatformError if the fault cannot apply to this target."""
         raise NotImplementedError
 
     async def plan(self, lab: KubeLab, target: InstanceFacts, spec: InjectionSpec) -> ChaosUndo:
-        """The server and Chaos Mesh evaluate the very object before anything is injected."""
+        """Build the Chaos Mesh object, and validate it with a server-side dry run."""
         if self._is_limited(target) and spec.duration_s > MAX_PD_S:
             raise PlatformError(
                 f"{spec.duration_s:g}s is too long for a PD member: TiDB Operator replaces a member that is unhealthy "
@@ -150,7 +150,7 @@ class ChaosFault(FaultKind[KubeLab, ChaosUndo]):
 
 
 def select_pods(lab: KubeLab, pods: Iterable[InstanceFacts]) -> dict[str, Any]:
-    """Return the selector that names exactly these pods. Raises PlatformError for none: it would mean all."""
+    """Return a selector for exactly these pods. Raises PlatformError if there are none, which would select all pods."""
     names = sorted(p.name for p in pods)
     if not names:
         raise PlatformError("no pod to partition the target from")
@@ -163,7 +163,7 @@ class _PodFault(ChaosFault):
 
 
 class PodFailure(_PodFault):
-    """A pod that is dead for a while: its container runs a program that does nothing."""
+    """Takes a pod down by replacing its container image with a pause image."""
 
     spec = FAULTS[FaultWord.KILL].with_mechanism(
         "Chaos Mesh pod-failure: swaps in a pause image",
@@ -177,7 +177,10 @@ class PodFailure(_PodFault):
         return {"action": "pod-failure"}
 
     async def apply(self, lab: KubeLab, undo: ChaosUndo) -> None:
-        """The kubelet only sends SIGTERM, after which a store serves for seconds and hands over its leaders."""
+        """Apply the fault, then kill the process if it is still running.
+
+        The kubelet only sends SIGTERM, after which a store keeps serving for seconds and transfers its leaders.
+        """
         await super().apply(lab, undo)
         try:
             await check_ended(lab, undo)
@@ -185,7 +188,7 @@ class PodFailure(_PodFault):
             await self._kill_process(lab, undo)
 
     async def _kill_process(self, lab: KubeLab, undo: ChaosUndo) -> None:
-        """Send SIGKILL by a second object. That fails if the process has just ended, which is no error."""
+        """Send SIGKILL using a second object. It may fail harmlessly if the process has just exited."""
         failure = undo["object"]
         name = _get_kill_name(undo)
         spec = {
@@ -201,7 +204,7 @@ class PodFailure(_PodFault):
         await chaos_objects.recover(lab.pods, self.object_kind, name, one_shot=True)
 
     async def revert(self, lab: KubeLab, undo: ChaosUndo) -> None:
-        """A kill that is left from an interrupted injection goes first, or it could hit the next process."""
+        """Revert the fault, first removing any leftover kill object so that it cannot hit the new process."""
         try:
             await chaos_objects.recover(lab.pods, self.object_kind, _get_kill_name(undo), one_shot=True)
         finally:
@@ -213,7 +216,7 @@ def _get_kill_name(undo: ChaosUndo) -> str:
 
 
 class ContainerKill(_PodFault):
-    """A process that is killed; the kubelet starts it again in the same pod."""
+    """Kills the process. The kubelet restarts it in the same pod."""
 
     spec = FAULTS[FaultWord.RESTART].with_mechanism(
         "Chaos Mesh container-kill (SIGKILL)",
@@ -224,7 +227,7 @@ class ContainerKill(_PodFault):
         return {"action": "container-kill", "containerNames": [get_container_name(lab.pods.get_pod(target.id))]}
 
     async def apply(self, lab: KubeLab, undo: ChaosUndo) -> None:
-        """No revert follows a fault that ends with its call, so the object is deleted here."""
+        """Apply the fault and delete its object immediately, because momentary faults are not reverted."""
         await super().apply(lab, undo)
         await self.revert(lab, undo)
         await wait_until_ended(lab, undo)
@@ -234,7 +237,7 @@ class ContainerKill(_PodFault):
 
 
 class PodCut(ChaosFault):
-    """A cut between the target and everybody, or one group of pods."""
+    """Partitions the target from all traffic, or from one group of pods."""
 
     def build_spec(self, lab: KubeLab, target: InstanceFacts, spec: InjectionSpec) -> dict[str, Any]:
         direction = ("from", "to")[int(spec.params["direction"])] if self.spec.kind == FaultWord.ONE_WAY else "both"
@@ -250,10 +253,10 @@ class PodCut(ChaosFault):
 
 
 class PodNetem(ChaosFault):
-    """A fault of the kernel's network emulator on the node, for packets that leave the pod."""
+    """A netem fault that affects the pod's outbound packets."""
 
     def build_spec(self, lab: KubeLab, target: InstanceFacts, spec: InjectionSpec) -> dict[str, Any]:
-        """Chaos Mesh accepts an action without its block, and never ends it."""
+        """Build the netem spec. Always include the action's block, or Chaos Mesh accepts it and never recovers."""
         word = str(self.spec.kind)
         given_params = {name: f"{value:g}" for name, value in spec.params.items()}
         blocks: dict[str, Any]
@@ -272,14 +275,15 @@ class PodNetem(ChaosFault):
 
 
 class PodBandwidth(ChaosFault):
-    """A limit on the rate at which data leaves the pod."""
+    """Limits the pod's outbound bandwidth."""
 
     spec = FAULTS[FaultWord.BANDWIDTH].with_mechanism(
         "Chaos Mesh bandwidth: egress token bucket", about="Limits the pod's egress bandwidth."
     )
 
     def build_spec(self, lab: KubeLab, target: InstanceFacts, spec: InjectionSpec) -> dict[str, Any]:
-        # Chaos Mesh before 2.7 knows no unit of bits; `bps` is bytes. A queue of minutes would make the cap a cut.
+        # Use `bps` (bytes per second), because Chaos Mesh before 2.7 has no bit units. Keep the queue short, or the
+        # limit would behave like a partition.
         rate = int(spec.params["rate"] * 1000 / 8)
         burst = max(MIN_BURST_BYTES, int(rate * BURST_S))
         bucket = {"rate": f"{rate}bps", "limit": burst + int(rate * QUEUE_S), "buffer": burst}
@@ -287,7 +291,7 @@ class PodBandwidth(ChaosFault):
 
 
 class PodCpuStress(ChaosFault):
-    """Busy loops in the control group of the container."""
+    """Runs busy loops in the container's cgroup."""
 
     object_kind: ClassVar[str] = "StressChaos"
     ends_with_process: ClassVar[bool] = True
@@ -302,7 +306,7 @@ class PodCpuStress(ChaosFault):
 
 
 class _DiskFault(ChaosFault):
-    """The base of faults of the data volume: each call goes through a file system of Chaos Mesh."""
+    """Base class for data volume faults, which route all I/O through a Chaos Mesh file system."""
 
     object_kind: ClassVar[str] = "IOChaos"
     ends_with_process: ClassVar[bool] = True
@@ -314,7 +318,7 @@ class _DiskFault(ChaosFault):
         return await super().plan(lab, target, spec)
 
     def build_action(self, spec: InjectionSpec) -> dict[str, Any]:
-        """Return what happens to a call."""
+        """Return the IOChaos action and its parameters."""
         raise NotImplementedError
 
     def build_spec(self, lab: KubeLab, target: InstanceFacts, spec: InjectionSpec) -> dict[str, Any]:
@@ -325,7 +329,7 @@ class _DiskFault(ChaosFault):
 
 
 class PodDiskSlow(_DiskFault):
-    """Every call to the data volume takes longer: the lower the write rate that was asked for, the longer."""
+    """Delays every I/O call on the data volume. The delay is inversely proportional to the requested write rate."""
 
     slows_store: ClassVar[bool] = True
     spec = FAULTS[FaultWord.DISK_SLOW].with_mechanism(
@@ -339,7 +343,7 @@ class PodDiskSlow(_DiskFault):
 
 
 class PodDiskHang(_DiskFault):
-    """Every sync on the data volume waits for as long as the fault lasts."""
+    """Blocks every sync on the data volume for the duration of the fault."""
 
     slows_store: ClassVar[bool] = True
     spec = FAULTS[FaultWord.DISK_HANG].with_mechanism(
@@ -356,7 +360,7 @@ class PodDiskHang(_DiskFault):
 
 
 class PodDiskFull(_DiskFault):
-    """Writes fail as on a full disk. TiKV and PD end when a write to their log fails, so this is a crash."""
+    """Fails writes with ENOSPC. TiKV and PD exit when a log write fails, so this crashes the target."""
 
     spec = replace(
         FAULTS[FaultWord.DISK_FULL].with_mechanism(
@@ -372,7 +376,7 @@ class PodDiskFull(_DiskFault):
 
 
 def _find_data_path(pod: Any, container: str) -> str:
-    """Return where the data volume is mounted: Chaos Mesh takes no other folder, and never lets go of a wrong one."""
+    """Return the data volume's mount path. Chaos Mesh requires a mount point, and never recovers from a wrong path."""
     containers = map(read_mapping, read_list(read_mapping(pod.get("spec")).get("containers")))
     mounts = next((read_list(c.get("volumeMounts")) for c in containers if c.get("name") == container), ())
     paths = [str(read_mapping(m).get("mountPath")) for m in mounts if not read_mapping(m).get("readOnly")]
@@ -383,7 +387,7 @@ def _find_data_path(pod: Any, container: str) -> str:
 
 
 class PodDnsFailure(ChaosFault):
-    """Names cannot be resolved any more."""
+    """Makes all DNS lookups fail."""
 
     object_kind: ClassVar[str] = "DNSChaos"
     spec = FAULTS[FaultWord.DNS].with_mechanism("Chaos Mesh DNS: all lookups fail")

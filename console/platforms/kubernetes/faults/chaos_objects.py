@@ -1,7 +1,7 @@
-"""Objects of Chaos Mesh: made, read, and taken back so that their recovery can be proven.
+"""Creates, reads and removes Chaos Mesh objects in a way that allows recovery to be verified.
 
-`AllInjected` tells history, and a deleted object is gone before anybody can read `AllRecovered` on it. So an object is
-first paused, which makes Chaos Mesh recover the pods, and deleted once it says that it has.
+`AllInjected` only reflects history, and a deleted object disappears before `AllRecovered` can be read. An object is
+therefore paused first, which makes Chaos Mesh recover the pods, and is deleted after it reports recovery.
 """
 
 from __future__ import annotations
@@ -37,18 +37,18 @@ _NO_TARGET = f"it found no target; if it filters namespaces, this one needs the 
 INJECTION_LABEL = HELPER_LABEL.replace(".", "/", 1)
 ASKED_ANNOTATION = "chaos-console/asked"
 FORCE_ANNOTATION = "chaos-mesh.chaos-mesh.org/cleanFinalizer"
-# For these kinds Chaos Mesh collects the desired states of all objects in one more object, which has the pod's name.
+# For these kinds, Chaos Mesh merges the desired state of all objects into a per-pod object with the pod's name.
 POD_RESOURCE_BY_KIND = {"NetworkChaos": "podnetworkchaos", "IOChaos": "podiochaos"}
 _DESIRED_STATE_LISTS = ("tcs", "iptables", "ipsets", "actions")
 _HALF_INJECTED = "Not Injected/Wait"
-# The words of a failed injection, and their usual cause; the daemon's own error is only in its log.
+# Maps injection error text to its usual cause. The underlying error appears only in the daemon's log.
 _CAUSE_BY_WORDS = {
     "unable to set tcs": "the node's kernel may lack sch_netem or sch_tbf; load them with `modprobe`",
     "expected docker://": "chaos-daemon expects another container runtime; `doctor --kube` prints the setting",
     "toda": "its file system, toda, requires amd64 nodes with FUSE",
 }
 MAX_CONFLICTS = 5
-FAILING_S = 4.0  # an injection that fails for so long is given up
+FAILING_S = 4.0  # give up on an injection that keeps failing for this long
 INJECT_TIMEOUT_S = 20.0
 TRY_TIMEOUT_S = 5.0
 RECOVER_TIMEOUT_S = 7.0
@@ -61,7 +61,7 @@ def get_name(injection: str) -> str:
 
 
 def build_object(kind: str, injection: str, spec: Mapping[str, Any], annotations: Mapping[str, str]) -> dict[str, Any]:
-    """Return an object as it is created."""
+    """Build the manifest of an injection's object."""
     return {
         "apiVersion": "chaos-mesh.org/v1alpha1",
         "kind": kind,
@@ -75,7 +75,7 @@ def build_object(kind: str, injection: str, spec: Mapping[str, Any], annotations
 
 
 def get_path(pods: KubePods, kind: str, name: str = "") -> str:
-    """Return the path of an object, or of all objects of a kind."""
+    """Return the API path of an object, or of the collection if `name` is empty."""
     path = f"{GROUP_PATH}/namespaces/{pods.namespace}/{RESOURCE_BY_KIND[kind]}"
     return f"{path}/{name}" if name else path
 
@@ -84,7 +84,7 @@ async def create(pods: KubePods, chaos: Mapping[str, Any], *, dry: bool = False)
     """Create an object. Raises PlatformError.
 
     Args:
-        dry: Only let the server, its webhooks and the rights evaluate it.
+        dry: Use a server-side dry run, which only checks validation, webhooks and permissions.
     """
     query = {"fieldValidation": "Strict"} | ({"dryRun": "All"} if dry else {})
     try:
@@ -104,7 +104,7 @@ async def read(pods: KubePods, kind: str, name: str) -> Mapping[str, Any] | None
 
 
 async def list_objects(pods: KubePods) -> list[Mapping[str, Any]]:
-    """Return all of this console's objects in the namespace; none without Chaos Mesh. Raises PlatformError."""
+    """Return the console's objects in the namespace, or an empty list without Chaos Mesh. Raises PlatformError."""
     objects: list[Mapping[str, Any]] = []
     for kind in RESOURCE_BY_KIND:
         try:
@@ -120,7 +120,7 @@ async def list_objects(pods: KubePods) -> list[Mapping[str, Any]]:
 
 
 async def wait_until_injected(pods: KubePods, kind: str, name: str) -> None:
-    """Wait until every target has the fault. Raises PlatformError with Chaos Mesh's own reason."""
+    """Wait until the fault is active on every target. Raises PlatformError with the reason from Chaos Mesh."""
     chaos = await _wait_for(pods, kind, name, INJECT_TIMEOUT_S, lambda c: is_injected(c) or _is_failing(c))
     if chaos is not None and _is_failing(chaos):
         chaos = await _wait_for(pods, kind, name, FAILING_S, is_injected)
@@ -136,7 +136,7 @@ async def wait_until_injected(pods: KubePods, kind: str, name: str) -> None:
 
 
 async def wait_until_tried(pods: KubePods, kind: str, name: str) -> None:
-    """Wait until Chaos Mesh has injected an object or has failed to, or should have. Raises PlatformError."""
+    """Wait up to `TRY_TIMEOUT_S` for an injection to succeed or fail. Raises PlatformError."""
     await _wait_for(pods, kind, name, TRY_TIMEOUT_S, lambda c: is_injected(c) or _is_failing(c))
 
 
@@ -147,7 +147,7 @@ def is_injected(chaos: Mapping[str, Any]) -> bool:
 
 
 def is_stopped(chaos: Mapping[str, Any]) -> bool:
-    """Return whether an object was paused or deleted, or its time is up."""
+    """Return whether an object is paused, deleted or expired."""
     return read_mapping(read_mapping(chaos.get("status")).get("experiment")).get("desiredPhase") == "Stop"
 
 
@@ -156,30 +156,30 @@ def _is_failing(chaos: Mapping[str, Any]) -> bool:
 
 
 async def recover(pods: KubePods, kind: str, name: str, *, one_shot: bool) -> None:
-    """Let Chaos Mesh take the fault back, wait until it says so, and delete the object. Idempotent.
+    """Pause an object, wait until Chaos Mesh reports recovery, and delete it. This is idempotent.
 
-    Raises NotConfirmedError, with Chaos Mesh's own message if it has one; PlatformError if the API server refuses.
+    Raises NotConfirmedError if recovery is not confirmed, or PlatformError if the API server rejects a request.
     """
     if (chaos := await read(pods, kind, name)) is None:
         return
     path = get_path(pods, kind, name)
     was_withdrawn = await _withdraw_failed(pods, kind, chaos)
-    if not one_shot:  # an action without an end, such as a kill, never recovers
+    if not one_shot:  # one-shot actions, such as a kill, never report recovery
         try:
-            # The time makes each request a change: Chaos Mesh waits long after a failure, and tries again at a change.
+            # The timestamp makes every request a change, which makes Chaos Mesh retry without its long backoff.
             asked_at = {ASKED_ANNOTATION: f"{time.time():.3f}"}
             await pods.api.request("PATCH", path, {"metadata": {"annotations": {PAUSE_ANNOTATION: "true", **asked_at}}})
         except PlatformError as error:
             if error.missing:
                 return
-            await _delete(pods, path)  # accepted even without a controller, which then recovers at its next start
+            await _delete(pods, path)  # accepted without a controller, which recovers the pods on restart
             raise NotConfirmedError(f"{error}; is chaos-controller-manager running?") from error
         chaos = await _wait_for(pods, kind, name, RECOVER_TIMEOUT_S, _is_recovered)
         if chaos is not None and was_withdrawn and _is_never_injected(chaos):
-            # Nothing asks for the fault any more, but the daemon still fails, so Chaos Mesh would wait for ever.
+            # The desired state is gone but the daemon still fails, so Chaos Mesh would wait forever.
             await pods.api.request("PATCH", path, {"metadata": {"annotations": {FORCE_ANNOTATION: "forced"}}})
         elif chaos is not None and not _is_recovered(chaos):
-            reason = find_message(chaos, "Recover") or find_message(chaos, "Apply")  # it ends an injection first
+            reason = find_message(chaos, "Recover") or find_message(chaos, "Apply")  # a failing apply blocks recovery
             reason = reason or "no response from chaos-controller-manager; try restarting it"
             raise NotConfirmedError(
                 f"{reason}; see `kubectl -n {pods.namespace} describe {RESOURCE_BY_KIND[kind]} {name}`"
@@ -190,9 +190,9 @@ async def recover(pods: KubePods, kind: str, name: str, *, one_shot: bool) -> No
 
 
 async def _withdraw_failed(pods: KubePods, kind: str, chaos: Mapping[str, Any]) -> bool:
-    """Remove from its pods the desired states of an injection that the daemon cannot reach. Returns if there was one.
+    """Remove the per-pod desired state of an injection that the daemon cannot apply. Returns whether there was one.
 
-    Chaos Mesh finishes an injection before it recovers, also of a paused object, and tries for ever. Raises
+    Chaos Mesh completes an injection before it recovers, even for a paused object, and retries forever. Raises
     PlatformError.
     """
     waiting_records = [r for r in _list_records(chaos) if r.get("phase") == _HALF_INJECTED]
@@ -226,7 +226,7 @@ async def _remove_desired_states(pods: KubePods, resource: str, pod: str, source
             key: [w for w in listed_states if read_mapping(w).get("source") != source]
             for key, listed_states in desired_states.items()
         }
-        # With the version, the server refuses if another object has added a desired state meanwhile.
+        # Including the resourceVersion makes the patch fail if the desired state was changed concurrently.
         version = {"resourceVersion": read_mapping(chaos_object.get("metadata")).get("resourceVersion")}
         try:
             if changes := {
@@ -240,7 +240,7 @@ async def _remove_desired_states(pods: KubePods, resource: str, pod: str, source
 
 
 def _is_never_injected(chaos: Mapping[str, Any]) -> bool:
-    """Return whether an object only waits for an injection that does not succeed."""
+    """Return whether a stopped object is stuck waiting for an injection that never succeeded."""
     phases = {str(r.get("phase")) for r in _list_records(chaos)}
     return is_stopped(chaos) and _HALF_INJECTED in phases and phases <= {_HALF_INJECTED, "Not Injected"}
 
@@ -256,7 +256,10 @@ async def _delete(pods: KubePods, path: str) -> None:
 async def _wait_for(
     pods: KubePods, kind: str, name: str, seconds: float, is_done: Callable[[Mapping[str, Any]], bool]
 ) -> Mapping[str, Any] | None:
-    """Read the object until it is gone, done or the time is over. Returns the last state, None if it is gone."""
+    """Poll an object until it is done or gone, or the timeout expires.
+
+    Returns its last state, or None if it is gone.
+    """
     deadline = time.monotonic() + seconds
     while (chaos := await read(pods, kind, name)) is not None:
         if is_done(chaos) or time.monotonic() > deadline:
@@ -278,17 +281,17 @@ def _list_records(chaos: Mapping[str, Any]) -> list[Mapping[str, Any]]:
 
 
 def find_message(chaos: Mapping[str, Any], operation: str) -> str:
-    """Return the last message about a failed operation, `Apply` or `Recover`, or an empty text."""
+    """Return the latest failure message for an operation (`Apply` or `Recover`), or an empty string."""
     events = [read_mapping(e) for r in _list_records(chaos) for e in read_list(r.get("events"))]
     failed = [e for e in events if e.get("operation") == operation and e.get("type") == "Failed"]
     return str(max(failed, key=lambda e: str(e.get("timestamp")))["message"])[:400] if failed else ""
 
 
 def build_annotations(lab: Lab, seconds: float) -> dict[str, str]:
-    """Return the annotations of an object that is needed for `seconds`."""
+    """Return the owner and expiry annotations for an object that is needed for `seconds`."""
     return {name.replace(".", "/", 1): value for name, value in build_owner_labels(lab.folder, seconds).items()}
 
 
 def is_of_another(lab: Lab, annotations: Mapping[str, str]) -> bool:
-    """Return whether the journal of another data folder answers for the object."""
+    """Return whether the object is owned by a console with a different data directory."""
     return is_owned_elsewhere({str(k).replace("/", ".", 1): str(v) for k, v in annotations.items()}, lab.folder)

@@ -1,7 +1,7 @@
-"""A process whose clock is wrong. Its own responses prove it: each one carries the time at which it was sent.
+"""The `clock-skew` fault, verified through the `Date` header of the target's HTTP responses.
 
-The date of a store never goes back, because its HTTP library keeps it until the clock has passed it. So a date that
-stands still proves a step back.
+A store's `Date` header never decreases, because its HTTP library caches the value until the clock passes it. A header
+that stops advancing therefore shows that the clock moved backward.
 """
 
 from __future__ import annotations
@@ -27,14 +27,14 @@ from console.tikv.tls import NO_TLS
 from ..lab import KubeLab
 from .chaos_kinds import ChaosFault, ChaosUndo
 
-TICK_S = 1.1  # a date that runs has changed after this time
-TOLERANCE_S = 2.5  # a response tells whole seconds, and is compared with another one
+TICK_S = 1.1  # long enough for the Date header to advance
+TOLERANCE_S = 2.5  # Date headers have one-second resolution, and two are compared
 MIN_OFFSET_S = 5.0
 CLOCK_TIMEOUT_S = 5.0
 
 
 class PodClockSkew(ChaosFault):
-    """A clock that is ahead or behind."""
+    """Moves the target's clock forward or backward."""
 
     object_kind: ClassVar[str] = "TimeChaos"
     ends_with_process: ClassVar[bool] = True
@@ -85,7 +85,7 @@ class PodClockSkew(ChaosFault):
 
 
 async def _read_lead(lab: KubeLab, undo: ChaosUndo) -> float | None:
-    """Return how many seconds a pod's clock is ahead of the API server's; None if its date stands still.
+    """Return how many seconds a pod's clock is ahead of the API server's, or None if its Date header is stuck.
 
     Raises PlatformError.
     """
@@ -112,7 +112,7 @@ async def _read_pod_date(lab: KubeLab, undo: ChaosUndo) -> float:
         try:
             while True:
                 async with connections.stream("GET", url + path, deadline_s=CLOCK_TIMEOUT_S) as response:
-                    if response.status_code != PROXY_UNREACHABLE:  # as while its tunnel is being opened
+                    if response.status_code != PROXY_UNREACHABLE:  # retry while the tunnel is opening
                         return _parse_date(response.status_code, response.headers)
                 await asyncio.sleep(TICK_S)
         finally:
@@ -120,7 +120,7 @@ async def _read_pod_date(lab: KubeLab, undo: ChaosUndo) -> float:
 
 
 def _parse_date(status: int, headers: Mapping[str, str]) -> float:
-    """Return the time at which a response was sent, in Unix seconds. Raises ValueError."""
+    """Return a response's Date header as Unix time. Raises ValueError."""
     if status != 200 or "date" not in headers:
         raise ValueError(f"HTTP {status}" if status != 200 else "the response has no Date header")
     return parsedate_to_datetime(headers["date"]).timestamp()

@@ -1,4 +1,4 @@
-"""The end of a pod, which needs no Chaos Mesh: it is deleted, and its controller makes another one of the same name."""
+"""The `stop` fault on Kubernetes: deletes a pod, which its controller then recreates. Chaos Mesh is not required."""
 
 from __future__ import annotations
 
@@ -25,18 +25,18 @@ from console.util.structs import replace
 
 from ..lab import KubeLab
 
-KUBELET_DELAY_S = 15.0  # a kubelet reports the end of a process seconds later
+KUBELET_DELAY_S = 15.0  # the kubelet can take seconds to report a process exit
 POLL_S = 0.3
 
 
 class PodEndUndo(InstanceUndo):
-    """The plan of the deletion of a pod."""
+    """The revert plan of a pod deletion."""
 
     grace: int  # seconds
 
 
 async def check_ended(lab: KubeLab, undo: InstanceUndo) -> str:
-    """Return a message if the process that was the target has ended. Raises NoEffectError."""
+    """Return a message if the targeted process has exited. Otherwise, raise NoEffectError."""
     pod = await lab.pods.find_pod(undo["name"])
     if pod is not None and pod.running and (pod.id, pod.started_at) == (undo["container"], undo["started_at"]):
         raise NoEffectError(f"{undo['name']} is still running")
@@ -44,7 +44,7 @@ async def check_ended(lab: KubeLab, undo: InstanceUndo) -> str:
 
 
 async def wait_until_ended(lab: KubeLab, undo: InstanceUndo, grace_s: float = 0.0) -> None:
-    """Wait until the pod's status shows the end of the process, or should have. Raises PlatformError."""
+    """Wait until the pod's status shows that the process exited, or the timeout expires. Raises PlatformError."""
     deadline = time.monotonic() + grace_s + KUBELET_DELAY_S
     while time.monotonic() < deadline:
         with contextlib.suppress(NoEffectError):
@@ -54,10 +54,10 @@ async def wait_until_ended(lab: KubeLab, undo: InstanceUndo, grace_s: float = 0.
 
 
 class PodEnd(FaultKind[KubeLab, PodEndUndo]):
-    """A pod that is deleted."""
+    """Deletes a pod gracefully."""
 
     interruptible: ClassVar[bool] = True
-    outlives_instance: ClassVar[bool] = True  # what follows is seen on the next pod
+    outlives_instance: ClassVar[bool] = True  # recovery is verified on the replacement pod
     spec = replace(
         FAULTS[FaultWord.STOP].with_mechanism(
             "graceful pod deletion; its controller recreates it",
@@ -77,7 +77,7 @@ class PodEnd(FaultKind[KubeLab, PodEndUndo]):
         return await check_ended(lab, undo)
 
     async def revert(self, lab: KubeLab, undo: PodEndUndo) -> None:
-        """Nothing is left to take back: the controller has to bring the pod."""
+        """Do nothing, because the pod's controller recreates it."""
 
     async def verify(self, lab: KubeLab, undo: PodEndUndo) -> list[Check]:
         pod = await lab.pods.find_pod(undo["name"])
