@@ -1,8 +1,9 @@
 """Collects observations from the platform, PD, the stores and the clients.
 
 Input is the live cluster: HTTP responses, platform events and client logs. Output is one stream of timestamped
-`Observation` values. A failed request is an observation too. Sources only report; `cluster` and `detect` interpret.
+`Observation` values. A failed request is also an observation. Sources only report data, which `cluster` and `detect`
+interpret.
 
 Start with `plan.py`, which selects the sources of a session. `pace.py` sets the polling intervals, and `record.py`
-handles flight records.
+reads and writes recordings.
 """

@@ -1,7 +1,7 @@
-"""The last known addresses of the servers and the load generator.
+"""Tracks the last known addresses of the servers and the load generator.
 
-A container that is disconnected from its network publishes no ports any more. Its old address is kept, because only a
-request to that address shows that the container cannot be reached.
+A container that is disconnected from its network no longer publishes ports. Its old address is kept, because probing
+that address is the only way to show that the container is unreachable.
 """
 
 from __future__ import annotations
@@ -15,28 +15,28 @@ from console.tikv.tls import NO_TLS, TlsAccess
 
 
 class ComponentAddresses:
-    """The address book of one session: written by the engine source (or from given URLs), read by the other sources.
+    """A session's address book. The platform source or the user's URLs populate it, and the other sources read it.
 
-    `changed` is set after each change.
+    The `changed` event is set after each change.
     """
 
     def __init__(self, pd: dict[str, str] | None = None, tls: TlsAccess = NO_TLS) -> None:
-        self._tls = tls  # of the ports of PD and the stores
+        self._tls = tls  # for PD and store ports
         self.pd_urls: dict[str, str] = dict(pd or {})
         self.status_urls: dict[str, str] = {}
         self._by_role = {Role.STORE: self.status_urls, Role.PD: self.pd_urls}
         self._by_role.update((role, {}) for role in PLAIN_ROLES)
-        self.own_urls: dict[str, str] = {}  # URLs at the containers' own addresses; unreachable on a remote engine
+        self.own_urls: dict[str, str] = {}  # direct container addresses; unreachable with a remote engine
         self.load: InstanceFacts | None = None
         self.instances: dict[str, InstanceFacts] = {}
         self.changed = asyncio.Event()
 
     async def list_members(self) -> dict[str, str]:
-        """Return the URLs of the PD members by name, as `PdClient` asks for them."""
+        """Return the PD member URLs by name. This is the lookup callback for `PdClient`."""
         return self.pd_urls
 
     def update(self, instances: Iterable[InstanceFacts]) -> None:
-        """Adopt the present state of the project's containers."""
+        """Update the addresses from the current instances."""
         for facts in instances:
             self.instances[facts.service] = facts
             if facts.role is Role.LOAD:
@@ -48,7 +48,7 @@ class ComponentAddresses:
         self.changed.set()
 
     def forget(self, name: str) -> None:
-        """Drop a server, which is then asked no more."""
+        """Remove a server so that it is no longer polled."""
         for urls in (*self._by_role.values(), self.own_urls):
             urls.pop(name, None)
         self.instances.pop(name, None)
@@ -60,7 +60,7 @@ class ComponentAddresses:
         self.changed.set()
 
     def find_role(self, component: str) -> Role:
-        """Return the role that a component had when its address was learnt."""
+        """Return the role that a component had when its address was added."""
         return next((role for role, known in self._by_role.items() if component in known), Role.OTHER)
 
     def list_urls(self, role: Role) -> Mapping[str, str]:

@@ -1,7 +1,7 @@
-"""The buffer between the sources and the receiver of their observations.
+"""Buffers observations between the sources and their consumer.
 
-It passes them on in groups, because processing them together costs a third of the time. Urgent ones are passed on at
-once. Each observation carries its own time, so a wait in the buffer changes no measurement.
+Observations are delivered in batches, which cuts processing time to a third. Urgent ones are delivered immediately.
+Each observation has its own timestamp, so buffering does not affect measurements.
 """
 
 from __future__ import annotations
@@ -15,19 +15,19 @@ from console.util.own_process import REST_BEAT_S, calculate_beat_delay
 
 from .supervised_source import Emit
 
-BUFFER_S = 0.03  # real seconds; the responses to all requests of one beat arrive within this time
-BEFORE_BEAT_S = 0.003  # at rest, the screen finds the observations processed when it wakes up
-MAX_GROUP = 16  # observations in one turn of the event loop, so that a key is read between two groups
-MAX_WAITING = 2000  # beyond this, a source processes the backlog itself, which slows it down
-KEY_PRIORITY_S = 0.04  # a key and its frame have the event loop for this time
-MAX_KEY_DELAY_S = 0.2  # of an observation, however many keys follow each other
+BUFFER_S = 0.03  # wall-clock seconds; covers all responses of one polling cycle
+BEFORE_BEAT_S = 0.003  # when idle, deliver just before the UI wakes up
+MAX_GROUP = 16  # per event loop iteration, so that input is handled between batches
+MAX_WAITING = 2000  # above this, sources process the backlog themselves (backpressure)
+KEY_PRIORITY_S = 0.04  # time reserved for handling a key press and rendering its frame
+MAX_KEY_DELAY_S = 0.2  # maximum delay that consecutive key presses can add
 
 
 class ObservationBuffer:
-    """A buffer that keeps the order of observations.
+    """Batches observations while preserving their order.
 
     Args:
-        is_resting: Returns whether observations may wait for the beat of a console at rest.
+        is_resting: Returns whether the console is idle, in which case delivery waits for the next idle refresh.
     """
 
     def __init__(self, emit: Emit, is_resting: Callable[[], bool] = lambda: False) -> None:
@@ -40,7 +40,7 @@ class ObservationBuffer:
         self._deferred_since = self._deferred_until = 0.0  # on the event loop's clock
 
     def add(self, obs: Observation) -> None:
-        """Add an observation."""
+        """Queue an observation. An urgent one triggers immediate delivery."""
         self._waiting.append(obs)
         if len(self._waiting) > MAX_WAITING:
             self._emit(self._waiting.popleft())
@@ -53,14 +53,14 @@ class ObservationBuffer:
             self._timer = asyncio.get_running_loop().call_later(delay_s, self._emit_group)
 
     def defer_for_key(self) -> None:
-        """Pass nothing on for a moment, because the operator has pressed a key."""
+        """Briefly pause delivery so that a key press is handled first."""
         now = asyncio.get_running_loop().time()
-        if now > self._deferred_until + KEY_PRIORITY_S:  # the observations have had their turn since the last key
+        if now > self._deferred_until + KEY_PRIORITY_S:  # delivery has resumed since the last key press
             self._deferred_since = now
         self._deferred_until = min(now + KEY_PRIORITY_S, self._deferred_since + MAX_KEY_DELAY_S)
 
     def flush(self) -> None:
-        """Pass on all waiting observations now."""
+        """Deliver all queued observations immediately."""
         self._cancel_timer()
         while self._waiting:
             self._emit(self._waiting.popleft())

@@ -1,4 +1,4 @@
-"""The session's clock: the only source of time. It runs faster than real time for a fast simulated cluster."""
+"""The session clock, which is the only source of time. It can run faster than real time for simulated clusters."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ class Clock:
     """Monotonic seconds since the session began, times `speed`."""
 
     def __init__(self, speed: float = 1.0) -> None:
-        # The clock starts on the common beat, so that its periods stay on that beat.
+        # Align the start to the shared polling period, so that periodic tasks wake up together.
         early_s = time.monotonic() % POLL_PERIOD_S
         self.speed = speed
-        self.zero = time.monotonic() - early_s  # other processes of this machine share that clock
+        self.zero = time.monotonic() - early_s  # comparable across processes on this host
         self._wall = time.time() - early_s
         self._wall_at_zero = self._wall  # unlike `started_wall`, it follows changes of the system clock
 
@@ -24,12 +24,12 @@ class Clock:
         return (time.monotonic() - self.zero) * self.speed
 
     def wall(self) -> float:
-        """Return the Unix time, for display and records."""
+        """Return the Unix time, for display and recordings."""
         return time.time()
 
     @property
     def started_wall(self) -> float:
-        """Return the Unix time when the session began."""
+        """The Unix time at which the session began."""
         return self._wall
 
     def to_session_time(self, wall: float) -> float:
@@ -45,7 +45,7 @@ class Clock:
         before_s = self.to_real_seconds(self.now())
         wall_now = self.wall()
         after_s = self.to_real_seconds(self.now())
-        # The offset moves only if these readings contradict it, as they do after the system clock was set.
+        # Adjust the offset only if these readings contradict it, as they do after a system clock change.
         self._wall_at_zero = min(max(self._wall_at_zero, wall_now - after_s), wall_now - before_s)
         return [(wall - self._wall_at_zero) * self.speed for wall in walls]
 
@@ -54,14 +54,16 @@ class Clock:
         return seconds / self.speed
 
     async def sleep_until_due(self, began: float, period_s: float, offset_s: float = 0.0) -> float:
-        """Sleep until the next turn of something done at `began`. Returns the time when that turn was due."""
+        """Sleep until the next run of a periodic task that last started at `began`, and return the due time."""
         due = self.get_next_due(began, period_s, offset_s)
         await self.sleep(due - self.now())
         return due
 
     def get_next_due(self, began: float, period_s: float, offset_s: float = 0.0) -> float:
-        """Return the next turn of something done at `began`: `offset_s` after a multiple of `period_s`, so that many
-        tasks wake together. Turns in the past are skipped."""
+        """Return the next due time of a periodic task that last started at `began`, skipping missed runs.
+
+        Due times are `offset_s` after a multiple of `period_s`, so that tasks wake up together.
+        """
         due = (round((began - offset_s) / period_s) + 1) * period_s + offset_s
         late_s = self.now() - due
         return due if late_s < 0 else due + (int(late_s / period_s) + 1) * period_s

@@ -1,6 +1,6 @@
-"""The source of crash logs: whenever the process of a server has ended, the end of its output is read.
+"""Reads the log tail of each server process that exits, and emits any crash or shutdown message.
 
-It does not know why a process ended, so it reads after an injected kill too, and finds nothing there.
+The source does not know why a process exited, so it also reads the log after an injected kill and finds nothing.
 """
 
 from __future__ import annotations
@@ -30,13 +30,13 @@ WordReader = Callable[[InstanceFacts], Awaitable[LoggedEnd | None]]
 
 
 class CrashLogSource:
-    """Stands between the source of a platform and the session, and adds the crash logs of the servers that end."""
+    """Forwards the platform source's observations to the session, and adds crash logs for servers that exit."""
 
     def __init__(self, read: WordReader, instances: Mapping[str, InstanceFacts], clock: Clock, emit: Emit) -> None:
-        """Create the reader.
+        """Initialize the source.
 
         Args:
-            instances: The present facts by component, which the platform's source keeps up to date.
+            instances: The current instances by component, which the platform source keeps up to date.
         """
         self._read = read
         self._instances = instances
@@ -50,7 +50,7 @@ class CrashLogSource:
         self._is_idle.set()
 
     def pass_on(self, obs: Observation) -> None:
-        """Emit an observation of the platform, and begin to read the output of each process that it shows ended."""
+        """Forward a platform observation, and start reading the log of each newly exited process."""
         self._emit(obs)
         if obs.kind != "containers":
             return
@@ -60,13 +60,13 @@ class CrashLogSource:
             self._tasks.start(f"{ended.id} {ended.started_at}", self._emit_crash_log(obs.src, ended))
 
     async def wait_until_read(self) -> None:
-        """Wait until the output of every process that has ended so far was read."""
+        """Wait for all pending log reads, up to `READ_DEADLINE_S`."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(READ_DEADLINE_S):
                 await self._is_idle.wait()
 
     async def close(self) -> None:
-        """Stop reading."""
+        """Cancel all pending log reads."""
         await self._tasks.close()
 
     async def _emit_crash_log(self, source: str, ended: InstanceFacts) -> None:
@@ -89,13 +89,13 @@ class CrashLogSource:
 
 
 class EndedProcesses:
-    """Tells each process of a server once, when it has ended. Its instance and its start time identify a process."""
+    """Reports each server process exit once. A process is identified by its instance ID and start time."""
 
     def __init__(self) -> None:
         self._known: dict[str, InstanceFacts] = {}  # by component
 
     def take_new(self, instances: Mapping[str, InstanceFacts]) -> list[InstanceFacts]:
-        """Return the processes that have ended since the last call, or before the first."""
+        """Return the processes that have exited since the last call, including any before the first call."""
         ended_components = []
         for name, now in instances.items():
             before = self._known.get(name)
@@ -115,10 +115,10 @@ def _is_alive(facts: InstanceFacts) -> bool:
 
 
 def build_crash_log(component: str, noticed: float, words: LoggedEnd) -> dict[str, Any]:
-    """Return the data of the observation.
+    """Build the payload of a crash log observation.
 
     Args:
-        noticed: When the end was seen, which tells it from a later one.
+        noticed: When the exit was seen, which distinguishes it from later exits.
     """
     data = {"service": component, "noticed": round(noticed, TIME_DIGITS)}
     if isinstance(words, Shutdown):

@@ -1,8 +1,8 @@
-"""Probes of a process past its published port: requests to its container's own address, and an idle connection.
+"""Probes that supplement the published port: direct requests to the container address, and an idle connection.
 
-The published port belongs to a proxy that accepts connections even if the process is gone. Through it a paused process
-looks like packet loss, and a killed one like a disconnected network. An idle connection ends within about 30 ms of a
-kill and stays silent at a disconnect, which tells the two apart.
+The published port is served by a proxy that accepts connections even if the process is gone. Through it, a paused
+process looks like packet loss, and a killed one looks like a network disconnect. An idle connection distinguishes them,
+because it closes within about 30ms of a kill but stays silent on a disconnect.
 """
 
 from __future__ import annotations
@@ -25,28 +25,27 @@ from .clock import Clock
 from .pace import FIXED_PACE, Pace, Poll
 from .supervised_source import Emit
 
-# The kernel's figures about a TCP connection of this process: the round trip of the path, and the retransmits.
-# Neither depends on the process at the other end, because its kernel answers. On a healthy bridge there are no
-# retransmits, however busy the host is (docs/facts/diagnosis.md 3.6).
+# The kernel tracks each TCP connection's round-trip time and retransmissions. Neither depends on the remote process,
+# because the remote kernel sends the ACKs. A healthy bridge has no retransmissions, even on a busy host
+# (docs/facts/diagnosis.md 3.6).
 
-# Offsets in bytes of struct tcp_info in linux/tcp.h, whose beginning never changes.
+# Byte offsets into struct tcp_info (linux/tcp.h). The layout of its leading fields is stable.
 _RESENT_OFFSET = 100
 _MIN_RTT_OFFSET = 148
 _STRUCT_BYTES = 152
 
 
 class TcpInfo(Struct, frozen=True):
-    """The kernel's figures of one connection."""
+    """The kernel's statistics for one TCP connection."""
 
-    resent: int = 0  # the segments that were retransmitted since it began
-    path_ms: float | None = None  # its shortest round trip
+    resent: int = 0  # total retransmitted segments
+    path_ms: float | None = None  # minimum round-trip time
 
 
 def read_tcp_info(sock: Any) -> TcpInfo | None:
-    """Return the present figures of a connected socket.
+    """Return the TCP statistics of a connected socket.
 
-    None on systems other than Linux, which do not provide them, and over this machine's loopback, which is not the
-    network of the process at the other end.
+    Returns None on systems other than Linux, and for loopback connections, which do not measure the remote network.
     """
     option = getattr(socket, "TCP_INFO", None)
     if sock is None or option is None:
@@ -65,19 +64,19 @@ def read_tcp_info(sock: Any) -> TcpInfo | None:
 
 DEADLINE_S = 0.5
 REOPEN_DELAY_S = 0.5
-DIRECT_OFFSET_S = 0.5  # after the request to the published port, where that is sent once a second
-MIN_TIMEOUTS = 3  # time-outs in a row after which an ended connection counts as a death
-MAX_CONNECTION_AGE_S = 3.0  # a connection is replaced after this time, so that its shortest round trip is a recent one
+DIRECT_OFFSET_S = 0.5  # offset from the once-per-second probe of the published port
+MIN_TIMEOUTS = 3  # consecutive timeouts before a closed connection counts as a failure
+MAX_CONNECTION_AGE_S = 3.0  # reconnect this often to keep the minimum round-trip time current
 Url = Callable[[], str | None]
 
 
 class DirectProbe:
-    """The probe of one process past its published port.
+    """Probes one process at its container address, and holds an idle connection to its published port.
 
     Args:
-        path: The path that is requested.
-        url: Returns its published URL as known at the moment.
-        own: Returns the URL at its own address.
+        path: The URL path to request.
+        url: Returns the current published URL.
+        own: Returns the current URL at the container address.
     """
 
     def __init__(
@@ -101,13 +100,13 @@ class DirectProbe:
         self._reached = False
         self._path_to = HeldConnection(path, tls)
         self._pace = pace
-        self.answers = False  # whether the last request to its own address was answered
+        self.answers = False  # whether the last direct request got a response
 
     async def request_directly(self) -> None:
-        """Send a request to the container's own address.
+        """Send one request to the container address.
 
-        Results are emitted only after a first response: the address can be reached only from the engine's own Linux
-        host.
+        Results are emitted only after the first response, because the address is reachable only from the Linux host
+        that runs the engine.
         """
         url = self._own()
         if url is None:
@@ -128,14 +127,14 @@ class DirectProbe:
         return self._pace.get_period(Poll.PUBLISHED_PORT if self.answers else Poll.ONLY_PORT, share=share)
 
     def get_own_address_period(self) -> float:
-        """Return the seconds until the next request to the process's own address."""
+        """Return the seconds between direct requests."""
         return self._pace.get_period(Poll.OWN_ADDRESS, share=self._pace.get_share(self._name))
 
     async def watch_idle_connection(self) -> None:
-        """Hold an idle connection for ever, and report when it ends.
+        """Hold an idle connection until canceled, and report when it closes.
 
-        A server may close an idle connection for its own reasons, so its end is reported only if no new request is
-        answered, and only until one is answered again.
+        Servers also close idle connections in normal operation, so a close is reported only if a new request fails. The
+        failure lasts until a request succeeds.
         """
         is_lost = False
         while True:
@@ -145,7 +144,7 @@ class DirectProbe:
                 continue
             try:
                 connection = await probe.open_idle(url, self._path, self._clock.to_real_seconds(DEADLINE_S), self._tls)
-            except (OSError, TimeoutError):  # a failed handshake is an OSError too
+            except (OSError, TimeoutError):  # includes TLS handshake failures
                 await self._clock.sleep(REOPEN_DELAY_S)
                 continue
             if is_lost:
@@ -167,7 +166,7 @@ class DirectProbe:
             await self._clock.sleep(REOPEN_DELAY_S)
 
     async def _repeat_request(self, url: str) -> dict[str, Any]:
-        """Return a fresh answer. A late response on a busy host is no death, so time-outs are repeated."""
+        """Send a new request, retrying timeouts because a slow response on a busy host is not a failure."""
         response: dict[str, Any] = {}
         for _ in range(MIN_TIMEOUTS):
             response = await probe.get(url, self._path, self._clock.to_real_seconds(DEADLINE_S), self._tls)
@@ -177,10 +176,10 @@ class DirectProbe:
 
 
 class HeldConnection:
-    """A kept connection to one process.
+    """A persistent connection to one process.
 
-    It is cheaper than a new one for each request, and the kernel counts its retransmits. If no response comes, a new
-    connection shows which step fails.
+    Reusing a connection is cheaper and lets the kernel count retransmissions. If a request fails, it is retried on a
+    new connection to find out which phase fails.
     """
 
     def __init__(self, path: str, tls: TlsAccess = NO_TLS) -> None:
@@ -189,11 +188,10 @@ class HeldConnection:
         self._url = ""
         self._connection: probe.Connection | None = None
         self._opened = 0.0
-        self._counted = 0  # retransmitted segments that were already reported
+        self._counted = 0  # retransmissions already reported
 
     async def send_request(self, url: str, deadline_s: float) -> dict[str, Any]:
-        """Return a response as `probe.get` does, with `resent` and `path_ms` if the system provides them
-        (`tcp_info`)."""
+        """Send a request like `probe.get`, adding `resent` and `path_ms` if TCP statistics are available."""
         began = time.perf_counter()
         if url != self._url or time.monotonic() - self._opened > MAX_CONNECTION_AGE_S:
             self._close_connection()
@@ -216,7 +214,7 @@ class HeldConnection:
         return {**response, **_format_figures(resent + more, path_ms)}
 
     def _read_tcp_figures(self) -> tuple[int, float | None]:
-        """Return the number of retransmits since the last call, and the shortest round trip of the path."""
+        """Return the retransmissions since the last call, and the minimum round-trip time."""
         info = read_tcp_info(self._connection.socket) if self._connection is not None else None
         if info is None:
             return 0, None

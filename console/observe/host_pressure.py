@@ -1,4 +1,4 @@
-"""The load of the console's own machine, because a shortage of CPU time there slows down every measurement."""
+"""Monitors CPU load on the console's host, because CPU starvation there slows every measurement."""
 
 from __future__ import annotations
 
@@ -17,18 +17,18 @@ STAT_FILE = Path("/proc/stat")
 
 
 class _CpuTicks(NamedTuple):
-    """The CPU time of this machine since its boot."""
+    """The host's cumulative CPU time since boot."""
 
     total: int
-    stolen: int  # the part that the hypervisor gave to others
+    stolen: int  # CPU steal time
 
 
 class HostSource:
-    """The source of this machine's load figures.
+    """Emits the host's CPU metrics.
 
-    `pressure`: percentage of the last ten seconds in which something waited for a CPU. `stolen`: percentage of the CPU
-    time since the last look that the hypervisor gave to others. `load`: running and waiting processes per core. Unknown
-    figures are left out, and without any figure nothing is emitted.
+    `pressure` is the percentage of the last 10s in which a task waited for a CPU. `stolen` is the CPU steal percentage
+    since the previous sample. `load` is the load average per core. Unavailable metrics are omitted, and nothing is
+    emitted if there are none.
     """
 
     def __init__(self, clock: Clock, emit: Emit) -> None:
@@ -37,7 +37,7 @@ class HostSource:
         self._ticks: _CpuTicks | None = None
 
     async def run(self) -> None:
-        """Observe until cancelled."""
+        """Sample the host until canceled."""
         await repeat_every(self._clock, HOST_PERIOD_S, self._emit_figures)
 
     async def _emit_figures(self) -> None:
@@ -55,7 +55,7 @@ class HostSource:
 
 
 def _read_pressure(path: Path) -> float | None:
-    """Return the figure in `some avg10=12.34 ...`, the kernel's pressure stall information."""
+    """Parse `some avg10=12.34 ...` from the kernel's pressure stall information."""
     try:
         return float(path.read_text(encoding="utf-8").split("avg10=", 1)[1].split(" ", 1)[0])
     except (OSError, IndexError, ValueError):
@@ -63,7 +63,7 @@ def _read_pressure(path: Path) -> float | None:
 
 
 def _read_cpu_ticks(path: Path) -> _CpuTicks | None:
-    """Return the total CPU time and the stolen part of it, from the first line of /proc/stat."""
+    """Parse the total and steal CPU time from the first line of /proc/stat."""
     try:
         times = [int(word) for word in path.read_text(encoding="utf-8").split("\n", 1)[0].split()[1:9]]
     except (OSError, ValueError):

@@ -1,4 +1,4 @@
-"""The facts about an instance, whatever platform runs it, with the addresses at which its ports can be reached."""
+"""A platform-independent description of an instance, including the addresses of its ports."""
 
 from __future__ import annotations
 
@@ -12,16 +12,16 @@ from console.model.component import Role
 from console.model.crash import EndReason
 from console.tikv.address import join_address
 
-ALLOW_LABEL = "chaos-console.allow"  # "true": faults may be injected here
-MISSING_PERMISSION = f"the container has no label {ALLOW_LABEL}=true"  # why nothing may be injected there
-ENVIRONMENT_LABEL = "chaos-console.environment"  # "production": faults are never injected here
-HELPER_LABEL = "chaos-console.injection"  # on every helper container: the injection that it belongs to
+ALLOW_LABEL = "chaos-console.allow"  # "true" allows fault injection
+MISSING_PERMISSION = f"the container has no label {ALLOW_LABEL}=true"  # refusal message
+ENVIRONMENT_LABEL = "chaos-console.environment"  # "production" blocks fault injection
+HELPER_LABEL = "chaos-console.injection"  # the injection that a helper container belongs to
 ZONE_LABEL = "chaos-console.zone"  # on the containers of a scratch lab
 CONFIG_FILES_LABEL = "com.docker.compose.project.config_files"  # paths on the machine that started the project
 
 
 class InstanceFacts(Struct, frozen=True):
-    """The state of one server or client at one moment, as its platform tells it."""
+    """A snapshot of one server or client instance, as reported by its platform."""
 
     id: str
     name: str
@@ -32,32 +32,31 @@ class InstanceFacts(Struct, frozen=True):
     state: str = "running"  # or paused, exited, restarting, created
     running: bool = True
     paused: bool = False
-    stopping: bool = False  # it shuts down; for a platform that does not tell of signals
+    stopping: bool = False  # shutting down; used by platforms that do not report signals
     exit_code: int = 0
     oom: bool = False
-    started_at: str = ""  # the platform's own text; together with `id` it identifies the process
+    started_at: str = ""  # platform-specific format; identifies the process together with `id`
     restart_count: int = 0
     restart_policy: str = ""
     pid: int = 0
     network_mode: str = ""  # "host" and "container:ID" mean that the network is shared
     labels: Mapping[str, str] = field(default_factory=dict)
-    networks: Mapping[str, Mapping[str, Any]] = field(default_factory=lambda: {"host": {}})  # none: it is cut off
+    networks: Mapping[str, Mapping[str, Any]] = field(default_factory=lambda: {"host": {}})  # empty if disconnected
     limits: Mapping[str, int] = field(default_factory=dict)
     published: Mapping[str, tuple[str, int]] = field(default_factory=dict)  # "20180/tcp" -> reachable host and port
-    own_addresses: tuple[str, ...] = ()  # the instance's own addresses, if this machine can reach them
+    own_addresses: tuple[str, ...] = ()  # direct addresses, if reachable from the console
     command: tuple[str, ...] = ()
-    host: str = ""  # the machine it runs on, where the lab has several
-    zone: str = ""  # the zone of that machine, if it says one
-    namespace: str = ""  # of a pod
-    reason: str = ""  # why it does not run, where no exit code of its program says so: `is Pending: ...`
-    unhealthy: bool = False  # its own health check fails
-    log_driver: str = ""  # where its output goes; empty if the platform does not say
+    host: str = ""  # set in multi-host labs
+    zone: str = ""  # the host's zone, if known
+    namespace: str = ""  # Kubernetes namespace
+    reason: str = ""  # why it is not running when there is no exit code, such as `is Pending: ...`
+    unhealthy: bool = False  # the platform's health check is failing
+    log_driver: str = ""  # empty if unknown
     addresses: tuple[str, ...] = ()  # every `host` or `host:port` that may refer to it, for `tikv.address`
     extra_hosts: Mapping[str, str] = field(default_factory=dict)  # name -> IP address, added to its hosts file
 
     def build_url(self, port: str, scheme: str = "http") -> str | None:
-        """Return the base URL of an instance port: the published one, else its own address; None if neither is
-        known."""
+        """Return the base URL for a port, preferring the published address to the direct one. None if unknown."""
         if port in self.published:
             host, number = self.published[port]
             return f"{scheme}://{join_address(host, number)}"
@@ -66,12 +65,12 @@ class InstanceFacts(Struct, frozen=True):
         return None
 
     def build_own_url(self, port: str, scheme: str = "http") -> str:
-        """Return the base URL of a port at the first own address. Raises IndexError if there is none."""
+        """Return the base URL for a port at the first direct address. Raises IndexError if there is none."""
         return f"{scheme}://{join_address(self.own_addresses[0], int(port.split('/')[0]))}"
 
     @property
     def started_s(self) -> float | None:
-        """Return `started_at` in Unix seconds; None if the engine gives no time."""
+        """`started_at` as Unix seconds, or None if it is not a valid time."""
         try:
             return datetime.fromisoformat(self.started_at).timestamp()
         except ValueError:
@@ -79,7 +78,7 @@ class InstanceFacts(Struct, frozen=True):
 
     @property
     def state_text(self) -> str:
-        """Return the state in words."""
+        """A readable description of the state."""
         if self.paused:
             return "paused"
         if self.running:

@@ -1,4 +1,4 @@
-"""The instances of any platform as a source: their rows, and the events between two lists."""
+"""The platform-independent instance source, which emits instance lists and derives events from their differences."""
 
 from __future__ import annotations
 
@@ -18,34 +18,34 @@ from .instance_facts import InstanceFacts
 from .pace import PERIODS, Pace, Poll
 from .supervised_source import Emit, HealthReporter, supervise
 
-MAX_ADDRESSES = 40  # of one instance in a record
+MAX_ADDRESSES = 40  # per instance in a recording
 _SHOWN_LABELS = ("com.docker.compose.service", "chaos-console.allow", "chaos-console.environment")
 
 
 class SourceSink(Struct, frozen=True):
-    """The session's side of a platform's source."""
+    """The session objects that a platform source writes to."""
 
-    directory: ComponentAddresses  # the address book that the source writes
+    directory: ComponentAddresses  # the address book to update
     clock: Clock
-    emit: Emit  # where its observations go
-    pace: Pace  # of the cluster's own ports, which tells whether all is calm
+    emit: Emit  # receives the observations
+    pace: Pace  # the shared polling rate, which slows while the cluster is healthy
 
 
 class InstanceReader(Protocol):
-    """The instances of the cluster, as a session reads them."""
+    """Read-only access to a cluster's instances. Platform calls raise PlatformError on failure."""
 
     @property
     def platform(self) -> str:
-        """Return the name of their platform."""
+        """The platform name."""
         ...
 
     @property
     def address(self) -> str:
-        """Return the address by which another process finds them."""
+        """The cluster address, which another process can use to open the same cluster."""
         ...
 
     async def describe_instance(self, instance: str) -> tuple[InstanceFacts, Mapping[str, Any]]:
-        """Return an instance's facts, and the platform's whole description. Raises PlatformError, as all these do."""
+        """Return an instance's facts and the platform's full description of it."""
         ...
 
     async def read_log_tail(self, instance: str, lines: int) -> str:
@@ -53,7 +53,7 @@ class InstanceReader(Protocol):
         ...
 
     async def read_crash_log(self, ended: InstanceFacts) -> LoggedEnd | None:
-        """Return the crash or the shutdown that the output of a process shows; None if it shows neither."""
+        """Return the crash or shutdown message in an exited process's log, or None if there is neither."""
         ...
 
     def follow_log(self, instance: str, tail: int) -> AsyncIterator[str]:
@@ -61,12 +61,12 @@ class InstanceReader(Protocol):
         ...
 
     async def observe(self, sink: SourceSink) -> None:
-        """Emit the states, events and statistics of the instances and write down their addresses, until cancelled."""
+        """Emit instance states, events and statistics, and update the address book, until canceled."""
         ...
 
 
 def build_row(f: InstanceFacts) -> dict[str, Any]:
-    """Return one instance as a flight record holds it."""
+    """Convert an instance to its recording format."""
     row: dict[str, Any] = {
         "name": f.name,
         "state": f.state,
@@ -93,7 +93,7 @@ def build_row(f: InstanceFacts) -> dict[str, Any]:
 
 
 class ListPublisher:
-    """Emits lists of instances, with the events that lie between each and the one before."""
+    """Emits instance lists, along with the events implied by the changes between them."""
 
     def __init__(self, source: str, sink: SourceSink, period_s: float) -> None:
         self.health = HealthReporter(source, sink.emit, sink.clock, period_s)
@@ -103,9 +103,9 @@ class ListPublisher:
         self._notes: list[str] = []
 
     def publish(self, instances: Sequence[InstanceFacts]) -> None:
-        """Pass on the present instances."""
+        """Emit the current instances, preceded by events for any changes."""
         self._sink.directory.update(instances)
-        self.health.report_ok()  # before the observation: whoever acts on that checks first whether monitoring works
+        self.health.report_ok()  # first, because consumers of the observation check source health
         if self.last:
             for event in list_events(self.last, instances):
                 self._emit("event", event)
@@ -114,17 +114,17 @@ class ListPublisher:
         self._emit("containers", [build_row(c) for c in instances])
 
     def forget(self, name: str) -> None:
-        """Make the session forget all that it knows of a server or of a source."""
+        """Tell the session to discard all state about a server or source."""
         self._sink.directory.forget(name)
         self._emit(FORGOTTEN_KIND, name)
 
     def remove(self, name: str) -> None:
-        """Forget a server that has left the cluster. Its absence from the next list is then no end of a process."""
+        """Forget a server that has left the cluster, so that its absence is not reported as an exit."""
         self.last = [c for c in self.last if c.service != name]
         self.forget(name)
 
     def publish_notes(self, notes: list[str]) -> None:
-        """Pass on the platform's notes, if they have changed."""
+        """Emit the platform's notes if they have changed."""
         if notes != self._notes:
             self._notes = notes
             self._emit(NOTES_KIND, notes)
@@ -134,7 +134,7 @@ class ListPublisher:
 
 
 def list_events(before: Sequence[InstanceFacts], now: Sequence[InstanceFacts]) -> list[dict[str, Any]]:
-    """Return the events that lead from one list to the next. Its id and its start time tell a process from another."""
+    """Return the events that explain the changes between two lists. ID and start time identify a process."""
     was = {(c.id, c.started_at): c for c in before if c.running}
     runs = {(c.id, c.started_at): c for c in now if c.running}
     exit_codes = {c.id: c.exit_code for c in now if not c.reason}
@@ -157,7 +157,7 @@ def list_events(before: Sequence[InstanceFacts], now: Sequence[InstanceFacts]) -
 
 
 async def poll_instances(list_instances: Callable[[], Awaitable[list[InstanceFacts]]], sink: SourceSink) -> None:
-    """Observe a platform that tells of no change by itself, until cancelled."""
+    """Poll a platform that has no event stream, until canceled."""
     period_s = PERIODS[Poll.INSTANCES].full
     publisher = ListPublisher(PLATFORM, sink, period_s)
 

@@ -1,9 +1,8 @@
-"""The pace of requests: how often each poll is sent, and how many processes share the console's time.
+"""Controls polling intervals and schedules probe requests.
 
-`PERIODS` has a line for each poll, by poll rate. A few processes are asked as it says. Beyond that the total number of
-requests per second stays the same, so that a large cluster costs the console little more than a small one. A process
-that does not answer well is asked as if it were alone; if there are many of them, the console itself may be short of
-time, so they share the limit too.
+`PERIODS` defines each poll's interval at each poll rate, and applies as is to small clusters. In larger clusters, the
+total request rate is held constant, so the console's overhead barely grows. Unhealthy processes are polled at the full
+rate, but they also share a limit if there are many, because the console itself may be overloaded.
 """
 
 from __future__ import annotations
@@ -23,36 +22,36 @@ from console.util.own_process import BEAT_S
 
 from .clock import Clock
 
-# A queue for requests that are due together, which are sent one after the other.
-# Simultaneous answers delay each other, and a separate wake-up for each request would cost more than the request.
+# Requests that are due at the same time are queued and sent one at a time. Simultaneous responses delay each other, and
+# a separate timer for each request would cost more than the request.
 
-MAX_WAIT_S = 0.01  # after this time the next request is sent, even if the last one is not answered
-MAX_DELAY_S = 0.125  # of a request, however many unanswered ones are before it
-TIMER_STEP_S = 0.002  # uvloop counts in milliseconds: a timer for less would be set again and again without a pause
+MAX_WAIT_S = 0.01  # send the next request after this long, even without a response
+MAX_DELAY_S = 0.125  # maximum queueing delay of a request
+TIMER_STEP_S = 0.002  # uvloop timers have 1ms resolution, so shorter ones would busy-loop
 Turn = int
 
 
 class _Caller(NamedTuple):
-    """A caller that waits for its turn. Callers are ordered by when they are due, and then by their arrival."""
+    """A queued caller. Callers sort by due time, then by arrival."""
 
     due: float
     turn: Turn
-    called: asyncio.Future[bool]  # True for its own turn, False if everybody is woken
+    called: asyncio.Future[bool]  # True when its turn starts, False after `wake_all`
 
 
 class RequestQueue:
-    """The waiting callers. One request is in progress at a time, or more if answers take longer than `MAX_WAIT_S`."""
+    """Serializes requests. They overlap only if a response takes longer than `MAX_WAIT_S`."""
 
     def __init__(self) -> None:
         self._waiting: list[_Caller] = []  # a heap
         self._numbers = count(1)
-        self._asking: Turn = 0  # the turn in progress that others wait for; 0: none
+        self._asking: Turn = 0  # the turn in progress, or 0
         self._timer: asyncio.TimerHandle | None = None
 
     async def wait_for_turn(self, due: float) -> Turn | None:
-        """Wait until `due`, a time of the event loop, and until no other request is in progress.
+        """Wait until event loop time `due`, and until no other request is in progress.
 
-        Returns a turn, which the caller must end with `end_turn`, or None if everybody was woken.
+        Returns a turn that the caller must pass to `end_turn`, or None if `wake_all` was called.
         """
         number = next(self._numbers)
         turn: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
@@ -79,7 +78,7 @@ class RequestQueue:
                 caller.called.set_result(False)
 
     def _wake_next(self) -> None:
-        """Wake the caller that is due longest, or set a timer for the next one."""
+        """Wake the most overdue caller, or set a timer for the next one."""
         loop = asyncio.get_running_loop()
         self._asking = 0
         if self._timer is not None:
@@ -99,40 +98,40 @@ class RequestQueue:
         called.set_result(True)
 
 
-FULL_PACE_PROCESSES = 24  # so many processes at most are each asked as `PERIODS` says
+FULL_PACE_PROCESSES = 24  # up to this many processes are polled at the `PERIODS` intervals
 SLOW_ANSWER_MS = 50.0  # a response from the same host or network takes a few milliseconds
-MIN_SLOWDOWN = 3.0  # a slow answer takes so many times the usual time of its process
-BASELINE_ANSWERS = 40  # the usual time is averaged over so many answers
-QUEUED_ANSWER_S = 0.25  # answers that waited for a page of metrics arrive within this time after it
-CALM_AFTER_ANSWERS = 100  # expected answers in a row, from all processes together, after which there is no news
+MIN_SLOWDOWN = 3.0  # a slow response takes this multiple of the process's baseline
+BASELINE_ANSWERS = 40  # number of responses in the moving average
+QUEUED_ANSWER_S = 0.25  # responses queued behind a metrics scrape arrive within this time
+CALM_AFTER_ANSWERS = 100  # consecutive unchanged responses, across all processes, before slowing down
 
-# Answers of each process before the first calm, twelve seconds of them: a slow one is known only beside usual ones.
+# Responses per process, about 12s worth, needed to learn a baseline before polling can slow down.
 LEARNING_ANSWERS = 120
 
 
 class PollRate(Enum):
-    """How much there is to see. The first missing or slow answer brings back `FULL` for every poll."""
+    """The polling level. Any failed or slow response immediately restores `FULL` for all polls."""
 
-    FULL = auto()  # something happens, or happened a moment ago
-    STEADY = auto()  # a process does not answer well, and that is no news any more
-    CALM = auto()  # all processes have answered well for a while
-    IDLE = auto()  # all is calm, and the operator is idle
+    FULL = auto()  # something changed recently
+    STEADY = auto()  # a process is unhealthy, but nothing is changing
+    CALM = auto()  # all processes have been healthy for a while
+    IDLE = auto()  # healthy, and the user is idle
 
 
 class Poll(Enum):
-    """The requests that are repeated."""
+    """The types of periodic requests."""
 
-    PUBLISHED_PORT = auto()  # of a process that answers at its own address too: while all is calm, the two alternate
-    ONLY_PORT = auto()  # the published port of a process that cannot be reached at its own address
+    PUBLISHED_PORT = auto()  # for a process that is also probed directly; when calm, the two alternate
+    ONLY_PORT = auto()  # the published port of a process that cannot be probed directly
     OWN_ADDRESS = auto()
     STORE_METRICS = auto()
-    SQL_METRICS = auto()  # of a TiDB server while any has clients, often enough to time an outage
-    PD_MEMBER = auto()  # what a PD member knows by itself: its leader and its etcd
-    PD_STORES = auto()  # stores, members and their health; in polls, as the settings define them
-    PD_DETAILS = auto()  # region checks, operators and configuration; in polls
+    SQL_METRICS = auto()  # while any TiDB server has clients; frequent enough to time an outage
+    PD_MEMBER = auto()  # a PD member's local view of the leader and etcd
+    PD_STORES = auto()  # stores, members and health; in multiples of the configured poll interval
+    PD_DETAILS = auto()  # region checks, operators and config; in multiples of the poll interval
     INSTANCES = auto()
     STATISTICS = auto()
-    TICK = auto()  # to the console itself: how late its event loop is
+    TICK = auto()  # measures the console's event loop lag
 
 
 class Periods(NamedTuple):
@@ -160,12 +159,15 @@ PERIODS: dict[Poll, Periods] = {
 
 
 class Pace:
-    """The pace that a group of processes shares.
+    """Adapts the polling rate for a group of processes.
+
+    Probes run through `repeat` and pass each result to `note_response`. Polling slows while nothing changes, and
+    returns to the full rate on the first failed or slow response.
 
     Args:
-        number: Returns how many they are at the moment.
-        is_crowded: Returns whether the cluster is so large that each list of its stores delays other answers. Only a
-            missing answer is news then.
+        number: Returns the current number of processes.
+        is_crowded: Returns whether the cluster is so large that listing stores delays other responses. Slow responses
+            are then ignored.
     """
 
     def __init__(self, number: Callable[[], int], is_crowded: Callable[[], bool] = lambda: False) -> None:
@@ -173,10 +175,10 @@ class Pace:
         self._is_crowded = is_crowded
         self._unhealthy: set[str] = set()
         self._answers = 0
-        self._expected = 0  # answers in a row that were as good or as bad as before
+        self._expected = 0  # consecutive responses with no change in health
         self._baseline_ms: dict[
             str, tuple[float, int]
-        ] = {}  # moving average of each process's responses, and their number
+        ] = {}  # by process: (moving average of the response time, sample count)
         self._turns = RequestQueue()
         self._operator_idle = False
         self.last_statement_at = -math.inf  # session time at which any TiDB server last showed a client's statement
@@ -185,8 +187,9 @@ class Pace:
     async def repeat(
         self, clock: Clock, period_s: Callable[[], float], once: Callable[[], Awaitable[None]], offset_s: float = 0.0
     ) -> None:
-        """Call `once` for ever, as `supervised_source.repeat_every` does, but never at the same moment as others:
-        simultaneous answers delay each other.
+        """Call `once` periodically, like `supervised_source.repeat_every`, but queued behind other callers.
+
+        Queueing keeps simultaneous responses from delaying each other.
         """
         turn = None
         while True:
@@ -204,7 +207,7 @@ class Pace:
                 )
 
     def note_response(self, name: str, response: Mapping[str, Any]) -> None:
-        """Record the last response of a process, in the form of the flight record."""
+        """Record a process's latest response, given in recording format."""
         self._answers += 1
         is_well = response.get("status") == 200
         was_well = name not in self._unhealthy
@@ -219,9 +222,9 @@ class Pace:
 
     @contextmanager
     def expect_delay(self, name: str) -> Iterator[None]:
-        """Take slow answers of a process for no news while the console keeps it busy; missing ones still are.
+        """Ignore slow responses from a process while the console is keeping it busy. Failures still count.
 
-        TiKV's status port has one thread, which needs 100 ms and more for the page of metrics.
+        TiKV's status port is single-threaded, and a metrics scrape takes 100ms or more.
         """
         self._delayed_until[name] = math.inf
         try:
@@ -230,34 +233,34 @@ class Pace:
             self._delayed_until[name] = time.monotonic() + QUEUED_ANSWER_S
 
     def _is_slow(self, name: str, rtt_ms: float) -> bool:
-        """Return whether a response is slow, also for its process: on a busy machine all are slow."""
+        """Return whether a response is slow both in absolute terms and relative to the process's baseline."""
         if self._is_crowded() or time.monotonic() < self._delayed_until.get(name, 0.0):
             return False
         baseline, count = self._baseline_ms.get(name, (rtt_ms, 0))
-        count = min(count + 1, BASELINE_ANSWERS)  # a plain average at first, as the first response of all is a slow one
+        count = min(count + 1, BASELINE_ANSWERS)  # start with a plain average, because the first response is slow
         self._baseline_ms[name] = baseline + (rtt_ms - baseline) / count, count
         return rtt_ms >= max(SLOW_ANSWER_MS, MIN_SLOWDOWN * baseline)
 
     def resume_full_pace(self) -> None:
-        """Return to the full pace for a while, and wake everybody who waits for a turn: something has happened."""
+        """Return to the full polling rate and wake all queued callers."""
         if self.poll_rate is not PollRate.FULL:
             self._turns.wake_all()
         self._expected = 0
 
     def set_operator_idle(self, idle: bool) -> None:
-        """Set whether the operator is idle. When that ends, everybody who waits longer because of it is woken."""
+        """Set whether the user is idle. When the user returns, wake the callers that were on idle intervals."""
         if self.poll_rate is PollRate.IDLE and not idle:
             self._turns.wake_all()
         self._operator_idle = idle
 
     @property
     def unhealthy(self) -> Collection[str]:
-        """The processes whose last response was bad or missing."""
+        """The processes whose last request failed."""
         return self._unhealthy
 
     @property
     def poll_rate(self) -> PollRate:
-        """The present poll rate."""
+        """The current poll rate."""
         is_learning = self._answers < LEARNING_ANSWERS * min(self._number(), FULL_PACE_PROCESSES)
         if is_learning or self._expected < CALM_AFTER_ANSWERS:
             return PollRate.FULL
@@ -266,12 +269,11 @@ class Pace:
         return PollRate.IDLE if self._operator_idle else PollRate.CALM
 
     def get_period(self, poll: Poll, *, share: float = 1.0, unit_s: float = 1.0) -> float:
-        """Return the seconds between two requests.
+        """Return the current interval for a poll, in seconds.
 
         Args:
-            share: See `get_share`; where the process of a poll shares with others, the period is never shorter than
-                that.
-            unit_s: Of a poll whose periods are in polls.
+            share: The factor from `get_share`. The result is at least the full-rate interval times this factor.
+            unit_s: The poll interval, for polls whose periods are multiples of it.
         """
         periods = PERIODS[poll]
         full_s = periods.full * unit_s * share
@@ -279,23 +281,23 @@ class Pace:
         return max(full_s, unit_s * chosen_period.get(self.poll_rate, 0.0))
 
     def get_share(self, name: str = "") -> float:
-        """Return by which factor the requests to a process come later, because many processes share the limit."""
+        """Return the factor by which a process's interval is stretched to stay within the shared rate limit."""
         sharing_count = len(self._unhealthy) if name in self._unhealthy else self._number()
         return max(1.0, sharing_count / FULL_PACE_PROCESSES)
 
     def choose_first_delay(self, poll: Poll) -> float:
-        """Return a random delay for a process's first request, so that many new processes are not asked at once."""
+        """Return a random delay for a process's first request, to spread out the load from many new processes."""
         spread_s = PERIODS[poll].full * (self.get_share() - 1.0)
-        return random.uniform(0, spread_s) // BEAT_S * BEAT_S  # a multiple of the beat, so that they wake together
+        return random.uniform(0, spread_s) // BEAT_S * BEAT_S  # align to `BEAT_S` so that tasks wake up together
 
 
 class _FixedPace(Pace):
-    """The pace of a process that shares with nobody and is always asked at the full pace."""
+    """A pace for a single process that is always polled at the full rate."""
 
     async def repeat(
         self, clock: Clock, period_s: Callable[[], float], once: Callable[[], Awaitable[None]], offset_s: float = 0.0
     ) -> None:
-        """Call `once` for ever, without waiting for any other caller."""
+        """Call `once` periodically, without queueing behind other callers."""
         await Pace(self._number).repeat(clock, period_s, once, offset_s)
 
     def note_response(self, name: str, response: Mapping[str, Any]) -> None:

@@ -1,4 +1,4 @@
-"""The PD members as sources, over HTTP; each member is asked independently and at its own pace."""
+"""Polls each PD member independently over HTTP."""
 
 from __future__ import annotations
 
@@ -46,8 +46,8 @@ from .supervised_source import Emit, HealthReporter, supervise
 from .tls_check import TlsCheck
 
 PING_DEADLINE_S = 0.5
-HEALTH_DEADLINE_S = 5.0  # a member asks all others first, and waits three seconds for a silent one
-# PD writes out a whole list for its count; after a list of this length the next requests of its kind are left out.
+HEALTH_DEADLINE_S = 5.0  # a member first queries all others, and waits 3s for an unresponsive one
+# PD serializes the whole list even for a count, so a list this long is requested less often.
 LONG_LIST_ITEMS = 10_000
 LONG_LIST_FACTOR = 12
 REGION_CHECKS = ("miss-peer", "down-peer", "pending-peer", "offline-peer", "extra-peer")
@@ -55,15 +55,15 @@ Reduce = Callable[[Any], Any]
 
 
 class PdPoll(Struct, frozen=True):
-    """One request that PD is asked again and again."""
+    """The definition of one periodic PD request."""
 
-    kind: str  # of the observation
-    path: str  # below the member's URL
-    reduce: Reduce  # cuts the response down to what a flight record holds
+    kind: str  # observation kind
+    path: str  # relative to the member's URL
+    reduce: Reduce  # reduces the response to the fields that are recorded
     headers: Mapping[str, str] | None = None
     post: Any = None
     counted: bool = False  # only the number of listed items is needed
-    absent: Any = None  # the response to assume if PD has no such page
+    absent: Any = None  # the body to assume on a 404
     deadline_s: float = DEADLINE_S
 
 
@@ -72,10 +72,10 @@ LOCAL_POLLS = (
     PdPoll("etcd", "/v3/maintenance/status", reduce_etcd, post={}),
 )
 STORE_POLLS = (PdPoll("stores", f"{PD_API}/stores", reduce_stores),)
-# Only the stores that are leaving: a short answer, which shows as well whether a member reaches the leader.
+# Lists only leaving stores. The response is small, but still shows whether the member can reach the leader.
 SHORT_STORE_POLLS = (PdPoll("stores", f"{PD_API}/stores?state=1", reduce_stores),)
 LISTED_STORES_PER_S = 250
-IDLE_LIST_FACTOR = 5  # times as long between two lists of more stores than that, while the poll rate is idle
+IDLE_LIST_FACTOR = 5  # extra slowdown for listing a large cluster's stores while idle
 MEMBERS_POLL = PdPoll("members", f"{PD_API}/members", reduce_members)
 VIEW_POLLS = (
     MEMBERS_POLL,
@@ -111,14 +111,14 @@ SQL_POLL = PdPoll(SQL_SERVERS_KIND, "/v3/kv/range", reduce_sql_servers, post=bui
 
 
 class StoreListTurn:
-    """Lets one member at a time list all stores where they are many: every member gives the leader's response."""
+    """Rate-limits full store lists in large clusters, because every member returns the same list from the leader."""
 
     def __init__(self, count_stores: Callable[[], int]) -> None:
         self._count_stores = count_stores
         self._listed_at = -math.inf
 
     def take_turn(self, now: float, *, has_answered: bool, is_idle: bool = False) -> bool:
-        """Return whether a member may list all stores now. One that failed the last time leaves that to the others."""
+        """Return whether a member may list all stores now. A member whose last request failed is skipped."""
         stores = self._count_stores()
         if stores <= LISTED_STORES_PER_S:
             return True
@@ -130,9 +130,9 @@ class StoreListTurn:
 
 
 class PdMemberProbe:
-    """All requests to one member.
+    """Runs all polls for one PD member.
 
-    Answers served by the leader are read every `poll_s`, the member's own ones more often.
+    Endpoints served by the leader are polled every `poll_s`, and the member's local endpoints more often.
     """
 
     def __init__(
@@ -158,7 +158,7 @@ class PdMemberProbe:
         self._poll_s = poll_s
         self._lead = lead
         self._refused = False  # whether the published port refused the last connection
-        self._skips_left: dict[str, int] = {}  # by kind: how many more times the request is left out
+        self._skips_left: dict[str, int] = {}  # remaining polls to skip, by kind
         self._health = HealthReporter(name, emit, clock, poll_s)
         self._denied = DeniedPaths(HealthReporter(f"{name} access", emit, clock, poll_s))
         self._reach = DirectProbe(
@@ -170,7 +170,7 @@ class PdMemberProbe:
         self._pace = pace
 
     async def run(self) -> None:
-        """Send all requests to this member, each at its own pace, until cancelled."""
+        """Run each poll at its own interval until canceled."""
         async with asyncio.TaskGroup() as group:
             for period, once, offset in (
                 (self._reach.get_port_period, self._ping_member, 0.0),
@@ -202,8 +202,7 @@ class PdMemberProbe:
         self._send("ping", await self._tls.explain(url, response))
 
     def _choose_url(self) -> str | None:
-        """Return the URL to ask: the published port, or the member's own address if the engine that holds the port is
-        away."""
+        """Return the published URL, or the direct URL if the engine that serves the published port is down."""
         return self._own() if self._refused and self._reach.answers else self._url()
 
     async def _request_local(self) -> None:
@@ -222,7 +221,7 @@ class PdMemberProbe:
         await self._request_all(VIEW_POLLS)
 
     async def _request_slow(self) -> None:
-        """Send the polls that only the leader gets. Every member gets them while no leader is known."""
+        """Send the leader-only polls. While no leader is known, they go to every member."""
         for poll in (ELECTION_POLL, *SLOW_POLLS):
             if self._lead() not in (None, self.name):
                 return
@@ -285,7 +284,7 @@ class PdMemberProbe:
 
 
 def reduce_response(poll: PdPoll, response: PdResponse) -> dict[str, Any]:
-    """Return a response as a flight record holds it."""
+    """Convert a response to its recording format."""
     if response.error:
         return {
             "error": response.error,

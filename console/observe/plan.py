@@ -1,4 +1,4 @@
-"""All sources of one session: they are started, supervised and stopped here, and new members and stores are added."""
+"""Starts, supervises and stops a session's observation sources, and adds probes for new servers."""
 
 from __future__ import annotations
 
@@ -35,24 +35,27 @@ from .ycsb import YcsbSource
 LOG = logging.getLogger(__name__)
 STATUS_DEADLINE_S = 1.0
 STATUS_SEARCH_PERIOD_S = 10.0
-SQL_LIST_PERIOD_S = 10.0  # a lease lasts 45 s
+SQL_LIST_PERIOD_S = 10.0  # a TiDB server's lease lasts 45s
 
 
 class Plan(Struct, frozen=True):
-    """The plan of what a session observes."""
+    """The configuration of what a session observes."""
 
-    instances: InstanceReader | None = None  # without them only PD is asked
-    pd: dict[str, str] = field(default_factory=dict)  # the URLs of its members by name, where no platform lists them
-    poll_s: float = 2.0  # between two reads of the responses that PD's leader serves
+    instances: InstanceReader | None = None  # None if there is no platform
+    pd: dict[str, str] = field(default_factory=dict)  # member URLs by name, if no platform lists them
+    poll_s: float = 2.0  # interval for endpoints that the PD leader serves
     tls: TlsAccess = NO_TLS
 
 
 class Sources:
-    """The running sources of a session.
+    """Runs all observation sources of a session.
+
+    Call `start` to begin and `close` to stop. Observations are delivered to `emit` through an `ObservationBuffer`.
+    Probes start and stop automatically as servers enter and leave `directory`.
 
     Args:
-        leader: Returns the known leader of PD, so that cluster-wide requests are sent only once.
-        status_addresses: Returns the addresses of a role's status ports by name, as PD lists them.
+        leader: Returns the known PD leader, so that cluster-wide requests are sent only once.
+        status_addresses: Returns a role's status addresses by name, as listed by PD.
         suspects: Returns the components that have a finding.
     """
 
@@ -86,30 +89,30 @@ class Sources:
         )
         self._region_watchers = 0
         self._is_eventful = False
-        self._listed_placement: int | None = None  # as it was when the regions were last asked for
-        self._probed: set[str] = set()  # the names of the probes' tasks
+        self._listed_placement: int | None = None  # placement hash at the last region fetch
+        self._probed: set[str] = set()  # probe task names
         self._crash_log: CrashLogSource | None = None
 
     @property
     def asks_in_round(self) -> bool:
-        """Whether the stores are so many that minutes may pass until one is asked."""
+        """Whether there are so many stores that they are probed round-robin, possibly minutes apart."""
         return self._is_proxied and len(self.directory.status_urls) > MAX_SINGLY_PROBED
 
     def _is_resting(self) -> bool:
         return self._pace.poll_rate is PollRate.IDLE
 
     def is_probed(self, component: str) -> bool:
-        """Return whether a store's own port is probed within seconds."""
+        """Return whether a store's status port is probed at least every few seconds."""
         return component in self.directory.status_urls and not self.asks_in_round
 
     def start_load_log(self) -> None:
-        """Begin to read the output of the cluster's load generator."""
+        """Start following the load generator's log."""
         if self._plan.instances is not None:
             load = YcsbSource(self._plan.instances, lambda: self.directory.load, self._clock, self._emit)
             self._tasks.start("ycsb", load.run())
 
     def start(self) -> None:
-        """Begin to observe the platform and the servers."""
+        """Start observing the platform and the servers."""
         self._tasks.start("tick", self._emit_ticks())
         self._tasks.start("host", HostSource(self._clock, self._emit).run())
         self._tasks.start("join", self._start_probes())
@@ -126,28 +129,28 @@ class Sources:
         self.directory.changed.set()
 
     def set_operator_idle(self, idle: bool) -> None:
-        """Set whether the operator is idle: then a calm cluster is asked less often."""
+        """Set whether the user is idle, in which case a healthy cluster is polled less often."""
         self._pace.set_operator_idle(idle)
 
     def defer_for_key(self) -> None:
-        """Let a key of the operator go before the observations."""
+        """Briefly defer observations so that a key press is handled first."""
         self._buffer.defer_for_key()
 
     async def wait_for_crash_log(self) -> None:
-        """Wait until it is known of every server that has ended whether it left a crash log."""
+        """Wait until the logs of all exited servers have been checked for crashes."""
         if self._crash_log is not None:
             await self._crash_log.wait_until_read()
 
     def watch_regions(self, is_watching: bool) -> None:
-        """Count one watcher of the regions more, or one less; PD is asked for them while there is any."""
+        """Add or remove a region watcher. Regions are polled while there is at least one."""
         self._region_watchers += 1 if is_watching else -1
         if self._region_watchers:
             self._start_listing()
 
     def follow_regions(self, cluster: Cluster, *, is_eventful: bool) -> None:
-        """Ask for the regions while something happens, and in a small cluster whenever they have moved.
+        """Poll regions during incidents, and in a small cluster whenever they move.
 
-        So the map and the record have them before, during and after an incident, and a calm cluster is not asked.
+        This gives the map and the recording region data around each incident without polling a quiet cluster.
         """
         self._is_eventful = is_eventful
         is_small = 0 < (cluster.regions.total or 0) <= SHORT_LIST_REGIONS
@@ -156,7 +159,7 @@ class Sources:
             self._listed_placement = placement
 
     def _start_listing(self) -> bool:
-        """Begin to list the regions, and return whether that was not under way yet."""
+        """Start polling regions. Return False if polling was already running."""
         if "regions" in self._tasks:
             return False
         self._tasks.start("regions", self._list_regions())
@@ -169,7 +172,7 @@ class Sources:
                 return
 
     async def close(self) -> None:
-        """Stop all sources, and wait until they have ended."""
+        """Stop all sources and wait for them to finish."""
         await self._tasks.close()
         if self._crash_log is not None:
             await self._crash_log.close()
@@ -177,7 +180,7 @@ class Sources:
         await self.pd.close()
 
     async def _emit_ticks(self) -> None:
-        """Emit how late the event loop is, which tells how reliable all other measured times are."""
+        """Emit the event loop lag, which indicates how reliable the other timings are."""
         was_resting = False
         while True:
             if self._is_resting() != was_resting:
@@ -222,7 +225,7 @@ class Sources:
             urls = self.directory.status_urls
             build = partial(self._build_probe, Role.STORE, health)
             self._tasks.start("round", StoreRound(urls, build, self._suspects, self._clock, self._pace).run())
-            for name in list(urls):  # of a cluster that has grown
+            for name in list(urls):  # the cluster has outgrown per-store probes
                 await self._tasks.stop(f"store/{name}")
 
     def _build_probe(self, role: Role, health: HealthReporter, name: str) -> ServerProbe:
@@ -240,12 +243,12 @@ class Sources:
         )
 
     def _emit_unless_forgotten(self, role: Role, name: str, obs: Observation) -> None:
-        """A late response would bring a server back that the session has just forgotten."""
+        """Drop late responses from a removed server, which would otherwise add it back."""
         if name in self.directory.list_urls(role):
             self._emit(obs)
 
     async def _list_sql_servers(self) -> None:
-        """Without a platform, ask PD's etcd for the TiDBs. A cluster without any adds nothing to the record."""
+        """Without a platform, list the TiDB servers from PD's etcd. Nothing is emitted if there are none."""
         has_listed = False
         while True:
             response = await self.pd.request_any("POST", SQL_POLL.path, SQL_POLL.post, api="")
@@ -255,9 +258,9 @@ class Sources:
             await self._clock.sleep(SQL_LIST_PERIOD_S)
 
     async def _find_status_ports(self, role: Role) -> None:
-        """Without a platform, look for the status ports at the addresses that PD lists.
+        """Without a platform, discover status ports at the addresses that PD lists.
 
-        One that does not answer is not probed: the address may belong to a network that this machine cannot reach.
+        A port is probed only after it has responded, because its network may be unreachable from the console.
         """
         while True:
             for name, address in self._status_addresses(role).items():

@@ -1,4 +1,4 @@
-"""A short HTTP request that reports in which phase it failed: refused, no connection, no response, or closed."""
+"""A minimal HTTP probe that reports how a request failed: refused, connect timeout, no response, or closed."""
 
 from __future__ import annotations
 
@@ -19,8 +19,8 @@ from console.boundary.http_transport import EagerTransport
 from console.tikv.tls import NO_TLS, PLAIN_TO_TLS, SPEAKS_TLS, TLS_ADVICE, TLS_ALERT, TlsAccess, is_name_mismatch
 
 BAD_ANSWER = "BadAnswer"
-BAD_TLS = "BadTls"  # the handshake failed, because one side does not accept the other's certificate
-MAX_BODY_BYTES = 64_000  # the connection is not used again after a longer body
+BAD_TLS = "BadTls"  # the handshake failed because one side rejected the other's certificate
+MAX_BODY_BYTES = 64_000  # the connection is not reused after a larger body
 _UNREACHABLE_ERRORS = (errno.EHOSTUNREACH, errno.ENETUNREACH, errno.ENETDOWN)
 
 
@@ -32,14 +32,12 @@ def parse_address(url: str) -> tuple[str, int]:
 
 
 async def get(url: str, path: str, deadline_s: float, tls: TlsAccess = NO_TLS) -> dict[str, Any]:
-    """Send `GET path` on a new connection.
+    """Send `GET path` on a new connection, without reading the body.
 
-    Returns a response as in a flight record, with `rtt_ms`, without reading the body.
-
-    Never raises for network errors.
+    Returns the result in recording format, including `rtt_ms`. Never raises on network errors.
 
     Args:
-        deadline_s: Real seconds for connecting and the first byte together.
+        deadline_s: The wall-clock timeout for connecting and receiving the first byte.
     """
     connection = Connection(tls)
     try:
@@ -49,16 +47,16 @@ async def get(url: str, path: str, deadline_s: float, tls: TlsAccess = NO_TLS) -
 
 
 class Connection:
-    """One connection to one process."""
+    """A lazily opened HTTP probe connection to one process."""
 
     def __init__(self, tls: TlsAccess = NO_TLS, *, held: bool = False) -> None:
         self._tls = tls
-        self._held = held  # it is used for more than one request
+        self._held = held  # keep the connection open between requests
         self._http: HttpConnection | None = None
 
     @property
     def socket(self) -> Any:
-        """Return the socket, for the kernel's figures about it; None before the connection is open."""
+        """The underlying socket, for reading TCP statistics. None until the connection is open."""
         return None if self._http is None else self._http.transport.get_extra_info("socket")
 
     def close(self) -> None:
@@ -105,7 +103,7 @@ class Connection:
 
 
 def _describe_failure(error: Exception, connection: HttpConnection | None, url: str) -> dict[str, Any]:
-    """Return the error as a flight record names it."""
+    """Convert an exception to an error result in recording format."""
     first_bytes = b"" if connection is None else connection.response.first_bytes
     if first_bytes.startswith(TLS_ALERT):
         return {"error": SPEAKS_TLS, "msg": TLS_ADVICE}
@@ -113,7 +111,7 @@ def _describe_failure(error: Exception, connection: HttpConnection | None, url: 
         return _describe_os_error(error, _is_connected(connection), url)
     if isinstance(error, DisconnectedError) and not first_bytes:
         return {"error": "RemoteProtocolError", "msg": str(error)}
-    return {"error": BAD_ANSWER, "msg": str(error)[:200]}  # no HTTP, a short response or an invalid host name
+    return {"error": BAD_ANSWER, "msg": str(error)[:200]}  # not HTTP, truncated, or an invalid host name
 
 
 def _is_connected(connection: HttpConnection | None) -> bool:
@@ -123,7 +121,7 @@ def _is_connected(connection: HttpConnection | None) -> bool:
 
 
 def _describe_os_error(error: OSError, is_connected: bool, url: str) -> dict[str, Any]:
-    if isinstance(error, TimeoutError):  # of the deadline, or of the system
+    if isinstance(error, TimeoutError):  # the probe deadline or an OS timeout
         return {"error": "ReadTimeout" if is_connected else "ConnectTimeout", "msg": ""}
     if isinstance(error, ssl.SSLError):
         return {"error": BAD_TLS, "msg": describe_tls_error(error)}
@@ -154,7 +152,7 @@ async def _open_connection(url: str, deadline_s: float, tls: TlsAccess) -> HttpC
 
 
 def describe_tls_error(error: ssl.SSLError) -> str:
-    """Return why TLS to a component failed, and the setting that helps."""
+    """Describe a TLS failure and the setting that fixes it."""
     if isinstance(error, ssl.SSLCertVerificationError):
         if is_name_mismatch(error):
             return f"TLS: {error.verify_message} Set [tls] server_name to the expected name"
@@ -165,10 +163,10 @@ def describe_tls_error(error: ssl.SSLError) -> str:
 
 
 async def open_idle(url: str, path: str, deadline_s: float, tls: TlsAccess = NO_TLS) -> HttpConnection:
-    """Open an idle connection without keep-alive packets. Raises OSError if it cannot be opened.
+    """Open an idle connection with TCP keepalive disabled. Raises OSError on failure.
 
-    The connection sends one request for `path`. A server that shuts down closes a connection that it has answered, but
-    PD waits for one that has never sent anything (docs/facts/tikv.md 1.1).
+    The connection sends one request for `path`. During shutdown, a server closes connections that it has responded on,
+    but PD waits for one that has never sent a request (docs/facts/tikv.md 1.1).
     """
     connection = await _open_connection(url, deadline_s, tls)
     if not connection.transport.is_closing():
@@ -178,7 +176,7 @@ async def open_idle(url: str, path: str, deadline_s: float, tls: TlsAccess = NO_
 
 
 async def wait_until_closed(connection: HttpConnection) -> None:
-    """Wait until the other side ends an idle connection."""
+    """Wait until the server closes an idle connection."""
     try:
         await connection.wait_until_closed()
     finally:

@@ -1,12 +1,12 @@
-"""The rounds of the reading client, without I/O: which requests it sends, and what their responses mean.
+"""The scheduling logic for read probes, without I/O. It decides which requests to send and interprets the results.
 
-A region serves if its leader answers a read. The client never sends a follower read, although that would show a
-leader without a majority before its lease ends: a follower of TiKV 8.5.7 panics if the leader's response to one such
-read is lost and the response to the next one arrives (https://github.com/tikv/tikv/issues/20000).
+A region is available if its leader responds to a read. Follower reads would reveal a leader without quorum before its
+lease expires, but they are never used. A TiKV 8.5.7 follower panics if the leader's response to one follower read is
+lost and the next one arrives (https://github.com/tikv/tikv/issues/20000).
 
-A round begins one read for each store that leads a sampled region. In the middle of the round, a read that is still
-open is sent to every store of its region, as a real client looks for a new leader. If a read outlasts its round, the
-next round reads the whole sample, to learn how many regions are hit.
+Each round starts one read per store that leads a sampled region. Halfway through the round, pending reads are sent to
+every store of their region, as a real client would do to find the new leader. If a read outlasts its round, the next
+round reads the whole sample to count the affected regions.
 """
 
 from __future__ import annotations
@@ -19,28 +19,28 @@ from msgspec import Struct
 from console.model.reads import MAX_SAMPLED_REGIONS, ReadRound, ServedRead
 
 ROUND_S = 1.0
-SAMPLE_PERIOD_S = 20.0  # between two samples
-MAX_READS_PER_ROUND = 8  # that are begun while all regions serve; further stores take turns
+SAMPLE_PERIOD_S = 20.0  # how often the region sample is refreshed
+MAX_READS_PER_ROUND = 8  # while all regions are available; additional stores take turns
 
 
 class SampledRegion(Struct, eq=False):
-    """A region of the sample, known by the key that is read in it."""
+    """A sampled region, identified by the key that is read from it."""
 
     key: bytes
-    leader: int  # the store that answered last, or else the one that PD named
+    leader: int  # the store that last responded, initially the leader according to PD
     read_in_round: int = -1  # the round in which its latest read began
 
 
 class OpenRead(Struct, eq=False):
-    """A read that its region has not served yet."""
+    """A read that has not succeeded yet."""
 
     region: SampledRegion
     began: float
-    has_polled_all: bool = False  # whether it has gone to every store of its region
+    has_polled_all: bool = False  # whether it was sent to every store of its region
 
 
 class ReadRequest(Struct, frozen=True):
-    """One request of a read. Its sender reports the outcome to `ReadRounds.take_answer`."""
+    """One attempt of a read. The sender reports the outcome to `ReadRounds.take_answer`."""
 
     read: OpenRead
     store: int
@@ -52,7 +52,7 @@ class ReadRequest(Struct, frozen=True):
 
 
 def choose_sample(leaders: Mapping[bytes, int]) -> dict[bytes, int]:
-    """Return at most `MAX_SAMPLED_REGIONS` of these keys with their leaders, taking from each store in turn."""
+    """Select up to `MAX_SAMPLED_REGIONS` keys with their leaders, round-robin across stores."""
     counts: dict[int, int] = defaultdict(int)
     turns: dict[bytes, int] = {}
     for key, store in leaders.items():
@@ -63,12 +63,12 @@ def choose_sample(leaders: Mapping[bytes, int]) -> dict[bytes, int]:
 
 
 class ReadRounds:
-    """The reads of one session. Its owner calls `begin_round`, `repeat_open_reads` and `end_round` in turn.
+    """Tracks the read probes of a session. Call `begin_round`, `repeat_open_reads` and `end_round` in order.
 
     Args:
-        list_voters: Returns the stores that hold the region of a key; empty just after a split.
-        send: Sends a request, and returns before it is answered.
-        now: Returns the seconds on the clock by which waits are measured.
+        list_voters: Returns the stores that hold a key's region. The list is empty just after a split.
+        send: Sends a request without waiting for the response.
+        now: Returns the current time in seconds, for measuring latency.
     """
 
     def __init__(
@@ -84,20 +84,20 @@ class ReadRounds:
         self._open: dict[bytes, OpenRead] = {}
         self._served: list[ServedRead] = []
         self._round = 0
-        self.has_served = False  # whether any region has ever served
+        self.has_served = False  # whether any read has ever succeeded
 
     @property
     def is_waiting(self) -> bool:
-        """Whether a read is open."""
+        """Whether any read is pending."""
         return bool(self._open)
 
     def set_sample(self, leaders: Mapping[bytes, int]) -> None:
-        """Read these keys from now on, each first at the store given. A key that stays keeps its known leader."""
+        """Replace the sampled keys and their initial leaders. Existing keys keep their known leader."""
         self._sample = {key: self._sample.get(key) or SampledRegion(key, store) for key, store in leaders.items()}
         self._open = {key: read for key, read in self._open.items() if key in self._sample}
 
     def begin_round(self) -> None:
-        """Begin a read for each store, in its region that was read longest ago; in all regions when a stall begins."""
+        """Start one read per store, in its least recently read region. When a stall begins, read all regions."""
         is_stall_beginning = self._count_rounds_open() == 1
         self._round += 1
         idle = [region for key, region in self._sample.items() if key not in self._open]
@@ -109,12 +109,12 @@ class ReadRounds:
             self._begin_read(region)
 
     def repeat_open_reads(self) -> None:
-        """Send each open read to all stores of its region."""
+        """Send each pending read to all stores of its region."""
         for read in list(self._open.values()):
             self._request_all(read)
 
     def end_round(self, seconds: float, timestamp_waited_s: float | None = None) -> ReadRound:
-        """Return the result of the round, which has lasted so long, with the figure of `TimestampRounds`."""
+        """Return the result of a round that lasted `seconds`, including the TSO wait from `TimestampRounds`."""
         size = len(self._sample)
         result = ReadRound(
             seconds=seconds,
@@ -128,7 +128,7 @@ class ReadRounds:
         return result
 
     def take_answer(self, request: ReadRequest, *, is_served: bool) -> None:
-        """Take the outcome of a request. That of a read that has ended changes nothing."""
+        """Record the outcome of a request. Outcomes for completed reads are ignored."""
         read = request.read
         if self._open.get(request.key) is not read:
             return
@@ -138,7 +138,7 @@ class ReadRounds:
             self._request_all(read)
 
     def _count_rounds_open(self) -> int:
-        """Return in how many rounds the oldest open read has been open, with the present one."""
+        """Return the age of the oldest pending read in rounds, including the current one."""
         return max((self._round - read.region.read_in_round + 1 for read in self._open.values()), default=0)
 
     def _begin_read(self, region: SampledRegion) -> None:

@@ -1,4 +1,4 @@
-"""The reading client: it sends the requests of `read_rounds.py` and `timestamp_rounds.py`, and emits each round."""
+"""The read probe client. It sends the requests that `read_rounds.py` and `timestamp_rounds.py` schedule."""
 
 from __future__ import annotations
 
@@ -26,10 +26,10 @@ from .read_rounds import ROUND_S, SAMPLE_PERIOD_S, ReadRequest, ReadRounds, choo
 from .supervised_source import Emit, SourceError, run_meanwhile
 from .timestamp_rounds import TimestampAnswer, TimestampRounds
 
-MIN_REAL_ROUND_S = 0.5  # however fast a simulated cluster runs, its responses take real time
-MAX_ROUNDS_UNSERVED = 5  # at the start; reads that have never worked tell nothing about the cluster
+MIN_REAL_ROUND_S = 0.5  # responses take wall-clock time even in an accelerated simulation
+MAX_ROUNDS_UNSERVED = 5  # at startup; reads that never worked say nothing about the cluster
 KEY_SUFFIX = b"\0chaos-console"
-OTHER_CLUSTER_REFUSAL = "mismatch cluster id"  # in PD's words
+OTHER_CLUSTER_REFUSAL = "mismatch cluster id"  # PD's error text
 
 
 def choose_key(region: RegionRoute) -> bytes:
@@ -39,7 +39,7 @@ def choose_key(region: RegionRoute) -> bytes:
 
 
 class TimestampAccess(NamedTuple):
-    """The way to PD's timestamps. The two functions are those of `TimestampRounds`."""
+    """The client and callbacks for TSO probes. See `TimestampRounds` for the callbacks."""
 
     client: TimestampClient
     list_members: Callable[[], Iterable[str]]
@@ -47,7 +47,7 @@ class TimestampAccess(NamedTuple):
 
 
 class ReadingClient:
-    """Reads from a sample of the regions, asks PD for timestamps, and writes nothing."""
+    """Reads from a sample of regions and requests timestamps from PD, emitting each round. It never writes."""
 
     def __init__(self, pd: PdClient, client: RawClient, timestamps: TimestampAccess, clock: Clock, emit: Emit) -> None:
         self._pd = pd
@@ -55,20 +55,20 @@ class ReadingClient:
         self._clock = clock
         self._emit = emit
         self._round_s = max(ROUND_S, MIN_REAL_ROUND_S * clock.speed)
-        # Waits are in real time, as those of all probes are.
+        # Latency is measured in wall-clock time, as for all probes.
         self._rounds = ReadRounds(client.list_stores, self._send_request, asyncio.get_running_loop().time)
         self._timestamp_client = timestamps.client
         self._timestamps = TimestampRounds(timestamps.list_members, timestamps.find_leader, self._request_timestamp)
-        self._cluster_id = 0  # until PD has told it
+        self._cluster_id = 0  # 0 until fetched from PD
         self._requests: set[asyncio.Task[None]] = set()
         self._last_error = ""
-        self._next_page = b""  # the first key of the regions that are sampled next
+        self._next_page = b""  # start key of the next page of regions to sample
 
     async def run(self, stores: list[int]) -> None:
-        """Read until cancelled. Raises SourceError if reads do not work.
+        """Run the probes until canceled. Raises SourceError if reads never succeed.
 
         Args:
-            stores: Those that should be in reach.
+            stores: The IDs of the stores that are expected to be reachable.
         """
         try:
             await self._take_first_sample(stores)
@@ -93,7 +93,7 @@ class ReadingClient:
             repeated_at = self._clock.now()
             due = await self._clock.sleep_until_due(began, self._round_s)
             result = self._rounds.end_round(self._round_s, self._timestamps.end_round(self._round_s))
-            # If the console itself was late, the stores had too little time, or their responses have not been read yet.
+            # If the console lagged, the stores had too little time or their responses are still unread.
             lateness_s = max(repeated_at - began - self._round_s / 2, self._clock.now() - due)
             if not self._rounds.has_served:
                 unserved_rounds += 1
@@ -126,7 +126,7 @@ class ReadingClient:
         except TimestampRefusedError as error:
             answer = TimestampAnswer.REFUSED
             if OTHER_CLUSTER_REFUSAL in str(error):
-                self._cluster_id = 0  # a new cluster has taken the addresses
+                self._cluster_id = 0  # a new cluster now uses these addresses
         except PlatformError:
             answer = TimestampAnswer.MISSING
         else:
@@ -134,7 +134,7 @@ class ReadingClient:
         self._timestamps.take_answer(member, answer)
 
     async def _keep_sampling(self) -> None:
-        """Follow splits and merges. The sample stays while a read waits, and while PD is away."""
+        """Refresh the sample to follow splits and merges, except while a read is pending or PD is down."""
         while True:
             await self._clock.sleep(SAMPLE_PERIOD_S * self._round_s / ROUND_S)
             regions = await self._list_regions()
@@ -142,7 +142,7 @@ class ReadingClient:
                 self._take_sample(regions)
 
     async def _take_first_sample(self, stores: list[int]) -> None:
-        """Take the first sample. A store out of reach would look like a stall, so it raises SourceError."""
+        """Take the first sample. Raises SourceError if a store is unreachable, which would look like a stall."""
         regions = await self._list_regions()
         if not regions:
             raise SourceError("PD lists no regions")
@@ -161,7 +161,7 @@ class ReadingClient:
         return sample
 
     async def _list_regions(self) -> list[RegionRoute]:
-        """Return the next page of PD's regions. The pages of a large cluster take turns, and so do its stores."""
+        """Return the next page of regions. Cycling through the pages eventually covers all stores."""
         path = f"/regions/key?limit={caps.MAX_LISTED_REGIONS}&key={quote(self._next_page, safe='')}"
         response = await self._pd.request_any("GET", path)
         rows = read_list(read_mapping(response.body).get("regions"))[: caps.MAX_LISTED_REGIONS] if response.ok else []

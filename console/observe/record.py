@@ -1,4 +1,4 @@
-"""The flight record: one JSON object per line, written by every session and read by `replay` (format version 1)."""
+"""Reads and writes recordings, the JSON Lines files that sessions produce and `replay` reads (format version 1)."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from console.util.safe_output import clean_structure
 
 
 class RecordLine(msgspec.Struct):
-    """One line of a record (docs/flight-record.md)."""
+    """One line of a recording (docs/flight-record.md)."""
 
     t: float
     src: str
@@ -37,9 +37,9 @@ decode_line = msgspec.json.Decoder(RecordLine).decode
 
 
 class PackedObservations(Sequence[Observation]):
-    """A sequence of observations in the order of `add`, until `sort` is called.
+    """A sequence of observations stored as encoded lines and decoded on access.
 
-    It equals any sequence of equal items.
+    Items are in insertion order until `sort` is called. It compares equal to any sequence with equal items.
     """
 
     def __init__(self) -> None:
@@ -48,7 +48,7 @@ class PackedObservations(Sequence[Observation]):
         self._sources: set[str] = set()
 
     def add(self, t: float, src: str, line: bytes) -> bool:
-        """Add a line that was decoded and checked. Returns False if it is from one source too many."""
+        """Add a validated line. Returns False if it would exceed the limit on distinct sources."""
         if src not in self._sources:
             if len(self._sources) >= caps.MAX_SOURCES:
                 return False
@@ -58,7 +58,7 @@ class PackedObservations(Sequence[Observation]):
         return True
 
     def sort(self) -> None:
-        """Sort the observations by time; those of one moment keep their order."""
+        """Sort the observations by time. The sort is stable."""
         times = self._times
         if any(a > b for a, b in pairwise(times)):
             order = sorted(range(len(times)), key=times.__getitem__)
@@ -102,41 +102,41 @@ def _decode_observation(line: bytes) -> Observation:
 
 FORMAT_VERSION = 1
 PACKED_SUFFIX = ".gz"
-TIME_DIGITS = 3  # after the point
+TIME_DIGITS = 3  # decimal places
 MAX_TIME_S = 1e8  # three years, longer than any session
-ENCODING_BYTES = 400  # of the beginning, by which UTF-16 is known
+ENCODING_BYTES = 400  # leading bytes used to detect UTF-16
 UNPACKED_PIECE_BYTES = 8192
 MAX_SKIPPED = 20  # messages kept about skipped lines
-MAX_UNREADABLE_LINES = 1000  # unreadable lines at the beginning after which the file counts as another kind of file
+MAX_UNREADABLE_LINES = 1000  # give up if this many leading lines are all invalid
 
 
 class RecordError(Exception):
-    """The record cannot be read at all; the message names the file and the problem."""
+    """A recording is unreadable. The message names the file and the problem."""
 
 
 @dataclass
 class FlightRecord:
-    """A record that was read completely."""
+    """A recording that has been loaded into memory."""
 
     path: Path
     header: dict[str, Any] = field(default_factory=dict)
     observations: Sequence[Observation] = ()
-    skipped: list[str] = field(default_factory=list)  # a message on each of the first skipped lines
+    skipped: list[str] = field(default_factory=list)  # reasons for the first `MAX_SKIPPED` skipped lines
     bad_lines: int = 0
 
     @property
     def duration(self) -> float:
-        """Return the seconds up to the last line."""
+        """The time of the last observation, in seconds."""
         return self.observations[-1].t if self.observations else 0.0
 
     @property
     def sparse(self) -> bool:
-        """Return whether repeated answers may be missing, as in every record that is not marked as dense."""
+        """Whether repeated responses may be omitted, which is assumed unless the header says `dense`."""
         return not self.header.get("dense", False)
 
     @property
     def has_ticks(self) -> bool:
-        """Return whether the record holds every tick of its session, so that a replay must add none."""
+        """Whether the recording contains every console tick, so that a replay must not add any."""
         return self.header.get("ticks") is True
 
     def iterate_source(self, src: str) -> Iterator[Observation]:
@@ -153,7 +153,7 @@ class FlightRecord:
 
 
 class _UnpackedBytes(io.RawIOBase):
-    """The content of a gzip file in small pieces: the piece in which the data is damaged is lost as a whole."""
+    """Decompresses a gzip file in small chunks, because corruption loses the whole chunk that contains it."""
 
     def __init__(self, packed: io.BufferedReader) -> None:
         self._packed = packed
@@ -173,28 +173,28 @@ class _UnpackedBytes(io.RawIOBase):
 
 
 def find_file(path: Path) -> Path:
-    """Return the file of a part. A ticket or a script may know it by the name that it had before it was compressed."""
+    """Resolve a recording path to its compressed file if the original has been replaced by one."""
     packed_path = path.with_name(path.name + PACKED_SUFFIX)
     return packed_path if not path.exists() and packed_path.exists() else path
 
 
 def list_parts(first: Path) -> list[Path]:
-    """Return the files of a record in their order.
+    """Return the part files of a recording, in order.
 
     Args:
-        first: Its first part, with or without `.gz`.
+        first: The first part, with or without `.gz`.
     """
     stem = first.name.removesuffix(PACKED_SUFFIX).removesuffix(".jsonl")
     pattern = re.compile(rf"{re.escape(stem)}(?:\.(\d+))?\.jsonl(?:\.gz)?")
     parts: dict[int, Path] = {}
     for path in sorted(first.parent.glob(f"{glob.escape(stem)}.*")):
         if match := pattern.fullmatch(path.name):
-            parts.setdefault(int(match[1] or 0), path)  # a part that is being compressed counts by its plain file
+            parts.setdefault(int(match[1] or 0), path)  # prefer the plain file while a part is being compressed
     return [parts[number] for number in sorted(parts)]
 
 
 def list_records(folder: Path) -> list[Path]:
-    """Return the first part of each record in a folder of sessions, oldest first."""
+    """Return the first part of each recording in a directory, oldest first."""
     names = {
         p.name.removesuffix(PACKED_SUFFIX) for ending in ("", PACKED_SUFFIX) for p in folder.glob(f"*.jsonl{ending}")
     }
@@ -202,7 +202,7 @@ def list_records(folder: Path) -> list[Path]:
 
 
 def _open_file(path: Path) -> io.BufferedReader:
-    if not stat.S_ISREG(path.stat().st_mode):  # reading a device may never end, and reading a pipe may never begin
+    if not stat.S_ISREG(path.stat().st_mode):  # reading a device or a pipe could block forever
         raise RecordError(f"{path}: not a file")
     raw = path.open("rb")
     magic = raw.read(2)
@@ -232,10 +232,10 @@ def read_lines(path: Path) -> Iterator[bytes]:
 
 
 def read_record(path: Path) -> FlightRecord:
-    """Read a record. Raises RecordError if nothing can be read.
+    """Load a recording. Raises RecordError if it contains no valid observations.
 
-    Bad lines are skipped and reported, and lines out of order are sorted. A record that is cut in a line or in its
-    compressed data, or that is larger than the limits, is read up to that point.
+    Invalid lines are skipped and reported, and out-of-order lines are sorted. A truncated or oversized recording is
+    read up to that point.
     """
     record = FlightRecord(path)
     observations = PackedObservations()
@@ -293,9 +293,9 @@ def _parse_header(path: Path, line: bytes) -> dict[str, Any]:
 
 
 class RecordWriter:
-    """The writer of a session's record: private (0600) and limited in size.
+    """Writes a session's recording to private (0600), size-limited files.
 
-    At `max_bytes` the writer begins the next numbered part; it keeps the newest `max_parts`.
+    The writer starts a new numbered part at `max_bytes`. It keeps the first part and the newest `max_parts`.
     """
 
     def __init__(
@@ -313,7 +313,7 @@ class RecordWriter:
         self._part = 0
         self._size = 0
         self._count = 0
-        self.closed_part: Callable[[Path], None] = lambda _: None  # called with each part that is full
+        self.closed_part: Callable[[Path], None] = lambda _: None  # called with each completed part
         self._stream: IO[bytes] | None = None
         self._open_part()
 
@@ -337,10 +337,10 @@ class RecordWriter:
         self._count += 1
 
     def write(self, obs: Observation, *, cleaned: bool = False) -> None:
-        """Add one observation, without its secrets. Raises OSError when the disk is full.
+        """Write one observation with secrets redacted. Raises OSError if the disk is full.
 
         Args:
-            cleaned: The secrets are already removed.
+            cleaned: The observation has already been redacted.
         """
         if not cleaned:
             obs = Observation(obs.t, clean_structure(obs.src), clean_structure(obs.kind), clean_structure(obs.data))
@@ -354,7 +354,7 @@ class RecordWriter:
             self.closed_part(closed_path)
 
     def flush(self) -> None:
-        """Hand the buffered lines to the system."""
+        """Flush buffered lines to the OS."""
         if self._stream is not None:
             self._stream.flush()
 

@@ -1,4 +1,4 @@
-"""The injections that an injector noted in a flight record, with which a diagnosis is compared."""
+"""Extracts the injected faults from a recording, as the ground truth for scoring diagnoses."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from console.model.vocabulary import FaultWord
 from console.tikv.names import extract_service_name
 from console.util.structs import replace
 
-# Words in the plain commands that lab injectors write, and the faults they mean.
+# Maps the raw shell commands that lab injectors record to fault types.
 _FAULT_PATTERNS: tuple[tuple[str, FaultWord], ...] = (
     (r"docker kill\b", FaultWord.KILL),
     (r"docker stop\b", FaultWord.STOP),
@@ -31,26 +31,25 @@ _TIMES_BY_KIND = {"injected": ("applied",), "revert": ("ended",), "reverted": ("
 
 
 class RecordedInjection(Struct, frozen=True):
-    """One injection as its injector noted it."""
+    """One injection, as recorded by its injector."""
 
     fault: str | None
     target: str | None
-    began: float  # in seconds on the record's clock
-    ended: float | None = None  # None if the record ends first
-    command: str = ""  # the injector's command, if it wrote nothing else
-    details: Mapping[str, Any] = field(default_factory=dict)  # its line, if that is an object
-    applied: float | None = None  # when the injector had finished
-    removed: float | None = None  # when the revert had removed it
+    began: float  # seconds on the recording's clock
+    ended: float | None = None  # None if the recording ends first
+    command: str = ""  # the raw command, if that is all that was recorded
+    details: Mapping[str, Any] = field(default_factory=dict)  # the payload, if it is an object
+    applied: float | None = None  # when the injection completed
+    removed: float | None = None  # when the revert completed
 
 
 def list_injections(observations: Iterable[Observation]) -> tuple[RecordedInjection, ...]:
-    """Return all injections of a record, in the order in which they began, without those that failed.
+    """Return the successful injections in a recording, in start order.
 
-    A revert ends the injection of the same id. If the injector uses no ids, it ends the oldest injection that is still
-    open.
+    A revert ends the injection with the same ID. Without IDs, it ends the oldest active injection.
     """
     injections: list[RecordedInjection] = []
-    ids: list[Any] = []  # of the injections, in the same order
+    ids: list[Any] = []  # parallel to `injections`
     for obs in observations:
         if obs.src != LAB or (isinstance(obs.data, Mapping) and "failed" in obs.data):
             continue

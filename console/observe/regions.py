@@ -1,4 +1,4 @@
-"""The regions as a source: one list of them with each request, of which PD gets few while nothing happens."""
+"""Fetches the region list from PD and emits it as an observation."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ from console.tikv.region_responses import list_hot_regions, map_operators, reduc
 from .clock import Clock
 from .supervised_source import Emit
 
-SHORT_LIST_REGIONS = 50  # a longer list is asked for less often
+SHORT_LIST_REGIONS = 50  # longer lists are polled less often
 SHORT_PERIOD_S = 1.0
 LONG_PERIOD_S = 5.0
 PROBLEM_CHECKS = ("down-peer", "miss-peer", "pending-peer")
-MAX_CHECKED_REGIONS = 2_000  # PD ignores a limit on its checks, so the list of one that counts more is not read
-MAX_SINGLY_ASKED = 8  # hot or moving regions that no list has
+MAX_CHECKED_REGIONS = 2_000  # PD ignores limits on region checks, so larger results are not fetched
+MAX_SINGLY_ASKED = 8  # hot or moving regions that are fetched individually
 
 
 class AskPd(Protocol):
@@ -31,12 +31,12 @@ class AskPd(Protocol):
 
 
 def choose_period_s(total: int) -> float:
-    """Return the seconds between two lists of so many regions."""
+    """Return the polling interval in seconds for a cluster with `total` regions."""
     return SHORT_PERIOD_S if total <= SHORT_LIST_REGIONS else LONG_PERIOD_S
 
 
 class RegionSource:
-    """Emits one observation for each list of regions, and for each failure to get one."""
+    """Emits one observation for each region list fetch, whether it succeeds or fails."""
 
     def __init__(self, send_request: AskPd, clock: Clock, emit: Emit) -> None:
         self._request = send_request
@@ -44,7 +44,7 @@ class RegionSource:
         self._emit = emit
 
     async def emit_list(self) -> int:
-        """List the regions once, and return their number; 0 if PD does not tell it."""
+        """Fetch and emit the region list. Return the region count, or 0 if it is unavailable."""
         count_response = await self._request("/regions/count", count_only=False)
         total = 0
         try:
@@ -79,9 +79,9 @@ class RegionSource:
         return list(by_id.values())[: caps.MAX_LISTED_REGIONS]
 
     async def _read_notable_rows(self, ids: list[int]) -> list[dict[str, Any]]:
-        """Return the first regions with these ids, and those that fail one of PD's checks."""
+        """Fetch the first few regions in `ids`, plus those that fail a PD region check."""
         responses = [await self._request(f"/region/id/{region}", count_only=False) for region in ids[:MAX_SINGLY_ASKED]]
-        # For a region that has just been merged PD 8 answers with an empty one, and PD 9 with 404.
+        # For a region that was just merged, PD 8 returns an empty region and PD 9 returns 404.
         rows = [
             reduce_region(_require_body(response)) for response in responses if response.status != HTTPStatus.NOT_FOUND
         ]

@@ -1,6 +1,6 @@
-"""Probes of very many stores behind one API server: a few in turn at each beat, and suspected ones all the time.
+"""Round-robin probing for very large clusters behind one API server. Suspect stores are probed continuously.
 
-The watch of the pods reports a death. A silent store is suspected as soon as a client or PD misses it.
+The pod watch reports exits. An unresponsive store becomes a suspect as soon as a client or PD notices it.
 """
 
 from __future__ import annotations
@@ -13,16 +13,16 @@ from .pace import Pace, Poll, PollRate
 from .supervised_source import Tasks, repeat_every
 from .tikv import ServerProbe
 
-MAX_SINGLY_PROBED = 100  # stores; more of them are asked in a round
+MAX_SINGLY_PROBED = 100  # clusters with more stores are probed round-robin
 STORES_PER_BEAT = 3
 SUSPECTS_PER_BEAT = 6
 
 
 class StoreRound:
-    """Probes the stores of a very large cluster in turn.
+    """Probes the stores of a very large cluster round-robin.
 
     Args:
-        urls: The URLs of all stores, as known at the moment.
+        urls: A live mapping of store names to URLs.
         list_suspects: Returns the components that have a finding.
     """
 
@@ -41,12 +41,12 @@ class StoreRound:
         self._pace = pace
         self._probes: dict[str, ServerProbe] = {}
         self._requested_at: dict[str, float] = {}
-        self._waiting: list[str] = []  # the rest of this round, the next store last
-        self._measured: set[str] = set()  # the suspects whose metrics are read
+        self._waiting: list[str] = []  # stores remaining in this round, popped from the end
+        self._measured: set[str] = set()  # suspects whose metrics are being scraped
         self._tasks = Tasks()
 
     async def run(self) -> None:
-        """Probe until cancelled."""
+        """Probe until canceled."""
         try:
             await repeat_every(self._clock, lambda: self._pace.get_period(Poll.ONLY_PORT), self._request_next)
         finally:

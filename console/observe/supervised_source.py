@@ -1,4 +1,4 @@
-"""The basis of all sources: how they report their health, and the supervision that restarts a failed one on its own."""
+"""Shared infrastructure for sources: health reporting, restart with backoff, and task management."""
 
 from __future__ import annotations
 
@@ -18,29 +18,29 @@ Emit = Callable[[Observation], None]
 FIRST_BACKOFF_S = 0.5
 MAX_BACKOFF_S = 8.0
 LOG = logging.getLogger(__name__)
-HEALTH_REPEAT_S = 2.0  # interval at which unchanged health is reported again, so that a record shows it
-MAX_NAME_LENGTH = 300  # characters of an observation's source and kind
+HEALTH_REPEAT_S = 2.0  # unchanged health is reported this often, so that recordings contain it
+MAX_NAME_LENGTH = 300  # for an observation's source and kind
 
 
 def clean_observation(obs: Observation, t: float) -> Observation:
-    """Return an observation at the time `t`, with text that is printable and has no secrets."""
+    """Return a copy of an observation at time `t`, with printable text and secrets redacted."""
     data = clean_structure(obs.data, caps.MAX_TEXT_LENGTH)
     return Observation(t, clean_line(obs.src, MAX_NAME_LENGTH), clean_line(obs.kind, MAX_NAME_LENGTH), data)
 
 
 class SourceError(Exception):
-    """A source cannot observe at the moment; the message is one line for the operator."""
+    """A source is currently unable to observe. The message is one line and is shown to the user."""
 
 
 class FailureSink(Protocol):
-    """The receiver of the failures of a supervised source."""
+    """Receives the failures of a supervised source."""
 
     def report_failure(self, why: str) -> None:
         """Report that the source failed, and why."""
 
 
 class HealthReporter:
-    """The reporter of one source's health: at once after a change, and otherwise at intervals."""
+    """Emits a source's health immediately when it changes, and periodically otherwise."""
 
     def __init__(self, name: str, emit: Emit, clock: Clock, period_s: float) -> None:
         self.name = name
@@ -73,10 +73,10 @@ class HealthReporter:
 async def repeat_every(
     clock: Clock, period_s: float | Callable[[], float], once: Callable[[], Awaitable[None]]
 ) -> None:
-    """Call `once` now and then at every period, for ever. Calls never overlap, and a missed one is not repeated.
+    """Call `once` immediately and then periodically. Calls never overlap, and missed calls are skipped.
 
     Args:
-        period_s: A fixed period, or a function that is called after each call of `once`.
+        period_s: A fixed interval, or a function that is evaluated after each call.
     """
     while True:
         began = clock.now()
@@ -86,7 +86,7 @@ async def repeat_every(
 
 
 async def supervise(name: str, health: FailureSink, work: Callable[[], Awaitable[None]]) -> None:
-    """Run `work` for ever: each error is reported, and the work restarted after growing pauses."""
+    """Run `work` until canceled, reporting each error and restarting with exponential backoff."""
     pause = FIRST_BACKOFF_S
     last_reason = ""
     while True:
@@ -97,7 +97,7 @@ async def supervise(name: str, health: FailureSink, work: Callable[[], Awaitable
             raise
         except Exception as error:
             reason = str(error) or f"{name}: {type(error).__name__}"
-            if reason != last_reason:  # an error that persists is logged once, with the traceback of the first time
+            if reason != last_reason:  # log a persistent error only once
                 LOG.warning("source %s: %s", name, reason, exc_info=error)
             last_reason = reason
             health.report_failure(reason)
@@ -108,14 +108,14 @@ async def supervise(name: str, health: FailureSink, work: Callable[[], Awaitable
 
 
 class Tasks:
-    """A set of named tasks that are awaited when the set is closed, so that none is forgotten."""
+    """A set of named tasks. Closing the set cancels and awaits all of them, so none can leak."""
 
     def __init__(self) -> None:
         self._tasks: dict[str, asyncio.Task[object]] = {}
         self._is_closed = False
 
     def start(self, name: str, work: Coroutine[Any, Any, object]) -> None:
-        """Start a task, unless one of that name runs, or the set is closed and so nobody would wait for it."""
+        """Start a task, unless one with that name is running or the set is closed."""
         if self._is_closed or name in self:
             work.close()
             return
@@ -127,21 +127,21 @@ class Tasks:
         return task is not None and not task.done()
 
     async def wait(self, *names: str) -> None:
-        """Wait until none of these tasks runs."""
+        """Wait for the named tasks to finish."""
         if tasks := [self._tasks[name] for name in names if name in self]:
             await asyncio.wait(tasks)
 
     async def stop(self, name: str) -> None:
-        """Cancel a task and wait for its end. Raises the error with which it ended."""
+        """Cancel a task and wait for it. If the task failed, raise its exception."""
         task = self._tasks.pop(name, None)
         if task is not None:
             task.cancel()
-            await asyncio.wait([task])  # unlike `await task`, this tells the caller's cancellation from the task's
+            await asyncio.wait([task])  # unlike `await task`, raises only if the caller is canceled
             if not task.cancelled():
                 task.result()
 
     async def close(self, deadline_s: float = 2.0) -> None:
-        """Cancel all tasks and wait for their end."""
+        """Cancel all tasks and wait up to `deadline_s` for them to finish."""
         self._is_closed = True
         tasks = list(self._tasks.values())
         self._tasks.clear()
@@ -153,7 +153,7 @@ class Tasks:
 
 @contextlib.asynccontextmanager
 async def run_meanwhile(name: str, work: Coroutine[Any, Any, object]) -> AsyncIterator[None]:
-    """Run a task for as long as the block runs."""
+    """Run a background task for the duration of the `async with` block."""
     tasks = Tasks()
     tasks.start(name, work)
     try:

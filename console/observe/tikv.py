@@ -1,6 +1,6 @@
-"""Status ports as sources: a short request every quarter second, and an idle connection that reveals a death.
+"""Probes server status ports with frequent short requests, and with an idle connection that detects exits.
 
-With many stores each one is asked less often (`pace.py`); one that does not answer well is asked at the full pace.
+In large clusters, each store is probed less often unless it is unhealthy (see `pace.py`).
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ DEADLINE_S = 0.5
 
 
 class ServerProbe:
-    """All probes of one server other than PD. Stores and TiDBs are asked for their metrics."""
+    """Runs all probes for one server other than PD, and scrapes metrics from stores and TiDB servers."""
 
     def __init__(
         self,
@@ -53,7 +53,7 @@ class ServerProbe:
         self._metrics = StoreMetricsSource(name=name, url=url, clock=clock, emit=emit, tls=tls, pace=pace, role=role)
 
     async def run(self) -> None:
-        """Probe the server until cancelled."""
+        """Probe the server until canceled."""
         status = self._repeat(self._get_status_period, self.request_status)
         direct = self._repeat(self._reach.get_own_address_period, self._reach.request_directly, DIRECT_OFFSET_S)
         async with asyncio.TaskGroup() as group:
@@ -63,7 +63,7 @@ class ServerProbe:
                 group.create_task(supervise(f"{self.name} metrics", self._metrics.health, self._metrics.run))
 
     async def follow_metrics(self) -> None:
-        """Read the store's metrics until cancelled. They report no health, which would look stale afterwards."""
+        """Scrape metrics until canceled, without reporting source health, which would later look stale."""
         self._metrics.health = HealthReporter(self.name, lambda _: None, self._clock, 0.0)
         await supervise(f"{self.name} metrics", self._metrics.health, self._metrics.run)
 
@@ -85,13 +85,13 @@ class ServerProbe:
         await self._reach.watch_idle_connection()
 
     async def request_status(self) -> None:
-        """Ask the status port once."""
+        """Probe the status port once."""
         url = self._url()
         if url is None:
             return
         response = await probe.get(url, self._role.traits.path, self._clock.to_real_seconds(DEADLINE_S), self._tls)
-        self._health.period_s = self._get_status_period()  # the guard takes a source that misses some periods for blind
-        self._health.report_ok()  # the probe itself works, whether or not the server answers
+        self._health.period_s = self._get_status_period()  # the guard uses this to detect stale monitoring
+        self._health.report_ok()  # the probe works even if the server does not respond
         self._pace.note_response(self.name, response)
         response = await self._check.explain(url, response)
         self._emit(Observation(self._clock.now(), self.name, "status", response))

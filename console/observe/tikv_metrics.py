@@ -1,7 +1,7 @@
-"""The metrics of a store or a TiDB: the status port's `/metrics`, limited in size, reduced to the few numbers in use.
+"""Scrapes `/metrics` from stores and TiDB servers, with a size limit, and extracts the few values that are used.
 
-Names and meanings: docs/facts/tikv.md 3.2 (v8.5.5). TiKV updates them every 1 to 10 s, so they are read every 5 s. A
-TiDB server with clients is read every second. A store that serves none (404) is asked once a minute.
+For metric names and meanings in v8.5.5, see docs/facts/tikv.md 3.2. TiKV updates its metrics every 1-10s, so they are
+scraped every 5s. A TiDB server with clients is scraped every second. A store that returns 404 is retried once a minute.
 """
 
 from __future__ import annotations
@@ -29,30 +29,30 @@ from .supervised_source import Emit, HealthReporter, SourceError, repeat_every
 
 UNSERVED_PERIOD_S = 60.0
 SQL_CLIENT_MEMORY_S = 660.0  # longer than any fault, so that the end of a stall is timed as well as its start
-DEADLINE_S = 4.0  # a store on a busy host needs as long, and writes the page even if nobody waits for it
-PAGE_DEADLINE_FACTOR = 2  # deadlines that a slowly arriving page may take
+DEADLINE_S = 4.0  # a store on a busy host needs this long, and keeps working after a timeout
+PAGE_DEADLINE_FACTOR = 2  # the whole download may take this many deadlines
 MAX_PEERS = 64
-SCRAPE_DELAY_S = 0.15  # after the common beat, whose probes would otherwise wait for the page
+SCRAPE_DELAY_S = 0.15  # scrape after the other probes, which would otherwise queue behind it
 
 
 class _Label(NamedTuple):
-    """A label of a series, with the value that it must have."""
+    """A label filter for a series."""
 
     name: str
     value: str
 
 
 class _PlainSeries(NamedTuple):
-    """A series that gives one figure. Values of the same figure are added up."""
+    """Maps a Prometheus series to one console metric. Matching values are summed."""
 
-    figure: str  # the console's name
+    figure: str  # console metric name
     label: _Label | None = None
 
 
 class _PeerSeries(NamedTuple):
-    """A series that gives a figure for each other store."""
+    """Maps a Prometheus series to one console metric per peer store."""
 
-    figure: str  # the console's name, which the store's id follows
+    figure: str  # console metric name; the store ID is appended
     store_label: str
 
 
@@ -63,7 +63,7 @@ _PLAIN_SERIES = {
     "tikv_server_memory_quota_bytes": _PlainSeries("memory_quota"),
     "tikv_server_cpu_cores_quota": _PlainSeries("cores"),
     "tikv_raftstore_leader_missing": _PlainSeries("leader_missing"),
-    "tikv_raftstore_slow_score": _PlainSeries("slow_score", _Label("type", "raft")),  # of the raft log's disk
+    "tikv_raftstore_slow_score": _PlainSeries("slow_score", _Label("type", "raft")),  # for the Raft log disk
     "tikv_raftstore_region_count": _PlainSeries("leaders", _Label("type", "leader")),
     "tikv_pd_reconnect_total": _PlainSeries("pd_failures", _Label("type", "failure")),
     "tikv_raftstore_raft_ready_handled_total": _PlainSeries("snapshots_applied", _Label("type", "snapshot")),
@@ -78,7 +78,7 @@ _PLAIN_SERIES = {
     "tikv_raftstore_request_wait_time_duration_secs_sum": _PlainSeries("wait_s"),
     "tikv_raftstore_request_wait_time_duration_secs_count": _PlainSeries("wait_n"),
 }
-# These have no such label in older versions: the slow score has one since 8.5.0 (docs/facts/tikv.md 3.2).
+# These series are unlabeled in older versions. The slow score is labeled since 8.5.0 (docs/facts/tikv.md 3.2).
 _LATER_LABELLED_SERIES = ("tikv_raftstore_slow_score",)
 _PEER_SERIES = {
     "tikv_server_report_failure_msg_total": _PeerSeries("unreachable", "store_id"),
@@ -87,7 +87,7 @@ _PEER_SERIES = {
 }
 
 
-# Requests of stores and tools among each other; all other types are of clients (docs/facts/tikv.md 3.2).
+# Request types used by stores and tools. All others come from clients (docs/facts/tikv.md 3.2).
 _INTERNAL_REQUESTS = frozenset(
     {
         "check_leader",
@@ -98,10 +98,10 @@ _INTERNAL_REQUESTS = frozenset(
         "kv_gc",
         "unsafe_destroy_range",
         "split_region",
-        "raw_checksum",  # of backups, and of the console's own reads
+        "raw_checksum",  # used by backups and the read probes
     }
 )
-# Results of the engine that a client gets as an error. Others only tell it where a region is now, or whose a lock is.
+# Storage engine results, of which `_FAILED_RESULTS` are client errors. The others are redirects or lock information.
 _RESULT_SERIES = "tikv_storage_engine_async_request_total"
 _FAILED_SERIES = "tikv_grpc_msg_fail_total"
 _MESSAGE_SERIES = "tikv_raftstore_raft_sent_message_total"  # by type and status
@@ -109,10 +109,10 @@ _CONFIG_SERIES = "tikv_config_raftstore"  # by name; `/config` hides the tick se
 _DISK_FULL = "err_disk_full"
 _FAILED_RESULTS = frozenset({"err_timeout", "err_undetermind", "err_other", "err_server_is_busy", _DISK_FULL})
 
-_REQUEST_METRIC = "tikv_grpc_msg_duration_seconds"  # half of a page: 200 types and priorities, nearly all at zero
-_BUCKET_SERIES = f"{_REQUEST_METRIC}_bucket"  # requests of all types, by their upper limit in seconds
+_REQUEST_METRIC = "tikv_grpc_msg_duration_seconds"  # half of the response: 200 series, nearly all zero
+_BUCKET_SERIES = f"{_REQUEST_METRIC}_bucket"  # latency buckets, summed over all request types
 MAX_BUCKETS = 64
-_MAX_FIGURES = len(_PLAIN_SERIES) + len(RAFT_FIGURES) + len(_PEER_SERIES) * MAX_PEERS  # of a page, without buckets
+_MAX_FIGURES = len(_PLAIN_SERIES) + len(RAFT_FIGURES) + len(_PEER_SERIES) * MAX_PEERS  # excluding buckets
 _NONZERO_VALUE = re.compile(r" (?!0\r?\n)[^\n]*")
 _ALL_SERIES = (
     *_PLAIN_SERIES,
@@ -127,7 +127,7 @@ _METRICS = sorted({re.sub(r"_(sum|count|bucket)$", "", s) for s in _ALL_SERIES})
 
 
 def reduce_metrics(text: str) -> dict[str, float]:
-    """Return `{name: value}` of a Prometheus page, without unknown series and invalid numbers."""
+    """Extract `{name: value}` from TiKV's Prometheus text, skipping unknown series and invalid numbers."""
     out: dict[str, float] = {}
     for line in _find_lines(text):
         series, brace, rest = line.partition("{")
@@ -166,9 +166,9 @@ _UNCOUNTED_COMMANDS = ("Ping", "Quit", "Sleep", "InitDB", "StmtPrepare", "StmtCl
 
 
 def reduce_sql_metrics(text: str) -> dict[str, float]:
-    """Return the statements of a TiDB's clients, their errors and their time.
+    """Extract client statement counts, errors and total latency from TiDB's Prometheus text.
 
-    Labels differ by version, so all values of a series are added up.
+    Labels differ by version, so all values of a series are summed.
     """
     out = dict.fromkeys(("sql_errors", *_NAME_BY_SQL_SERIES.values()), 0.0)
     for series, labels, value in _SQL_LINE.findall(text):
@@ -205,10 +205,10 @@ def _parse_count(text: str) -> float | None:
 
 
 def _find_lines(text: str) -> Iterator[str]:
-    """Yield the lines of the series in use.
+    """Yield the lines of the metrics that are used.
 
-    A page of a real store has 13,000 lines, of which a few hundred matter. The format keeps the lines of a metric
-    together, and stores sort the metrics by name, so that each search begins where the one before ended.
+    A real store returns 13,000 lines, of which a few hundred matter. Each metric's lines are contiguous and metrics are
+    sorted by name, so each search starts where the previous one ended.
     """
     text = f"\n{text}\n"
     position = 0
@@ -227,7 +227,7 @@ def _find_lines(text: str) -> Iterator[str]:
 
 
 def _drop_zeros(text: str, start: int, end: int) -> Iterator[str]:
-    """Yield the lines that change a sum over all types of requests, and the first ones, which name its parts."""
+    """Yield the nonzero lines, plus the first lines, which define the histogram buckets."""
     for _ in range(MAX_BUCKETS):
         if (line_end := text.find("\n", start, end)) < 0:
             return
@@ -238,7 +238,7 @@ def _drop_zeros(text: str, start: int, end: int) -> Iterator[str]:
 
 
 def _find_names(series: str, labels: str, known: int) -> tuple[str, ...]:
-    """Return the console's names of the figures that a series counts for."""
+    """Return the console metrics that a series contributes to."""
     if series.startswith("tikv_grpc_msg_") and _read_label(labels, "type") in _INTERNAL_REQUESTS:
         return ()
     if series == _RESULT_SERIES:
@@ -277,7 +277,7 @@ def _read_label(labels: str, name: str) -> str:
 
 
 class StoreMetricsSource:
-    """The metrics of one store or TiDB as a source."""
+    """Periodically scrapes the metrics of one store or TiDB server."""
 
     def __init__(
         self,
@@ -301,7 +301,7 @@ class StoreMetricsSource:
         self.health = HealthReporter(f"{name} metrics", emit, clock, PERIODS[Poll.STORE_METRICS].full)
 
     async def run(self) -> None:
-        """Read the metrics until cancelled."""
+        """Scrape until canceled."""
         connections = HttpConnections(self._tls)
         try:
             await self._clock.sleep(self._pace.choose_first_delay(Poll.STORE_METRICS))
@@ -331,7 +331,7 @@ class StoreMetricsSource:
                 with self._pace.expect_delay(self.name):
                     text = await self._tls.connect_by_name(url, lambda name: self._read_page(connections, url, name))
         except (HttpError, TimeoutError):
-            return  # the store's health is reported by its probe, so a missing page needs no message
+            return  # the status probe already reports the store's health
         except caps.ExcessError as error:
             raise SourceError(f"{self.name}: metrics response rejected: {error}") from error
         if text is None:
@@ -346,7 +346,10 @@ class StoreMetricsSource:
         self.health.report_ok()
 
     async def _read_page(self, connections: HttpConnections, url: str, name: str) -> str | None:
-        """Return the page, or None if the store serves none. Raises ExcessError for a page that is too large."""
+        """Return the metrics text, or None if the server has no such endpoint.
+
+        Raises ExcessError if it is too large.
+        """
         deadline = self._clock.to_real_seconds(DEADLINE_S)
         async with connections.stream("GET", f"{url}/metrics", deadline_s=deadline, name=name) as response:
             if response.status_code != 200:

@@ -1,7 +1,8 @@
-"""The reading client's requests for a timestamp of PD, without I/O. No transaction can begin without a timestamp.
+"""The scheduling logic for TSO probes, without I/O. Transactions cannot begin without a timestamp from PD.
 
-A round asks the member that gave the last timestamp. If that request fails, or is still open in the middle of the
-round, all members are asked, as a real client looks for a new leader. A member has at most one open request.
+Each round queries the member that issued the last timestamp. If that request fails or is still pending halfway through
+the round, all members are queried, as a real client would do to find the new leader. Each member has at most one
+pending request.
 """
 
 from __future__ import annotations
@@ -9,24 +10,24 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from enum import Enum, auto
 
-UNMEASURED_PERIOD_ROUNDS = 5  # between two attempts while nothing is measured; a follower logs each refusal
+UNMEASURED_PERIOD_ROUNDS = 5  # retry interval while not measuring; followers log each refusal
 
 
 class TimestampAnswer(Enum):
     """The outcome of one request."""
 
     GIVEN = auto()
-    REFUSED = auto()  # the member is in reach, but does not lead
+    REFUSED = auto()  # the member is reachable but is not the leader
     MISSING = auto()
 
 
 class TimestampRounds:
-    """The requests of one session. Its owner calls `begin_round`, `repeat_open_request` and `end_round` in turn.
+    """Tracks the TSO probes of a session. Call `begin_round`, `repeat_open_request` and `end_round` in order.
 
     Args:
-        list_members: Returns the members that can be asked.
-        find_leader: Returns the member that PD names as its leader, if any.
-        send: Sends a request to a member, and returns before its outcome is reported to `take_answer`.
+        list_members: Returns the members that can be queried.
+        find_leader: Returns the PD leader, if known.
+        send: Sends a request to a member without waiting. The outcome is passed to `take_answer`.
     """
 
     def __init__(
@@ -39,15 +40,15 @@ class TimestampRounds:
         self._find_leader = find_leader
         self._send = send
         self._last_giver: str | None = None
-        self._reached_members: set[str] = set()  # that have ever answered
-        self._busy_members: set[str] = set()  # that have an open request
+        self._reached_members: set[str] = set()  # members that have ever responded
+        self._busy_members: set[str] = set()  # members with a pending request
         self._round = 0
-        self._waited_rounds = 0  # that have ended since the last timestamp
-        self._has_timestamp = False  # in this round
-        self._may_poll_all = False  # on a failure, which is done once in a round
+        self._waited_rounds = 0  # completed rounds since the last timestamp
+        self._has_timestamp = False  # whether this round got a timestamp
+        self._may_poll_all = False  # a failure triggers a broadcast at most once per round
 
     def begin_round(self) -> None:
-        """Ask the member that gave the last timestamp. While nothing is measured, ask all members now and then."""
+        """Query the member that issued the last timestamp. If not measuring, occasionally query all members."""
         self._has_timestamp = False
         self._may_poll_all = self._is_measuring()
         if self._last_giver is not None and self._may_poll_all:
@@ -57,12 +58,12 @@ class TimestampRounds:
         self._round += 1
 
     def repeat_open_request(self) -> None:
-        """Ask all members, unless this round has its timestamp."""
+        """Query all members, unless this round already has a timestamp."""
         if not self._has_timestamp and self._is_measuring():
             self._request_all()
 
     def end_round(self, seconds: float) -> float | None:
-        """Return `ReadRound.timestamp_waited_s` of the round, which has lasted so long."""
+        """End a round that lasted `seconds`, and return the value for `ReadRound.timestamp_waited_s`."""
         if self._has_timestamp or not self._is_measuring():
             self._waited_rounds = 0
             return 0.0 if self._has_timestamp else None
@@ -70,7 +71,7 @@ class TimestampRounds:
         return self._waited_rounds * seconds
 
     def take_answer(self, member: str, answer: TimestampAnswer) -> None:
-        """Take the outcome of the open request to a member."""
+        """Record the outcome of a member's pending request."""
         self._busy_members.discard(member)
         if answer is not TimestampAnswer.MISSING:
             self._reached_members.add(member)
@@ -81,7 +82,10 @@ class TimestampRounds:
             self._request_all()
 
     def _is_measuring(self) -> bool:
-        """Return whether a missing timestamp tells of PD: a leader that was never in reach may serve other clients."""
+        """Return whether a missing timestamp indicates a PD outage.
+
+        It does not if the console has never reached the leader, which may still be serving other clients.
+        """
         leader = self._find_leader()
         return self._last_giver is not None and (leader is None or leader in self._reached_members)
 

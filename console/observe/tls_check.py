@@ -1,7 +1,7 @@
-"""A check whether a port that answers no plain request needs TLS: an unverified handshake, tried at intervals.
+"""Detects ports that fail plain HTTP requests because they require TLS, by periodically trying a handshake.
 
-A TLS server drops a plain request in one of many ways (an alert, a closed connection, silence), most of which look like
-a dead process. Only ports that have never answered are checked.
+A TLS server can reject a plain request with an alert, a closed connection or silence, most of which look like a dead
+process. Only ports that have never responded are checked.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ _SUSPICIOUS_ERRORS = ("RemoteProtocolError", "ReadError", "ReadTimeout")
 
 
 class TlsCheck:
-    """The check of one port. `explain` must be called with every response of that port."""
+    """Checks whether one port requires TLS. Pass every response from that port to `explain`."""
 
     def __init__(self) -> None:
         self._answered = False
@@ -29,7 +29,7 @@ class TlsCheck:
         self._speaks = False
 
     async def explain(self, url: str, response: dict[str, Any]) -> dict[str, Any]:
-        """Return the same response, or an error that the port needs TLS, if that is why there is none."""
+        """Return a TLS-required error if that explains a failed response. Otherwise, return it unchanged."""
         if "status" in response:
             self._answered = True
         if self._answered or not url.startswith("http://") or response.get("error") not in _SUSPICIOUS_ERRORS:
@@ -52,7 +52,7 @@ async def is_tls_port(url: str) -> bool:
         async with asyncio.timeout(DEADLINE_S):
             _, writer = await asyncio.open_connection(host, port, ssl=context)
     except ssl.SSLError as error:
-        # A server that wants a client certificate reports that over TLS, so it speaks TLS.
+        # An error such as a missing client certificate still shows that the server uses TLS.
         return "WRONG_VERSION" not in str(error) and "UNEXPECTED_EOF" not in str(error)
     except (OSError, TimeoutError):
         return False

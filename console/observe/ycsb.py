@@ -1,4 +1,4 @@
-"""The load generator's output as a source, read from its container's log; floods of similar lines are thinned out."""
+"""Follows the load generator's container log, and rate-limits floods of similar lines."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ from console.tikv.ycsb_output import is_decoration, parse_error_code, parse_inte
 from .clock import Clock
 from .supervised_source import HEALTH_REPEAT_S, Emit, HealthReporter, supervise
 
-TAIL_LINES = 30  # lines read at the start: the last summary is the base for the first difference
-NOT_IMPLEMENTED_STATUS = 501  # of an engine whose log driver keeps nothing
-MAX_ALIKE_PER_S = 5  # similar lines that are passed on per second; the others are only counted
+TAIL_LINES = 30  # initial backlog; its last summary is the base for the first delta
+NOT_IMPLEMENTED_STATUS = 501  # returned by the engine if the log driver stores no logs
+MAX_ALIKE_PER_S = 5  # similar lines emitted per second; the rest are only counted
 MAX_SUMMARY_LINES_PER_S = 500
-LOG_CPU_SHARE = 0.25  # of one core
+LOG_CPU_SHARE = 0.25  # fraction of one core
 _NUMBER_PATTERN = re.compile(r"\d+")
 
 
@@ -37,8 +37,7 @@ class LogThinner:
         self._dropped = 0
 
     def filter_line(self, now: float, line: str) -> list[Observation]:
-        """Return the observations for one line: none, the line, or before it the number dropped in the second
-        before."""
+        """Return the observations for a line, preceded by the previous second's drop counts if there are any."""
         out = list[Observation]()
         if int(now) != self._second:
             self._second = int(now)
@@ -69,7 +68,7 @@ class LogThinner:
 
 
 class LogReader(Protocol):
-    """A reader of the output of containers."""
+    """Streams container logs."""
 
     def follow_log(self, instance: str, tail: int) -> AsyncIterator[str]:
         """Yield the lines of a container's output as they are written."""
@@ -77,7 +76,7 @@ class LogReader(Protocol):
 
 
 class YcsbSource:
-    """The output of one container as a source, which reconnects when the container is restarted or replaced."""
+    """Emits the load container's log lines, reconnecting when the container is restarted or replaced."""
 
     def __init__(
         self, instances: LogReader, load: Callable[[], InstanceFacts | None], clock: Clock, emit: Emit
@@ -91,7 +90,7 @@ class YcsbSource:
         self._budget = CpuBudget(LOG_CPU_SHARE)
 
     async def run(self) -> None:
-        """Follow the output until cancelled."""
+        """Follow the log until canceled."""
         await supervise("ycsb", self._health, self._follow_log)
 
     async def _follow_log(self) -> None:
@@ -110,11 +109,11 @@ class YcsbSource:
                 raise
             driver = f"its log driver is {facts.log_driver} ({error})" if facts.log_driver else str(error)
             await self._wait_for_another(facts.id, f"failed to read the workload log: {driver}")
-        # The log stream of a container that has ended just ends. Wait for its restart instead of reading in a loop.
+        # The stream ends when the container exits. Sleep to avoid a busy loop until it restarts.
         await self._clock.sleep(1.0)
 
     async def _wait_for_another(self, instance: str, reason: str) -> None:
-        """Wait until another container takes the place of one whose log driver cannot be read."""
+        """Report a failure until a container with an unreadable log is replaced."""
         while (facts := self._load()) is None or facts.id == instance:
             self._health.report_failure(reason)
             await self._clock.sleep(HEALTH_REPEAT_S)
