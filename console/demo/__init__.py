@@ -11,7 +11,7 @@ __all__ = ["ChaosDemo"]
 
 
 def __getattr__(name: str) -> Any:
-    """Load `ChaosDemo` when it is used: it needs a whole session, and a list of the scenarios does not."""
+    """Import `ChaosDemo` lazily, so that listing the scenarios does not load the whole session package."""
     if name == "ChaosDemo":
         from .chaos_demo import ChaosDemo
 

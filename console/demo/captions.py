@@ -1,4 +1,4 @@
-"""The captions of a demo, which report only what has really happened, and the guess of its audience."""
+"""Builds demo captions from measured results, and records the audience's guess."""
 
 from __future__ import annotations
 
@@ -18,15 +18,15 @@ ANSWER_FORM = ":answer KIND COMPONENT, such as :answer pause tikv1"
 
 
 class AudienceGuess:
-    """The guess of the audience."""
+    """Records the audience's guess at the fault and compares it with the injected one."""
 
     def __init__(self, session: Session) -> None:
         self._session = session
-        self.requested = False  # whether the demo asks for one
-        self.text = ""  # `KIND COMPONENT`
+        self.requested = False  # Whether the demo has asked for a guess.
+        self.text = ""  # In the form `KIND COMPONENT`.
 
     def record_guess(self, text: str) -> str:
-        """Record a guess if its kind and component exist, and return a reply."""
+        """Record a guess if its fault type and component exist, and return a reply."""
         kind, _, component = " ".join(text.split()).partition(" ")
         if not component:
             return ANSWER_FORM
@@ -42,7 +42,7 @@ class AudienceGuess:
         return f"{self.text}: recorded"
 
     def compare_with_truth(self, kind: str, component: str) -> str:
-        """Return the truth, and whether the guess was correct."""
+        """Return a caption that reveals the fault and says whether the guess was correct."""
         truth = f"It was {kind} on {component}"
         if not self.text:
             return f"{truth}; nobody guessed."
@@ -54,7 +54,7 @@ OBSERVER_BY_LANE = {"docker": "the engine", "probe": "a probe", "workload": "the
 
 
 def describe_detection(record: FaultRecord) -> str:
-    """Describe how soon the console saw the fault, and whether PD has noticed it."""
+    """Describe the console's detection time, and whether PD has noticed the fault."""
     detected_s = (record.detected or record.began) - record.began
     detection_text = (
         f"The console detected the fault {f'in {detected_s:.1f}s' if round(detected_s, 1) else 'immediately'}"
@@ -72,14 +72,14 @@ def describe_detection(record: FaultRecord) -> str:
 
 
 def describe_explanations(explanations: list[str]) -> str:
-    """Describe how the diagnosis changed with the evidence; return an empty text if it did not."""
+    """Describe how the diagnosis changed as evidence arrived, or return an empty string if it did not."""
     if len(explanations) < 2:
         return ""
     return f"The console first suspected {explanations[0]}, but later evidence showed {explanations[-1]}."
 
 
 def summarize_demo(outcome: FaultOutcome, check: CheckState | None) -> str:
-    """Return the last caption: how soon the fault was seen, what clients felt, and the verdict on the data."""
+    """Return the final caption, with the detection time, client impact and consistency verdict."""
     return f"Fault {outcome.detection}; {outcome.clients}; {_describe_data(check)}."
 
 
@@ -96,7 +96,7 @@ def _describe_data(check: CheckState | None) -> str:
 
 
 def list_milestones(record: FaultRecord) -> list[tuple[str, float | None]]:
-    """List the times that the timer measures, by name and in their usual order; None for those that are missing."""
+    """Return (name, time) for each timer milestone in typical order. The time is None if it was not reached."""
     marks: list[tuple[str, float | None]] = [*record.lanes]
     if record.first_token is not None:
         marks.append(("first token", record.first_token))

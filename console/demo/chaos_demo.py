@@ -1,4 +1,4 @@
-"""A whole demo without a screen, for programs and for plain lines: it is played over a cluster and kept as a run."""
+"""Runs a demo without the UI, for plain-text output and for use from Python, and stores it as a run."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ ReportUnsaved = Callable[[Exception], None]
 
 
 class DemoFailedError(Exception):
-    """The demo did not come to its end; `code` is the exit code that the command would have."""
+    """The demo did not complete. `code` is the exit code that the `demo` command would return."""
 
     def __init__(self, message: str, code: int) -> None:
         super().__init__(message)
@@ -38,7 +38,9 @@ class DemoFailedError(Exception):
 
 
 class ChaosDemo:
-    """A demo from health to report. Everything that it injects is reverted, whatever happens.
+    """Runs a complete demo from Python. Injected faults are always reverted.
+
+    Example::
 
         import asyncio
         from console.demo import ChaosDemo
@@ -47,12 +49,12 @@ class ChaosDemo:
         print(f"detected after {run.detection_s:.1f}s, healthy {run.recovery_s:.1f}s after the revert")
         print(run.explained)
 
-    `target` replaces the scenario's, as in `random`. `print_line(chapter, line)` gets every line while the demo plays.
-
     Args:
-        scenario: A name that `chaos-console demo --list` shows, or a file.
-        simulated: Play it on a simulated cluster, which takes a few seconds; otherwise on the Compose project
-            `project`, or on the only one that runs here.
+        scenario: A name from `chaos-console demo --list`, or a file path.
+        simulated: Run on a simulated cluster, which takes a few seconds.
+        project: The Compose project to use if not simulated. Defaults to the only running one.
+        target: Overrides the scenario's target, such as `random`.
+        print_line: Called with the chapter and each line of output.
     """
 
     def __init__(
@@ -75,9 +77,9 @@ class ChaosDemo:
         self._options = PlayOptions(print_line or _ignore_line, auto=True, target=target, detect_s=detect_s)
 
     async def run(self) -> Run:
-        """Play the demo, and return the run as it is kept.
+        """Run the demo and return the stored run.
 
-        Raises DemoFailedError, OpenError, StorageError and OSError.
+        Raises DemoFailedError, OpenError, StorageError or OSError.
         """
         if self._is_simulated:
             play = self._options
@@ -118,9 +120,9 @@ def _check_run(code: int, run: Run | None) -> Run:
 async def play_and_store(
     session: Session, home: Path, script: Script, options: PlayOptions, report_unsaved: ReportUnsaved
 ) -> tuple[int, Run | None]:
-    """Play a demo over a session and store it as a run, also if it is interrupted.
+    """Run a demo in a session and store it as a run, even if it is interrupted.
 
-    Returns its exit code and the run, which is None where it cannot be stored.
+    Returns the exit code and the run, which is None if it could not be stored.
     """
     demo_run = _begin_run(script, options.target)
     run: Run | None = None
@@ -143,7 +145,8 @@ async def play_and_store(
             report_unsaved(error)
 
     await start_stopped_lab(session)
-    # A presenter can open the report from the result screen, so it is saved there and replaced at the end.
+    # The presenter can open the report from the summary screen, so save the run at that point and replace it at the
+    # end.
     save_result = None if options.auto else partial(save_run, ExitCode.OK)
     play = GuidedDemo(session, script, replace(options, print_line=add_line, save_result=save_result))
     code: int = ExitCode.INTERRUPTED
@@ -155,7 +158,7 @@ async def play_and_store(
 
 
 async def store_simulated_demo(played_demo: PlayedDemo, script: Script, home: Path) -> Run:
-    """Store a demo that was played without waiting. Raises StorageError and OSError."""
+    """Store a demo that ran in virtual time. Raises StorageError or OSError."""
     demo_run = _begin_run(script, played_demo.demo.target)
     for t, chapter, line in played_demo.lines:
         demo_run.add_line(t, chapter.title, line or chapter.caption)
@@ -166,10 +169,10 @@ async def store_simulated_demo(played_demo: PlayedDemo, script: Script, home: Pa
 
 
 def _begin_run(script: Script, target: str) -> DemoRun:
-    """Return the result of a demo that has not played a chapter yet.
+    """Create the empty record of a demo that is about to start.
 
     Args:
-        target: Replaces the scenario's own, which its title describes.
+        target: Overrides the scenario's target. If set, the title is replaced too, because it names the target.
     """
     target_option = ["--target", target] if target else []
     rerun_command = shlex.join(["chaos-console", "demo", "--scenario", script.name, *target_option])
@@ -177,4 +180,4 @@ def _begin_run(script: Script, target: str) -> DemoRun:
     return DemoRun(script.name, title, script.blast_radius, rerun_command)
 
 
-DemoFailed = DemoFailedError  # the name under which it was released
+DemoFailed = DemoFailedError  # Backward-compatible alias.

@@ -1,4 +1,4 @@
-"""The consistency check of a demo, which runs throughout, and the chapters that talk about it."""
+"""Manages the consistency check that runs throughout a demo, and the chapters that present it."""
 
 from __future__ import annotations
 
@@ -16,29 +16,29 @@ if TYPE_CHECKING:
     from console.session.live import Session
 
 FIRST_COUNTS_TIMEOUT_S = 10.0
-WRITES_TIMEOUT_S = 45.0  # an election takes up to 20 s (docs/facts/tikv.md 7.4)
+WRITES_TIMEOUT_S = 45.0  # An election takes up to 20s. See docs/facts/tikv.md, section 7.4.
 VIOLATION_TIMEOUT_S = 30.0
-WRITING_TICKS = 3  # every client has to write within so many ticks
+WRITING_TICKS = 3  # Every client must have written within this many ticks.
 _WRITE_CELLS = {cell for function, cell in CELL_BY_FUNCTION.items() if function != "read"}
 
 
 class ConsistencyChapters:
-    """`note_deviation` receives what did not go as the script says."""
+    """Runs the consistency check chapters. Calls `note_deviation` for anything that differs from the script."""
 
     def __init__(self, session: Session, stage: DemoStage, note_deviation: Callable[[str], None]) -> None:
         self._session = session
         self._stage = stage
         self._note_deviation = note_deviation
-        self._is_ours = False  # the demo started the check, and so ends it
-        self.is_refused = False  # at the latest try
-        self.summary = ""  # of the verdicts so far, for the report
+        self._is_ours = False  # Whether the demo started the check and so must stop it.
+        self.is_refused = False  # Whether the last attempt to start the check was refused.
+        self.summary = ""  # The verdicts so far, for the report.
 
     @property
     def _state(self) -> CheckState:
         return self._session.consistency.state or CheckState("")
 
     async def start_in_background(self) -> None:
-        """Start the check unless one runs. Where it is refused the demo goes on, and its card says so."""
+        """Start the check unless one is running. If it is refused, the demo continues and its summary says so."""
         try:
             await self._start_unless_running()
         except RefusedError as refusal:
@@ -46,7 +46,7 @@ class ConsistencyChapters:
             self._session.report_action(f"consistency check skipped: {refusal}")
 
     async def start_check(self, part: ScriptChapter) -> int | None:
-        """Start the check; returns an exit code if it is refused."""
+        """Run the chapter that starts the check. Return an exit code if the check is refused."""
         if refusal := await self._ensure_running():
             return refusal
         await self._stage.wait_until(lambda: self._state.analysis.checked > 0, FIRST_COUNTS_TIMEOUT_S)
@@ -55,7 +55,7 @@ class ConsistencyChapters:
         return None
 
     async def show_verdict(self, part: ScriptChapter) -> int | None:
-        """Wait until every client writes again, and say whether anything was lost."""
+        """Wait until every client is writing again, then report whether any data was lost."""
         if refusal := await self._ensure_running():
             return refusal
         began = self._session.now()
@@ -75,7 +75,7 @@ class ConsistencyChapters:
         return None
 
     async def show_stale_reads(self, part: ScriptChapter) -> int | None:
-        """Let followers answer from their own data until the check catches one."""
+        """Enable stale follower reads until the check detects one."""
         if refusal := await self._ensure_running():
             return refusal
         began = self._session.now()
@@ -95,7 +95,7 @@ class ConsistencyChapters:
         return None
 
     async def end_check(self) -> None:
-        """End a check that the demo has started, which removes its keys."""
+        """Stop the check if the demo started it. Stopping deletes its keys."""
         if self._is_ours:
             self._is_ours = False
             state = await self._session.consistency.stop() or self._state
@@ -113,9 +113,9 @@ class ConsistencyChapters:
         return None
 
     async def _start_unless_running(self) -> None:
-        """Start a check unless one runs. Raises RefusedError.
+        """Start a check unless one is running. Raises RefusedError.
 
-        A check that has found a violation keeps that verdict, so it is replaced.
+        A check that has found a violation is replaced, because its verdict would never change.
         """
         if self.is_violated():
             await self.end_check()

@@ -1,4 +1,4 @@
-"""The commands `demo` and `tutorial`, and the tapes of `demo` and `replay`."""
+"""The `demo` and `tutorial` commands, and asciicast output for `demo` and `replay`."""
 
 from __future__ import annotations
 
@@ -70,7 +70,7 @@ def tutorial() -> int:
 
 
 def build_tape_format(path: Path, size: str, version: str, theme: str | None = None) -> TapeFormat:
-    """Return the tape's format. Raises CommandError for a path, size or format that is not possible."""
+    """Validate the asciicast options and return the format. Raises CommandError for an invalid path or size."""
     from console.demo.tape import output_file
     from console.demo.tape.recording import SizeError, TapeFormat, parse_size
 
@@ -94,7 +94,7 @@ def write_replay_tape(
     reveal: bool,
     speed: float,
 ) -> None:
-    """Write the tape of a flight record for `replay --record`. Raises CommandError."""
+    """Write a recording as an asciicast for `replay --record`. Raises CommandError."""
     from .tape.recording import record_replay
 
     form = build_tape_format(path, size, version, theme)
@@ -105,7 +105,7 @@ def write_replay_tape(
 
 
 def write_tape(path: Path, make: Callable[[ProgressListener], None]) -> None:
-    """Write a tape, and show the progress on a terminal. Raises CommandError if it cannot be written."""
+    """Write an asciicast, with a progress bar on a terminal. Raises CommandError if it cannot be written."""
     hidden = not sys.stderr.isatty()
     with click.progressbar(length=100, label=str(path), file=sys.stderr, hidden=hidden) as bar:
         try:
@@ -115,14 +115,14 @@ def write_tape(path: Path, make: Callable[[ProgressListener], None]) -> None:
     click.echo(f"{path}  (asciinema play {path})")
 
 
-NOTES_INDENT = 9  # cells, of the lines that continue a note
+NOTES_INDENT = 9  # Indent for the continuation lines of a note.
 
 
 @click.command(cls=ApplicationCommand)
 @click.argument("name", required=False, metavar="[SCENARIO]", shell_complete=DEMO_SCENARIO)
 @click.option(
     "--scenario",
-    hidden=True,  # the older spelling of the argument
+    hidden=True,  # Legacy form of the SCENARIO argument.
     metavar="NAME|FILE.toml",
     shell_complete=DEMO_SCENARIO,
 )
@@ -223,7 +223,7 @@ def demo(
 
     model = build_model_settings(options.settings.diagnose)
     if model.has_key and not model.is_local and options.settings.diagnose.auto == "rules":
-        options.settings.diagnose.auto = "model"  # a demo shows Claude's diagnosis; a local model may need minutes
+        options.settings.diagnose.auto = "model"  # Show Claude's diagnosis. A local model could take minutes.
 
     def build_play_options(say: Callable[[Chapter, str], None]) -> PlayOptions:
         from console.demo.stage import PlayOptions
@@ -238,13 +238,13 @@ def demo(
 
 
 def _build_demo_options(script: Script, cluster_args: ClusterArgs, application_args: ApplicationArgs) -> Options:
-    """Return the options, with the script's simulated application unless another is there. Raises CommandError."""
+    """Build the session options, using the script's simulated app unless another is set. Raises CommandError."""
     fallback_url = "" if script.application is None else SIMULATED_SCHEME + script.application
     return add_application(build_options(cluster_args, simulate=True), application_args, fallback_url=fallback_url)
 
 
 def _load_script(scenario: str) -> Script:
-    """Load a script of the console by its name, or another file by its path. Raises CommandError."""
+    """Load a built-in script by name, or a script file by path. Raises CommandError."""
     from console.demo.script import ScriptError, find_script
 
     try:
@@ -253,7 +253,7 @@ def _load_script(scenario: str) -> Script:
         raise CommandError(str(error), ExitCode.USAGE) from error
 
 
-# -- plain lines ---------------------------------------------------------------------------------------------------
+# Plain-text output
 
 
 class _LinePrinter:
@@ -263,7 +263,7 @@ class _LinePrinter:
         self._chapter = 0
 
     def print_line(self, chapter: Chapter, line: str) -> None:
-        """Print one line; the first line of a chapter is preceded by the chapter's title."""
+        """Print a line, preceded by the chapter title if it is the chapter's first."""
         if chapter.number != self._chapter:
             self._chapter = chapter.number
             click.echo(f"[{chapter.number}/{chapter.total}] {chapter.title}: {chapter.caption}")
@@ -292,7 +292,7 @@ def _play_without_waiting(
 def _play_simulated(
     script: Script, cluster_args: ClusterArgs, application: ApplicationSettings | None, *, target: str, timeout: float
 ) -> int:
-    """Play the demo on a simulated cluster without waiting: the same seed prints the same lines."""
+    """Run the demo on a simulated cluster in virtual time. The same seed always prints the same lines."""
     from console.demo.chaos_demo import store_simulated_demo
     from console.storage import StorageError
 
@@ -330,11 +330,11 @@ def _print_card(view: View) -> None:
 
 
 def _report_unsaved(error: Exception) -> None:
-    """Say that the run could not be stored, which does not change the exit code."""
+    """Report that the run could not be stored. This does not affect the exit code."""
     click.echo(f"chaos-console: failed to save the demo run: {clean_line(error, 300)}", err=True)
 
 
-# -- the screen ------------------------------------------------------------------------------------------------------
+# Terminal UI
 
 
 def _play_on_screen(options: Any, script: Script, way: Any, theme: str | None) -> int:
@@ -390,7 +390,7 @@ def _follow_notes() -> int:
     return ExitCode.OK
 
 
-# -- a tape ----------------------------------------------------------------------------------------------------------
+# Asciicast output
 
 
 def _record_tape(
@@ -423,7 +423,7 @@ def _record_tape(
 
 
 def _describe_failure(played_demo: PlayedDemo) -> str:
-    """Return the faults that were not reverted, or else the deviations from the script."""
+    """Describe the faults that were not reverted, or else the deviations from the script."""
     reverts = (r for r in played_demo.demo.reverts if r.outcome is not Outcome.COMPLETE)
     not_reverted = [f"{r.kind} on {r.component} is not reverted ({r.detail})" for r in reverts]
     return "; ".join(not_reverted or played_demo.demo.deviations)

@@ -1,4 +1,7 @@
-"""Stores a demo as a run in the database: its lines are the marks, and its hypothesis is that the fault is detected."""
+"""Stores a demo as a run.
+
+Its output lines become the run's events, and its hypothesis is that the fault is detected.
+"""
 
 from __future__ import annotations
 
@@ -36,34 +39,34 @@ RECOVERY_CRITERION = "recovery < 90s"
 
 
 class DemoEnd(Struct, frozen=True):
-    """How a demo ended. `deviations` from its script make it a failure, `skipped` waits do not."""
+    """The outcome of a demo. `deviations` from the script make it a failure, but `skipped` waits do not."""
 
     code: int
     deviations: Sequence[str]
     reverts: Sequence[Revert]
     skipped: Sequence[str] = ()
-    detect_s: float = 30.0  # how long it was to wait for detection, `fault_s`: how long a fault might last
+    detect_s: float = 30.0  # The detection timeout. `fault_s` is the maximum fault duration.
     fault_s: float = 0.0
 
 
 @dataclass
 class DemoRun:
-    """The lines of a demo while it plays."""
+    """Collects a demo's output lines while it runs."""
 
-    name: str  # of its script
-    title: str  # of its script
+    name: str  # The script name.
+    title: str  # The script title.
     max_targets: int
-    rerun_command: str  # the command that repeats it
+    rerun_command: str
     began_wall: float = field(default_factory=time.time)
     marks: list[RunMark] = field(default_factory=list)
 
     def add_line(self, t: float, chapter: str, line: str) -> None:
-        """Add a line of a chapter at a time in session seconds."""
+        """Record a chapter's output line at session time `t`."""
         self.marks.append(RunMark(t, chapter, line))
 
 
 def _build_marks(demo: DemoRun, record: FaultRecord | None) -> tuple[RunMark, ...]:
-    """Return the demo's lines, with the two marks from which a report measures the fault's duration."""
+    """Return the demo's lines, plus the injection and revert events that reports use for the fault duration."""
     marks = [*demo.marks]
     if record is not None:
         marks.append(RunMark(record.began, RunEvent.INJECTED, record.title))
@@ -73,7 +76,7 @@ def _build_marks(demo: DemoRun, record: FaultRecord | None) -> tuple[RunMark, ..
 
 
 def _build_samples(view: View, record: FaultRecord | None) -> tuple[Sample, ...]:
-    """Return the clients' results before, during and after the fault, with the components that deviated."""
+    """Build samples of client metrics and deviating components from before, during and after the fault."""
     zero = record.began if record is not None else math.inf
     revert_began = record.reverted if record is not None and record.reverted is not None else math.inf
 
@@ -109,7 +112,7 @@ def _evaluate_criteria(
 
 
 async def store_demo_run(db: Database, session: Session, home: Path, demo: DemoRun, demo_end: DemoEnd) -> Run:
-    """Store the demo's row and files. Raises StorageError and OSError."""
+    """Save the demo's database row and files. Raises StorageError or OSError."""
     record = session.tracker.latest_injected
     diagnosis = session.diagnoser.find_run(record.incident) if record is not None else None
     reverts = demo_end.reverts
@@ -159,7 +162,7 @@ async def store_demo_run(db: Database, session: Session, home: Path, demo: DemoR
         project=session.project,
         mode=session.mode.value,
         began_wall=demo.began_wall,
-        ended_wall=demo.began_wall + length_s,  # the cluster's time, which runs faster in a simulation
+        ended_wall=demo.began_wall + length_s,  # Cluster time, which runs faster in a simulation.
         samples=samples,
         verdicts=verdicts,
         marks=_build_marks(demo, record),
@@ -189,6 +192,6 @@ async def store_demo_run(db: Database, session: Session, home: Path, demo: DemoR
 
 
 async def remove_demo_run(db: Database, home: Path, run: Run) -> None:
-    """Remove the row and files that `store_demo_run` wrote. Raises StorageError and OSError."""
+    """Delete the row and files written by `store_demo_run`. Raises StorageError or OSError."""
     await runs.remove_run(db, run.id)
     await asyncio.to_thread(shutil.rmtree, home / "experiments" / run.id)

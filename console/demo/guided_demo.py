@@ -1,4 +1,4 @@
-"""Plays a demo's script over a session, chapter by chapter, for the screen and for plain lines alike."""
+"""Runs a demo script in a session, chapter by chapter, for both the UI and plain-text output."""
 
 from __future__ import annotations
 
@@ -45,21 +45,25 @@ from .tuning_chapters import TuningChapters
 if TYPE_CHECKING:
     from console.session.live import Session
 
-SETTLE_S = 10.0  # until the cluster is called unhealthy
-HEALTH_TIMEOUT_S = 90.0  # until the demo gives up
+SETTLE_S = 10.0  # How long to wait before reporting the cluster as unhealthy.
+HEALTH_TIMEOUT_S = 90.0  # How long to wait for a healthy cluster before giving up.
 LOAD_TIMEOUT_S = 30.0
 LIST_TIMEOUT_S = 10.0
-LOSS_TIMEOUT_S = 3.0  # the engine may report a death later than PD answers
-ELECTION_MARGIN_S = 10.0  # beyond the longest election, until PD lists the new leaders
+LOSS_TIMEOUT_S = 3.0  # The engine may report an exit after PD has responded.
+ELECTION_MARGIN_S = 10.0  # Extra time after the longest election for PD to list the new leaders.
 DIAGNOSIS_TIMEOUT_S = 60.0
 RECOVERY_TIMEOUT_S = 90.0
-PD_TIMEOUT_S = 600.0  # how long to wait for PD's report while the presenter talks
+PD_TIMEOUT_S = 600.0  # How long to keep watching for PD's report while the presenter talks.
 MAX_DEMO_S = 1e6
 VANTAGE_LANES = tuple(v.value for v in Vantage)
 
 
 class GuidedDemo:
-    """Implements `Demo` with a script."""
+    """Runs a scripted demo and implements the session's `Demo` interface.
+
+    Create it with a session and a script, then await `run`. Each chapter performs one action, such as injecting a
+    fault, and waits for the presenter. The UI controls the pace through `next_chapter`, `previous_chapter` and `abort`.
+    """
 
     def __init__(self, session: Session, script: Script, options: PlayOptions) -> None:
         self._session = session
@@ -69,25 +73,26 @@ class GuidedDemo:
         self._guess = AudienceGuess(session)
         self._check = ConsistencyChapters(session, self._stage, self._note_deviation)
         self._tuning = TuningChapters(session, self._stage, self._note_deviation)
-        self._injected_chapters: list[int] = []  # chapters whose faults are still injected
+        self._injected_chapters: list[int] = []  # Chapters whose faults are still active.
         self._has_load = True
-        self._has_waited_for_clients = False  # they may never feel the fault, so a second chapter does not wait
-        self._explanations: list[str] = []  # the diagnosed faults, in their order
-        self._is_recovered = False  # the latest revert has led to a healthy cluster
+        self._has_waited_for_clients = False  # Clients may never be affected, so wait for them only once.
+        self._explanations: list[str] = []  # The diagnosed fault types, in order.
+        self._is_recovered = False  # Whether the cluster was healthy after the last revert.
         self.reverts: list[Revert] = []
-        self.deviations: list[str] = []  # each of them makes the demo a failure
-        self.skipped: list[str] = []  # what was not waited for
-        self.fault_s = 0.0  # the longest time that a fault of this demo might last
+        self.deviations: list[str] = []  # Any deviation makes the demo a failure.
+        self.skipped: list[str] = []  # Waits that were cut short.
+        self.fault_s = 0.0  # The longest duration limit among this demo's faults.
 
     @property
     def target(self) -> str:
-        """The target that replaces the scenario's own; empty if none does."""
+        """The override for the scenario's target, or an empty string."""
         return self._options.target
 
     async def run(self) -> int:
-        """Play all chapters. In every case the injected faults are reverted at the end.
+        """Run all chapters. Injected faults are always reverted at the end.
 
-        Returns 0 done, 3 refused, 4 rollback not complete, 6 could not run, 130 aborted.
+        Returns the exit code: 0 if done, 3 if refused, 4 if the rollback is incomplete, 6 if it could not run, and 130
+        if aborted.
         """
         self._session.set_demo(self)
         code = int(ExitCode.NOT_RUN)
@@ -108,7 +113,7 @@ class GuidedDemo:
         return code
 
     def summarize_end(self, code: int) -> DemoEnd:
-        """Return how the demo ended, to be stored with its run. To quit once all has recovered is no failure."""
+        """Return the demo's outcome for its stored run. Quitting after full recovery does not count as a failure."""
         remaining_acts = [chapter.does for chapter in self._script.chapter[self._stage.number :]]
         is_shown = remaining_acts == [ChapterAct.REPORT] or (
             remaining_acts == [ChapterAct.REVERT, ChapterAct.REPORT] and self._is_recovered
@@ -125,32 +130,32 @@ class GuidedDemo:
         )
 
     async def _watch_kill_switch(self) -> None:
-        """End the demo after the kill switch, which has reverted the faults that the demo needs."""
+        """Abort the demo when the kill switch is used, because the demo's faults are then gone."""
         if not self._session.view().disarmed and await self._session.wait_until(
             lambda: bool(self._session.view().disarmed), MAX_DEMO_S
         ):
             self._note_deviation("the kill switch ended the demo; press A to re-arm")
             await self.abort()
 
-    # -- the presenter ----------------------------------------------------------------------------------------------
+    # Presenter controls
 
     def next_chapter(self) -> None:
-        """Continue; a step that is waiting for the cluster is skipped."""
+        """Advance the demo, skipping any wait for the cluster."""
         self._stage.move_on()
 
     def previous_chapter(self) -> None:
-        """Play the previous chapter again; faults that were injected since are reverted first."""
+        """Repeat the previous chapter, first reverting any faults injected since it started."""
         self._stage.go_back()
 
     def answer(self, text: str) -> str:
-        """Record the guess of the audience; it is compared with the truth after the revert."""
+        """Record the audience's guess, which is checked after the revert."""
         return self._guess.record_guess(text)
 
     async def abort(self) -> None:
-        """Stop at once; the injected faults are reverted. The last chapter has nothing left to stop: it just ends."""
+        """Stop the demo immediately and revert its faults. In the last chapter, it ends normally instead."""
         self._stage.abort()
 
-    # -- chapters ---------------------------------------------------------------------------------------------------
+    # Chapters
 
     async def _play_chapters(self) -> int:
         acts = {
@@ -207,10 +212,10 @@ class GuidedDemo:
         return None if healthy else ExitCode.NOT_RUN
 
     async def _repair_lab(self, part: ScriptChapter) -> bool:
-        """Say what is not well.
+        """Report why the cluster is unhealthy, and return whether it may still become healthy.
 
-        The presenter can have the stopped containers started; an automatic demo starts nothing that somebody may have
-        stopped on purpose. Returns whether the cluster may still become healthy.
+        The presenter is offered the option to start stopped containers. An automatic demo never starts them, because
+        they may have been stopped on purpose.
         """
         stopped_instances = await list_stopped_instances(self._session)
         names = ", ".join(c.service for c in stopped_instances)
@@ -271,7 +276,7 @@ class GuidedDemo:
         return None
 
     async def _wait_for_foreign_load(self) -> bool:
-        """Return whether the servers count requests of clients that the console does not know."""
+        """Return whether the servers report requests from clients that the console does not manage."""
         await self._stage.wait_until(lambda: bool(self._session.view().cluster.workload.intervals), LOAD_TIMEOUT_S)
         return is_serving_load(self._session.view().cluster)
 
@@ -289,7 +294,7 @@ class GuidedDemo:
         )
         self._explanations.clear()
         self._has_waited_for_clients = False
-        # An audience that hears "random" expects a store: PD has three members, and losing one shows little.
+        # Limit "random" to stores. An audience expects a store, and losing one of three PD members shows little.
         target = "random:store" if self._options.target == "random" else self._options.target or part.target
         result = await self._session.operations.inject(
             InjectionRequest(part.kind, self._tuning.target or target, part.params)
@@ -313,7 +318,7 @@ class GuidedDemo:
         return None
 
     async def _show_application(self, part: ScriptChapter) -> None:
-        """Wait until the application serves on a cluster that has failed over, or is late, and say which."""
+        """Wait until the app recovers after the cluster fails over, or is late, and report the result."""
         session = self._session
         began = session.now()
 
@@ -342,7 +347,7 @@ class GuidedDemo:
             self._session.watch_regions(is_watching=False)
 
     async def _follow_elections(self) -> None:
-        """Wait until each region has a leader, and say how many had none."""
+        """Report how many regions lost their leader, and wait until each has a new one."""
         session = self._session
         stage = self._stage
         began = session.now()
@@ -398,14 +403,14 @@ class GuidedDemo:
         self._stage.print_line(self.skipped[-1])
 
     async def _wait_for_pd(self, part: ScriptChapter) -> None:
-        """Update the caption if PD reports the fault while the presenter still talks."""
+        """Update the caption if PD reports the fault while the chapter is still open."""
         if not self._list_detected_lanes() or self._is_pd_decided():
             return
         if await self._session.wait_until(self._is_pd_decided, PD_TIMEOUT_S):
             self._stage.show_caption(self._build_detection_caption(part))
 
     def _is_pd_decided(self) -> bool:
-        """Return whether PD has noticed the fault, or has no way to."""
+        """Return whether PD has noticed the fault or is unable to see it."""
         record = self._session.view().latest_record
         return record is not None and (record.pd_noticed is not None or not record.pd_sees)
 
@@ -454,7 +459,7 @@ class GuidedDemo:
         await self._stage.wait_for_presenter(part)
 
     def _is_outdated(self, run: DiagnosisRun) -> bool:
-        """Return whether the rules' diagnosis has changed since this one was written."""
+        """Return whether the rule-based diagnosis has changed since this run."""
         verdict = self._session.view().verdicts.get(run.incident)
         return verdict is not None and run.diagnosis is not None and verdict.fault != run.diagnosis.fault
 
@@ -471,7 +476,8 @@ class GuidedDemo:
                 truth = self._guess.compare_with_truth(result.kind, result.component)
                 self._stage.show_caption(truth)
                 self._stage.print_line(truth)
-        # The check covers the recovery too, but the incident of a violation lasts as long as its check.
+        # Keep the check running through the recovery. After a violation, stop it, because its incident stays open until
+        # the check ends.
         await self._stage.wait_until(lambda: self._has_recovered() or self._check.is_violated(), RECOVERY_TIMEOUT_S)
         if self._check.is_violated():
             await self._check.end_check()
@@ -490,14 +496,14 @@ class GuidedDemo:
         await self._stage.wait_for_presenter(part)
 
     def _has_recovered(self) -> bool:
-        """Return whether the fault's incident has ended, and the cluster is healthy or has another incident."""
+        """Return whether the fault's incident has ended, and the cluster is healthy or has an unrelated incident."""
         view = self._session.view()
         record = self._session.tracker.latest_injected
         has_other_incident = any(each.running and not each.injections for each in view.fault_records)
         return (record is None or not record.running) and (view.level is Level.GREEN or has_other_incident)
 
     def _describe_unhealthy(self) -> str:
-        """Return what is wrong with each server, or else the state of the cluster as the header has it."""
+        """Describe each unhealthy server, or else the cluster state shown in the header."""
         view = self._session.view()
         status = build_cluster_status(view)
         words = {
@@ -538,13 +544,13 @@ class GuidedDemo:
             await self._options.save_result()
         await self._stage.wait_for_presenter(part)
 
-    # -- output -----------------------------------------------------------------------------------------------------
+    # Output
 
     def _open_chapter(self, part: ScriptChapter) -> None:
         caption = part.shown_caption
         if part.does is ChapterAct.GUESS:
             self._guess.requested = True
-        if part.does is ChapterAct.INJECT:  # the fault is injected only when the presenter continues
+        if part.does is ChapterAct.INJECT:  # The fault is not injected until the presenter continues.
             caption = f"Next: {self._describe_fault(part)}"
         self._stage.show_caption(caption)
         self._stage.print_line("")

@@ -1,4 +1,4 @@
-"""The presenter's notes in a second terminal. The demo writes its present chapter to a file, which the notes follow."""
+"""Shows presenter notes in a second terminal. The demo writes its current chapter to a file, which is polled."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ from console.util.safe_output import clean_line
 
 NOTES_FILE_NAME = "demo-notes.json"
 CHECK_PERIOD_S = 0.25
-TIME_PERIOD_S = 15.0  # the time is printed this often
+TIME_PERIOD_S = 15.0  # How often the elapsed time is printed.
 _CHAPTER_KEYS = {"number", "total", "title", "caption", "notes", "following"}
 
 
 class NotesFile:
-    """The file with the present chapter. A folder that cannot be written only disables the notes."""
+    """Writes the current chapter to the notes file. Write errors are ignored, which only disables the notes."""
 
     def __init__(self, home: Path) -> None:
         self._path = home / NOTES_FILE_NAME
@@ -27,7 +27,7 @@ class NotesFile:
         self._shown_number = 0
 
     def write_chapter(self, chapter: Chapter) -> None:
-        """Write a chapter that begins."""
+        """Write the chapter if it differs from the last one written."""
         if chapter.number == self._shown_number:
             return
         self._shown_number = chapter.number
@@ -44,7 +44,7 @@ class NotesFile:
         )
 
     def write_end(self) -> None:
-        """Write that the demo has ended."""
+        """Mark the demo as ended."""
         self._write_file({"began": self._began, "over": time.time()})
 
     def _write_file(self, data: dict[str, object]) -> None:
@@ -64,9 +64,9 @@ def follow_demo(
     print_clock: Callable[[str], None] | None = None,
     sleep: Callable[[float], None] = time.sleep,
 ) -> None:
-    """Print the presenter's notes until the demo ends; wait for a demo that has not begun.
+    """Wait for a demo to start, and print its presenter notes until it ends.
 
-    `print_clock` updates the time in one place; without it the time is printed every 15 seconds.
+    If `print_clock` is given, it updates the elapsed time in place. Otherwise the time is printed every 15 seconds.
     """
     path = home / NOTES_FILE_NAME
     before = ""
@@ -104,7 +104,7 @@ def format_chapter(data: dict[str, object]) -> list[str]:
 
 
 def _read_file(path: Path) -> tuple[str, dict[str, Any]]:
-    """Return the file's text and data; both are empty if the file is missing or of another kind."""
+    """Return the file's text and parsed data. Both are empty if the file is missing or invalid."""
     try:
         raw = text_file.read_file(path, caps.SETTINGS_FILE)
         data = json_text.decode_json(raw, caps.SETTINGS_FILE)

@@ -1,4 +1,4 @@
-"""A demo as data: its chapters with their actions, captions and notes for the presenter."""
+"""Defines and loads demo scripts: TOML files of chapters with actions, captions and presenter notes."""
 
 from __future__ import annotations
 
@@ -22,11 +22,11 @@ from console.util.safe_output import clean_structure
 from console.util.structs import replace
 
 SCRIPT_FOLDER = Path(__file__).parent / "scripts"
-MAX_READ_S = 600.0  # the longest time that an automatic run may stay at a chapter
+MAX_READ_S = 600.0  # The maximum time that an automatic run may show a chapter.
 
 
 class ChapterAct(StrEnum):
-    """The action of a chapter."""
+    """The action that a chapter performs."""
 
     HEALTH = "health"
     LOAD = "load"
@@ -34,19 +34,19 @@ class ChapterAct(StrEnum):
     REGIONS = "regions"
     DETECT = "detect"
     DIAGNOSE = "diagnose"
-    GUESS = "guess"  # the audience guesses the fault
-    CHECK = "check"  # the consistency check starts
+    GUESS = "guess"  # Let the audience guess the fault.
+    CHECK = "check"  # Start the consistency check.
     VERDICT = "verdict"
     STALE_READS = "stale-reads"
-    APPLICATION = "application"  # whether it serves again once the cluster does
-    OUTAGE = "outage"  # how long the clients stall
-    TUNE = "tune"  # the simulated stores get shorter elections
+    APPLICATION = "application"  # Show whether the app recovers after the cluster does.
+    OUTAGE = "outage"  # Measure how long the clients stall.
+    TUNE = "tune"  # Shorten the simulated stores' election timeout.
     REVERT = "revert"
     REPORT = "report"
 
 
 class ActDefaults(NamedTuple):
-    """The pane that an action highlights, and its title and caption if the script gives none."""
+    """The pane that an action highlights, and its default title and caption."""
 
     focus: ChapterFocus
     title: str
@@ -108,50 +108,50 @@ DEFAULTS_BY_ACT = {
 
 
 class ScriptError(ValueError):
-    """A script cannot be played; the message names the file and the mistake."""
+    """A demo script is missing or invalid."""
 
 
 class ScriptChapter(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """One chapter of a demo's script: what the demo does in it, and what it says."""
+    """One chapter of a demo script: its action and the text shown with it."""
 
     does: ChapterAct
     title: str = ""
     caption: str = ""
     notes: str = ""
-    kind: str = ""  # the fault to inject
-    target: str = ""  # the fault to inject
-    params: dict[str, float] = {}  # the fault to inject
-    refused: str = ""  # the expected refusal code of the guard
-    lanes: tuple[Vantage, ...] = tuple(Vantage)  # the vantage points that should detect it
-    read_s: float = 4.0  # how long an automatic run shows the chapter
+    kind: str = ""  # The fault type, for an inject chapter.
+    target: str = ""  # The target selector, for an inject chapter.
+    params: dict[str, float] = {}  # The fault parameters, for an inject chapter.
+    refused: str = ""  # The refusal code that the guard is expected to return.
+    lanes: tuple[Vantage, ...] = tuple(Vantage)  # The sources that should detect the fault.
+    read_s: float = 4.0  # How long an automatic run shows the chapter.
 
     @property
     def shown_title(self) -> str:
-        """The title, or the default of the action."""
+        """The title, or the action's default title."""
         return self.title or DEFAULTS_BY_ACT[self.does].title
 
     @property
     def shown_caption(self) -> str:
-        """The caption as one paragraph, or the default of the action."""
+        """The caption as one paragraph, or the action's default caption."""
         return " ".join(self.caption.split()) or DEFAULTS_BY_ACT[self.does].caption
 
 
 class Script(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A whole demo."""
+    """A complete demo script."""
 
     title: str
     chapter: tuple[ScriptChapter, ...]
-    blast_radius: int = 1  # the number of targets that may have a fault at once
-    application: SimulatedKind | None = None  # the simulated one that it shows, unless the user names another
-    name: str = ""  # the name of its file
+    blast_radius: int = 1  # The maximum number of concurrent fault targets.
+    application: SimulatedKind | None = None  # The simulated app to use, unless the user specifies another.
+    name: str = ""  # The script's file name.
 
     @property
     def needs_simulator(self) -> bool:
-        """Whether it changes settings, which the console does only on its own simulated cluster."""
+        """Whether the script changes server settings, which is supported only on the built-in simulator."""
         return any(part.does is ChapterAct.TUNE for part in self.chapter)
 
     def describe_live_refusal(self) -> str:
-        """Return the error for a script that needs the simulator and was given another cluster."""
+        """Return the error message for running a simulator-only script on another cluster."""
         return (
             f"demo {self.name} changes TiKV settings, so it requires a simulated cluster; run it with --sim, "
             "or measure a real cluster with `chaos-console experiment tune domain-n-1`"
@@ -159,7 +159,7 @@ class Script(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 def read_script(path: Path, name: str = "") -> Script:
-    """Read the script of a file; `name` replaces the file's own name. Raises ScriptError."""
+    """Read a script file. `name` overrides the name derived from the path. Raises ScriptError."""
     try:
         tables = clean_structure(
             toml_text.decode_toml(text_file.read_file(path, caps.SETTINGS_FILE), caps.SETTINGS_FILE)
@@ -172,7 +172,7 @@ def read_script(path: Path, name: str = "") -> Script:
 
 
 def _build_script(tables: dict[str, Any]) -> Script:
-    """Build a script from its tables. Raises ValueError with the number of the wrong chapter."""
+    """Build a script from parsed TOML. Raises ValueError, with the chapter number if a chapter is invalid."""
     chapters = tables.get("chapter")
     script = toml_text.convert_tables({**tables, "chapter": []}, Script)
     if not 1 <= script.blast_radius <= MAX_LIMIT:
@@ -193,7 +193,7 @@ def _build_chapter(number: int, table: Any) -> ScriptChapter:
 
 
 def _find_mistake(part: ScriptChapter) -> str | None:
-    """Return one sentence about the first value that has the right type and still cannot be played."""
+    """Describe the first value in a chapter that has the right type but is invalid, or return None."""
     if not 0 <= part.read_s <= MAX_READ_S:
         return f"read_s must be 0 to {MAX_READ_S:g} seconds, got {part.read_s:g}"
     if part.does is not ChapterAct.INJECT:
@@ -210,7 +210,7 @@ def _find_mistake(part: ScriptChapter) -> str | None:
 
 
 def find_script(scenario: str) -> Script:
-    """Return a script of the console by its name, or the one in a file by its path. Raises ScriptError."""
+    """Return a built-in script by name, or a script file by path. Raises ScriptError."""
     if "/" in scenario or scenario.endswith(".toml"):
         return read_script(Path(scenario), name=scenario)
     if scenario not in load_scripts():
@@ -220,5 +220,5 @@ def find_script(scenario: str) -> Script:
 
 @cache
 def load_scripts() -> dict[str, Script]:
-    """Return the console's own scripts by name."""
+    """Return the built-in scripts, keyed by name."""
     return {p.stem: read_script(p) for p in sorted(SCRIPT_FOLDER.glob("*.toml"))}

@@ -1,4 +1,4 @@
-"""Shows the present chapter of a demo, and waits: for the presenter, or for the cluster."""
+"""Displays a demo's current chapter, and waits for the presenter or the cluster."""
 
 from __future__ import annotations
 
@@ -15,8 +15,8 @@ from .script import DEFAULTS_BY_ACT, Script, ScriptChapter
 if TYPE_CHECKING:
     from console.session.live import Session
 
-DETECTION_TIMEOUT_S = 30.0  # PD may report a fault only after 20 s or more; the demo continues without it
-MIN_SKIP_DELAY_S = 2.0  # an accidental second `space` does not skip the step that has just begun
+DETECTION_TIMEOUT_S = 30.0  # PD can take 20s or more. After the timeout, the demo continues without it.
+MIN_SKIP_DELAY_S = 2.0  # Keeps an accidental second `space` from skipping a step that just started.
 
 
 class DemoAbortedError(Exception):
@@ -24,53 +24,53 @@ class DemoAbortedError(Exception):
 
 
 class WentBackError(Exception):
-    """The presenter wants to see the previous chapter again."""
+    """The presenter went back to the previous chapter."""
 
 
 class PlayOptions(Struct, frozen=True):
-    """How a demo is played."""
+    """Options that control how a demo runs."""
 
     print_line: Callable[[Chapter, str], None]
-    auto: bool = False  # continue without the presenter
-    target: str = ""  # replaces the script's
-    # How long to wait for detection; `print_line(chapter, line)`: receives the output.
+    auto: bool = False  # Advance without waiting for the presenter.
+    target: str = ""  # Overrides the script's target.
+    # How long to wait for detection.
     detect_s: float = DETECTION_TIMEOUT_S
-    save_result: Callable[[], Awaitable[None]] | None = None  # makes the report available on the result screen
+    save_result: Callable[[], Awaitable[None]] | None = None  # Saves the report for the summary screen.
 
 
 class DemoStage:
-    """Shows the audience where a demo is, and lets the presenter set its pace.
+    """Publishes a demo's current chapter and lets the presenter control the pace.
 
-    Each wait ends early where the presenter stops the demo (`DemoAbortedError`) or goes back (`WentBackError`).
+    Each wait raises `DemoAbortedError` if the presenter stops the demo, or `WentBackError` if they go back.
     """
 
     def __init__(self, session: Session, script: Script, options: PlayOptions) -> None:
         self._session = session
         self._script = script
         self._options = options
-        self.number = 0  # of the present chapter, from 0
-        self.fault_labels: dict[str, str] = {}  # by injection ID
-        self._next_step = ""  # what `space` does, if it is not the next chapter
+        self.number = 0  # The zero-based index of the current chapter.
+        self.fault_labels: dict[str, str] = {}  # Keyed by injection ID.
+        self._next_step = ""  # What `space` does, if it does not open the next chapter.
         self._caption = ""
         self._is_aborted = self._going_back = self._skip = self._is_waiting = False
         self._continue = asyncio.Event()
-        self._wait_deadline: float | None = None  # when the present wait for the cluster ends
+        self._wait_deadline: float | None = None  # When the current wait for the cluster times out.
 
-    # -- the presenter ----------------------------------------------------------------------------------------------
+    # Presenter controls
 
     def move_on(self) -> None:
-        """Continue; a step that is waiting for the cluster is skipped."""
+        """Advance the demo, skipping any wait for the cluster."""
         self._skip = not self._is_waiting
         self._wake_up()
 
     def go_back(self) -> None:
-        """End the present chapter for the previous one."""
+        """Interrupt the current chapter to return to the previous one."""
         if self.number:
             self._going_back = True
             self._wake_up()
 
     def abort(self) -> None:
-        """Stop at once. The last chapter has nothing left to stop: it just ends."""
+        """Stop the demo immediately. In the last chapter, it ends normally instead."""
         self._is_aborted = self.number < len(self._script.chapter) - 1
         self._wake_up()
 
@@ -78,20 +78,20 @@ class DemoStage:
         self._continue.set()
         self._session.wake_waiting()
 
-    # -- the audience -----------------------------------------------------------------------------------------------
+    # Display
 
     def open_previous(self) -> None:
-        """Turn to the chapter before the present one."""
+        """Make the previous chapter the current one."""
         self._going_back = False
         self.number -= 1
 
     def show_caption(self, caption: str) -> None:
-        """Show this caption with the present chapter."""
+        """Set the current chapter's caption."""
         self._caption = caption
         self._session.set_chapter(self._build_chapter())
 
     def print_line(self, text: str) -> None:
-        """Hand a line of output on, with the chapter that it belongs to."""
+        """Output a line, together with the current chapter."""
         self._options.print_line(self._build_chapter(), text)
 
     def _build_chapter(self) -> Chapter:
@@ -111,10 +111,10 @@ class DemoStage:
             fault_labels=tuple(self.fault_labels.items()),
         )
 
-    # -- waiting ----------------------------------------------------------------------------------------------------
+    # Waiting
 
     async def wait_for_presenter(self, part: ScriptChapter, next_step: str = "") -> None:
-        """Wait until the presenter continues or goes back; in an automatic run, for the time to read the caption.
+        """Wait until the presenter continues or goes back. An automatic run waits for the chapter's `read_s`.
 
         Args:
             next_step: What `space` does, if it does not open the next chapter.
@@ -134,7 +134,7 @@ class DemoStage:
         self._raise_if_stopped()
 
     async def wait_until(self, condition: Callable[[], bool], seconds: float, *, skips: bool = True) -> bool:
-        """Wait on the cluster's clock. The presenter may stop, go back or, if `skips`, continue without waiting."""
+        """Wait up to `seconds` of cluster time and return the condition. With `skips`, the presenter can skip it."""
         real = self._session.clock.to_real_seconds(seconds)
         began = self._session.now()
         self._skip = False

@@ -1,4 +1,4 @@
-"""Finds the instances of a lab that do not run, and starts those that a demo needs."""
+"""Finds a lab's stopped instances and starts the ones that a demo needs."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ CLUSTER_ROLES = (*SERVER_ROLES, Role.LOAD)
 
 
 async def list_stopped_instances(session: Session) -> list[InstanceFacts]:
-    """Return the containers of the cluster that do not run and that the console may start."""
+    """Return the cluster's stopped instances that the console is allowed to start."""
     return [c for c in await _list_startable_instances(session) if not c.running]
 
 
@@ -32,14 +32,14 @@ async def _list_startable_instances(session: Session) -> list[InstanceFacts]:
 
 
 async def start_stopped_lab(session: Session) -> None:
-    """Start the lab if nothing of it runs. Somebody may have stopped a single container on purpose."""
+    """Start the lab only if all of it is stopped. A single container may have been stopped on purpose."""
     instances = await _list_startable_instances(session)
     if not any(c.running for c in instances):
         await start_instances(session, instances)
 
 
 async def start_instances(session: Session, stopped_instances: list[InstanceFacts]) -> None:
-    """Start these containers, PD first. A failure becomes a note of the session."""
+    """Start these instances, PD first. A failure is added to the timeline as a note."""
     actor = session.actor
     if actor is None or not stopped_instances:
         return

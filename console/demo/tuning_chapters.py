@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 TUNED_RAFT = RaftSettings(tick_s=0.2, lease_s=1.8)
 OUTAGE_TIMEOUT_S = 60.0
-SETTLED_S = 4.0  # without a stall, because regions elect their leaders one after the other
+SETTLED_S = 4.0  # Time required without a stall, because regions elect their leaders at different times.
 REBALANCE_TIMEOUT_S = 120.0
 NEXT_STEP = "Measure it on real TiKV: chaos-console experiment tune domain-n-1"
 
@@ -37,11 +37,11 @@ class TuningChapters:
 
     @property
     def target(self) -> str:
-        """The store to hit again after tuning, so that both outages are comparable; empty before."""
+        """After tuning, the store that was targeted first, so that the outages are comparable. Empty before."""
         return self._first_target if self._is_tuned else ""
 
     async def show_outage(self, part: ScriptChapter) -> None:
-        """Wait until the clients have stalled and resumed, and say for how long."""
+        """Wait until the clients have stalled and recovered, and report the stall duration."""
         if (settings := find_slowest(read_raft_settings(self._session.cluster))) is not None:
             self._stage.show_caption(describe_raft_wait(settings))
             self._stage.print_line(describe_raft_wait(settings))
@@ -65,7 +65,7 @@ class TuningChapters:
         await self._stage.wait_for_presenter(part)
 
     def _measure_stall(self) -> float | None:
-        """Return the length of the latest fault's stall, or None until it is over."""
+        """Return the duration of the latest fault's stall, or None until it is over."""
         record = self._session.tracker.latest_injected
         if record is None or record.impact.recovered is None:
             return None
@@ -73,14 +73,14 @@ class TuningChapters:
         return (record.impact.stalled_s or None) if is_settled else None
 
     async def tune_stores(self, part: ScriptChapter) -> None:
-        """Change the settings, and wait until the stores report them and the first target has leaders again."""
+        """Apply the tuned settings, and wait until the stores report them and the first target has leaders again."""
         await self._apply_settings(TUNED_RAFT)
         if not await self._stage.wait_until(self._is_ready, REBALANCE_TIMEOUT_S, skips=False):
             self._note_deviation(f"the tuned cluster was not ready within {REBALANCE_TIMEOUT_S:.0f}s")
         await self._stage.wait_for_presenter(part)
 
     async def restore_defaults(self) -> None:
-        """Undo the tuning, for a presenter who goes back to the first outage."""
+        """Restore the default settings when the presenter goes back to the first outage."""
         await self._apply_settings(RaftSettings())
 
     async def _apply_settings(self, settings: RaftSettings) -> None:
@@ -95,7 +95,7 @@ class TuningChapters:
         return target is None or (target.pd is not None and bool(target.pd.leaders))
 
     def summarize(self) -> str:
-        """Return the last caption, or an empty string unless both outages were measured."""
+        """Return the final caption, or an empty string unless both outages were measured."""
         if self._before_s is None or self._after_s is None:
             return ""
         stalls = f"{format_duration(self._before_s)} before tuning, {format_duration(self._after_s)} after"

@@ -1,4 +1,4 @@
-"""The tutorial: a new operator tries the console, and each step ends when its action has really happened."""
+"""The interactive tutorial. Each step completes when the operator has actually performed its action."""
 
 from __future__ import annotations
 
@@ -13,23 +13,23 @@ from console.model.view import Chapter, ChapterFocus, View
 if TYPE_CHECKING:
     from console.session.live import Session
 
-StepCheck = Callable[[View, View], bool]  # given the view at the beginning of the step and the present one
+StepCheck = Callable[[View, View], bool]  # Takes the view from the start of the step and the current view.
 PRAISE_PERIOD_S = 2.5
 
 
 class TutorialStep(Struct, frozen=True):
-    """One thing that the tutorial asks its user to do."""
+    """A tutorial step: an action for the user to perform, and the check for its completion."""
 
     title: str
-    instruction: str  # the action to take
-    explanation: str  # its purpose
-    is_done: StepCheck  # checks whether it was done
+    instruction: str
+    explanation: str  # Shown after the step is completed.
+    is_done: StepCheck
     focus: ChapterFocus = ChapterFocus.TOPOLOGY
-    kind: str = ""  # the fault that the step asks for
-    needs_fault: bool = False  # the step is skipped while nothing is injected
+    kind: str = ""  # The fault type that the step asks for.
+    needs_fault: bool = False  # If set, the step is skipped when no fault is active.
 
     def find_hint(self, view: View) -> str:
-        """Return how to undo a wrong fault, or an empty text."""
+        """Return a hint if the user injected the wrong fault type, or an empty string."""
         other_kinds = sorted(_list_injected_kinds(view) - {self.kind}) if self.kind else []
         if not other_kinds:
             return ""
@@ -99,17 +99,17 @@ TUTORIAL_STEPS = (
 
 
 class Tutorial:
-    """Implements `Demo`: `space` skips a step, `backspace` returns to the previous one."""
+    """Runs the tutorial as a `Demo`. `space` skips a step, and `backspace` returns to the previous one."""
 
     def __init__(self, session: Session) -> None:
         self._session = session
         self._number = 0
-        self._requested_steps = 0  # how many steps the learner wants to move from here
+        self._requested_steps = 0  # The move that the user requested: 1 forward or -1 back.
         self._end_event = asyncio.Event()
-        self.done_titles: list[str] = []  # titles of the completed steps
+        self.done_titles: list[str] = []  # Titles of the completed steps.
 
     async def run(self) -> None:
-        """Play all steps; the session continues after the last one."""
+        """Run all steps. The session stays open afterward."""
         self._session.set_demo(self)
         await self._session.wait_until(lambda: bool(self._session.view().cluster.leader), 60.0)
         while self._number < len(TUTORIAL_STEPS) and not self._end_event.is_set():
@@ -165,14 +165,14 @@ class Tutorial:
 
     def _move_by(self, steps: int) -> None:
         self._requested_steps = steps
-        self._session.set_chapter(self._session.view().chapter)  # wakes the waiting step
+        self._session.set_chapter(self._session.view().chapter)  # Wakes the waiting step.
 
     def answer(self, text: str) -> str:
-        """Reply that the tutorial asks no question."""
+        """Reply that the tutorial has no questions."""
         del text
         return "the tutorial has no questions"
 
     async def abort(self) -> None:
-        """End the tutorial; the console stays open."""
+        """End the tutorial, leaving the console open."""
         self._end_event.set()
         self._move_by(1)

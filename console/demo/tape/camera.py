@@ -1,4 +1,4 @@
-"""Draws views with the console's own screen, and returns what would be written to a terminal."""
+"""Renders views with a headless console app, and returns the terminal output or an SVG image."""
 
 from __future__ import annotations
 
@@ -14,15 +14,15 @@ from console.session.replay.playback import ShownSession
 from console.ui.app import ConsoleApp
 from console.ui.terminal.image import TerminalImage
 
-START_SEQUENCE = "\x1b[?25l\x1b[2J"  # no cursor, an empty screen
-# The last line is cleared for the shell's prompt and the cursor; the frame above it stays.
+START_SEQUENCE = "\x1b[?25l\x1b[2J"  # Hide the cursor and clear the screen.
+# Clear the last line for the shell prompt and show the cursor, leaving the frame above it.
 END_SEQUENCE = "\x1b[m\x1b[{rows};1H\x1b[K\x1b[?25h"
-MAX_PAUSES = 200  # a view needs a few
+MAX_PAUSES = 200  # A view normally settles within a few.
 READ_ONLY_NOTICE = "an asciicast is read-only"
 
 
 class FrameSession(ShownSession):
-    """A session with one view at a time. Implements `SessionApi`, but refuses everything except reading the view."""
+    """A read-only `SessionApi` that serves one fixed view at a time."""
 
     live = transport = demo = None
 
@@ -31,33 +31,31 @@ class FrameSession(ShownSession):
 
     @property
     def version(self) -> int:
-        """The number of the view."""
+        """The view's sequence number."""
         return self.frame.seq
 
     @property
     def news(self) -> int:
-        """The number of the view: each one is news."""
+        """The view's sequence number, so that every view is drawn immediately."""
         return self.frame.seq
 
     def view(self) -> View:
-        """Return the present view."""
         return self.frame
 
     def now(self) -> float:
-        """Return the time of the view."""
         return self.frame.now
 
     def diagnose(self, incident: str = "") -> str:
-        """Refuse: the view already contains the diagnosis."""
+        """Return a read-only notice. The view already contains the diagnosis."""
         del incident
         return READ_ONLY_NOTICE
 
     async def run_deciding_test(self) -> str:
-        """Refuse: there is no cluster to test."""
+        """Return a read-only notice, because there is no cluster to test."""
         return READ_ONLY_NOTICE
 
     async def inspect_component(self, component: str) -> ComponentDetails:
-        """Return no details."""
+        """Return empty details with a read-only notice."""
         return ComponentDetails(component, "", (), error=READ_ONLY_NOTICE)
 
     async def close(self, reason: str) -> tuple[Revert, ...]:
@@ -69,7 +67,7 @@ class FrameSession(ShownSession):
 async def draw_frames(
     frames: Iterable[View], size: tuple[int, int], theme: str | None = None
 ) -> AsyncIterator[tuple[View, str]]:
-    """Yield each view with the text to write after the previous one; views that look the same are skipped."""
+    """Yield each view with the terminal output that draws it over the previous one. Unchanged frames are skipped."""
     remaining_frames = iter(frames)
     session = FrameSession(next(remaining_frames))
     app = ConsoleApp(session, theme=theme)
@@ -86,7 +84,7 @@ async def draw_frames(
 
 
 async def draw_svg(frame: View, size: tuple[int, int], theme: str = "chaos") -> str:
-    """Draw one view as SVG."""
+    """Render one view as an SVG image."""
     app = ConsoleApp(FrameSession(frame), theme=theme)
     async with app.run_test(size=size) as pilot:
         await _wait_until_settled(pilot)
@@ -96,7 +94,7 @@ async def draw_svg(frame: View, size: tuple[int, int], theme: str = "chaos") -> 
 
 
 async def _wait_until_settled(pilot: Pilot[int]) -> None:
-    """Wait until a view has had all its effects: it may open a screen or move panes, which then draw anew."""
+    """Wait until the UI has settled. A view may open a screen or move panes, which triggers further redraws."""
     for _ in range(MAX_PAUSES):
         await pilot.pause()
         if cast(ConsoleApp, pilot.app).is_settled:
@@ -104,5 +102,5 @@ async def _wait_until_settled(pilot: Pilot[int]) -> None:
 
 
 def _draw_changes(app: ConsoleApp, image: TerminalImage) -> str:
-    """Return the text for the cells that have changed on the terminal."""
+    """Return the terminal output for the cells that have changed."""
     return image.build_update(app.render_pieces(), ColorSystem.TRUECOLOR)

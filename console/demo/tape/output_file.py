@@ -1,4 +1,4 @@
-"""A tape's file: asciinema's versions 2 and 3 (docs.asciinema.org), written completely or not at all."""
+"""Formats asciicast v2 and v3 files (see docs.asciinema.org) and writes them atomically."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ from msgspec import Struct
 
 from console.boundary import caps, json_text
 
-Code = Literal["o", "m"]  # output to the terminal; a marker
+Code = Literal["o", "m"]  # Terminal output or a marker.
 TIME_DIGITS = 3
 
 
 class TapeEvent(Struct, frozen=True):
-    """An output or a marker, `t` seconds after the beginning of the tape."""
+    """An asciicast output or marker event, `t` seconds after the start."""
 
     t: float
     code: Code
@@ -28,18 +28,18 @@ class TapeEvent(Struct, frozen=True):
 def format_tape(
     events: Iterable[TapeEvent], size: tuple[int, int], *, version: int = 2, title: str = "", began: int = 0
 ) -> Iterator[str]:
-    """Yield the lines of the file.
+    """Yield the lines of an asciicast file.
 
     Args:
-        size: Columns, rows.
-        began: Unix seconds.
-        version: 2 or 3.
+        size: The terminal size as (columns, rows).
+        version: The asciicast version, 2 or 3.
+        began: The start time as a Unix timestamp.
     """
     yield json.dumps(_build_header(size, version, title, began), ensure_ascii=False) + "\n"
     before = 0.0
     for event in events:
         t = round(event.t, TIME_DIGITS)
-        at = t if version == 2 else round(t - before, TIME_DIGITS)  # version 3 counts from the previous event
+        at = t if version == 2 else round(t - before, TIME_DIGITS)  # Version 3 uses relative times.
         before = t
         yield json.dumps([at, event.code, event.data], ensure_ascii=False) + "\n"
 
@@ -52,15 +52,15 @@ def _build_header(size: tuple[int, int], version: int, title: str, began: int) -
     return {"version": 2, "width": columns, "height": rows, "env": {"TERM": "xterm-256color"}, **header}
 
 
-CAST_VERSIONS = (2, 3)  # of asciicast
+CAST_VERSIONS = (2, 3)  # Supported asciicast versions.
 
 
 class NotWritableError(ValueError):
-    """A tape cannot be written; the message names the path and the reason."""
+    """An asciicast cannot be written. The message gives the path and the reason."""
 
 
 def check_path(path: Path) -> None:
-    """Check that a tape may be written there, before the work of making one. Raises NotWritableError."""
+    """Check that an asciicast can be written to `path`, before rendering it. Raises NotWritableError."""
     if not path.parent.is_dir():
         raise NotWritableError(f"output directory {path.parent} does not exist")
     try:
@@ -75,7 +75,7 @@ def check_path(path: Path) -> None:
 
 
 def write_tape(path: Path, text: Iterable[str]) -> None:
-    """Write the file completely or not at all. Raises OSError."""
+    """Write the file atomically. Raises OSError."""
     with _create_temporary(path) as file:
         try:
             file.writelines(text)
@@ -88,15 +88,15 @@ def write_tape(path: Path, text: Iterable[str]) -> None:
 
 
 def _create_temporary(path: Path) -> IO[str]:
-    """Create a temporary file in the same folder, which later replaces the tape."""
+    """Create a temporary file in the same directory, so that it can be renamed to `path` atomically."""
     return tempfile.NamedTemporaryFile(
         "w", encoding="utf-8", newline="\n", dir=path.parent, prefix=f".{path.name}.", delete=False
     )
 
 
 def _is_replaceable(path: Path) -> bool:
-    """Return whether the file is a tape, or empty, as `mktemp` creates one."""
-    if not path.is_file():  # a device or a pipe
+    """Return whether the file is an asciicast or is empty, like a file created by `mktemp`."""
+    if not path.is_file():  # A device or a pipe.
         return False
     with path.open("rb") as file:
         line = file.readline(caps.MAX_LINE_LENGTH)
@@ -104,7 +104,7 @@ def _is_replaceable(path: Path) -> bool:
 
 
 def _is_header(line: bytes) -> bool:
-    """Return whether this is the first line of an asciicast."""
+    """Return whether the line is an asciicast header."""
     try:
         header = json_text.decode_json(line, caps.RECORD_LINE)
     except ValueError:

@@ -1,4 +1,4 @@
-"""Records a tape of a played demo or of a flight record, and writes it to a file."""
+"""Renders a finished demo or a session recording as an asciicast file."""
 
 from __future__ import annotations
 
@@ -21,19 +21,19 @@ from .virtual_session import FRAME_PERIOD_S, PlayedDemo
 
 MIN_SIZE = (40, 10)
 MAX_SIZE = (400, 120)
-LAST_FRAME_S = 3.0  # how long the last frame stays
-ProgressListener = Callable[[float], None]  # called with the finished share, 0 to 1
+LAST_FRAME_S = 3.0  # How long the last frame is shown.
+ProgressListener = Callable[[float], None]  # Called with the completed fraction, from 0 to 1.
 
 
 class SizeError(ValueError):
-    """A tape cannot have this size; the message says which sizes are possible."""
+    """An asciicast size is invalid. The message gives the valid range."""
 
 
 class TapeFormat(Struct, frozen=True):
-    """The format of a tape."""
+    """The output options for an asciicast."""
 
-    size: tuple[int, int] = (120, 40)  # columns, rows
-    version: int = 2  # of asciicast, 2 or 3
+    size: tuple[int, int] = (120, 40)  # (columns, rows)
+    version: int = 2  # The asciicast version, 2 or 3.
     theme: str = "chaos"
 
 
@@ -52,7 +52,7 @@ def parse_size(text: str) -> tuple[int, int]:
 def record_demo(
     path: Path, script: Script, played_demo: PlayedDemo, form: TapeFormat, progress: ProgressListener = lambda _: None
 ) -> None:
-    """Write the tape of a played demo, with a marker at each chapter. Raises OSError if it cannot be written."""
+    """Write a finished demo as an asciicast, with a marker at each chapter. Raises OSError."""
     asyncio.run(
         _write_frames(
             path,
@@ -85,7 +85,7 @@ def record_replay(
     speed: float,
     progress: ProgressListener = lambda _: None,
 ) -> None:
-    """Write the tape of a flight record, with markers at detections, reverts and ends of incidents. Raises OSError."""
+    """Write a recording as an asciicast, with markers at detections, reverts and incident ends. Raises OSError."""
     asyncio.run(_record_replay(path, record, form, blind, reveal=reveal, speed=speed, progress=progress))
 
 

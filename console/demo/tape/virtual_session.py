@@ -1,4 +1,4 @@
-"""A session over a simulated world without sockets, threads or waiting, and the demo that is played on it."""
+"""Runs sessions and demos on a simulated cluster in virtual time, with no sockets, threads or real waiting."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ ReadyKeys = list[tuple[selectors.SelectorKey, int]]
 
 
 class _InstantSelector(selectors.DefaultSelector):
-    """A selector that reports the time to wait instead of waiting."""
+    """A selector that advances virtual time instead of blocking."""
 
     def __init__(self, advance: Callable[[float], None]) -> None:
         super().__init__()
@@ -62,7 +62,7 @@ class _InstantSelector(selectors.DefaultSelector):
 
 
 class VirtualLoop(asyncio.SelectorEventLoop):
-    """An event loop for work without the network. Its time advances only while all tasks wait."""
+    """An event loop with a virtual clock that advances only when all tasks are waiting. Not for network I/O."""
 
     def __init__(self) -> None:
         self._time_s = 0.0
@@ -72,7 +72,7 @@ class VirtualLoop(asyncio.SelectorEventLoop):
         self._time_s += seconds
 
     def run_in_executor(self, executor: Any, func: Callable[..., T], *args: Any) -> asyncio.Future[T]:  # type: ignore[override]
-        """Run the work at once: time would pass while a thread works."""
+        """Run the function on the loop instead of in a thread, so that virtual time does not advance meanwhile."""
         del executor
 
         async def run() -> T:
@@ -86,21 +86,21 @@ class VirtualLoop(asyncio.SelectorEventLoop):
 
 
 def run_in_virtual_time(work: Coroutine[Any, Any, T]) -> T:
-    """Run a coroutine like `asyncio.run`, but without waiting."""
+    """Run a coroutine like `asyncio.run`, but in virtual time."""
     with asyncio.Runner(loop_factory=VirtualLoop) as runner:
         return runner.run(work)
 
 
-SETTLE_S = 40.0  # simulated before the session begins, so that the cluster has settled
+SETTLE_S = 40.0  # Simulated time for the cluster to settle before the session starts.
 WORLD_STEP_S = 0.05
-FRAME_PERIOD_S = 0.25  # as often as the console draws
+FRAME_PERIOD_S = 0.25  # Matches the console's frame rate.
 
 
 class LoopClock(Clock):
-    """The session's clock, driven by the event loop.
+    """A session clock driven by the event loop's time.
 
     Args:
-        epoch: Its Unix time at the beginning.
+        epoch: The Unix time at which the clock starts.
     """
 
     def __init__(self, epoch: float) -> None:
@@ -114,13 +114,13 @@ class LoopClock(Clock):
         return self._loop.time() - self.zero
 
     def wall(self) -> float:
-        """Return the time in Unix seconds."""
+        """Return the simulated Unix time."""
         return self._wall + self.now()
 
 
 @dataclass
 class PlayedDemo:
-    """A played demo: its exit code, its lines with their times, and the views that the screen showed."""
+    """A demo that has run in virtual time, with its exit code, timestamped output lines and captured views."""
 
     session: Session
     demo: GuidedDemo
@@ -140,10 +140,10 @@ def play_demo(
     zones: int = 0,
     application: ApplicationSettings | None = None,
 ) -> PlayedDemo:
-    """Play a whole demo without waiting; the same arguments give the same result.
+    """Run a complete demo in virtual time. The same arguments always give the same result.
 
     Args:
-        application: A simulated one, in place of the script's own.
+        application: A simulated app to use instead of the script's.
     """
     if application is None and script.application is not None:
         application = ApplicationSettings(SIMULATED_SCHEME + script.application)
@@ -160,16 +160,16 @@ async def open_virtual_session(
     cluster: ClusterSpec | None = None,
     application: ApplicationSettings | None = None,
 ) -> AsyncIterator[Session]:
-    """Open a session over a settled cluster, in an event loop with virtual time.
+    """Open a session on a settled simulated cluster. Requires an event loop with virtual time.
 
     Args:
-        limit: Its blast radius.
+        limit: The blast radius.
     """
     world = World(cluster or ClusterSpec(seed=seed))
     world.advance(SETTLE_S)
     clock = LoopClock(world.spec.epoch + world.now)
     lab = WorldLab(world, clock)
-    with TemporaryDirectory(prefix="chaos-virtual-") as folder:  # for the key of the audit log
+    with TemporaryDirectory(prefix="chaos-virtual-") as folder:  # Holds the audit log key.
         db = Database.open_in_memory(Path(folder))
         session = build_session(
             SessionResources(
@@ -212,7 +212,7 @@ async def _call_world(lab: WorldLab, action: Callable[[World], None]) -> None:
 
 
 def _start_recorder(lab: WorldLab, db: Database, config: CheckConfig) -> RunningClient[CheckState]:
-    from .world_recorder import WorldRecorder  # it loads gRPC
+    from .world_recorder import WorldRecorder  # Imported lazily because it loads gRPC.
 
     return WorldRecorder(lab, db, config)
 
@@ -224,7 +224,7 @@ def _start_load(lab: WorldLab, db: Database, config: LoadConfig) -> RunningClien
 
 
 def get_world_lab(session: Session) -> WorldLab:
-    """Return the lab of a session that `open_virtual_session` has opened."""
+    """Return the lab of a session opened by `open_virtual_session`."""
     return cast("WorldLab", cast("Actor", session.actor).lab)
 
 
@@ -253,7 +253,7 @@ async def _play_demo(
 
 
 async def _repeat(period_s: float, action: Callable[[], object]) -> None:
-    """Repeat an action until cancelled."""
+    """Call `action` every `period_s` until canceled."""
     while True:
         action()
         await asyncio.sleep(period_s)

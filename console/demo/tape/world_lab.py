@@ -1,6 +1,7 @@
-"""The simulated world as a platform without sockets, on which the real actor works in virtual time.
+"""Exposes the simulated world as a socket-free platform, so that the real actor can run in virtual time.
 
-Faults of processes and of PD are the real kinds. Those that need helper containers are the acts of the evaluation.
+Process and PD faults use their real implementations. Faults that need helper containers use the simulator's evaluation
+acts instead.
 """
 
 from __future__ import annotations
@@ -35,7 +36,7 @@ from console.tikv.pd_client import PdClient
 
 
 class WorldLab(Lab):
-    """One world, which follows the session's clock. Its containers are those of a simulated Docker engine."""
+    """A lab backed by a simulated world and its Docker engine. The world advances with the session clock."""
 
     platform = DEFAULT_PLATFORM
     is_simulated = is_embedded = True
@@ -47,11 +48,11 @@ class WorldLab(Lab):
         self._began = world.now
         self.pd = _WorldClient(self)
         self.own_platform = _WorldPlatform(map(_choose_kind, load_platform().kinds.values()))
-        self.reverts: dict[str, Callable[[], None]] = {}  # of staged acts, by injection
+        self.reverts: dict[str, Callable[[], None]] = {}  # Revert functions of simulated faults, by injection ID.
         self._ids = world.kernel.chance("injections")
 
     def advance_world(self) -> World:
-        """Bring the world up to the clock, and return it."""
+        """Advance the world to the current session time and return it."""
         self.world.advance(self._began + self._clock.now())
         return self.world
 
@@ -75,7 +76,7 @@ class WorldLab(Lab):
 
 
 class _WorldControl:
-    """The calls of the simulated engine."""
+    """Controls containers through the simulated engine."""
 
     def __init__(self, world: World) -> None:
         self._world = world
@@ -110,7 +111,7 @@ class _WorldControl:
 
 
 class _WorldClient(PdClient):
-    """Requests to the handlers of the simulated members and stores. The host of a URL is the component's name."""
+    """A PD client that calls the simulated servers' handlers directly. A URL's host is the component name."""
 
     def __init__(self, lab: WorldLab) -> None:
         super().__init__(lab.pd.members, ASK_TIMEOUT_S)
@@ -143,13 +144,13 @@ class _WorldClient(PdClient):
 
 
 class _StagedUndo(MarkedUndo):
-    """The plan of an act."""
+    """The undo record of a simulated fault."""
 
     params: dict[str, float]
 
 
 class _StagedKind(FaultKind[WorldLab, _StagedUndo]):
-    """A fault that changes the world directly, at the full strength of its act."""
+    """A fault that modifies the world directly, by applying a simulator act at full strength."""
 
     def __init__(self, spec: Fault) -> None:
         self.spec = spec
@@ -183,12 +184,12 @@ class _StagedKind(FaultKind[WorldLab, _StagedUndo]):
 
 
 def _choose_kind(kind: FaultKind[Any, Any]) -> FaultKind[Any, Any]:
-    """Return a kind of Docker itself if it works on every platform, else its act."""
+    """Return the real fault implementation if it is platform-independent, or else a simulated one."""
     return kind if kind.is_platform_independent else _StagedKind(kind.spec)
 
 
 class _WorldPlatform(Platform[WorldLab]):
-    """The kinds of a world. It has no address, so no other process can open it."""
+    """The platform of a virtual-time lab. It has no address, so other processes cannot open it."""
 
     def owns(self, address: str) -> bool:
         return False

@@ -1,4 +1,4 @@
-"""The consistency check and the console's load in virtual time: their real clients, without a process or sockets."""
+"""Runs the real consistency check and built-in workload clients in virtual time, with no subprocess or sockets."""
 
 from __future__ import annotations
 
@@ -32,14 +32,14 @@ from console.util.structs import replace
 from .world_lab import WorldLab
 
 ROUND_TRIP_S = 0.001
-COMMIT_S = 0.002  # until the first look for the answer to a write
-POLL_PERIOD_S = 0.05  # between later looks
+COMMIT_S = 0.002  # Delay before the first poll for a write's response.
+POLL_PERIOD_S = 0.05  # Interval between later polls.
 NO_HISTORY = "not saved: the demo ran in virtual time"
 StateT = TypeVar("StateT", CheckState, OwnLoadState)
 
 
 class WorldRawClient(RawClient):
-    """Requests to the simulated stores, which end as they would at their published ports."""
+    """A RawKV client that calls the simulated stores directly, with the same outcomes as their published ports."""
 
     def __init__(self, lab: WorldLab) -> None:
         super().__init__(lab.pd, self._refuse_endpoint)
@@ -49,7 +49,7 @@ class WorldRawClient(RawClient):
         raise PlatformError(f"store {store} has no socket in virtual time")
 
     async def connect(self, store: int) -> tuple[str, Any]:
-        """Return a store's name, and the store in place of a connection."""
+        """Return a store's name, and its simulated node in place of a connection."""
         node = self._lab.world.stores[store]
         try:
             self._is_open(node)
@@ -73,7 +73,7 @@ class WorldRawClient(RawClient):
         return format_response(method, request, answers[0])
 
     def _is_open(self, node: StoreNode) -> bool:
-        """Return False while the port is silent. Raises ConnectionResetError if it is closed."""
+        """Return whether the store's port responds. Raises ConnectionResetError if it is closed."""
         state, _ = find_port_state(self._lab.advance_world(), node.container, STORE_PORT, published=True)
         if state in (PortState.REFUSED, PortState.RESET):
             raise ConnectionResetError("connection lost")
@@ -81,7 +81,7 @@ class WorldRawClient(RawClient):
 
 
 class _WorldTimestampClient(TimestampClient):
-    """Requests for timestamps to the simulated members."""
+    """A timestamp client that calls the simulated PD members directly."""
 
     def __init__(self, lab: WorldLab) -> None:
         super().__init__(partial(open_member_endpoint, lab))
@@ -99,7 +99,7 @@ class _WorldTimestampClient(TimestampClient):
 
 
 class _WorldProcess(Generic[StateT]):
-    """Implements `RunningClient` as a task of the session's own event loop."""
+    """Implements `RunningClient` as a task on the session's event loop instead of a subprocess."""
 
     def __init__(self, build_work: Callable[[Callable[[StateT], None]], Work[StateT]]) -> None:
         self._commands = asyncio.StreamReader()
@@ -110,21 +110,21 @@ class _WorldProcess(Generic[StateT]):
         self._states.put_nowait(await work.run(self._commands))
 
     def send_line(self, line: bytes) -> bool:
-        """Return False if it takes no more input."""
+        """Send a command line to the client. Return False if its input is closed."""
         if is_open := not self._commands.at_eof():
             self._commands.feed_data(line + b"\n")
         return is_open
 
     def stop(self) -> None:
-        """End its input, and so its work."""
+        """Close the client's input, which makes it finish."""
         self._commands.feed_eof()
 
     def kill(self) -> None:
-        """End it at once."""
+        """Cancel the client immediately."""
         self._task.cancel()
 
     async def follow_states(self) -> AsyncIterator[StateT]:
-        """Yield its states until it has ended."""
+        """Yield the client's states until it finishes."""
         is_running = True
         while is_running:
             state = await self._states.get()
@@ -133,7 +133,7 @@ class _WorldProcess(Generic[StateT]):
 
 
 class WorldRecorder(_WorldProcess[CheckState]):
-    """A consistency check."""
+    """The consistency check in virtual time."""
 
     def __init__(self, lab: WorldLab, db: Database, config: CheckConfig) -> None:
         oracle_clients = OracleClients(WorldRawClient(lab), _WorldTimestampClient(lab))
@@ -144,13 +144,13 @@ class WorldRecorder(_WorldProcess[CheckState]):
         )
 
     async def follow_states(self) -> AsyncIterator[CheckState]:
-        """Yield its states until it has ended."""
+        """Yield the check's states until it finishes, with a note in place of the history path."""
         async for state in super().follow_states():
             yield replace(state, history=state.history and NO_HISTORY)
 
 
 class WorldLoad(_WorldProcess[OwnLoadState]):
-    """A load of the console's own."""
+    """The built-in workload in virtual time."""
 
     def __init__(self, lab: WorldLab, db: Database, config: LoadConfig) -> None:
         start_second = partial(WorldLoad, lab, db)
