@@ -16,6 +16,8 @@ from pathlib import Path
 from msgspec import Struct
 
 from console import __version__
+from console.experiments.application_advice import list_advice
+from console.experiments.application_verdict import FaultTrial
 from console.experiments.chaoslib_journal import build_journal
 from console.experiments.criteria import RunMeasures, parse_criterion
 from console.experiments.hardening import advise_on_outage
@@ -35,6 +37,7 @@ from console.storage import Database, runs
 from console.util.formatting import compact_units
 
 DEMO_HYPOTHESIS = "The fault is detected, and the cluster returns to steady state."
+APP_HYPOTHESIS = "The fault is detected, and both the cluster and the app recover."
 RECOVERY_CRITERION = "recovery < 90s"
 
 
@@ -47,6 +50,7 @@ class DemoEnd(Struct, frozen=True):
     skipped: Sequence[str] = ()
     detect_s: float = 30.0  # The detection timeout. `fault_s` is the maximum fault duration.
     fault_s: float = 0.0
+    app_trial: FaultTrial | None = None  # only in an application demo
 
 
 @dataclass
@@ -111,6 +115,17 @@ def _evaluate_criteria(
     return tuple(parse_criterion(text).evaluate(run_measures) for text in wanted_criteria)
 
 
+def _decide_status(demo_end: DemoEnd, verdicts: Sequence[CriterionVerdict]) -> tuple[Status, str]:
+    unmet = [f"{compact_units(verdict.criterion)} failed" for verdict in verdicts if not verdict.passed]
+    if demo_end.deviations or unmet:
+        return Status.FAILED, "; ".join([*demo_end.deviations, *unmet])
+    if demo_end.code:
+        return Status.FAILED, f"exited with code {demo_end.code}"
+    if demo_end.app_trial is not None and demo_end.app_trial.verdict.is_blame:
+        return Status.REJECTED, demo_end.app_trial.reason
+    return Status.CONFIRMED, "demo completed"
+
+
 async def store_demo_run(db: Database, session: Session, home: Path, demo: DemoRun, demo_end: DemoEnd) -> Run:
     """Save the demo's database row and files. Raises StorageError or OSError."""
     record = session.tracker.latest_injected
@@ -131,14 +146,17 @@ async def store_demo_run(db: Database, session: Session, home: Path, demo: DemoR
     )
     samples = _build_samples(view, record)
     verdicts = _evaluate_criteria(demo_end, samples, detection_s, recovery_s) if record is not None else ()
-    unmet = [f"{compact_units(v.criterion)} failed" for v in verdicts if not v.passed]
-    failures = [*demo_end.deviations, *unmet] or ([f"exited with code {demo_end.code}"] if demo_end.code else [])
+    status, reason = _decide_status(demo_end, verdicts)
     recording = session.recording.path if session.recording else None
     length_s = max(0.0, session.now() - demo.marks[0].t) if demo.marks else 0.0
     recent = [incident for incident in view.incidents if incident.ended is None or incident.ended >= zero]
     failing_components = {component for incident in recent for component in incident.components}
     impact = None if record is None else record.impact
     outage_s, outage = summarize_outage(impact)
+    if demo_end.app_trial is None:
+        advice = advise_on_outage(impact or ImpactSummary(), ElectionSettings.read(view.cluster))
+    else:
+        advice = list_advice([demo_end.app_trial])
     run = Run(
         id=create_run_id(demo.began_wall),
         experiment=Experiment(
@@ -146,7 +164,7 @@ async def store_demo_run(db: Database, session: Session, home: Path, demo: DemoR
             description="Guided demo run by `chaos-console demo`.",
             type="demo",
             target=record.title if record is not None else "",
-            hypothesis=DEMO_HYPOTHESIS,
+            hypothesis=DEMO_HYPOTHESIS if demo_end.app_trial is None else APP_HYPOTHESIS,
             environment=session.mode.value.lower(),
             max_targets=demo.max_targets,
             duration_s=demo_end.fault_s,
@@ -156,9 +174,9 @@ async def store_demo_run(db: Database, session: Session, home: Path, demo: DemoR
             source=demo.name,
             failure_type="demo",
         ),
-        status=Status.FAILED if failures else Status.CONFIRMED,
+        status=status,
         rollback=find_worst_outcome(reverts),
-        why="; ".join(failures) or "demo completed",
+        why=reason,
         project=session.project,
         mode=session.mode.value,
         began_wall=demo.began_wall,
@@ -172,7 +190,7 @@ async def store_demo_run(db: Database, session: Session, home: Path, demo: DemoR
         detection_s=detection_s,
         seen=detection_times,
         explained=diagnosis.score.format_marks() if diagnosis is not None and diagnosis.score is not None else "",
-        advice=tuple(advise_on_outage(impact or ImpactSummary(), ElectionSettings.read(view.cluster))),
+        advice=tuple(advice),
         recovery_s=recovery_s,
         outage_s=outage_s,
         outage=outage,

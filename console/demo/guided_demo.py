@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from console.cluster.own_load import has_client, is_serving_load
+from console.experiments.application_verdict import FaultTrial
 from console.impact.lag import (
     describe_lag,
     find_cluster_return,
@@ -34,6 +35,7 @@ from console.util.formatting import pluralize
 from console.util.structs import replace
 
 from . import captions
+from .application_result import describe_advice, describe_verdict, evaluate_application
 from .captions import AudienceGuess
 from .check_chapters import ConsistencyChapters
 from .demo_run import DemoEnd
@@ -127,6 +129,7 @@ class GuidedDemo:
             skipped=self.skipped,
             detect_s=self._options.detect_s,
             fault_s=self.fault_s,
+            app_trial=self._app_trial,
         )
 
     async def _watch_kill_switch(self) -> None:
@@ -309,6 +312,7 @@ class GuidedDemo:
             return ExitCode.REFUSED
         self._injected_chapters.append(self._stage.number)
         self._is_recovered = False
+        self._app_trial: FaultTrial | None = None
         if part.refused:
             self._note_deviation(f"the guard should have refused this ({part.refused})")
         first = result[0]
@@ -527,7 +531,13 @@ class GuidedDemo:
         run = self._session.diagnoser.find_run(record.incident) if record is not None else None
         if record is not None:
             outcome = build_outcome(record)
-            self._stage.show_caption(comparison or captions.summarize_demo(outcome, self._session.consistency.state))
+            summary = comparison or captions.summarize_demo(outcome, self._session.consistency.state)
+            if any(chapter.does is ChapterAct.APPLICATION for chapter in self._script.chapter):
+                self._app_trial = evaluate_application(self._session.cluster, record)
+            if self._app_trial is not None:
+                summary = f"{describe_verdict(self._app_trial)} {describe_advice(self._app_trial)}".strip()
+                self._stage.print_line(summary)
+            self._stage.show_caption(summary)
             for milestone, seconds in captions.list_milestones(record):
                 name = name_vantage(milestone, self._session.view().cluster)
                 self._stage.print_line(f"{name:>12}  {'-' if seconds is None else f'{seconds - record.began:.1f}s'}")

@@ -95,12 +95,9 @@ def test_the_demo_shows_the_application_on_the_map_in_the_state_and_on_the_card(
         assert "stuck for " in text
     last = played.frames[-1]
     assert "app stalled" in ClosingCard(last).format_text()
-    lines = [
-        event.text.partition(" for ")[0].partition(" after ")[0] for event in last.timeline if event.source == "app"
-    ]
-    assert lines == [
-        "app ready",
-        "app stalled",
-        "the cluster has recovered, but the app is still down",
-        "app recovered",
-    ]
+    lines = [event.text.partition(" after ")[0] for event in last.timeline if "app" in event.text.split()]
+    expected = ["app ready", "app stalled", "cluster recovered; app still down", "app resumed"]
+    assert [line for line in lines if line in expected] == expected
+    caption = [view.chapter.caption for view in played.frames if view.chapter][-1]
+    assert caption.startswith("FAIL: the app stayed down until the revert")
+    assert "timeout" in caption

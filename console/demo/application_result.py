@@ -1,0 +1,35 @@
+"""The verdict and advice of `app test` for the fault of an application demo."""
+
+from __future__ import annotations
+
+from console.experiments.application_advice import list_advice
+from console.experiments.application_verdict import ApplicationFault, FaultTrial, Survival, evaluate_trial
+from console.model.application import Period
+from console.model.cluster import Cluster
+from console.model.fault_record import FaultRecord
+from console.model.vocabulary import FaultWord
+
+
+def evaluate_application(cluster: Cluster, record: FaultRecord) -> FaultTrial | None:
+    """Return the verdict on the app, or None if there is no app or the fault was not reverted."""
+    if cluster.application is None or record.reverted is None:
+        return None
+    fault = ApplicationFault(record.title, record.title, FaultWord(record.kind), selector="")
+    return evaluate_trial(fault, cluster, Period(record.began, record.reverted))
+
+
+def describe_verdict(trial: FaultTrial) -> str:
+    """Return one sentence, such as `FAIL: the app stayed down until the revert, 17s after the cluster recovered.`"""
+    if trial.verdict is Survival.SURVIVED:
+        return f"PASS: {trial.reason}."
+    result = "FAIL" if trial.verdict.is_blame else "INCONCLUSIVE"
+    return f"{result}: {trial.reason}."
+
+
+def describe_advice(trial: FaultTrial) -> str:
+    """Return the first suggestion as a sentence, or an empty string if there is none."""
+    suggestions = list_advice([trial])
+    if not suggestions:
+        return ""
+    suggestion = suggestions[0].removeprefix(f"{trial.fault}: ")
+    return suggestion[:1].upper() + suggestion[1:]
