@@ -28,6 +28,7 @@ if TYPE_CHECKING:
 PROBING_S = 10.0
 PAUSED_S = 5.0
 AIMING_S = 3.0
+MAX_AIMING_ATTEMPTS = 10  # locks of a server that an earlier fault killed can block the app for 20s
 METRICS_DEADLINE_S = 5.0
 MAX_NAMED_TABLES = 5
 
@@ -104,10 +105,14 @@ class SqlTargets:
     async def find_server(self) -> str:
         """Return the TiDB server that runs most of the app's statements, and so holds its active connections."""
         names = {table.name for table in self.tables}
-        activity = await self._measure_activity(AIMING_S)
-        counts = activity.sum_by(lambda group: (group.server,) if names.intersection(group.tables) else ())
-        if not counts:
-            raise PlatformError(f"no TiDB server ran a statement on the app's tables for {AIMING_S:g}s")
+        for _ in range(MAX_AIMING_ATTEMPTS):
+            activity = await self._measure_activity(AIMING_S)
+            counts = activity.sum_by(lambda group: (group.server,) if names.intersection(group.tables) else ())
+            if counts:
+                break
+        else:
+            waited_s = MAX_AIMING_ATTEMPTS * AIMING_S
+            raise PlatformError(f"no TiDB server ran a statement on the app's tables for {waited_s:g}s")
         ((address, _),) = counts.most_common(1)
         server = find_component_at(address, await self._probe.list_servers())
         if server is None:
