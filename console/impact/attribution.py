@@ -48,6 +48,7 @@ class ImpactSummary(Struct, frozen=True):
     is_complete: bool = False  # the source covers the whole time, so that no periods means no impact
     is_shared: bool = False  # one of its periods overlaps another injected fault, which may have contributed
     is_elsewhere: bool = False  # it has no periods, but overlaps those of another fault
+    is_stalled_elsewhere: bool = False  # it is active during an ongoing stall that belongs to another fault
     recovered: float | None = None  # when clients were back to normal, whichever fault delayed that; None until then
     latest_ops: float | None = None  # the present throughput, while the fault lasts
     baseline_ops: float | None = None
@@ -173,6 +174,7 @@ def _summarize_fault(
     # A period that merely ends as the fault begins says nothing about it.
     affected = Period(fault.began + ONSET_TOLERANCE_S, fault.ended)
     has_foreign = any(each not in own and measure_overlap(each.span, affected) for each in _list_impact(impact))
+    is_stalled = any(each.type is ImpactType.STALLED and each.is_ongoing for each in impact.periods)
     rivals = [other for other in faults if other is not fault and other.is_exact] if own else []
     measurement = _choose_measurement(impact, fault, own)
     is_present = measurement is not None and measurement is impact.shown and fault.ended == math.inf
@@ -182,6 +184,7 @@ def _summarize_fault(
         is_complete=measurement is not None and _covers(measurement, fault, impact),
         is_shared=any(measure_overlap(each.span, other.span) > HOLD_S for each in own for other in rivals),
         is_elsewhere=has_foreign and not own,
+        is_stalled_elsewhere=is_stalled and has_foreign and not own and fault.ended == math.inf,
         recovered=_find_recovery(own, impact),
         has_tidb=impact.has_tidb,
         latest_ops=measurement.latest.ops if measurement and is_present else None,

@@ -12,6 +12,7 @@ from .thresholds import DEGRADED_SHARE, MIN_MISSED_S
 NOT_MEASURED = "Client impact was not measured."
 OTHERS_NOT_MEASURED = "Other clients were not measured."
 REPORTED_ELSEWHERE = "Client impact is reported under another incident."
+STALLED_ELSEWHERE = "Clients are still stalled. The stall is reported under another incident."
 DURING_ANOTHER = "during another fault"
 MAX_NOISE_SHARE = 0.1  # a rate this close to the baseline is displayed as the baseline
 _SUBJECT_BY_SOURCE = {
@@ -134,6 +135,8 @@ def list_impact_sentences(summary: ImpactSummary, *, is_open: bool) -> list[str]
     Args:
         is_open: The incident has not ended, so the text also describes the present.
     """
+    if summary.is_stalled_elsewhere:
+        return [STALLED_ELSEWHERE]
     if summary.is_elsewhere:
         return [REPORTED_ELSEWHERE]
     sentences = list[str]()

@@ -23,6 +23,7 @@ OWN_BASE = {
     "cli",
     "extras",
     "faults",
+    "impact",
     "log",
     "model",
     "util",

@@ -159,7 +159,7 @@ def test_process_that_exits_by_itself_is_not_described_as_killed() -> None:
 
 
 @pytest.mark.thorough
-def test_ongoing_client_findings_move_to_the_later_cause() -> None:
+def test_a_later_incident_mentions_the_ongoing_stall() -> None:
     """A store is cut off, returns, and dies before any operation succeeds: clients never count as healthy."""
     watch, stream = DiagnosisPipeline(), Stream()
     for obs in stream.run(0, 30):
@@ -179,7 +179,7 @@ def test_ongoing_client_findings_move_to_the_later_cause() -> None:
     first, second = watch.diagnosed
     assert (first.incident.ended is not None, second.incident.ended) == (True, None)
     assert second.incident.began == pytest.approx(56, abs=1)
-    assert "Clients have been stalled" in second.diagnosis.narrative
+    assert "Clients are still stalled" in second.diagnosis.narrative
     assert evaluate_level(watch.cluster, [j.incident for j in watch.diagnosed]) is Level.ORANGE
 
 

@@ -29,11 +29,16 @@ async def test_a_refused_check_says_why_and_cannot_be_started() -> None:
         assert not d.session.list_calls("start check")
 
 
+async def test_a_wide_bar_has_the_longest_write_gap() -> None:
+    async with open_app(size=(120, 40), view=fakes.build_checking()) as d:
+        await d.press("C")
+        assert "longest write gap 12.0s" in d.screen_text
+
+
 async def test_the_bar_has_the_counts_and_the_keys_of_the_lanes_act() -> None:
     async with open_app(size=(80, 24), view=fakes.build_checking()) as d:
         assert "4,812 operations checked, 7 writes unconfirmed, no violation" in d.read_text("#throughput")
         await d.press("C", "S", "x")
-        assert "max gap 12.0s" in d.screen_text
         assert " kill on tik" in d.screen_text
         assert (d.session.list_calls("stale reads"), d.session.list_calls("stop check")) == ([(True,)], [()])
         await d.press("C")

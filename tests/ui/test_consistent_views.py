@@ -107,7 +107,7 @@ def check_frame(header: str, topology: str, throughput: str, timer: str, diagnos
         assert abs(stalled_s - told_s) <= 1
     if stalled_s is not None:
         baseline_row = next(row for row in throughput.splitlines() if "┤" in row)
-        assert re.search("░[^─]*$", baseline_row), "the chart ends in its loss"
+        assert re.search("▒[^─]*$", baseline_row), "the chart ends in a stall"
         assert "are unaffected" not in narrative
     if "HEALTHY" in header:
         assert not re.search("[✖‖×≈%▲┃]", read_body(topology))

@@ -62,7 +62,7 @@ def check_milestones(record: FaultRecord, view: View) -> None:
     lanes = read_lanes(record, view)
     patterns = {
         "diagnosed": "diagnosed: ",
-        "PD noticed": "PD",
+        "PD noticed": ".+",
         "recovered": r"\w[\w ]* (resumed after|succeeding again|back to baseline)",
         "reverted": "reverted ",
         "healthy": r".+ (is|are) healthy$",

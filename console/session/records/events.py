@@ -44,7 +44,7 @@ def list_record_events(record: FaultRecord, platform_events: Sequence[TimelineEv
     if record.diagnosed is not None and diagnosis is not None and not record.is_unnamed:
         yield TimelineEvent(record.diagnosed, "diagnosis", f"diagnosed: {diagnosis.fault} on {diagnosis.place}")
     for period in record.impact.periods:
-        yield from _list_impact_events(period, record.impact.periods)
+        yield from _list_impact_events(period, record)
     if record.cluster_recovered is not None:
         yield TimelineEvent(record.cluster_recovered, "console", "cluster recovered; app still down", "warn")
     for each in record.side_effects:
@@ -91,7 +91,7 @@ def _find_nearest(findings: Sequence[Finding], t: float) -> Finding | None:
     return min(findings, key=measure_distance, default=None)
 
 
-def _list_impact_events(period: ImpactPeriod, impact: Sequence[ImpactPeriod]) -> Iterator[TimelineEvent]:
+def _list_impact_events(period: ImpactPeriod, record: FaultRecord) -> Iterator[TimelineEvent]:
     if period.tool_failure is not None:
         return  # The timeline has the tool's own events.
     source = "app" if period.source is Source.APPLICATION else "clients"
@@ -99,9 +99,13 @@ def _list_impact_events(period: ImpactPeriod, impact: Sequence[ImpactPeriod]) ->
     tone, start, end = _WORDS_BY_IMPACT_TYPE[period.type]
     values = {"duration": format_duration(period.seconds), "errors": pluralize(period.errors, "error")}
     # Where a slowdown adjoins a stall, the stall's own line marks the change.
-    stalls = [each for each in impact if each.type is ImpactType.STALLED and period.type is ImpactType.DEGRADED]
+    stalls = record.impact.select(ImpactType.STALLED) if period.type is ImpactType.DEGRADED else []
     if all(stall.ended != period.began for stall in stalls):
-        yield TimelineEvent(period.began, source, f"{subject} {start}", tone)
+        began = period.began
+        # The onset is interpolated, and must not list the effect just before its cause.
+        if record.detected is not None and 0 < record.detected - began <= SAME_EVENT_S:
+            began = min(record.detected, period.ended)
+        yield TimelineEvent(began, source, f"{subject} {start}", tone)
     if not period.is_ongoing and all(stall.began != period.ended for stall in stalls):
         yield TimelineEvent(period.ended, source, f"{subject} {end.format(**values)}", "good")
 

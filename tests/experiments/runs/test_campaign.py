@@ -55,9 +55,15 @@ class CampaignSession:
     disarmed: str = ""
     hang: str = ""
 
+    project = mode = is_embedded = settings = pipeline = None  # unused by campaigns
+
     @property
-    def resources(self) -> Any:
-        return SimpleNamespace(clock=SimpleNamespace(speed=1.0, now=self.now), actor=self)
+    def actor(self) -> Any:
+        return self
+
+    @property
+    def clock(self) -> Any:
+        return SimpleNamespace(speed=1.0, now=self.now)
 
     def view(self) -> Any:
         return SimpleNamespace(level=Level.GREEN)

@@ -33,17 +33,21 @@ class ExperimentSession:
 
     read_only: str = ""
     limit: int = 1
-    actor: bool = True
+    has_actor: bool = True
     t: float = 5.0
     cluster: Cluster = field(default_factory=Cluster)
     notes: list[str] = field(default_factory=list)
     beside: list[asyncio.Task[object]] = field(default_factory=list)
 
+    read_only_reason = "only PD is known"
+    clock = project = mode = is_embedded = settings = pipeline = None  # unused by these tests
+
     @property
-    def resources(self) -> Any:
+    def actor(self) -> Any:
+        if not self.has_actor:
+            return None
         policy = SimpleNamespace(limit=self.limit, who="ann")
-        actor = SimpleNamespace(policy=policy, read_only=self.read_only, disarmed="", db=None) if self.actor else None
-        return SimpleNamespace(actor=actor, clock=None, no_actor_reason="only PD is known")
+        return SimpleNamespace(policy=policy, read_only=self.read_only, disarmed="", db=None)
 
     def now(self) -> float:
         return self.t
@@ -164,7 +168,7 @@ async def test_operator_approves_an_experiment_that_changes_data(execution: Exec
     ("stage", "name", "why"),
     [
         (ExperimentSession(), "no\x1b[31m-such", "unknown experiment no-such"),
-        (ExperimentSession(actor=False), ONE_TARGET, "only PD is known"),
+        (ExperimentSession(has_actor=False), ONE_TARGET, "only PD is known"),
         (
             ExperimentSession(read_only="console b holds this lab"),
             ONE_TARGET,
