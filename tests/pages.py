@@ -25,7 +25,11 @@ DOCS_FOLDER = Path(__file__).resolve().parents[1] / "docs"
 KEYS_INTRODUCTION = """# Keybindings
 
 Press `?` for the current screen's main keys, then `tab` for all of them. Parentheses show the action name and its
-command. To remap a key, set the action under [`[screen.keys]`](settings.md). `ctrl+r` is always the kill switch.
+command.
+
+## Remap a key
+
+Set the action's name to the new key under [`[screen.keys]`](settings.md). `ctrl+r` is always the kill switch.
 """
 
 

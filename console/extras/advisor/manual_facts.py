@@ -10,8 +10,8 @@ from .fact import AdviceRequest, Fact
 from .fault_facts import propose_injection
 from .manual_search import FAULTS_PAGE, FoundSection, load_manual_index
 
-FIRST_EXCERPT_LENGTH = 300  # characters of the best section
-EXCERPT_LENGTH = 200  # characters of each other section
+FIRST_EXCERPT_LENGTH = 1600  # characters of the best section; most sections fit whole
+EXCERPT_LENGTH = 400  # characters of each other section
 MODEL_EXCERPT_LENGTH = 2400  # characters of each section for a model, which reads most sections whole
 _HEADING_MARK = "### "
 

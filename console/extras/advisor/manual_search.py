@@ -39,6 +39,7 @@ PHRASE_WEIGHT = 0.3  # of two words that stand together, beside each of them
 NAME_WEIGHT = 1.0  # of a fault, a key or a term of the glossary that the question names
 MAX_TERM_QUESTION_WORDS = 2  # a question with more words asks for more than the meaning of a term
 MIN_LINE_SHARE = 0.5  # of the best line's score, which another line needs to be shown
+MIN_SECTION_SHARE = 0.55  # of the best section's score, which another section needs to be shown
 MIN_SPELLED_LENGTH = 5  # characters; shorter words must be right
 MIN_SPELLING_SIMILARITY = 0.85
 _WORD_PATTERN = re.compile(r"[^\W_]+")
@@ -100,7 +101,9 @@ class ManualIndex:
             self._db.executemany(f"INSERT INTO {table} VALUES (?, ?, ?, ?)", rows)  # noqa: S608 - the names are fixed
 
     def search(self, question: Question, limit: int = MAX_SECTIONS) -> list[FoundSection]:
-        """Return the best sections, the best first; nothing only if no word of the question is in the manual."""
+        """Return the best sections, the best first. A question that is mostly about something else has none."""
+        if self._is_off_topic(question):
+            return []
         terms = self._list_terms(question)
         section_scores = self._score_rows("sections", terms, COLUMN_WEIGHTS)
         best_lines = defaultdict[int, float](float)
@@ -116,7 +119,10 @@ class ManualIndex:
         }
         line_scores = self._score_rows("lines", terms, EXCERPT_WEIGHTS)
         found = []
+        min_score = MIN_SECTION_SHARE * max(scores.values(), default=0.0)
         for number in sorted(scores, key=lambda n: -scores[n])[:limit]:
+            if scores[number] < min_score:
+                break
             section, lines = self._sections[number]
             first = self._section_of_line.index(number)
             found.append(FoundSection(section, lines, tuple(line_scores.get(first + n, 0) for n in range(len(lines)))))
@@ -126,10 +132,19 @@ class ManualIndex:
         """Return the weight of a word: the more lines have it, the lower."""
         return self._measure_rarity(len(self._match_phrase("lines", word)))
 
+    def _is_off_topic(self, question: Question) -> bool:
+        """Return whether the manual lacks more of the question's keywords than it has. Typos count as neither."""
+        known = unknown = 0
+        for word in set(_split_question(question)) - _FILLER_WORDS - _PLAIN_WORDS:
+            if self._match_phrase("sections", word) or self._weigh_synonyms(word):
+                known += 1
+            elif self._correct_spelling(word) == word and not word.isdigit():
+                unknown += 1
+        return unknown > known
+
     def _list_terms(self, question: Question) -> list[Term]:
         """Return what to search for: the words with their synonyms, pairs of words, and named faults and keys."""
-        text = _COMPONENT_PATTERN.sub(r"\1", re.sub(r"['\u2019](?:s|t|m|re|ve|ll|d)\b", "", question.text.lower()))
-        words = [self._correct_spelling(word) for word in _WORD_PATTERN.findall(text)[:MAX_WORDS]]
+        words = [self._correct_spelling(word) for word in _split_question(question)]
         telling = [word for word in dict.fromkeys(words) if word not in _FILLER_WORDS]
         terms: list[Term] = [
             {word: PLAIN_WEIGHT} if word in _PLAIN_WORDS else {**self._weigh_synonyms(word), word: 1.0}
@@ -208,6 +223,12 @@ def _load_manual_words() -> dict[str, list[str]]:
         for word in words.split():
             names_by_word[word].append(name)
     return dict(names_by_word)
+
+
+def _split_question(question: Question) -> list[str]:
+    """Return the lowercase words of a question, without contractions or server numbers."""
+    text = re.sub(r"['\u2019](?:s|t|m|re|ve|ll|d)\b", "", question.text.lower())
+    return _WORD_PATTERN.findall(_COMPONENT_PATTERN.sub(r"\1", text))[:MAX_WORDS]
 
 
 def _read_contents(text: str) -> tuple[dict[str, float], dict[str, str]]:

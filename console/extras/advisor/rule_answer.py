@@ -20,7 +20,7 @@ from .topic_choice import Choice, choose_topic, narrow_request
 from .topics import SECTION_TOPICS, Topic, gather_topic
 
 MAX_TEXT_LENGTH = 12_000
-UNDERSTOOD_NOTICE = "This answers the question"
+UNDERSTOOD_NOTICE = "The closest known question is"
 NO_CLUSTER = "Not connected to a cluster"
 NO_ANSWER = (
     "I don't know: nothing in the manual matches. Rephrase, or ask about cluster health, what to do, or what "
@@ -51,8 +51,7 @@ async def _gather_for_question(request: AdviceRequest, *, for_model: bool) -> li
     else:
         facts = await _gather_for_choice(choice, request, for_model=for_model)
         is_known = split_words(choice.understood_as) in ([], split_words(request.question.text))
-        lacks_state = request.cluster_view is None and choice.topic.reads_cluster and not is_known
-        if facts and choice.is_certain and not lacks_state:
+        if facts and choice.is_certain and (is_known or request.question.components):
             return facts
     sections = await asyncio.to_thread(search_manual, request, for_model=for_model)
     return [*facts, *sections] if choice is None or choice.is_likely else [*sections, *facts]

@@ -11,7 +11,7 @@ from console.model.view import View
 from console.util.formatting import describe_not_found, find_nearest
 from console.util.structs import replace
 
-from .example_index import MANUAL_TOPIC, Match, load_index
+from .example_index import MANUAL_TOPIC, Match, load_index, split_words
 from .fact import AdviceRequest
 from .prompts import DOCUMENT_QUESTION, RESOLVE_PREFIX, list_commands
 from .tension_facts import load_tensions
@@ -23,6 +23,7 @@ MIN_SCORE = 1.0  # of the nearest examples; below it a question is not about the
 CERTAIN_SCORE = 3.0  # from which on a question needs no manual, and leaves the conversation of a ticket
 MIN_LEAD = 1.0  # over the score of the manual's questions, for a question that needs no manual
 MIN_MANUAL_SHARE = 0.75  # of the score of the manual's questions, which a topic must reach
+MIN_UNRELATED_WORDS = 2  # that no example of the topic contains; the question is then about something else
 LIKELY_FACTOR = 1.25  # of the score of a topic that the present state suggests
 # The forms of a question about the use of the console, or about the meaning of something.
 _ABOUT_USE = (
@@ -94,15 +95,20 @@ def choose_topic(question: Question, view: View | None = None, ticket: str = "")
         return Choice(QUESTION_TOPICS["history"], is_certain=best is not None and not is_about_use)
     if best is None or (is_about_use and best.topic not in action_topics):
         return None
+    unexplained_words = load_index().find_unexplained_words(question.text, best)
+    is_suggested = bool(question.components) or best.topic in _list_likely_topics(view)
+    if len(unexplained_words) >= MIN_UNRELATED_WORDS and not question.components:
+        return None
     is_certain = (
         not is_about_use
         and question.has_match(_ASKS_FOR_STATE)
         and best.topic != "data"  # the state cannot tell what a fault may do to data
         and best.score >= max(CERTAIN_SCORE, manual_score + MIN_LEAD)
-        and not load_index().find_unexplained_words(question.text, best)
+        and not unexplained_words
     )
+    is_example = split_words(best.example) == split_words(question.text)
     asks_for_state = question.has_match(_ASKS_FOR_STATE) and not is_about_use
-    is_likely = asks_for_state or bool(question.components) or best.topic in _list_likely_topics(view)
+    is_likely = is_certain or is_suggested or (asks_for_state and is_example)
     return Choice(QUESTION_TOPICS[best.topic], best.details[0], best.example, is_certain, is_likely)
 
 

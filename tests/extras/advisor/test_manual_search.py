@@ -63,9 +63,10 @@ def test_a_question_is_never_search_syntax(question: str) -> None:
     assert find_sources(question)[0] == f"{FOLDER}/garden.md: Pruning"
 
 
-def test_nothing_is_found_only_if_no_word_matches() -> None:
-    assert find_sources("zebra giraffe twigs okapi")
-    assert find_sources("with zebra")
+def test_nothing_is_found_if_most_keywords_are_unknown() -> None:
+    assert find_sources("zebra twigs")
+    assert not find_sources("zebra giraffe twigs okapi")
+    assert not find_sources("with zebra")
     assert not find_sources("zebra ???")
     assert not ManualIndex({}).search(parse_question("twigs", None))
 

@@ -181,7 +181,9 @@ async def test_the_past_of_a_component_is_found_without_a_cluster(tmp_path) -> N
     async with open_database(tmp_path) as db:
         advisor = build_offline_advisor(db, Settings(), "")
         text = (await wait_for_answer(advisor.ask("has tikv1 failed before"))).text
-        assert text == 'This answers the question "has tikv1 crashed before":\n\nThere is no ticket about tikv1.'
+        notice, answer, *_ = text.split("\n\n")
+        assert notice == 'The closest known question is "has tikv1 crashed before":'
+        assert answer == "There is no ticket about tikv1."
 
 
 async def test_a_key_that_injects_nothing_is_not_blamed_on_the_kill_switch() -> None:
