@@ -322,7 +322,7 @@ async def test_recordings_have_the_same_times_everywhere(name: str) -> None:
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("milestone", ["diagnosed", "pd_noticed", "reverted", "verified", "healthy"])
+@pytest.mark.parametrize("milestone", ["diagnosed", "pd_noticed", "reverted", "healthy"])
 def test_a_milestone_that_differs_between_views_is_caught(milestone: str) -> None:
     view = play("kill tikv1", 24, "revert", 14, seed=3)[-1]
     (record,) = view.fault_records

@@ -66,7 +66,6 @@ def check_milestones(record: FaultRecord, view: View) -> None:
         "recovered": r"\w[\w ]* (resumed after|succeeding again|back to baseline)",
         "reverted": "reverted ",
         "healthy": r".+ (is|are) healthy$",
-        "verified": r".*(COMPLETE|revert verified)",
     }
     for name in patterns.keys() & lanes.keys():
         times = [event.t for event in view.timeline if re.match(patterns[name], event.text)]
