@@ -1,1 +1,1 @@
-"""All knowledge about TiKV and PD: names, roles, ports, addresses, selectors, the PD client, canary records."""
+"""TiKV and PD specifics: names, roles, ports, addresses, selectors, API clients, log parsers and canary records."""

@@ -1,8 +1,8 @@
-"""Default ports, and the component behind an address: this joins what PD and the platform know about a store.
+"""Default ports, address parsing, and the lookup of components by address.
 
-PD knows a store by the address it advertises; the engine knows instances by name, network aliases, own addresses,
-published ports and their command line. `Reachable.addresses` holds all of these: an entry with a port stands for that
-port alone, one without for every port of the host.
+PD identifies a store by its advertised address, while a platform identifies instances by name, network alias, IP
+address, published port and command line. `Reachable.addresses` lists all of these, so that the two can be matched. An
+entry with a port matches only that port, and an entry without one matches any port on the host.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ _LOCAL_HOSTS = ("127.0.0.1", "localhost", "0.0.0.0", "::1", "::")  # noqa: S104 
 
 
 class Reachable(Protocol):
-    """A component with its addresses: `host` or `host:port`, IPv6 in brackets if a port follows."""
+    """A component and its addresses, each in the form `host`, `host:port` or `[ipv6]:port`."""
 
     @property
     def service(self) -> str:
@@ -34,12 +34,12 @@ class Reachable(Protocol):
 
     @property
     def addresses(self) -> tuple[str, ...]:
-        """The addresses at which it can be reached."""
+        """The addresses at which the component can be reached."""
         ...
 
 
 def split_address(address: str) -> tuple[str, int | None]:
-    """Return host and port of `host:port`, a URL, `[v6]:port` or a bare host; the port is None if there is none."""
+    """Split `host:port`, a URL, `[ipv6]:port` or a bare host into host and port. A missing port is None."""
     host_and_port = address.split("://", 1)[-1].split("/", 1)[0].rpartition("@")[2]
     if host_and_port.startswith("["):
         host, _, port = host_and_port[1:].partition("]")
@@ -65,38 +65,39 @@ def join_address(host: str, port: int | None) -> str:
 
 
 def name_by_address(address: str) -> str:
-    """Return a name for an address of an unknown component: the service that its host names, else the address itself.
+    """Derive a name for an unknown component from its host name, falling back to the address itself.
 
-    `operator-tikv-tikv0-1:20160` gives `tikv0`; `127.0.0.1:20160` and `10.0.0.7:20160` stay as they are.
+    `operator-tikv-tikv0-1:20160` becomes `tikv0`. `127.0.0.1:20160` and `10.0.0.7:20160` are returned unchanged.
     """
     host = get_host(address)
     if host in _LOCAL_HOSTS or is_ip_address(host):
         return address
-    return extract_service_name(host.partition(".")[0])  # basic-tikv-0.basic-tikv-peer.db.svc: the name of the pod
+    return extract_service_name(host.partition(".")[0])  # the first DNS label is the pod name
 
 
 def replace_shared_names(names: Sequence[str], substitutes: Sequence[str]) -> list[str]:
-    """Return the names, with its substitute for each one that occurs more than once."""
+    """Replace every name that occurs more than once with its corresponding substitute."""
     counts = Counter(names)
     return [substitute if counts[name] > 1 else name for name, substitute in zip(names, substitutes, strict=True)]
 
 
 class AddressBook:
-    """An index of components by address, for many look-ups.
+    """An index of components by address, for repeated lookups.
 
-    If several have the same `host:port`, the first one counts.
+    If several components have the same `host:port`, the first one wins.
     """
 
     def __init__(self, reachable: Iterable[Reachable]) -> None:
-        self._at: dict[str, dict[str, None]] = {}  # address -> components, in their order
+        self._at: dict[str, dict[str, None]] = {}  # address -> ordered set of components
         for candidate in reachable:
             for address in candidate.addresses:
                 self._at.setdefault(address, {})[candidate.service] = None
 
     def find_component(self, address: str) -> str | None:
-        """Return the component at an address; None if there is none, or if several share the host.
+        """Return the component at an address, or None if there is no unambiguous match.
 
-        The full name of an unknown host counts as its first label: a pod is known by its name alone.
+        An unknown fully qualified host name is also matched by its first label, since pods are known by their short
+        names.
         """
         host, port = split_address(address)
         exact = self._at.get(join_address(host, port), ()) if port is not None else ()
@@ -106,20 +107,20 @@ class AddressBook:
         return next(iter(exact), None) or (next(iter(hosted_components)) if len(hosted_components) == 1 else None)
 
     def resolve_component(self, address: str) -> str:
-        """Return the component at an address, else a name made from the address itself."""
+        """Return the component at an address, falling back to a name derived from the address."""
         return self.find_component(address) or name_by_address(address)
 
 
 def find_component_at(address: str, reachable: Iterable[Reachable]) -> str | None:
-    """Return the component at one address, as `AddressBook.find_component` does."""
+    """Look up a single address. See `AddressBook.find_component`."""
     return AddressBook(reachable).find_component(address)
 
 
 def resolve_component(address: str, reachable: Iterable[Reachable] = ()) -> str:
-    """Return the component at one address, as `AddressBook.resolve_component` does."""
+    """Resolve a single address. See `AddressBook.resolve_component`."""
     return AddressBook(reachable).resolve_component(address)
 
 
 def is_ip_address(host: str) -> bool:
-    """Return whether a host without its port is an IP address."""
+    """Return whether a host, given without a port, looks like an IP address."""
     return ":" in host or host.replace(".", "").isdecimal()

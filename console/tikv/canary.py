@@ -1,7 +1,7 @@
-"""Canary records: written before the fault, read after it, and compared by checksum.
+"""Canary records, which are written before a fault and verified by checksum afterward.
 
-They go through the real store protocol: `go-ycsb shell` inside the load generator's own container. So the console needs
-no client of its own, and the test covers the path that the workload uses.
+The records are written with `go-ycsb shell` inside the load generator's container. This needs no additional client, and
+exercises the same path as the workload.
 """
 
 from __future__ import annotations
@@ -30,39 +30,39 @@ class LoadClient(Struct, frozen=True):
     id: str
     service: str
     command: tuple[str, ...]
-    pd: tuple[str, ...]  # addresses of PD as seen from this container
+    pd: tuple[str, ...]  # PD addresses, as seen from this container
 
 
 class CanaryError(Exception):
-    """The client could not be used; the message is one line."""
+    """The canary records could not be written or read."""
 
 
 class ClientAccess(Protocol):
     """Access to the load generator's container."""
 
     async def find_load_client(self) -> LoadClient | None:
-        """Return a running load generator; None if there is none. Raises CanaryError."""
+        """Return a running load generator, or None. Raises CanaryError."""
         ...
 
     async def run_command(self, instance: str, argv: Sequence[str]) -> tuple[int, str]:
-        """Run a command in the container; return its exit code and output. Raises CanaryError."""
+        """Run a command in the container, and return its exit code and output. Raises CanaryError."""
         ...
 
 
 @dataclass
 class Canary:
-    """The records of one run. Values are checksums of the keys, so only the keys have to be known."""
+    """The canary records of one run. Each value is a checksum of its key, so only the run ID needs to be stored."""
 
     run: str = field(default_factory=lambda: uuid.uuid4().hex[:10])
-    has_client: bool = True  # whether the last command found a client that can write records
+    has_client: bool = True  # whether the last command found a usable client
 
     @property
     def prefix(self) -> str:
-        """The common beginning of the keys."""
+        """The prefix of all keys in this run."""
         return f"chaos-console-{self.run}-"
 
     def build_records(self) -> dict[str, str]:
-        """Return the records as keys and values."""
+        """Return the expected value of each key."""
         keys = [f"{self.prefix}{n}" for n in range(RECORD_COUNT)]
         return {key: hashlib.sha256(key.encode()).hexdigest()[:24] for key in keys}
 
@@ -75,7 +75,7 @@ class Canary:
             raise CanaryError(f"{NOT_WRITTEN}: {why}")
 
     async def read(self, access: ClientAccess) -> tuple[bool | None, str]:
-        """Return whether every record is unchanged, and a message; None if the client could not be used."""
+        """Return whether all records are intact, and a message. The result is None if they could not be read."""
         try:
             output = await self._run_shell(access, [f"read {k} field0" for k in self.build_records()])
         except CanaryError as error:
@@ -103,19 +103,22 @@ class Canary:
             raise CanaryError(f"{failure}: {_get_last_line(output)}")
 
     async def count_records(self, access: ClientAccess) -> int:
-        """Return how many of the records exist, whatever their values are. Raises CanaryError."""
+        """Return how many of the records exist, regardless of their values. Raises CanaryError."""
         output = await self._run_shell(access, [f"read {k} field0" for k in self.build_records()])
         if " failed " in output:
             raise CanaryError(f"failed to read the canary records: {_get_last_line(output)}")
         return RECORD_COUNT - sum(f"Read empty for {key}" in output for key in self.build_records())
 
     async def remove(self, access: ClientAccess) -> None:
-        """Delete the records. After a failure they stay, under keys that only the console uses."""
+        """Delete the records. Failures are ignored, since only the console uses these keys."""
         with contextlib.suppress(CanaryError):
             await self._run_shell(access, [f"delete {k}" for k in self.build_records()])
 
     async def _run_shell(self, access: ClientAccess, lines: list[str]) -> str:
-        """Run lines in `go-ycsb shell`. Keys and values hold only letters, digits and dashes. Raises CanaryError."""
+        """Run commands in `go-ycsb shell`. Raises CanaryError.
+
+        The commands are not quoted, so keys and values must contain only letters, digits and dashes.
+        """
         client = await access.find_load_client()
         self.has_client = client is not None
         if client is None:
@@ -133,12 +136,13 @@ class Canary:
 
 
 def build_client_flags(client: LoadClient) -> str:
-    """Return the flags with which `go-ycsb shell` reaches the cluster: `-p tikv.pd=... -p tikv.type=...`.
+    """Return the `go-ycsb shell` connection flags, in the form `-p tikv.pd=... -p tikv.type=...`.
 
-    PD's address comes from the load generator's own command line, else from `LoadClient.pd`; empty if both lack it.
+    The PD address comes from the load generator's command line, or else from `LoadClient.pd`. Returns an empty string
+    if neither has one.
     """
     given = read_ycsb_properties(client.command)
-    # The shell splits its properties at commas; one member is enough, because it names the others.
+    # `go-ycsb shell` splits properties at commas. One member is enough to discover the others.
     addresses = [a.partition(",")[0] for a in (given.get("tikv.pd", ""), *client.pd) if _SAFE_ADDRESS.fullmatch(a)]
     if not addresses:
         return ""

@@ -1,6 +1,6 @@
-"""The proof that the cluster behind some addresses is still the one for which a write was allowed.
+"""Verifies that writes go to the cluster for which they were allowed.
 
-PD gives a cluster a random id at its first start. A new cluster may have the same names, ports and store ids.
+A new cluster may reuse the same names, ports and store IDs, but PD generates a random cluster ID on its first start.
 """
 
 from __future__ import annotations
@@ -18,14 +18,14 @@ MAX_CLUSTER_ID = 2**64 - 1
 
 
 class ClusterReplacedError(PlatformError):
-    """Another cluster answers at the addresses of the expected one."""
+    """A different cluster is running at the expected cluster's addresses."""
 
     def __init__(self, evidence: str) -> None:
         super().__init__(f"the cluster was replaced ({evidence}); the new one was not modified")
 
 
 async def request_cluster_id(pd: PdClient) -> str:
-    """Return the id of the cluster whose PD answers now. Raises PlatformError."""
+    """Fetch the current cluster ID from PD. Raises PlatformError."""
     response = await pd.request_any("GET", "/members")
     cluster_id = read_cluster_id(response.body)
     is_number = cluster_id.isascii() and cluster_id.isdecimal() and len(cluster_id) <= len(str(MAX_CLUSTER_ID))
@@ -37,39 +37,39 @@ async def request_cluster_id(pd: PdClient) -> str:
 
 
 class ClusterIdentity:
-    """The id of one cluster, and whether another cluster has been found in its place.
+    """Tracks an expected cluster ID, and detects when the cluster has been replaced.
 
     Args:
-        cluster_id: Empty for work that a version without this proof has journalled. Nothing is proved then.
+        cluster_id: The expected ID. It is empty for journal entries from older versions, which disables the check.
     """
 
     def __init__(self, pd: PdClient, cluster_id: str) -> None:
         self.cluster_id = cluster_id
-        self.is_gone = False  # PD itself has told another id
+        self.is_gone = False  # whether PD has reported a different ID
         self._pd = pd
         self._replacement: ClusterReplacedError | None = None
         self._is_replaced = asyncio.Event()
 
     def raise_if_replaced(self) -> None:
-        """Raise ClusterReplacedError if another cluster has been found. Nobody is asked."""
+        """Raise ClusterReplacedError if a replacement has already been detected. This sends no request."""
         if self._replacement is not None:
             raise self._replacement
 
     async def prove(self) -> None:
-        """Ask PD for its id. Raises ClusterReplacedError, and PlatformError if PD does not tell it."""
+        """Verify the cluster ID with PD. Raises ClusterReplacedError, or PlatformError if PD does not report an ID."""
         self.raise_if_replaced()
         if self.cluster_id and (found_id := await request_cluster_id(self._pd)) != self.cluster_id:
             self._note_other_id(found_id)
             self.raise_if_replaced()
 
     async def refute(self) -> None:
-        """Raise ClusterReplacedError if PD tells another id. A silent PD refutes nothing."""
+        """Raise ClusterReplacedError if PD reports a different ID. An unreachable PD is not an error."""
         with contextlib.suppress(PlatformError):
             await self.prove()
         self.raise_if_replaced()
 
     async def note_refusal(self, store: str) -> None:
-        """Note that a store has refused the id. While PD confirms it, only that store is a stranger."""
+        """Record a cluster ID mismatch. If PD still reports our ID, only this store belongs to another cluster."""
         try:
             await self.prove()
         except PlatformError:
@@ -78,7 +78,7 @@ class ClusterIdentity:
     async def request_pd(
         self, method: str, path: str, body: Any = None, *, deadline_s: float | None = None
     ) -> PdResponse:
-        """Send a request only to a member that has just told the id. Raises ClusterReplacedError."""
+        """Send a request to a PD member after verifying its cluster ID. Raises ClusterReplacedError."""
         self.raise_if_replaced()
         response = await self._pd.request_any(method, path, body, deadline_s=deadline_s, cluster_id=self.cluster_id)
         if response.error == OTHER_CLUSTER:
@@ -88,7 +88,7 @@ class ClusterIdentity:
 
     @contextlib.asynccontextmanager
     async def cancel_on_replacement(self) -> AsyncIterator[None]:
-        """Cancel a block as soon as any user of this identity finds another cluster. Raises ClusterReplacedError."""
+        """Cancel the block as soon as any user of this object detects a replacement. Raises ClusterReplacedError."""
         try:
             async with asyncio.timeout(None) as scope:
                 watching_task = asyncio.create_task(self._expire_on_replacement(scope))

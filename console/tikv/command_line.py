@@ -1,6 +1,6 @@
-"""Reading of containers' command lines: the program that runs, and the addresses it advertises.
+"""Parses server command lines to find the program that runs and the addresses that it advertises.
 
-Flags: TiKV and PD take `--flag value` and `--flag=value`; go-ycsb takes `-p tikv.pd=...` (docs/facts/tikv.md 6.2).
+TiKV and PD accept `--flag value` and `--flag=value`. go-ycsb uses `-p tikv.pd=...` (docs/facts/tikv.md 6.2).
 """
 
 from __future__ import annotations
@@ -20,15 +20,15 @@ _ADVERTISING_FLAGS = ("--advertise-addr", "--advertise-client-urls", "--advertis
 _BINDING_FLAGS = ("--addr", "-A", "--client-urls", "--status-addr")
 _ANY_HOST = ("0.0.0.0", "::", "")  # noqa: S104 - the host of a process that listens on all interfaces
 _VARIABLE_PATTERN = re.compile(r"\$\{?([A-Za-z_][A-Za-z0-9_]*)\}?")
-_TOOL_COMMANDS = ("cli", "redo", "dttool", "version")  # of `cdc` and `tiflash`, which are also names of folders
+_TOOL_COMMANDS = ("cli", "redo", "dttool", "version")  # subcommands of `cdc` and `tiflash` that are not servers
 MAX_WORDS = 400
-MAX_VARIABLE_LENGTH = 500  # characters of an inserted value; a script may use it thousands of times
+MAX_VARIABLE_LENGTH = 500  # caps each substitution, since a script may repeat a variable thousands of times
 
 
 def split_command(command: Iterable[object], environment: Mapping[str, str] | None = None) -> list[str]:
-    """Return entrypoint and arguments as words.
+    """Split an entrypoint and its arguments into words.
 
-    Shell scripts are split into words too, and variables are replaced by their values in the container's environment.
+    Inline shell scripts are split too, and variables are expanded from `environment`.
     """
     split_words: list[str] = []
     for part in command:
@@ -40,13 +40,13 @@ def split_command(command: Iterable[object], environment: Mapping[str, str] | No
             continue
         try:
             split_words += shlex.split(text, comments=False)
-        except ValueError:  # an open quote: split at blanks only
+        except ValueError:  # unbalanced quotes, so split on whitespace
             split_words += text.split()
     return split_words[:MAX_WORDS]
 
 
 def find_program_role(image: str, command: Sequence[str]) -> Role:
-    """Return the role of the program that runs, else of the image."""
+    """Infer the role from the program in the command, falling back to the image name."""
     for number, word in enumerate(command):
         role = _ROLE_BY_PROGRAM.get(word.rsplit("/", 1)[-1])
         following_words = command[number + 1 : number + 3]
@@ -62,12 +62,12 @@ def find_program_role(image: str, command: Sequence[str]) -> Role:
 
 
 def _is_microservice(words: Sequence[str]) -> bool:
-    """Return whether it is a microservice and no PD member: `pd-server services tso` or `scheduling`, but not `api`."""
+    """Return whether `pd-server` arguments start a microservice, such as `services tso`, but not `services api`."""
     return len(words) == 2 and words[0] == "services" and words[1] != "api"
 
 
 def read_flags(command: Sequence[str]) -> dict[str, str]:
-    """Return `--flag value` and `--flag=value` as a mapping; the last value of a flag counts, as for the program."""
+    """Parse `--flag value` and `--flag=value` into a mapping. If a flag is repeated, the last value wins."""
     values: dict[str, str] = {}
     for number, word in enumerate(command):
         if not word.startswith("-"):
@@ -82,7 +82,7 @@ def read_flags(command: Sequence[str]) -> dict[str, str]:
 
 
 def list_advertised_addresses(command: Sequence[str]) -> tuple[str, ...]:
-    """Return `host:port` of all advertised addresses, and of bound addresses that name a host."""
+    """Return `host:port` for all advertised addresses, and for bind addresses with a specific host."""
     flags = read_flags(command)
     addresses: list[str] = []
     for flag in (*_ADVERTISING_FLAGS, *_BINDING_FLAGS):
@@ -99,21 +99,21 @@ def list_advertised_addresses(command: Sequence[str]) -> tuple[str, ...]:
 
 
 def find_bound_port(command: Sequence[str], flag: str) -> int | None:
-    """Return the port that a flag binds to; None if the command line does not name one."""
+    """Return the port that a flag binds to, or None if the command line does not set one."""
     flags = read_flags(command)
-    value = flags.get(flag) or flags.get(flag[1:] if flag.startswith("--") else f"-{flag}", "")  # Go takes both
+    value = flags.get(flag) or flags.get(flag[1:] if flag.startswith("--") else f"-{flag}", "")  # one or two dashes
     if flag and value:
         return split_address(f":{value}" if value.isdecimal() else value)[1]
     return None
 
 
 def read_pd_name(command: Sequence[str]) -> str:
-    """Return a PD member's name in PD (`--name`); empty if the command line does not name it."""
+    """Return a PD member's `--name`, or an empty string if it is not set."""
     return read_flags(command).get("--name", "")
 
 
 def read_ycsb_properties(command: Sequence[str]) -> dict[str, str]:
-    """Return go-ycsb's `-p name=value` as a mapping."""
+    """Parse go-ycsb's `-p name=value` properties into a mapping."""
     values: dict[str, str] = {}
     for before, word in zip(["", *command], command, strict=False):
         text = word if before in ("-p", "--prop", "-p=") else word.removeprefix("-p=").removeprefix("--prop=")

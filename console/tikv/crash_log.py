@@ -1,7 +1,7 @@
-"""Finds the reason of a crash in the output of a server (docs/detection.md, "Crashes").
+"""Finds the cause of a crash in a server's output (docs/detection.md, "Crashes").
 
-TiKV logs a panic as one FATAL line with its backtrace. PD and TiDB log FATAL lines too, but Go's runtime writes a panic
-to the standard error, as the runtimes of Rust and C++ do when they abort.
+TiKV logs a panic as a single FATAL line that includes the backtrace. PD and TiDB also log FATAL lines, but the Go
+runtime writes panics to stderr, as the Rust and C++ runtimes do when they abort.
 """
 
 from __future__ import annotations
@@ -20,15 +20,15 @@ from console.model.platform import PlatformError
 from console.util.safe_output import clean_line, clean_lines
 
 LOG = logging.getLogger(__name__)
-START_MARK = "Welcome to"  # every server logs it when it starts
-SHUTDOWN_PATTERN = re.compile(r"receive signal|got signal to exit", re.IGNORECASE)  # of TiKV; of PD and TiDB
+START_MARK = "Welcome to"  # logged by every server at startup
+SHUTDOWN_PATTERN = re.compile(r"receive signal|got signal to exit", re.IGNORECASE)  # TiKV, and PD or TiDB
 DUMP_WITHOUT_REASON = "its output ends in a goroutine dump"
 MAX_MESSAGE_LENGTH = 200
 MAX_EXCERPT_WIDTH = 500
 LINES_BEFORE = 3
 MAX_TRACE_LINES = 16
-MAX_REASON_LINES = 4  # from one line of a runtime to the next that belongs to the same end
-MAX_DYING_S = 3.0  # other threads log on for a moment; a process that logs for longer has survived the line
+MAX_REASON_LINES = 4  # maximum distance between two runtime messages from the same crash
+MAX_DYING_S = 3.0  # other threads keep logging briefly; logging for longer means that the process survived
 
 _STAMP = re.compile(r'(?:\[|\{.*?"time":")(\d{4}/\d\d/\d\d \d\d:\d\d:\d\d\.\d+ [+-]\d\d:\d\d)')
 _FATAL_TEXT = re.compile(r"(?:\[[^]]{0,40}\])? ?\[(?:FATAL|PANIC|Fatal)\] \[(?P<caller>[^]]*)\] (?P<rest>.*)")
@@ -43,26 +43,27 @@ _RUNTIME_END = re.compile(
     r"|memory allocation of \d+ bytes failed|terminate called .+|pure virtual method called"
     r"|SIG(?:SEGV|ABRT|BUS|ILL|FPE|QUIT): .+|.{0,500}: Assertion .+ failed\.$"
 )
-# A second TiKV that is started on the data or the address of a running one logs this, often into the same file.
+# Logged by a second TiKV started with the same data directory or address, often into the same log file.
 _SECOND_START = re.compile(r"maybe another instance is (?:using|binding)")
 _GOROUTINE = re.compile(r"goroutine \d+ .*\[(?P<state>.+)\]:$")
-_FIRST_RUST_PANIC = "note: run with `RUST_BACKTRACE"  # Rust prints it once in a process
+_FIRST_RUST_PANIC = "note: run with `RUST_BACKTRACE"  # printed only for the first panic in a process
 _GO_FRAME = re.compile(r"\s+(\S+\.go:\d+)")
-# The frames of the runtime and of the logger are in every trace, above the one that failed.
+# Runtime and logger frames, which appear above the failing frame in every trace.
 _GO_MACHINERY = re.compile(r"(?:^|/)runtime/|/zap@|/pingcap/log@|/logutil/")
 _TRACE_LINE = re.compile(
     r"\s|$|goroutine \d|runtime[ :]|created by |\[(?:signal|originating) |\S+\(.*\)$|\.\.\.|exit status |PC=0x"
     r"|\w{2,6} +0x[\da-f]+$|note: |stack backtrace:|Aborted|Segmentation fault|-----$|non-Go function"
 )
-# TiKV wraps the text of an error in the types that it has passed, and begins it with the place that made it.
+# TiKV wraps an error message in its error types, and prefixes it with the source location.
 _WRAPPED_ERROR = re.compile(r'\("\[[^]\s]+:\d+\]: ((?:[^"\\]|\\.)+)"')
 
 
 def find_crash_log(lines: Sequence[str], *, has_served: bool = False) -> CrashLog | None:
-    """Return the first crash in the output of one process; None if it tells of none.
+    """Return the first crash in one process's output, or None.
 
     Args:
-        has_served: The process is known to have started, so a failed second start in the same file is not its own.
+        has_served: Whether the process is known to have started successfully. If so, errors from a failed second
+            instance in the same file are ignored.
     """
     for number, line in enumerate(lines):
         if _is_fatal(line) and not (has_served and _SECOND_START.search(line)) and not _is_survived(lines, number):
@@ -71,14 +72,14 @@ def find_crash_log(lines: Sequence[str], *, has_served: bool = False) -> CrashLo
 
 
 def find_closing_words(lines: Sequence[str]) -> CrashLog | None:
-    """Return the crash with which a file ends, where it is not known which of its lines the last process wrote."""
+    """Return the crash at the end of a file, for use when the start of the last process's output is unknown."""
     lines = select_last_run(lines)
     fatal = [number for number, line in enumerate(lines) if _is_fatal(line) and not _is_survived(lines, number)]
     if not fatal:
         return _find_dump_without_reason(lines)
     if logged_indexes := [number for number in fatal if not _RUNTIME_END.match(lines[number])]:
         return _read_crash(lines, logged_indexes[0])
-    # A line of a runtime has no time, so it counts only at the end. The line after it may be the message.
+    # Runtime messages have no timestamp, so they only count at the end. The next line may be the panic message.
     fatal_index = fatal.pop()
     if not all(_TRACE_LINE.match(line) for line in lines[fatal_index + 2 :]):
         return None
@@ -88,12 +89,12 @@ def find_closing_words(lines: Sequence[str]) -> CrashLog | None:
 
 
 def find_shutdown(lines: Sequence[str]) -> Shutdown | None:
-    """Return the first line in the output of one process that says that a signal has asked it to end."""
+    """Return the first shutdown signal logged in one process's output, or None."""
     return next((Shutdown(_read_time(line)) for line in lines if SHUTDOWN_PATTERN.search(line)), None)
 
 
 def find_logged_end(lines: Sequence[str]) -> LoggedEnd | None:
-    """Return the crash in the output of one process, or else its shutdown; None if it tells of neither."""
+    """Return the crash in one process's output, or else its shutdown, or None."""
     return find_crash_log(lines) or find_shutdown(lines)
 
 
@@ -101,9 +102,9 @@ async def read_logged_end(
     read_lines: Callable[[caps.Cap], Awaitable[Sequence[str]]],
     find: Callable[[Sequence[str]], LoggedEnd | None] = find_logged_end,
 ) -> LoggedEnd | None:
-    """Return what `find` finds in the end of an output. Raises PlatformError.
+    """Apply `find` to the tail of a process's output. Raises PlatformError.
 
-    Go writes its reason before the dump of all goroutines, so more is read while the output begins inside that dump.
+    Go prints the cause before the goroutine dump, so larger tails are read while the output starts inside that dump.
     """
     logged_end = await asyncio.to_thread(find, await read_lines(caps.LAST_OUTPUT))
     for cap in caps.LONG_DUMPS:
@@ -118,15 +119,15 @@ async def read_logged_end(
 
 
 def select_last_run(lines: Sequence[str]) -> Sequence[str]:
-    """Return the lines from the last start of a server on; all if they show no start."""
+    """Return the lines since the server's last start, or all lines if no start is logged."""
     starts = (number for number, line in enumerate(lines) if START_MARK in line)
     return lines[max(starts, default=0) :]
 
 
 def select_logged_since(lines: Sequence[str], since: float) -> list[str]:
-    """Return the lines of a log whose own time is not before `since`, in Unix seconds.
+    """Return the log lines with a timestamp at or after `since`, in Unix seconds.
 
-    Of a log without times, return the last run.
+    If the log has no timestamps, return the lines since the last start.
     """
     times = [_read_time(line) for line in lines]
     if not any(times):
@@ -135,7 +136,7 @@ def select_logged_since(lines: Sequence[str], since: float) -> list[str]:
 
 
 def is_runtime_end(line: str) -> bool:
-    """Return whether the runtime of Go, Rust or C++ has written this line about a panic or an abort."""
+    """Return whether a line is a panic or abort message from the Go, Rust or C++ runtime."""
     return _RUNTIME_END.match(line) is not None
 
 
@@ -144,9 +145,9 @@ def _is_fatal(line: str) -> bool:
 
 
 def _find_dump_without_reason(lines: Sequence[str]) -> CrashLog | None:
-    """Return the crash of an output that is only a part of a dump of all goroutines. Its outer lines may be cut.
+    """Detect a crash from output that is only a fragment of a goroutine dump, with truncated first and last lines.
 
-    A server that catches a panic prints only the running goroutine, and goes on.
+    A recovered panic prints only the running goroutine, so it does not count.
     """
     if not all(_TRACE_LINE.match(line) for line in lines[1:-1]):
         return None
@@ -158,17 +159,17 @@ def _find_dump_without_reason(lines: Sequence[str]) -> CrashLog | None:
 
 
 def _is_same_end(lines: Sequence[str], earlier: int, later: int) -> bool:
-    """Return whether one process has written two lines of a runtime, so that the earlier one is the reason."""
+    """Return whether two runtime messages belong to the same crash, in which case the earlier one is the cause."""
     if later - earlier > MAX_REASON_LINES or any(map(_GOROUTINE.match, lines[earlier:later])):
         return False
     return not any(line.startswith(_FIRST_RUST_PANIC) for line in lines[later : later + MAX_REASON_LINES])
 
 
 def _is_survived(lines: Sequence[str], number: int) -> bool:
-    """Return whether the process went on after a line: it logged for long, or was asked to end, before any start."""
+    """Return whether the process survived a fatal line, by logging for long or shutting down before any restart."""
     later_lines = lines[number + 1 :]
     if _SECOND_START.search(lines[number]) and any(map(_SECOND_START.search, later_lines)):
-        return True  # a supervisor repeats such a start, and the last attempt decides
+        return True  # a supervisor is retrying the start, so only the last attempt counts
     written_at = _read_time(lines[number])
     for line in later_lines:
         if START_MARK in line:
@@ -197,7 +198,7 @@ def _read_crash(lines: Sequence[str], number: int) -> CrashLog:
         trace = [frame for frame in trace if not frame.endswith("<unknown>")]
         message = _join_message(fields)
         place = fields.get("location") or fields.get("caller", "")
-        if fields.get("recover"):  # the caller is then the function that logs every panic
+        if fields.get("recover"):  # `caller` is then just the panic handler
             place = _find_go_frame(trace) or place
     else:
         trace = list(lines[number + 1 : number + 1 + 4 * MAX_TRACE_LINES])
@@ -211,7 +212,7 @@ def _read_crash(lines: Sequence[str], number: int) -> CrashLog:
 
 
 def _read_fields(line: str) -> dict[str, str]:
-    """Return the fields of a FATAL line in either format of the log, with `message` and `caller`; none of another."""
+    """Parse a text or JSON FATAL line into fields, including `message` and `caller`. Other lines give no fields."""
     if _FATAL_JSON.match(line):
         return {field["name"]: _unquote(field["value"]) for field in _JSON_FIELD.finditer(line)}
     entry = _FATAL_TEXT.match(line)
@@ -228,7 +229,7 @@ def _unquote(value: str) -> str:
         return value
     try:
         return str(json.loads(value, strict=False))
-    except ValueError:  # the line was cut
+    except ValueError:  # the line was truncated
         return value.strip('"')
 
 
@@ -241,7 +242,7 @@ def _join_message(fields: dict[str, str]) -> str:
 
 
 def _read_runtime_end(line: str, trace: Sequence[str]) -> tuple[str, str]:
-    """Return the message and the place of an end that a runtime has written."""
+    """Return the message and source location of a runtime panic or abort."""
     match = _RUNTIME_END.match(line)
     next_line = trace[0].strip() if trace else ""
     if match is None:
@@ -257,6 +258,6 @@ def _read_runtime_end(line: str, trace: Sequence[str]) -> tuple[str, str]:
 
 
 def _find_go_frame(trace: Sequence[str]) -> str:
-    """Return the place of the innermost frame that belongs to the program itself."""
+    """Return the source location of the innermost frame outside the runtime and the logger."""
     places = (frame[1] for frame in map(_GO_FRAME.match, trace) if frame)
     return next((place for place in places if not _GO_MACHINERY.search(place)), "")

@@ -1,4 +1,4 @@
-"""The gRPC connections of the console's own clients to stores and PD members."""
+"""Opens the gRPC connections that the console's clients use to reach stores and PD members."""
 
 from __future__ import annotations
 
@@ -14,23 +14,23 @@ from msgspec import Struct
 from .address import join_address
 from .tls import TlsAccess
 
-CALL_ERRORS = (OSError, GRPCError, ProtocolError, StreamTerminatedError, H2Error, DecodeError)  # with TimeoutError
+CALL_ERRORS = (OSError, GRPCError, ProtocolError, StreamTerminatedError, H2Error, DecodeError)  # includes timeouts
 
 
 class Endpoint(Struct, frozen=True):
-    """The place where this machine reaches a server."""
+    """The host and port at which the console can reach a server."""
 
     component: str
     host: str
     port: int
-    names: tuple[str, ...]  # those that its certificate may have instead
+    names: tuple[str, ...]  # alternative names that its certificate may contain
 
 
 async def open_channel(end: Endpoint, tls: TlsAccess) -> Channel:
     """Return a connected channel. Raises OSError.
 
     Args:
-        tls: With a context that no HTTP client uses, since it is set to HTTP/2.
+        tls: Its SSL context is switched to HTTP/2, so it must not be shared with an HTTP client.
     """
     if tls.context is not None:
         tls.context.set_alpn_protocols(["h2"])
@@ -51,7 +51,7 @@ async def _connect(end: Endpoint, tls: TlsAccess, name: str) -> Channel:
 
 
 def describe_call_error(error: Exception) -> str:
-    """Return one of `CALL_ERRORS` in a few words."""
+    """Return a short description of one of `CALL_ERRORS`."""
     if isinstance(error, TimeoutError):
         return "timed out"
     return (str(error) or type(error).__name__)[:200]

@@ -1,4 +1,4 @@
-"""Kept HTTP connections to PD members and stores, with the cluster's certificates."""
+"""A keep-alive HTTP connection pool for PD members and stores, using the cluster's certificates."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from console.boundary.http_client import HttpPool, Response
 
 from .tls import TlsAccess
 
-MAX_CONNECTIONS = 16  # to one server
+MAX_CONNECTIONS = 16  # per server
 
 
 class HttpConnections:
@@ -38,9 +38,9 @@ class HttpConnections:
         """Send a request and yield the response before its body is read. Raises HttpError.
 
         Args:
-            deadline_s: For the connection, and between two pieces of the response.
+            deadline_s: The timeout for connecting, and for each read.
             body: Sent as JSON unless None.
-            name: The name that the server's certificate must have.
+            name: The name that the server's certificate must contain.
         """
         content_type = {} if body is None else {"Content-Type": "application/json"}
         return self._pool.stream(
@@ -55,5 +55,5 @@ class HttpConnections:
         )
 
     async def close(self) -> None:
-        """Close all connections. Idempotent; the pool can be used again."""
+        """Close all connections. This is idempotent, and the pool can be reused afterward."""
         await self._pool.close()

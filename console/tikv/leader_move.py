@@ -13,7 +13,7 @@ StoreLabels = Mapping[int, frozenset[tuple[str, str]]]  # the labels of each sto
 
 
 async def read_store_labels(pd: PdClient) -> StoreLabels | None:
-    """Return the labels of all stores in lowercase, as PD compares them; None if PD does not answer."""
+    """Return all store labels in lowercase, which is how PD compares them, or None if PD does not respond."""
     response = await pd.request_any("GET", "/stores")
     if not response.ok:
         return None

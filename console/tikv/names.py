@@ -1,4 +1,4 @@
-"""Names of components with their roles, and the forms of the selectors that stand for several."""
+"""Derives component names and roles, and defines the syntax of target selectors."""
 
 from __future__ import annotations
 
@@ -8,13 +8,13 @@ from console.model.cluster import Cluster
 from console.model.component import ROLE_BY_FAMILY, SERVER_ROLES, Role
 
 HOTTEST_STORE = "hottest-store"
-WHOLE_PD = "pd"  # for faults that change PD as a whole, which are those that can target nothing else
+WHOLE_PD = "pd"  # selects the PD cluster, for faults that can only target PD
 ROLES_BY_GROUP = {
     "all": SERVER_ROLES,
     "all-stores": (Role.STORE,),
     **{f"all-{role}": (role,) for role in SERVER_ROLES if role is not Role.STORE},
 }
-# Selectors by property; the service is determined at the moment of injection.
+# Dynamic selectors, which are resolved to services at injection time.
 ROLES_BY_SELECTOR: dict[str, tuple[Role, ...]] = {
     "pd-leader": (Role.PD,),
     "pd-follower": (Role.PD,),
@@ -35,15 +35,17 @@ ALL_BUT_PATTERN = re.compile(rf"[nN]-(?P<n>\d+){SEED_PATTERN}")
 SHARE_PATTERN = re.compile(rf"(?P<share>\d+(?:\.\d+)?)\s*%{SEED_PATTERN}")
 REGION_PATTERN = re.compile(r"(?P<which>stores?)-of-region:(?P<id>.*)")
 PLACE_PATTERN = re.compile(r"(?P<kind>host|zone):(?P<place>\S+)")
-ANY_PLACE = "any"  # `host:any`: all that runs on one host, chosen at random
+ANY_PLACE = "any"  # `host:any` selects everything on one random host
 NAMES_PATTERN = re.compile(r"(?=.*[*?,])[\w.*?,\s-]+")  # `tikv*`, `tikv0,tikv1`
-SIDES_PATTERN = re.compile(r"(?P<near>[^~]+)~(?P<far>[^~]+)")  # of a cut between two
+SIDES_PATTERN = re.compile(r"(?P<near>[^~]+)~(?P<far>[^~]+)")  # the two sides of a partition
 LABEL_PATTERN = re.compile(r"(?P<key>[^=\s]+)\s*=\s*(?P<value>.*)")
 
 
 def is_open_selector(text: str) -> bool:
-    """Return whether it is a selector for any kind of target: random, a share, a label, a region, a host or
-    zone, a pattern."""
+    """Return whether a selector can apply to any role.
+
+    This covers random, percentage, label, region, host, zone, name pattern and two-sided selectors.
+    """
     return any(
         form.fullmatch(text.strip())
         for form in (
@@ -66,17 +68,18 @@ _LOAD_SERVICE = re.compile(r"^(go)?ycsb\d*$")
 
 
 def extract_service_name(instance: str) -> str:
-    """Return the service name in a container name: its last part that is one.
+    """Extract the service name from a container name.
 
-    `operator-tikv-tikv0-1`, `tikvlab_tikv0_1` and `tikv0` all give `tikv0`. The project part `tikv` alone never counts,
-    because the names of members have a number. A name without such a part is returned without its leading slash.
+    `operator-tikv-tikv0-1`, `tikvlab_tikv0_1` and `tikv0` all give `tikv0`. The last matching part wins. A bare `tikv`
+    does not match, because server names have a number. If nothing matches, the name is returned without its leading
+    slash.
     """
     name = instance.lstrip("/")
     parts = _SEPARATOR_PATTERN.split(name)
     for part in reversed(parts):
         if _NUMBERED_SERVICE.match(part) or _LOAD_SERVICE.match(part):
             return part
-    # pd-0 and tikv_1: the name of a family followed by a number
+    # A server type followed by a separate number, as in pd-0 or tikv_1.
     for family, ordinal in zip(reversed(parts[:-1]), reversed(parts[1:]), strict=True):
         if family in ROLE_BY_FAMILY and ordinal.isdecimal():
             return family + ordinal
@@ -92,7 +95,7 @@ def guess_role(service: str) -> Role:
 
 
 def find_role(cluster: Cluster, component: str) -> Role:
-    """Return the role of a component: by its container, else by PD's lists, else by its name."""
+    """Return a component's role, based on its instance, then PD's lists, then its name."""
     instance = cluster.instances.get(component)
     if instance is not None and instance.role is not Role.OTHER:
         return instance.role
@@ -107,7 +110,7 @@ def find_role(cluster: Cluster, component: str) -> Role:
 
 
 def guess_target_roles(target: str) -> set[Role]:
-    """Return the roles that a target can select, judging by its text alone."""
+    """Return the roles that a target selector can match, based only on its text."""
     target = target.strip().partition("@")[0]
     if ALL_BUT_PATTERN.fullmatch(target) or SHARE_PATTERN.fullmatch(target):
         return {Role.STORE}  # unless the fault cannot target stores

@@ -1,8 +1,7 @@
-"""The client of PD's HTTP API, for all parts of the console.
+"""The PD HTTP API client used throughout the console.
 
-Each request has one deadline, one size limit and one outcome, an `Answer` with a status and a body, or with the name of
-the error. No failure of the network or of PD raises an exception. Proxies and certificates of the environment are
-ignored: PD is at the address that the operator gave.
+Every request has a deadline and a size limit. Network and PD failures do not raise: the result is always a
+`PdResponse`, with either a status and body or an error name. Proxy and certificate environment variables are ignored.
 """
 
 from __future__ import annotations
@@ -30,13 +29,13 @@ from .tls import NO_TLS, PLAIN_TO_TLS, SPEAKS_TLS, TLS_ADVICE, TlsAccess
 
 DEADLINE_S = 2.0
 PING_DEADLINE_S = 1.0
-MAX_COUNT_BYTES = 2_000  # bytes; a longer answer has a list after its count
+MAX_COUNT_BYTES = 2_000  # enough to read the count that precedes a long list
 _COUNT_PATTERN = re.compile(rb'\s*\{\s*"count":\s*\d{1,18}(?=\s*,)')
-BAD_ANSWER = "BadAnswer"  # the response is not in PD's form
-OTHER_CLUSTER = "OtherCluster"  # the request was not sent; the message is the id that the member has told
-NO_CLUSTER_ID = "NoClusterId"  # the request was not sent, because the member has told no id
+BAD_ANSWER = "BadAnswer"  # the response is malformed
+OTHER_CLUSTER = "OtherCluster"  # the request was not sent; the message holds the member's cluster ID
+NO_CLUSTER_ID = "NoClusterId"  # the request was not sent, because the member reported no cluster ID
 MAX_ID_LENGTH = 40
-# With this header a member answers from its own memory, without asking the leader (docs/facts/tikv.md 1.1).
+# With this header, a member responds locally instead of forwarding to the leader (docs/facts/tikv.md 1.1).
 LOCAL_HEADERS = {"PD-Allow-follower-handle": "true"}
 Members = Callable[[], Awaitable[Mapping[str, str]]]
 
@@ -45,13 +44,13 @@ class PdResponse(Struct, frozen=True):
     """The outcome of one request."""
 
     member: str
-    # 0 without a response; then `error` is the name of the error in docs/flight-record.md (`BAD_ANSWER`: not JSON).
+    # 0 if there was no response. `error` then holds one of the error names in docs/flight-record.md.
     status: int = 0
-    body: Any = None  # the decoded JSON, or the text of an error answer
+    body: Any = None  # the decoded JSON, or the text of an error response
     text: str = ""
     error: str = ""
     message: str = ""
-    rtt_ms: float = 0.0  # real milliseconds
+    rtt_ms: float = 0.0  # round-trip time in real, not simulated, milliseconds
 
     @property
     def ok(self) -> bool:
@@ -60,7 +59,7 @@ class PdResponse(Struct, frozen=True):
 
     @property
     def decided(self) -> bool:
-        """Whether other members would answer the same: the request succeeded, or it was wrong."""
+        """Whether the result is final: a success or a client error, for which trying other members is pointless."""
         return self.ok or 400 <= self.status < 500
 
     @property
@@ -80,13 +79,18 @@ NO_MEMBER = PdResponse("PD", error="NoMember", message="no running PD member is 
 
 @dataclass
 class PdClient:
-    """A client of the HTTP API of PD's members.
+    """A client for the PD HTTP API.
 
-    `request_any` tries one member after the other, beginning with the last one that answered, until a response is
-    decisive.
+    `request_any` tries the members in turn, starting with the last one that responded, until it gets a final result.
+    `request_member` queries one specific server. Failures are returned rather than raised::
+
+        pd = PdClient(use_fixed_members({"pd0": "http://127.0.0.1:2379"}))
+        response = await pd.request_any("GET", "/stores")
+        print(response.body if response.ok else response.failure)
+        await pd.close()
     """
 
-    # Returns the base URL of each member by name; it is called for every request, since members change.
+    # Returns each member's base URL by name. It is called for every request, because membership can change.
     members: Members
     deadline_s: float = DEADLINE_S
     tls: TlsAccess = NO_TLS
@@ -107,10 +111,11 @@ class PdClient:
         count_only: bool = False,
         cluster_id: str = "",
     ) -> PdResponse:
-        """Return the first decisive answer, else the last one. `path` begins below `api`.
+        """Try each member in turn, and return the first final response, or else the last one.
 
         Args:
-            cluster_id: A member gets the request only right after it has told this id.
+            path: The request path, relative to `api`.
+            cluster_id: If set, verify each member's cluster ID immediately before sending it the request.
         """
         response = NO_MEMBER
         members = await self.members()
@@ -131,7 +136,7 @@ class PdClient:
     async def _check_member(
         self, member: str, url: str, cluster_id: str, deadline_s: float | None
     ) -> PdResponse | None:
-        """Return None if a member tells this cluster id; else the response that stands for a request to it."""
+        """Return None if a member reports this cluster ID, or else an error response to use for the request."""
         response = await self.request_member(member, url, "GET", f"{PD_API}/members", deadline_s=deadline_s)
         found = read_cluster_id(response.body)
         if not found:
@@ -156,17 +161,17 @@ class PdClient:
         """Send one request to one member.
 
         Args:
-            url: Its base URL.
-            path: The whole path.
+            url: The member's base URL.
+            path: The full request path.
             body: Sent as JSON unless None.
-            count_only: Read only the `count` at the beginning of a long list, not a million regions.
-            as_text: A good response is a page of text, and no JSON.
+            count_only: Read only the leading `count` field of a long list, which may have millions of regions.
+            as_text: Return a successful response as text instead of decoding it as JSON.
         """
         began = time.perf_counter()
         deadline = deadline_s or self.deadline_s
         try:
-            # The deadline holds for each phase, so that a lost SYN and a silent server give different errors. A
-            # response that arrives slowly has twice that time in all.
+            # The deadline applies to each phase, so that a lost SYN and a hung server give different errors. The whole
+            # request is limited to twice the deadline.
             async with asyncio.timeout(2 * deadline):
                 status, content = await self.tls.connect_by_name(
                     url,
@@ -215,12 +220,12 @@ class PdClient:
             return response.status_code, match[0] + b"}" if match else content
 
     async def close(self) -> None:
-        """Close the connections. Idempotent; the client can be used again."""
+        """Close the connections. This is idempotent, and the client can be reused afterward."""
         await self._connections.close()
 
 
 def use_fixed_members(urls: Mapping[str, str]) -> Members:
-    """Return a function for a fixed set of members."""
+    """Return a `Members` callback that always returns the given URLs."""
 
     async def list_members() -> Mapping[str, str]:
         return urls
@@ -229,7 +234,7 @@ def use_fixed_members(urls: Mapping[str, str]) -> Members:
 
 
 def decode_answer(member: str, status: int, content: bytes) -> PdResponse:
-    """Return an HTTP response as a value."""
+    """Convert an HTTP status and body to a `PdResponse`."""
     is_page = is_html(content)
     text = quote_body(content).removeprefix(f"{status} ") if is_page else content[:300].decode(errors="replace").strip()
     if status == 400 and PLAIN_TO_TLS in content[:300]:
@@ -254,7 +259,7 @@ def decode_answer(member: str, status: int, content: bytes) -> PdResponse:
             member=member, status=status, body=None, text=text, error=BAD_ANSWER, message=f"response rejected: {error}"
         )
     except ValueError:
-        # PD answers commands with a plain sentence.
+        # PD responds to commands with plain text.
         plain = not text.startswith(("{", "[")) and len(content) <= 300
         if plain:
             return PdResponse(member, status, text, text)
@@ -264,11 +269,11 @@ def decode_answer(member: str, status: int, content: bytes) -> PdResponse:
 
 
 async def discover_members(client: PdClient, urls: Iterable[str]) -> dict[str, str]:
-    """Return the URL of every member that can be asked, by PD's name, from one URL or several.
+    """Discover the reachable members from one or more URLs, and return their URLs by PD member name.
 
-    A given URL is known by the member id in its responses, or else by PD's list. One that is silent keeps a name of its
-    own, and one that answers for PD without being a member, such as a proxy, is used only if no member is in reach.
-    Raises ValueError for URLs of several clusters.
+    Each given URL is identified by the member ID in its responses, or else by PD's member list. An unresponsive URL
+    gets a generated name. A URL that serves the PD API without being a member, such as a proxy, is used only if no
+    member is reachable. Raises ValueError if the URLs belong to different clusters.
     """
     urls = list(urls)
     responses = await _request_members(client, urls)
@@ -290,20 +295,20 @@ async def discover_members(client: PdClient, urls: Iterable[str]) -> dict[str, s
             given_urls[_remove_credentials(url).partition("://")[2] if own_name in names else own_name] = url
     scheme = urlsplit(urls[0]).scheme if urls else "http"
     other_urls = {n: u for n, u in listed_members.values() if n not in given_urls and u.startswith(f"{scheme}://")}
-    # PD lists addresses of the cluster's own network, which may not be reachable from here. Unreachable members are not
-    # polled; the other members report on them.
+    # PD lists cluster-internal addresses, which may not be reachable from here. Unreachable members are not polled, and
+    # their state comes from the other members.
     pings = await asyncio.gather(
         *(client.request_member(n, u, "GET", PD_PING, deadline_s=PING_DEADLINE_S) for n, u in other_urls.items())
     )
     member_urls = {a.member: other_urls[a.member] for a in pings if a.status} | given_urls
-    if proxies and not names & member_urls.keys():  # whichever member it asks, the responses are the leader's
+    if proxies and not names & member_urls.keys():  # any member behind the proxy forwards to the leader
         leader = str(read_mapping(read_mapping(responses[proxies[0]]).get("leader")).get("name"))
         member_urls[leader if leader in names else min(names)] = proxies[0]
     return member_urls
 
 
 async def _request_members(client: PdClient, urls: Sequence[str]) -> dict[str, Any]:
-    """Return each URL's list of members. The names of a whole session rest on it, so late ones are asked again."""
+    """Fetch the member list from each URL. If all fail, retry timeouts, since the session's names depend on it."""
     responses = {url: await client.request_member(url, url, "GET", f"{PD_API}/members") for url in urls}
     if not any(response.ok for response in responses.values()):
         for url in [url for url in urls if responses[url].error == "ReadTimeout"]:
@@ -312,10 +317,10 @@ async def _request_members(client: PdClient, urls: Sequence[str]) -> dict[str, A
 
 
 async def _identify_member(client: PdClient, url: str, listed: Mapping[str, tuple[str, str]]) -> str | None:
-    """Return PD's name of the member at a URL.
+    """Return the name of the PD member at a URL, or None.
 
     Args:
-        listed: The name and the URL of each member, by its id.
+        listed: The name and URL of each member, by member ID.
     """
     status = (await client.request_member(url, url, "POST", "/v3/maintenance/status", {})).body
     member_id = str(read_mapping(read_mapping(status).get("header")).get("member_id"))
@@ -330,7 +335,7 @@ def _spell_loopback(url: str) -> str:
 
 
 def read_cluster_id(members: Any) -> str:
-    """Return the id of the cluster in a response to `/members`; empty if there is none."""
+    """Return the cluster ID in a `/members` response, or an empty string."""
     return str(read_mapping(read_mapping(members).get("header")).get("cluster_id") or "")
 
 
@@ -348,9 +353,9 @@ def _read_members(body: Any) -> dict[str, tuple[str, str]]:
 
 
 def parse_pd_url(text: str) -> str:
-    """Return a base URL from user input: `host`, `host:port`, `http://...`; credentials stay in it.
+    """Normalize `host`, `host:port` or a URL to a base URL, keeping any credentials.
 
-    Raises ValueError with one line for an invalid address.
+    Raises ValueError for an invalid address.
     """
     address = register_credentials(text.strip()).rstrip("/")
     url = address if "://" in address else f"http://{address}"

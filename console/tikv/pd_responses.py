@@ -1,6 +1,6 @@
-"""Reduction of PD's responses to the form of flight records.
+"""Reduces PD responses to the compact form stored in recordings.
 
-Shapes: PD v8.5.5 HTTP API v1 and etcd's gateway (docs/facts/tikv.md 1.3, 1.4).
+The response formats are those of the PD v8.5.5 HTTP API v1 and the etcd gateway (docs/facts/tikv.md 1.3, 1.4).
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ MAX_TEMPORARY_LIMITS = 100
 
 
 class ResponseError(ValueError):
-    """A response in a form that PD does not use."""
+    """A PD response has an unexpected format."""
 
 
 def _require_mapping(value: Any) -> Mapping[str, Any]:
@@ -56,7 +56,7 @@ def reduce_stores(body: Any) -> list[dict[str, Any]]:
                 "status_addr": store.get("status_address"),
                 "state": store.get("state_name"),
                 "last_heartbeat": store.get("last_heartbeat"),
-                # PD omits zeroes: a store that leads no region has no leader_count at all
+                # PD omits zero values, so a store without leaders has no leader_count.
                 "leaders": status.get("leader_count", 0),
                 "regions": status.get("region_count", 0),
                 "slow_score": status.get("slow_score"),
@@ -75,14 +75,14 @@ def reduce_stores(body: Any) -> list[dict[str, Any]]:
 
 
 def _reduce_network_scores(value: Any) -> dict[str, int]:
-    """Return the slow scores of a store's links by the id of the other store, without the healthy ones."""
+    """Return a store's network slow scores by peer store ID, omitting healthy links."""
     mapping = value if isinstance(value, Mapping) else {}
     scores = {str(peer): parse_int(score) for peer, score in list(mapping.items())[: caps.MAX_STORES]}
     return {peer: score for peer, score in scores.items() if score is not None and score > 1}
 
 
 def _read_zone(store: Mapping[str, Any]) -> dict[str, str]:
-    """Return `{"zone": value}` from the first of the store's labels that names a zone; empty if it has none."""
+    """Return `{"zone": value}` from the store's first zone label, or an empty dict."""
     labels = {str(label.get("key")).lower(): label.get("value") for label in _read_labels(store)}
     for key in ZONE_LABELS:
         if labels.get(key):
@@ -91,8 +91,7 @@ def _read_zone(store: Mapping[str, Any]) -> dict[str, str]:
 
 
 def _read_engine(store: Mapping[str, Any]) -> str | None:
-    """Return `tiflash` for a columnar replica, None for TiKV; TiDB's components set this label, also as
-    `tiflash_compute` and `tikv`."""
+    """Return a store's `engine` label, or None for TiKV. Variants such as `tiflash_compute` become `tiflash`."""
     engine = next((x.get("value") for x in _read_labels(store) if str(x.get("key")).lower() == "engine"), None)
     if not engine or engine == "tikv":
         return None
@@ -105,9 +104,9 @@ def _read_labels(store: Mapping[str, Any]) -> list[Mapping[str, Any]]:
 
 
 def find_superseded(rows: Sequence[Mapping[str, Any]]) -> set[int]:
-    """Return the ids of the stores whose address another has taken, as after the loss of a disk.
+    """Return the IDs of stores whose address was reused by another store, for example after a disk loss.
 
-    Of those at one address, the present one is not on its way out, and was heard last.
+    Among stores with the same address, the current one is not being removed and has the latest heartbeat.
     """
 
     def rank(row: Mapping[str, Any]) -> tuple[bool, bool, int]:
@@ -160,12 +159,12 @@ def reduce_health(body: Any) -> dict[str, bool]:
 
 
 def reduce_leader(body: Any) -> dict[str, Any] | None:
-    """Reduce `/leader`, requested without forwarding, to `{name}` or null."""
+    """Reduce an unforwarded `/leader` response to `{name}`, or None if it is empty."""
     return None if body is None else {"name": _require_mapping(body).get("name")}
 
 
 def reduce_etcd(body: Any) -> dict[str, Any]:
-    """Reduce `/v3/maintenance/status` to `{leader, term, applied}`; its numbers are strings."""
+    """Reduce `/v3/maintenance/status` to `{leader, term, applied}`. etcd encodes the numbers as strings."""
     response = _require_mapping(body)
     status = {"leader": str(response.get("leader", "")), "term": parse_int(response.get("raftTerm")) or 0}
     if applied_index := parse_int(response.get("raftAppliedIndex")):
@@ -174,29 +173,29 @@ def reduce_etcd(body: Any) -> dict[str, Any]:
 
 
 def reduce_count(body: Any) -> int:
-    """Reduce `/regions/check/...` to a number."""
+    """Reduce `/regions/check/...` to its region count."""
     return parse_int(_require_mapping(body).get("count")) or 0
 
 
 def reduce_regions(body: Any) -> dict[str, Any]:
-    """Reduce `/stats/region` to `{count, leaders: {store id: n}}`; `leaders` is None if PD does not give them."""
+    """Reduce `/stats/region` to `{count, leaders: {store ID: n}}`. `leaders` is None if PD omits it."""
     response = _require_mapping(body)
     leaders = response.get("store_leader_count")
     return {"count": response.get("count"), "leaders": None if leaders is None else dict(_require_mapping(leaders))}
 
 
 def reduce_operators(body: Any) -> list[str]:
-    """Reduce `/operators` to PD's own descriptions."""
+    """Reduce `/operators` to a list of PD's operator descriptions."""
     return [str(x)[:500] for x in _require_list(body or [])[:200]]
 
 
 def reduce_config(body: Any) -> dict[str, Any]:
-    """Return `/config/...` without nested values."""
+    """Reduce a `/config/...` response to its top-level scalar values."""
     return {k: v for k, v in _require_mapping(body).items() if isinstance(v, (str, int, float, bool))}
 
 
 def reduce_election(body: Any) -> dict[str, float]:
-    """Reduce `/config` to `{tick_s, election_s, lease_s}`; empty if the page lacks one of them."""
+    """Reduce `/config` to `{tick_s, election_s, lease_s}`, or to an empty dict if any of them is missing."""
     config = _require_mapping(body)
     tick, election, lease = (config.get(key) for key in ("tick-interval", "election-interval", "lease"))
     if tick is None or election is None or lease is None:
@@ -212,38 +211,44 @@ def reduce_election(body: Any) -> dict[str, float]:
 
 
 def reduce_schedule(body: Any) -> dict[str, Any]:
-    """Reduce `/config/schedule` likewise, but keep the store limits: `{store id: {add-peer, remove-peer}}` a minute."""
+    """Reduce `/config/schedule` to its scalar values and its store limits.
+
+    The limits have the form `{store ID: {add-peer, remove-peer}}`, in operations per minute.
+    """
     limits = _require_mapping(_require_mapping(body).get("store-limit") or {})
     rates = {str(k): reduce_config(v) for k, v in limits.items()}
     return {**reduce_config(body), **({"store-limit": rates} if rates else {})}
 
 
 def build_temporary_limits_query() -> dict[str, str]:
-    """Return the body of etcd's range request for the configuration that PD forgets by itself: `/config` hides it."""
+    """Return the etcd range request for PD's temporary (TTL) settings, which `/config` does not show."""
     first, beyond = (base64.b64encode(key).decode() for key in (_TTL_PREFIX, _TTL_PREFIX[:-1] + b"0"))
     return {"key": first, "range_end": beyond}
 
 
 def reduce_temporary_limits(body: Any) -> dict[str, float]:
-    """Reduce etcd's response to `{name: value}`, for numbers of the schedule section."""
+    """Reduce the etcd response for temporary settings to `{name: value}`, keeping only numeric values."""
     limits = {}
     for row in _require_list(_require_mapping(body).get("kvs") or [])[:MAX_TEMPORARY_LIMITS]:
         try:
             key = base64.b64decode(str(_require_mapping(row).get("key"))).removeprefix(_TTL_PREFIX).decode()
             limits[key.removeprefix("schedule.")] = parse_decimal(base64.b64decode(str(row.get("value"))).decode())
         except ValueError:
-            continue  # a switch, or another kind of value
+            continue  # a boolean or other non-numeric value
     return limits
 
 
 def build_sql_servers_query() -> dict[str, str]:
-    """Return the body of etcd's range request for the TiDBs that have announced themselves."""
+    """Return the etcd range request for the registered TiDB servers."""
     first, beyond = (base64.b64encode(key).decode() for key in (SQL_PREFIX, SQL_PREFIX[:-1] + b"0"))
     return {"key": first, "range_end": beyond}
 
 
 def reduce_sql_servers(body: Any) -> list[dict[str, Any]]:
-    """Reduce etcd's response to `[{addr, status_addr, alive}]`. `ADDRESS/info` stays; `ADDRESS/ttl` has a lease."""
+    """Reduce the etcd response for TiDB servers to `[{addr, status_addr, alive}]`.
+
+    The `ADDRESS/info` key is permanent, while `ADDRESS/ttl` has a lease and shows that the server is alive.
+    """
     values = {}
     for row in map(_require_mapping, _require_list(_require_mapping(body).get("kvs") or [])[: 2 * caps.MAX_STORES]):
         key = base64.b64decode(str(row.get("key"))).removeprefix(SQL_PREFIX).decode(errors="replace")
@@ -258,9 +263,9 @@ def reduce_sql_servers(body: Any) -> list[dict[str, Any]]:
 
 
 def reduce_rules(body: Any) -> dict[str, Any]:
-    """Reduce `/config/rules` to `{replicas}`: the required number for every region.
+    """Reduce `/config/rules` to `{replicas}`, the number of replicas required for every region.
 
-    Rules for a part of the keys, for learners or for chosen stores do not count.
+    Rules that are limited to a key range, to learners or by label constraints are not counted.
     """
     rules = [_require_mapping(rule) for rule in _require_list(body or [])]
     everywhere = [r for r in rules if not (r.get("start_key") or r.get("end_key") or r.get("label_constraints"))]
@@ -268,8 +273,11 @@ def reduce_rules(body: Any) -> dict[str, Any]:
 
 
 def reduce_slow_stores(body: Any) -> dict[str, Any]:
-    """Return the ids of the stores that PD keeps without leaders as slow; None from a PD before 8.5.5, whose answer
-    never names one and has no `batch`."""
+    """Reduce the slow store scheduler's config to `{stores}`, the IDs of the stores evicted as slow.
+
+    `stores` is None for PD before 8.5.5, which never lists them. Such versions are recognized by the missing `batch`
+    key.
+    """
     config = read_mapping(body)
     lists = (read_list(config.get(key)) for key in ("evict-stores", "evicted-network-slow-stores"))
     stores = [store for listed in lists for store in listed[: caps.MAX_STORES] if isinstance(store, int)]
@@ -277,7 +285,7 @@ def reduce_slow_stores(body: Any) -> dict[str, Any]:
 
 
 def reduce_evict_leader_config(body: Any) -> dict[str, Any]:
-    """Reduce the configuration of the evict-leader scheduler to `{stores}`: the ids of the evicted stores."""
+    """Reduce the evict-leader scheduler's config to `{stores}`, the IDs of the evicted stores."""
     store_ids = (parse_int(store) for store in _require_mapping(_require_mapping(body).get("store-id-ranges") or {}))
     return {"stores": sorted(store for store in store_ids if store is not None)}
 
@@ -288,9 +296,9 @@ def reduce_schedulers(body: Any) -> dict[str, Any]:
 
 
 def reduce_flow(response: Any) -> dict[int, float]:
-    """Reduce `/hotspot/stores` to requests a second by store id, or to bytes if PD counts no requests.
+    """Reduce `/hotspot/stores` to requests per second by store ID, or bytes per second if PD counts no requests.
 
-    Empty for any other answer: before a cluster is bootstrapped PD sends a panic (docs/facts/tikv.md 1.2).
+    Any other response gives an empty dict. Before bootstrap, PD responds with a panic message (docs/facts/tikv.md 1.2).
     """
     flows = response if isinstance(response, Mapping) else {}
     for unit in ("query", "bytes"):
@@ -307,7 +315,7 @@ def reduce_flow(response: Any) -> dict[int, float]:
 
 
 def reduce_labels(response: Any) -> dict[int, dict[str, str]]:
-    """Reduce `/stores` to the labels of each store by its id; empty for any other answer."""
+    """Reduce `/stores` to each store's labels, by store ID. Any other response gives an empty dict."""
     rows = response.get("stores") if isinstance(response, Mapping) else None
     labels_by_store: dict[int, dict[str, str]] = {}
     if isinstance(rows, list):

@@ -1,7 +1,7 @@
-"""The voters that PD gives a region, by its placement rules or else by `max-replicas`.
+"""Determines the voters that PD assigns to a region, from its placement rules or from `max-replicas`.
 
-Which rules hold for a key follows tikv/pd, `pkg/schedule/placement`: rules are sorted by group and index, a rule with
-`override` disables the earlier ones of its group, and a group with `override` disables all earlier groups.
+Rule selection follows `pkg/schedule/placement` in tikv/pd. Rules are sorted by group and index. A rule with `override`
+disables the earlier rules in its group, and a group with `override` disables all earlier groups.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from console.model.placement import DEFAULT_REPLICAS, PlacedStore, Placement, Vo
 
 from .pd_responses import ResponseError
 
-MAX_RULES = 20_000  # TiDB makes a few for each table or partition with a policy
+MAX_RULES = 20_000  # TiDB creates a few per table or partition with a placement policy
 MAX_RULES_PER_RANGE = 100
 MAX_LOCATION_LABELS = 20
 _EXCLUSIVE_LABELS = ("engine", "exclusive")  # and every label that starts with `$`
@@ -42,7 +42,7 @@ class _Rule(msgspec.Struct, frozen=True):
     count: int
     index: int = 0
     override: bool = False
-    start_key: str = ""  # hexadecimal, as the end is; empty at the ends of the key space
+    start_key: str = ""  # both keys are hex; empty means unbounded
     end_key: str = ""
     label_constraints: tuple[_Constraint, ...] | None = None
     location_labels: tuple[str, ...] | None = None
@@ -66,7 +66,7 @@ def parse_replication_config(config: Mapping[str, Any], stores: Mapping[str, Pla
 
 
 def parse_location_labels(config: Mapping[str, Any]) -> tuple[str, ...]:
-    """Return `location-labels` of PD's `/config/replicate`, as they are spelled there."""
+    """Return the `location-labels` in PD's `/config/replicate`, preserving their case."""
     labels = config.get("location-labels")
     names = labels if isinstance(labels, list) else str(labels or "").split(",")
     return tuple(filter(None, (str(name).strip() for name in names)))
@@ -107,7 +107,7 @@ def parse_layouts(rules_body: Any, groups_body: Any, stores: Mapping[str, Placed
 
 
 def _list_ranges(rules: Sequence[_Rule]) -> list[frozenset[_Rule]]:
-    """Return the rules that cover each range of keys between two ends of rules. Keys sort as their hex digits do."""
+    """Split the key space at rule boundaries, and return the rules that cover each range. Hex keys sort correctly."""
     rules_by_start: dict[str, list[_Rule]] = {}
     ending: dict[str, list[_Rule]] = {}
     for rule in rules:
@@ -126,7 +126,7 @@ def _list_ranges(rules: Sequence[_Rule]) -> list[frozenset[_Rule]]:
 
 
 def _select_rules(covering: Collection[_Rule], groups: Mapping[str, _Group]) -> list[_Rule]:
-    """Return those of the rules of one range that no other overrides."""
+    """Return the rules of one range that are not overridden."""
     ordered_rules = sorted(covering, key=lambda rule: (groups[rule.group_id].index, rule.group_id, rule.index, rule.id))
     selected: list[_Rule] = []
     for group_id, members in groupby(ordered_rules, key=lambda rule: rule.group_id):
@@ -138,7 +138,7 @@ def _select_rules(covering: Collection[_Rule], groups: Mapping[str, _Group]) -> 
 
 
 def _matches(labels: Mapping[str, str], constraints: Sequence[_Constraint]) -> bool:
-    """Return whether a store matches the constraints. They must name each of its exclusive labels."""
+    """Return whether a store matches the constraints, which must mention each of its exclusive labels."""
     named_keys = {constraint.key.lower() for constraint in constraints}
     if any(key not in named_keys for key in labels if key.startswith("$") or key in _EXCLUSIVE_LABELS):
         return False

@@ -1,7 +1,8 @@
-"""A client of TiKV's raw API that never repeats a request, and says of each whether it was done.
+"""A RawKV client that never retries, and reports whether each request succeeded, failed, or has an unknown outcome.
 
-The fields are those of pingcap/kvproto (`kvrpcpb`, `errorpb`, `metapb`). Routes come from PD's HTTP API. For a write,
-"unknown" is always safe, so only refusals that a store gives before it proposes the write count as "not done".
+Message fields follow pingcap/kvproto (`kvrpcpb`, `errorpb`, `metapb`), and routes come from PD's HTTP API. UNKNOWN is
+always a safe outcome for a write, so NOT_DONE is reported only for errors that a store returns before proposing the
+write.
 """
 
 from __future__ import annotations
@@ -27,9 +28,10 @@ from .region_route import RegionRoute, request_region
 from .tls import NO_TLS, TlsAccess
 
 DEADLINE_S = 2.0
-ROUTE_PERIOD_S = 1.0  # between two questions to PD about one key
+ROUTE_PERIOD_S = 1.0  # minimum interval between route refreshes for one region
 SCAN_LIMIT = 1024
-# Before a write is proposed. `region_not_found` and `stale_command` also answer proposals that may yet be applied.
+# Errors returned before a write is proposed. `region_not_found` and `stale_command` are excluded, because the proposal
+# may still be applied.
 _REFUSING_ERRORS = ("not_leader", "key_not_in_region", "epoch_not_match", "store_not_match")
 _REPLICA_READ = {"replica_read": True}
 _ANSWER_FIELDS = "1 region_error Error, 2 error string"
@@ -64,7 +66,7 @@ _RAW_MESSAGES = build_messages(
 
 
 class Checksum(NamedTuple):
-    """The content of a key range on one store."""
+    """The checksum and key count of a key range on one store."""
 
     crc: int
     keys: int
@@ -75,18 +77,22 @@ class RawResult(Struct, frozen=True):
 
     outcome: OperationOutcome
     store: str = ""
-    # The value of a read or the one that a refused swap met, or the keys of a scan, as a tuple of one.
+    # A 1-tuple with the result, if any: the value read, the actual value of a failed swap, or the keys of a scan.
     found: tuple[Any, ...] = ()
-    error: str = ""  # why there was no proper answer
-    code: str = ""  # of that error, for a SQL request (`model/error_codes.py`)
+    error: str = ""  # why the request failed
+    code: str = ""  # the error code of a SQL request (`model/error_codes.py`)
 
 
 class RawClient:
-    """A client of TiKV's raw API, which follows the leaders of regions.
+    """A RawKV client that caches region routes and follows leader changes.
+
+    Each request is sent once, and returns a `RawResult` instead of raising. After a failure, the next request tries
+    another peer, so the caller decides whether to retry. Call `bind` to restrict the client to one cluster, and `close`
+    when done.
 
     Args:
-        find_endpoint: Returns the endpoint of a store by its id, or raises PlatformError.
-        tls: With a context that only this client uses.
+        find_endpoint: Returns a store's endpoint by store ID, or raises PlatformError.
+        tls: Its SSL context must not be shared with other clients.
     """
 
     def __init__(
@@ -100,12 +106,12 @@ class RawClient:
         self._channels: dict[int, tuple[str, Channel]] = {}
         self._locks: dict[int, asyncio.Lock] = {}
         self._refreshes: set[asyncio.Task[RegionRoute | None]] = set()
-        self.sent = Counter[str]()  # counts the requests by store
+        self.sent = Counter[str]()  # request count by store
 
     def bind(self, identity: ClusterIdentity) -> None:
-        """Serve only this cluster. Each request carries its id, and routes are taken only from its PD.
+        """Restrict the client to one cluster. Requests carry its ID, and routes are accepted only from its PD.
 
-        An old TiKV ignores the id, but refuses a request whose route is not its own.
+        Older TiKV versions ignore the ID, but still reject a request with a route from another cluster.
         """
         self._identity = identity
 
@@ -114,31 +120,31 @@ class RawClient:
         return next((list(r.peers) for r in self._regions if r.holds(key)), [])
 
     def list_followers(self, key: bytes) -> list[int]:
-        """Return the stores that are known to hold a key, but for the one that is taken for its leader."""
+        """Return the stores that are known to hold a key, except for the presumed leader."""
         return next(([store for store in r.peers if store != r.leader] for r in self._regions if r.holds(key)), [])
 
     def set_routes(self, regions: list[RegionRoute]) -> None:
-        """Replace all known routes by these, which PD has just told."""
+        """Replace the route cache with regions freshly read from PD."""
         self._regions = regions
 
     def find_former_leader(self, key: bytes) -> int | None:
-        """Return a store that has led the region of a key, and has not yet denied that it still does."""
+        """Return the previous leader of a key's region, if it has not yet confirmed that it lost leadership."""
         return next((r.former for r in self._regions if r.holds(key)), None)
 
     async def get(self, key: bytes, store: int | None = None, *, is_stale: bool = False) -> RawResult:
-        """Read a key from its leader, or from this store.
+        """Read a key from its leader, or from `store` if given.
 
         Args:
-            is_stale: It may answer from its own data.
+            is_stale: Allow a stale read from the store's local data.
         """
         return _add_value(*await self._call("RawGet", key, {"key": key}, store=store, flags={"stale_read": is_stale}))
 
     async def read_replica(self, key: bytes, store: int) -> RawResult:
-        """Read a key from a follower, which first has to apply all that its leader has committed."""
+        """Read a key with a replica read, for which the follower first applies all entries committed by its leader."""
         return _add_value(*await self._call("RawGet", key, {"key": key}, store=store, flags=_REPLICA_READ))
 
     async def read_checksum(self, region: RegionRoute, store: int, start: bytes, end: bytes) -> RawResult:
-        """Find the `Checksum` of a range on one replica, as `read_replica` finds a value."""
+        """Read the `Checksum` of a key range from one replica, using a replica read."""
         fields = {"ranges": [{"start_key": start, "end_key": end}]}
         result, response = await self._call("RawChecksum", start, fields, region, store=store, flags=_REPLICA_READ)
         if response is None:
@@ -146,10 +152,10 @@ class RawClient:
         return RawResult(OperationOutcome.DONE, result.store, (Checksum(response.checksum, response.total_kvs),))
 
     async def touch(self, key: bytes, store: int) -> RawResult:
-        """Let a store read a key without fetching its value. Only the leader of its region does so.
+        """Check that a store can read a key, without fetching the value. This succeeds only on the region's leader.
 
-        The request is for the key's checksum. It takes the way of every read, and the stores count it under a type
-        that no workload uses, so it is never taken for load.
+        It sends a checksum request, which takes the normal read path. Stores count it under a request type that no
+        workload uses, so it is never mistaken for load.
         """
         region = await self.find_region(key)
         if region is not None and store not in region.peers:
@@ -161,11 +167,11 @@ class RawClient:
         return result
 
     async def put(self, key: bytes, value: bytes) -> RawResult:
-        """Write a key. A swap is atomic only if every write of its key sets `for_cas`."""
+        """Write a key. `for_cas` is set because a swap is atomic only if every write to the key sets it."""
         return (await self._call("RawPut", key, {"key": key, "value": value, "for_cas": True}))[0]
 
     async def swap(self, key: bytes, expected: bytes | None, value: bytes) -> RawResult:
-        """Write a key if it has the expected value."""
+        """Atomically write a key if it has the expected value. None means that the key must not exist."""
         fields = {"key": key, "value": value, "previous_not_exist": expected is None, "previous_value": expected or b""}
         result, response = await self._call("RawCompareAndSwap", key, fields)
         if response is None or response.succeed:
@@ -175,7 +181,7 @@ class RawClient:
         )
 
     async def scan(self, prefix: bytes, most: int) -> RawResult:
-        """List the keys that have a prefix, region by region; it ends with the response that brings `most` together."""
+        """List the keys with a prefix, region by region. Stops after the response that reaches `most` keys."""
         return await self.scan_range(prefix, prefix + b"\xff", most)
 
     async def scan_range(self, start: bytes, end: bytes, most: int, column_family: str = "") -> RawResult:
@@ -196,7 +202,7 @@ class RawClient:
                 return RawResult(OperationOutcome.DONE, result.store, (keys,))
 
     async def delete(self, keys: list[bytes]) -> RawResult:
-        """Delete those of the sorted keys that are in the region of the first."""
+        """Delete the keys that are in the same region as the first key. `keys` must be sorted."""
         region = await self.find_region(keys[0])
         region_keys = [key for key in keys if region is not None and region.holds(key)]
         return (await self._call("RawBatchDelete", keys[0], {"keys": region_keys, "for_cas": True}, region=region))[0]
@@ -210,7 +216,10 @@ class RawClient:
             self._channels.popitem()[1][1].close()
 
     async def find_region(self, key: bytes) -> RegionRoute | None:
-        """Return the region of a key; None if PD has never told it. One in doubt is used while PD is asked again."""
+        """Return a key's cached route, fetching it if needed, or None if PD does not provide one.
+
+        A possibly stale route is returned immediately and refreshed in the background.
+        """
         region = next((r for r in self._regions if r.holds(key)), None)
         if region is None:
             return await self.read_region(key)
@@ -222,12 +231,12 @@ class RawClient:
         return region
 
     async def read_region(self, key: bytes) -> RegionRoute | None:
-        """Ask PD for the region of a key; None if it does not tell."""
+        """Fetch a key's region from PD and cache it. Returns None if PD does not provide it."""
         region = await request_region(self._pd, key)
         if region is None:
             return None
         known_region = next((r for r in self._regions if (r.id, r.epoch) == (region.id, region.epoch)), None)
-        if known_region is not None:  # the stores know their leader sooner than PD
+        if known_region is not None:  # keep the cached route, whose leader is more recent than PD's
             return known_region
         try:
             await self._identity.prove()
@@ -245,7 +254,7 @@ class RawClient:
         store: int | None = None,
         flags: Mapping[str, bool] | None = None,
     ) -> tuple[RawResult, Any]:
-        """Send one request, once. Returns its outcome, and the response if it was served."""
+        """Send one request without retrying. Returns its outcome, and the response if it succeeded."""
         region = region or await self.find_region(key)
         if region is None:
             return RawResult(OperationOutcome.NOT_DONE, error="PD returned no region for the key"), None
@@ -253,7 +262,7 @@ class RawClient:
         store = region.leader if store is None or is_to_leader else store
         peer = {"id": region.peers[store], "store_id": store}
         context = {"region_id": region.id, "region_epoch": region.epoch, "peer": peer, **(flags or {})}
-        context["cluster_id"] = int(self._identity.cluster_id or 0)  # a store checks any but 0
+        context["cluster_id"] = int(self._identity.cluster_id or 0)  # 0 disables the store's check
         try:
             name, channel = await self.connect(store)
         except PlatformError as error:
@@ -272,7 +281,7 @@ class RawClient:
                 return RawResult(OperationOutcome.NOT_DONE, name, error=f"{name}: it belongs to another cluster"), None
             return RawResult(OperationOutcome.UNKNOWN, name, error=f"{name}: {describe_call_error(error)}"), None
         if response.HasField("region_error"):
-            if region.former == store and not is_to_leader:  # a store that refuses writes may still answer reads
+            if region.former == store and not is_to_leader:  # a store that rejects writes may still serve reads
                 region.former = None
             return _read_refusal(response.region_error, region, store, name), None
         if text := getattr(response, "error", ""):
@@ -287,10 +296,10 @@ class RawClient:
             return await UnaryUnaryMethod(channel, f"/tikvpb.Tikv/{method}", type(request), reply)(request)
         finally:
             if not any(channel is kept for _, kept in self._channels.values()):
-                channel.close()  # Another request has given it up meanwhile, and this one may have connected it again.
+                channel.close()  # A concurrent request discarded the channel, and this one may have reconnected it.
 
     async def connect(self, store: int) -> tuple[str, Channel]:
-        """Return a store's name and an open connection. Raises PlatformError, and nothing was sent then."""
+        """Return a store's name and an open channel. Raises PlatformError, in which case nothing was sent."""
         place = f"store {store}"
         try:
             async with asyncio.timeout(DEADLINE_S), self._locks.setdefault(store, asyncio.Lock()):

@@ -1,4 +1,4 @@
-"""Reduction of PD's responses about single regions to the form of flight records (docs/facts/tikv.md 1.3)."""
+"""Reduces PD's per-region responses to the compact form stored in recordings (docs/facts/tikv.md 1.3)."""
 
 from __future__ import annotations
 
@@ -14,19 +14,22 @@ from console.util.safe_output import clean_line
 
 from .pd_responses import ResponseError, reduce_operators
 
-HOT_FACTOR = 2.0  # times the average flow: under an even load PD lists every busy region as hot
+HOT_FACTOR = 2.0  # multiple of the average flow; under even load, PD lists every busy region as hot
 _OPERATOR_REGION = re.compile(r"\bregion:(\d{1,18})\(")
 
 
 def reduce_region_rows(body: Any) -> list[dict[str, Any]]:
-    """Reduce `/regions/key` or `/regions/check/...` to the first regions. Raises AnswerError."""
+    """Reduce `/regions/key` or `/regions/check/...` to a limited list of regions. Raises ResponseError."""
     if not isinstance(body, Mapping) or "count" not in body:
         raise ResponseError("expected a list of regions")
     return [reduce_region(region) for region in _list_objects(body.get("regions"), caps.MAX_LISTED_REGIONS)]
 
 
 def reduce_region(body: Any) -> dict[str, Any]:
-    """Reduce one region to `{id, start, end, leader, voters, learners, pending, down, size_mb}`, without empty ones."""
+    """Reduce a region to `{id, start, end, leader, voters, learners, pending, down, size_mb}`.
+
+    Empty values are omitted.
+    """
     region = read_mapping(body)
     peers = _list_objects(region.get("peers"), caps.MAX_PEERS)
     down_peers = [read_mapping(d.get("peer")) for d in _list_objects(region.get("down_peers"), caps.MAX_PEERS)]
@@ -49,7 +52,7 @@ def _list_objects(value: Any, limit: int) -> list[Mapping[str, Any]]:
 
 
 def is_learner(peer: Mapping[str, Any]) -> bool:
-    """Return whether a peer in PD's description of a region has no vote."""
+    """Return whether a peer in a PD region response is a non-voting learner."""
     return bool(peer.get("is_learner")) or peer.get("role_name") == "Learner"
 
 
@@ -86,7 +89,7 @@ def _parse_voters(region: Mapping[str, Any], store_names: Mapping[int, str]) -> 
 
 
 def covers_key_space(body: Any) -> bool:
-    """Return whether the regions in `/regions/key` cover all keys without a hole."""
+    """Return whether the regions in `/regions/key` cover the whole key space without gaps."""
     regions = [read_mapping(region) for region in read_list(read_mapping(body).get("regions"))]
     starts = [region.get("start_key") or "" for region in regions]
     ends = [region.get("end_key") or "" for region in regions]
@@ -94,7 +97,10 @@ def covers_key_space(body: Any) -> bool:
 
 
 def list_hot_regions(body: Any, total: int) -> list[int]:
-    """Return the ids of the regions in `/hotspot/regions/...` whose flow stands out among `total`, hottest first."""
+    """Return the IDs of the regions in `/hotspot/regions/...` with well above average flow, hottest first.
+
+    The average is taken over `total` regions.
+    """
     flows = {
         region: read_finite(row.get("flow_bytes")) or 0.0
         for store in read_mapping(read_mapping(body).get("as_leader")).values()
@@ -106,9 +112,9 @@ def list_hot_regions(body: Any, total: int) -> list[int]:
 
 
 def map_operators(body: Any) -> dict[int, str]:
-    """Return PD's descriptions in `/operators` by the id of their region, without its bookkeeping.
+    """Map region IDs to the operator descriptions in `/operators`, without their trailing metadata.
 
-    Raises AnswerError.
+    Raises ResponseError.
     """
     matches = ((_OPERATOR_REGION.search(text), text) for text in reduce_operators(body))
     return {int(match[1]): text.partition(" (kind:")[0] for match, text in matches if match}

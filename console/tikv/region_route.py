@@ -1,4 +1,4 @@
-"""The route to a region, as PD describes it: its range, its voters and its leader."""
+"""Region routes from PD: a region's key range, voters and leader."""
 
 from __future__ import annotations
 
@@ -20,33 +20,33 @@ from .region_responses import is_learner
 
 
 class RegionRoute(Struct):
-    """A region as PD described it last."""
+    """A cached route to a region, updated as requests discover its leader."""
 
     id: int
     start: bytes
     end: bytes
     epoch: dict[str, int]
-    peers: dict[int, int]  # peer id by store id
-    leader: int  # the store that is asked next
+    peers: dict[int, int]  # peer ID by store ID
+    leader: int  # the store that the next request is sent to
     read_at: float = field(default_factory=lambda: asyncio.get_running_loop().time())
     is_doubted: bool = False
-    served_by: int | None = None  # the store that last answered as its leader
-    former: int | None = None  # the one before, until it says that it leads no more
+    served_by: int | None = None  # the store that last responded as leader
+    former: int | None = None  # the previous leader, until it confirms that it lost leadership
 
     def note_leader(self, store: int) -> None:
-        """Note that a store has answered as its leader."""
+        """Record that a store has responded as the region's leader."""
         self.is_doubted = False
         if store != self.served_by:
             self.former = self.served_by
             self.served_by = store
 
     def holds(self, key: bytes) -> bool:
-        """Return whether the key is in its range."""
+        """Return whether the key is in the region's range."""
         return self.start <= key and (not self.end or key < self.end)
 
 
 async def request_region(pd: PdClient, key: bytes) -> RegionRoute | None:
-    """Return the region of a key as PD describes it now; None if it does not tell."""
+    """Fetch the region that contains a key from PD. Returns None if the request fails."""
     try:
         response = await pd.request_any("GET", f"/region/key/{quote(key, safe='')}")
     except PlatformError:
@@ -56,7 +56,7 @@ async def request_region(pd: PdClient, key: bytes) -> RegionRoute | None:
 
 
 def parse_region(body: Any) -> RegionRoute | None:
-    """Return the route in PD's description of a region; None if it has none. Learners, as of TiFlash, are left out."""
+    """Parse a PD region into a route, or return None if it is invalid. Learners, such as TiFlash, are omitted."""
     row = read_mapping(body)
     voters = (peer for peer in map(read_mapping, read_list(row.get("peers"))) if not is_learner(peer))
     peer_ids = ((peer.get("store_id"), peer.get("id")) for peer in voters)

@@ -1,4 +1,4 @@
-"""Region boundaries that every client can decode.
+"""Builds and validates region split keys, so that every client can decode the region boundaries.
 
 Transactional clients decode each boundary that PD reports, and fail without a retry if it is not memcomparable-encoded
 (tikv/client-go, `internal/apicodec/mem_codec.go`). RawKV clients accept any boundary.

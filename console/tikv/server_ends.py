@@ -1,4 +1,4 @@
-"""How the servers of a cluster have ended, as their crash logs and the findings of incidents tell it."""
+"""Classifies server exits using crash logs and incident findings."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ from .names import find_role
 
 
 def is_silent_end(finding: Finding) -> bool:
-    """Return whether a process has ended of which neither the system nor its log tells how: a kill, or a crash."""
+    """Return whether a process exited without an exit code or log message, so it may have been killed or crashed."""
     return finding.symptom is Symptom.EXITED and finding.fault is FaultWord.KILL and finding.other == EndReason.SILENT
 
 
 def list_seen_crashes(cluster: Cluster, incidents: Iterable[Incident]) -> list[Crash]:
-    """Return every crash that a crash log or an exit code show, oldest first."""
+    """Return all crashes confirmed by a crash log or an exit code, oldest first."""
     by_code = [
         Crash(component, t, CrashLog(f"it {end.other}"))
         for component, t, end in list_wordless_ends(cluster, incidents)
@@ -30,23 +30,23 @@ def list_seen_crashes(cluster: Cluster, incidents: Iterable[Incident]) -> list[C
 
 
 def list_possible_crashes(cluster: Cluster, incidents: Iterable[Incident]) -> list[str]:
-    """Return the servers that have ended without a shutdown, and of which nothing tells how."""
+    """Return the servers that exited without a shutdown and for an unknown reason."""
     ends = list_wordless_ends(cluster, incidents)
     return list(dict.fromkeys(component for component, _, end in ends if is_silent_end(end)))
 
 
 def is_ending_fault(kind: str) -> bool:
-    """Return whether a kind of fault ends processes."""
+    """Return whether a fault type terminates processes."""
     return kind in FAULTS and (FAULTS[kind].ends_process or FAULTS[kind].destroys_data)
 
 
 def list_wordless_ends(cluster: Cluster, incidents: Iterable[Incident]) -> Iterator[tuple[str, float, Finding]]:
-    """Yield the component, the time and the finding of each end of a server that left no crash log."""
+    """Yield the component, time and finding of each server exit that left no crash log."""
     for incident in incidents:
         reported_components = {f.component for f in incident.findings if f.symptom is Symptom.CRASHED}
         for end in incident.facts:
             if end.symptom is not Symptom.EXITED or end.component is None or end.component in reported_components:
                 continue
             if find_role(cluster, end.component) in SERVER_ROLES:
-                # A finding that came again has the name and the exit code of its latest time.
+                # A recurring finding has the name and exit code of its latest occurrence.
                 yield end.component, end.onset if end.again is None else end.again, end

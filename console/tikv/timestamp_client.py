@@ -1,4 +1,4 @@
-"""A client of PD's timestamps: the call `pdpb.PD/Tso` of pingcap/kvproto, sent to a chosen member."""
+"""A TSO client that requests timestamps from a specific PD member (`pdpb.PD/Tso` in pingcap/kvproto)."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from .grpc_channel import CALL_ERRORS, Endpoint, describe_call_error, open_chann
 from .tls import NO_TLS, TlsAccess
 
 DEADLINE_S = 3.0
-LOGICAL_BITS = 18  # A timestamp has Unix milliseconds above a counter of so many bits.
+LOGICAL_BITS = 18  # A timestamp is Unix milliseconds followed by a logical counter of this many bits.
 _MESSAGES = build_messages(
     {
         "Error": "1 type uint64, 2 message string",
@@ -29,20 +29,20 @@ _MESSAGES = build_messages(
 
 
 class TimestampRefusedError(PlatformError):
-    """A member has answered, but without a timestamp."""
+    """A PD member responded without a timestamp."""
 
 
 def convert_to_wall(timestamp: int) -> float:
-    """Return the time in a timestamp, in Unix seconds."""
+    """Return the physical part of a timestamp, in Unix seconds."""
     return (timestamp >> LOGICAL_BITS) / 1000
 
 
 class TimestampClient:
-    """Asks PD members for timestamps, whether or not they lead. One member is asked by one caller at a time.
+    """Requests timestamps from any PD member, including followers. Calls to the same member must not overlap.
 
     Args:
-        find_endpoint: Returns the endpoint of a member by its component, or raises PlatformError.
-        tls: With a context that only this client uses.
+        find_endpoint: Returns a member's endpoint by component name, or raises PlatformError.
+        tls: Its SSL context must not be shared with other clients.
     """
 
     def __init__(self, find_endpoint: Callable[[str], Awaitable[Endpoint]], tls: TlsAccess = NO_TLS) -> None:
@@ -51,7 +51,7 @@ class TimestampClient:
         self._channels: dict[str, Channel] = {}
 
     async def fetch_timestamp(self, member: str, cluster_id: int) -> int:
-        """Return a new timestamp of this member. Raises PlatformError; TimestampRefusedError if it does not lead."""
+        """Fetch a timestamp from a member. Raises PlatformError, or TimestampRefusedError if it is not the leader."""
         request = _MESSAGES["TsoRequest"](header={"cluster_id": cluster_id}, count=1)
         try:
             async with asyncio.timeout(DEADLINE_S):

@@ -1,7 +1,7 @@
-"""TLS connections to PD and the stores, with one context made from the certificates in the settings.
+"""TLS configuration for connections to PD and the stores, built from the certificates in the settings.
 
-TiKV and PD use one set of certificates for every port (docs/facts/tikv.md 3.1), so there is one CA and one client
-certificate here too.
+TiKV and PD use the same certificates on every port (docs/facts/tikv.md 3.1), so one CA and one client certificate are
+enough.
 """
 
 from __future__ import annotations
@@ -16,11 +16,11 @@ from .address import get_host
 
 T = TypeVar("T")
 
-# The response of Go's HTTP server to a plain request on a TLS port, and the beginning of a TLS record.
+# Signs of a TLS port: Go's response to a plain HTTP request, and the first bytes of a TLS alert record.
 PLAIN_TO_TLS = b"Client sent an HTTP request to an HTTPS server"
 TLS_ALERT = b"\x15\x03"
-SPEAKS_TLS = "SpeaksTls"  # the name of this error in a response
-MAX_NAMES = 16  # names of one URL, tried one after the other
+SPEAKS_TLS = "SpeaksTls"  # the error name used in `PdResponse`
+MAX_NAMES = 16  # maximum number of certificate names to try for one URL
 _NAME_MISMATCH_CODES = (62, 64)  # X509_V_ERR_HOSTNAME_MISMATCH, X509_V_ERR_IP_ADDRESS_MISMATCH
 TLS_ADVICE = (
     "it requires TLS: set its CA (and a client certificate) under [tls] in the config file, or use https:// in --pd"
@@ -28,41 +28,43 @@ TLS_ADVICE = (
 
 
 class TlsError(Exception):
-    """Certificates that cannot be used; the message names the file on one line."""
+    """The certificates cannot be loaded. The message names the file."""
 
 
 @dataclass(frozen=True, slots=True)
 class TlsAccess:
-    """The way to reach the cluster's ports."""
+    """The TLS settings for a cluster's ports, and the certificate names to try for each URL."""
 
     context: ssl.SSLContext | None = None  # None without TLS
-    # The name in the certificates, if it is neither the address nor a name of the instance.
+    # Overrides the name to verify, for certificates that contain neither the address nor an instance name.
     server_name: str | None = None
     _names: dict[str, tuple[str, ...]] = field(default_factory=dict, compare=False, repr=False)
 
     @property
     def scheme(self) -> str:
-        """The scheme of the URLs of the cluster's ports."""
+        """The URL scheme for the cluster's ports."""
         return "http" if self.context is None else "https"
 
     def get_context(self, url: str) -> ssl.SSLContext | None:
-        """Return the context for a URL; the system's trusted certificates if the settings name none."""
+        """Return the SSL context for an HTTPS URL, falling back to the system trust store. Returns None for HTTP."""
         if not url.startswith("https://"):
             return None
         return self.context or _load_system_trust()
 
     def add_names(self, url: str, names: Iterable[str]) -> None:
-        """Accept certificates for these names too at a URL: a certificate seldom names a published port or a
-        instance's own address."""
+        """Accept additional certificate names for a URL.
+
+        Certificates rarely contain the address of a published port, or an instance's IP address.
+        """
         if self.context is not None and not self.server_name:
             right_before = self._names.get(url, ())[:1]
             hosts = dict.fromkeys((*right_before, get_host(url), *map(get_host, names)))
             self._names[url] = tuple(hosts)[:MAX_NAMES]
 
     async def connect_by_name(self, url: str, connect: Callable[[str], Awaitable[T]]) -> T:
-        """Call `connect` with the names of a URL until one matches its certificate, and return the result.
+        """Call `connect` with each candidate name for a URL until one matches the certificate, and return the result.
 
-        The last matching name comes first. If none matches, raises the first error.
+        The name that last matched is tried first. If none matches, the first error is raised.
         """
         if self.server_name:
             return await connect(self.server_name)
@@ -83,10 +85,10 @@ class TlsAccess:
 
 
 def build_client_context(*, cafile: str | None = None, cadata: str | None = None) -> ssl.SSLContext:
-    """Return a context that trusts these authorities, or the system's, as programs in Go do.
+    """Return a context that trusts the given CAs, or the system's, with the same verification rules as Go.
 
-    From 3.13 on Python refuses an authority without a key usage, which pd-ctl, docker and kubectl accept. They also
-    accept an intermediate authority without its root. Raises OSError.
+    Since 3.13, Python rejects a CA without a key usage extension, which pd-ctl, docker and kubectl accept. They also
+    accept an intermediate CA without its root. Raises OSError.
     """
     context = ssl.create_default_context(cafile=cafile, cadata=cadata)
     context.verify_flags = context.verify_flags & ~ssl.VERIFY_X509_STRICT | ssl.VERIFY_X509_PARTIAL_CHAIN
@@ -95,12 +97,12 @@ def build_client_context(*, cafile: str | None = None, cadata: str | None = None
 
 @cache
 def _load_system_trust() -> ssl.SSLContext:
-    """Return the system's trust store; cached, since it holds some hundred certificates and ports are probed often."""
+    """Load the system trust store. It is cached because it has hundreds of certificates and probes are frequent."""
     return build_client_context()
 
 
 def is_name_mismatch(error: BaseException | None) -> bool:
-    """Return whether a connection failed only because the certificate has another name."""
+    """Return whether a connection failed because of a certificate name mismatch."""
     while error is not None:
         if isinstance(error, ssl.SSLCertVerificationError):
             return error.verify_code in _NAME_MISMATCH_CODES
@@ -112,7 +114,7 @@ NO_TLS = TlsAccess()
 
 
 def load_tls(ca: str | None, cert: str | None, key: str | None, server_name: str | None) -> TlsAccess:
-    """Load the certificates from PEM files; returns `NO_TLS` if none is given. Raises TlsError."""
+    """Load certificates from PEM files, or return `NO_TLS` if none are given. Raises TlsError."""
     if not (ca or cert):
         return NO_TLS
     file = ca or ""

@@ -1,9 +1,8 @@
-"""Parsers of what load clients print: go-ycsb, and those that print each interval by itself.
+"""Parses load generator output: go-ycsb's running totals, and the interval reports of sysbench, go-tpc and YCSB.
 
-Styles: `plain` (`READ   - Takes(s): 10.0, Count: 14445, ...`), `table` (a drawn table with upper-case headings) and
-`json` (a list of objects whose values are strings), pkg/util/output.go of go-ycsb. Older versions print no TOTAL, and
-those of 2018 no Takes. Lines may come with the time stamps of `docker logs -t`, with CR at their end, and cut in the
-middle.
+go-ycsb has three output styles (pkg/util/output.go): `plain` (`READ   - Takes(s): 10.0, Count: 14445, ...`), `table`
+(an ASCII table with uppercase headings) and `json` (a list of objects with string values). Older versions print no
+TOTAL row, and 2018 versions print no Takes. Lines may have `docker logs -t` timestamps, end with CR, or be truncated.
 """
 
 from __future__ import annotations
@@ -35,24 +34,24 @@ _GO_TPC_LINE = re.compile(r"^\[Current\] ([A-Z_\d]{2,40}) - Takes\(s\): ([\d.]+)
 _JAVA_LINE = re.compile(r"(?:^|\s)(\d+) sec: \d+ operations;(?: ([\d.,]+) current ops/sec;)?(.*)$")
 _JAVA_OPERATION = re.compile(r"\[([A-Z][A-Z_]+(?:-[A-Z_]+)?): Count=(\d+),[^\]]*?Avg=([\d.,]+), ")
 _JAVA_FAILURE = "-"  # READ-FAILED, UPDATE-TIMEOUT
-_CRASH_LOG = ("SQL statistics:", "[Summary]", "[OVERALL], ")  # each client ends with figures of its whole run
+_CRASH_LOG = ("SQL statistics:", "[Summary]", "[OVERALL], ")  # the start of each client's final summary
 _ERROR_SUFFIX = "_ERR"
 MAX_FIGURE = 1e12
 
 
 class IntervalRow(Struct, frozen=True):
-    """Figures of one interval, or of one of its operations."""
+    """The metrics of one reporting interval, or of one operation type in it."""
 
     ops: float
-    errors: float = 0.0  # a second, too
+    errors: float = 0.0  # per second, like `ops`
     active_s: float | None = None  # go-tpc's rates cover only the time since the interval's first completion
-    elapsed_s: float | None = None  # the client's own time, if it tells that in place of the interval's length
+    elapsed_s: float | None = None  # time since the client started, if it reports that
     mean_ms: float | None = None
-    percentile: tuple[int, float] | None = None  # rank and milliseconds
+    percentile: tuple[int, float] | None = None  # the percentile rank and its latency in milliseconds
 
 
 def parse_interval(line: str) -> IntervalRow | None:
-    """Return the figures of a line; None if it holds none of an interval."""
+    """Parse an interval report, or return None for any other line."""
     if (match := _SYSBENCH_LINE.match(line)) is not None:
         return _build_sysbench_row(line, *(_read_figure(text or "0") for text in match.groups()))
     if (match := _GO_TPC_LINE.match(line)) is not None:
@@ -67,7 +66,7 @@ def parse_interval(line: str) -> IntervalRow | None:
 
 
 def _build_sysbench_row(line: str, elapsed_s: float, tps: float, errors: float) -> IntervalRow:
-    """Build the row of an interval. A reconnect follows an error that `errors` does not count."""
+    """Build a sysbench row. Reconnects are added to the errors, because each follows an uncounted error."""
     if not tps and (queries := _OLD_SYSBENCH_QUERIES.search(line)):
         tps = sum(map(_read_figure, queries.groups()))  # sysbench 0.5 counts only explicit transactions
     reconnects = _SYSBENCH_RECONNECTS.search(line)
@@ -78,7 +77,7 @@ def _build_sysbench_row(line: str, elapsed_s: float, tps: float, errors: float) 
 
 
 def _build_java_row(elapsed_s: float, rate: float, operations: str) -> IntervalRow:
-    """Build the row of an interval. The rate counts failed operations too; the list of operations tells them apart."""
+    """Build a Java YCSB row. Its rate includes failures, which are separated using the per-operation counts."""
     figures = [(m[1], _read_figure(m[2]), _read_java_decimal(m[3])) for m in _JAVA_OPERATION.finditer(operations)]
     figures = [f for f in figures if f[0] != "CLEANUP"]
     good = [(count, avg_us) for name, count, avg_us in figures if _JAVA_FAILURE not in name]
@@ -90,12 +89,12 @@ def _build_java_row(elapsed_s: float, rate: float, operations: str) -> IntervalR
 
 
 def _read_java_decimal(text: str) -> float:
-    """Read a number that Java wrote as the machine's language has it: 542.01 or 542,01."""
+    """Parse a number in Java's locale-dependent format, such as 542.01 or 542,01."""
     return _read_figure(text.replace(",", "."))
 
 
 def is_throughput_report(line: str) -> bool:
-    """Return whether a line has the figures of an interval, or go-ycsb's totals of successful operations."""
+    """Return whether a line is an interval report, or a go-ycsb summary of successful operations."""
     return parse_interval(line) is not None or any(not row.failed for row in parse_rows(line) or ())
 
 
@@ -113,7 +112,7 @@ def parse_error_code(line: str) -> str:
 
 
 def is_last_word(line: str) -> bool:
-    """Return whether the client has ended, and sums up its run."""
+    """Return whether a line starts the summary that a client prints when it finishes."""
     return line.startswith(_CRASH_LOG)
 
 
@@ -134,34 +133,34 @@ _TIME_STAMP = re.compile(r"^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d+)?(?:Z|[+-]\d\
 _OPERATION_NAME = re.compile(r"^[A-Z_]{2,40}$")
 _TABLE_HEADINGS = ("operation", "takes(s)", "count", "ops", "avg(us)")
 _P99_HEADING = "99th(us)"
-_P99_COLUMN = 10  # column to use without a heading; the order of columns has never changed
+_P99_COLUMN = 10  # used for table rows, which are parsed without headings; the order has never changed
 
 
 class SummaryRow(Struct, frozen=True):
-    """Figures of one operation since the start of the run."""
+    """The cumulative metrics of one operation type since the start of the run."""
 
     operation: str
-    takes_s: float  # time for which it has been counted
+    takes_s: float  # the measured duration
     count: int
-    avg_us: int  # over that whole time
-    p99_us: int | None  # over that whole time
+    avg_us: int  # over the whole run
+    p99_us: int | None  # over the whole run
 
     @property
     def failed(self) -> bool:
-        """Whether the row counts failed operations, which are in no total."""
+        """Whether the row counts failed operations, which are excluded from the total."""
         return self.operation.endswith(ERROR_SUFFIX)
 
 
 def strip_line(line: str) -> str:
-    """Return the line without the time stamp of `docker logs -t` and without its line end."""
+    """Remove the `docker logs -t` timestamp and the line ending."""
     return _TIME_STAMP.sub("", line.rstrip("\r\n"), count=1)
 
 
 def parse_rows(line: str, t: float = 0.0) -> tuple[SummaryRow, ...] | None:
-    """Return the rows of a line; None if it is no summary, empty if it looks like one and cannot be read.
+    """Parse a go-ycsb summary line. Returns None for other lines, and an empty tuple for a malformed summary.
 
     Args:
-        t: When it was printed, which stands for the time of a client that does not tell its own.
+        t: When the line was printed. This is used for clients that do not report their elapsed time.
     """
     if (plain := _PLAIN_ROW.match(line)) is not None:
         fields = {k.lower(): v for k, v in _PLAIN_FIELD.findall(plain[2])}
@@ -174,7 +173,7 @@ def parse_rows(line: str, t: float = 0.0) -> tuple[SummaryRow, ...] | None:
 
 
 def is_decoration(line: str) -> bool:
-    """Return whether the line belongs to a drawn table and holds no figures."""
+    """Return whether a line is a table border or heading."""
     return line.startswith("+-") or (line.startswith("|") and "TAKES(S)" in line.upper())
 
 
