@@ -1,6 +1,6 @@
-"""The audit log, append-only: each row is written once, sealed with a key, and carries the seal of the row before it.
+"""The append-only audit log. Each row is sealed with an HMAC, and includes the seal of the previous row.
 
-`verify` detects a log that was changed, cut, rewritten or removed, with the help of the files of `audit_anchor.py`.
+`verify` uses the files in `audit_anchor.py` to detect a log that was modified, truncated, rewritten or deleted.
 """
 
 from __future__ import annotations
@@ -34,8 +34,10 @@ _FREE_SEQ = 1 << 40
 
 @cache
 def read_login() -> dict[str, str]:
-    """Return `user` and, where known, `sudo` (who became that user), `tty` and `ssh` (SSH_CONNECTION: the client's
-    address and port, then this machine's). Read once per process."""
+    """Return details of the current login. The result is cached per process.
+
+    The keys are `user` and, if known, `sudo` (the invoking user), `tty` and `ssh` (the value of SSH_CONNECTION).
+    """
     try:
         user = getpass.getuser()
     except (KeyError, OSError):
@@ -61,21 +63,21 @@ class AuditRow(Struct, frozen=True):
     at_wall: float  # Unix seconds
     actor: str
     action: str
-    data: str  # canonical JSON, with correlation id and login
+    data: str  # canonical JSON, including the correlation ID and login
     previous: str
     hash: str
 
     def compute_hash(self, key: AuditKey | None) -> str:
-        """Return the hash that this row should have; `key` is None for rows that are older than the key."""
+        """Return the expected hash of this row. Pass None as `key` for rows that predate the key."""
         return _hash_row(key, self.seq, self.at_wall, self.actor, self.action, self.data, self.previous)
 
 
 class AuditCheck(Struct, frozen=True):
-    """The result of a check."""
+    """The result of verifying the audit log."""
 
     rows: int
-    fault: str | None  # None if the log is intact, else one sentence
-    unsealed: int = 0  # rows older than the key
+    fault: str | None  # a description of the problem, or None if the log is intact
+    unsealed: int = 0  # the number of rows that predate the key
 
 
 def _hash_row(key: AuditKey | None, *fields: object) -> str:
@@ -84,7 +86,7 @@ def _hash_row(key: AuditKey | None, *fields: object) -> str:
 
 
 async def append(db: Database, actor: str, action: str, data: Mapping[str, Any]) -> None:
-    """Add one row. Secrets in string values are redacted before they are written. Raises StorageError."""
+    """Append a row, with secrets redacted from its string values. Raises StorageError."""
     correlation_id = get_correlation_id()
     data = {**data, "login": read_login()}
     text = json.dumps(
@@ -114,10 +116,10 @@ async def append(db: Database, actor: str, action: str, data: Mapping[str, Any])
 
 
 class AuditTrail:
-    """The audit log of one actor.
+    """Appends audit rows on behalf of one actor.
 
-    A failing log does not stop anything that protects the cluster: `failed` is called with the reason, so that somebody
-    sees it.
+    A write failure must not block actions that protect the cluster, so it is reported to the `failed` callback instead
+    of being raised.
     """
 
     def __init__(self, db: Database, actor: str) -> None:
@@ -126,7 +128,7 @@ class AuditTrail:
         self.failed: Callable[[str], None] = lambda why: LOG.error("failed to write the audit log: %s", why)
 
     async def append(self, action: str, data: Mapping[str, Any]) -> bool:
-        """Add one row. Returns whether it was written."""
+        """Append a row, and return whether it was written."""
         try:
             await append(self._db, self._actor, action, data)
         except StorageError as error:
@@ -136,7 +138,7 @@ class AuditTrail:
 
 
 async def read_rows(db: Database, limit: int | None = None) -> list[AuditRow]:
-    """Return the rows in order, with `limit` only the newest ones. Raises StorageError."""
+    """Return all rows, or the latest `limit` rows, oldest first. Raises StorageError."""
     rows = await db.fetch_rows(
         "SELECT * FROM (SELECT seq, at_wall, actor, action, data, previous, hash FROM audit ORDER BY seq DESC LIMIT ?)"
         " ORDER BY seq",
@@ -146,7 +148,7 @@ async def read_rows(db: Database, limit: int | None = None) -> list[AuditRow]:
 
 
 async def read_rows_after(db: Database, seq: int, limit: int) -> list[AuditRow]:
-    """Return the rows that follow a row, in order. Raises StorageError."""
+    """Return up to `limit` rows after `seq`, oldest first. Raises StorageError."""
     rows = await db.fetch_rows(
         "SELECT seq, at_wall, actor, action, data, previous, hash FROM audit WHERE seq > ? ORDER BY seq LIMIT ?",
         (seq, limit),
@@ -155,9 +157,9 @@ async def read_rows_after(db: Database, seq: int, limit: int) -> list[AuditRow]:
 
 
 async def verify(db: Database) -> AuditCheck:
-    """Check whether the log is intact and was written here.
+    """Verify that the log is intact and was sealed with this data directory's key.
 
-    Every problem with the log is part of the result and raises nothing; a database that cannot be opened fails earlier.
+    Problems are reported in the result rather than raised.
     """
     anchors = Anchors(db.path.parent)
     try:
@@ -177,7 +179,7 @@ async def verify(db: Database) -> AuditCheck:
 
 
 def _check_anchors(rows: list[AuditRow], anchors: Anchors, key: AuditKey) -> str | None:
-    """Return how the rows contradict the anchors, or None."""
+    """Describe the first mismatch between the rows and the anchors, or return None."""
     head = anchors.read_head(key)
     hashes = [str(r.hash) for r in rows]
     if head is None and len(rows) > key.rows_before:
@@ -196,7 +198,7 @@ def _check_anchors(rows: list[AuditRow], anchors: Anchors, key: AuditKey) -> str
 
 
 def _check_chain(rows: list[AuditRow], key: AuditKey | None) -> str | None:
-    """Return None if the chain is intact, else one sentence that names the first wrong row."""
+    """Describe the first row that breaks the hash chain, or return None."""
     previous = GENESIS_HASH
     for number, row in enumerate(rows, 1):
         if row.seq != number:
@@ -214,9 +216,10 @@ def _check_chain(rows: list[AuditRow], key: AuditKey | None) -> str | None:
 
 
 async def accept_loss(db: Database, actor: str, reason: str) -> AuditCheck:
-    """Continue the log after a loss that a human has accepted. Returns what was wrong. Raises StorageError.
+    """Accept a failed verification and resume logging. Returns the verification result. Raises StorageError.
 
-    The remaining rows stay, a new key is made, and the first row under it records the loss and who accepted it.
+    The remaining rows are kept and a new key is generated. The first row under the new key records the loss and who
+    accepted it.
     """
     verification = await verify(db)
     if verification.fault is None:

@@ -1,7 +1,8 @@
-"""The files beside the audit log that reveal a shortened or rewritten log: its key, and its length at known times.
+"""The key and anchor files that make truncation or rewriting of the audit log detectable.
 
-`audit.key` (0600) is in no database and no backup. `audit.head` holds the number and the hash of the newest row. From
-time to time the same is appended to a file among the flight records. Both are sealed with the key.
+`audit.key` (mode 0600) is never stored in the database or its backups. `audit.head` holds the number and hash of the
+latest row. The same anchor is periodically appended to a file in the recordings directory. Both are sealed with the
+key.
 """
 
 from __future__ import annotations
@@ -24,30 +25,30 @@ from console.util.data_folder import make_private_folder, refuse_link
 KEY_FILE = "audit.key"
 HEAD_FILE = "audit.head"
 ANCHORS_FILE = Path("records", "audit-anchors.txt")
-ANCHOR_EVERY_ROWS = 25  # rows between two anchors among the records
+ANCHOR_EVERY_ROWS = 25  # rows between entries in `ANCHORS_FILE`
 ANCHOR_EVERY_S = 3600.0
 GENESIS_HASH = "0" * 64
 
 
 class AnchorError(Exception):
-    """A file beside the log cannot be trusted; the message is one sentence."""
+    """A key or anchor file is unreadable or has been tampered with."""
 
 
 class AuditKey(Struct, frozen=True):
-    """The key that seals the log."""
+    """The HMAC key that seals the log."""
 
     secret: bytes
-    rows_before: int  # number of rows older than the key
-    # Why those rows are accepted unchecked; empty if they have an unkeyed hash chain of their own.
+    rows_before: int  # the number of rows that predate the key
+    # Why those rows are accepted without verification. Empty if they form an unkeyed hash chain.
     accepted_reason: str = ""
 
     def seal(self, text: str) -> str:
-        """Return the seal of a text, which only the holder of the key can make."""
+        """Return the HMAC-SHA256 of a text, in hex."""
         return hmac.new(self.secret, text.encode("utf-8", "surrogatepass"), hashlib.sha256).hexdigest()
 
 
 class Anchor(Struct, frozen=True):
-    """A known length of the log: it had `count` rows, and the last one's hash was `hash`."""
+    """A checkpoint of the log: its row count and the hash of its last row at a given time."""
 
     count: int
     hash: str
@@ -55,13 +56,13 @@ class Anchor(Struct, frozen=True):
 
 
 class Anchors:
-    """The key and the anchors in one data folder. Every method blocks, for a few milliseconds."""
+    """Reads and writes the key and anchor files of a data directory. Every method blocks briefly."""
 
     def __init__(self, home: Path) -> None:
         self._home = home
 
     def read_key(self) -> AuditKey | None:
-        """Return the key, or None if there is none yet. Raises AnchorError for a file without a valid key."""
+        """Return the key, or None if it does not exist yet. Raises AnchorError if the file is invalid."""
         try:
             key_data = json.loads((self._home / KEY_FILE).read_bytes())
             return AuditKey(bytes.fromhex(key_data["key"]), int(key_data["before"]), str(key_data["accepted"]))
@@ -73,10 +74,10 @@ class Anchors:
             raise AnchorError(f"{KEY_FILE} contains no key") from error
 
     def ensure_key(self, before: int, accepted: str = "") -> AuditKey:
-        """Return the key, and make one if there is none. Raises AnchorError, OSError.
+        """Return the key, creating it if necessary. Raises AnchorError or OSError.
 
         Args:
-            before: Number of existing rows.
+            before: The number of existing rows.
         """
         stored_key = self.read_key()
         if stored_key is not None:
@@ -85,7 +86,7 @@ class Anchors:
         text = json.dumps({"key": secrets.token_hex(32), "before": before, "accepted": accepted})
         _write_private(draft, text)
         try:
-            with suppress(FileExistsError):  # another process was quicker
+            with suppress(FileExistsError):  # another process created it first
                 os.link(draft, self._home / KEY_FILE)
         finally:
             draft.unlink()
@@ -94,7 +95,7 @@ class Anchors:
         return new_key
 
     def read_head(self, key: AuditKey) -> Anchor | None:
-        """Return the newest anchor. Raises AnchorError if its seal is wrong."""
+        """Return the latest anchor, or None. Raises AnchorError if its seal is invalid."""
         try:
             text = (self._home / HEAD_FILE).read_text(encoding="utf-8", errors="replace")
         except FileNotFoundError:
@@ -107,29 +108,29 @@ class Anchors:
         return anchor
 
     def read_anchors(self, key: AuditKey) -> Iterator[Anchor]:
-        """Yield the anchors among the flight records, oldest first. Raises AnchorError if a seal is wrong."""
+        """Yield the anchors in `ANCHORS_FILE`, oldest first. Raises AnchorError if a seal is invalid."""
         try:
             lines = (self._home / ANCHORS_FILE).read_text(encoding="utf-8", errors="replace").splitlines(keepends=True)
         except FileNotFoundError:
-            return  # the file may have been deleted together with old records
+            return  # the file may have been deleted with old recordings
         except OSError as error:
             raise AnchorError(f"failed to read {ANCHORS_FILE}: {error.strerror or error}") from error
         for number, line in enumerate(lines, 1):
             anchor = _parse_anchor(key, line)
             if anchor is not None:
                 yield anchor
-            elif line.endswith("\n"):  # a line without a line end was interrupted while it was written
+            elif line.endswith("\n"):  # an unterminated line is just an interrupted write
                 raise AnchorError(f"line {number} of {ANCHORS_FILE} was changed, or belongs to another {KEY_FILE}")
 
     @property
     def exist(self) -> bool:
-        """Return whether this folder ever had a key."""
+        """Whether any key or anchor file exists, which shows that the log was sealed."""
         return any((self._home / name).exists() for name in (KEY_FILE, HEAD_FILE, ANCHORS_FILE))
 
     def advance_head(self, key: AuditKey, row: Anchor, previous_hash: str) -> None:
-        """Make a new row the newest anchor, after the row with `previous_hash`. Raises OSError, AnchorError.
+        """Advance the head anchor to a new row. Raises OSError or AnchorError.
 
-        If the row does not follow the present anchor, the anchor stays: new rows must not hide an earlier loss.
+        The anchor is not moved unless the row directly follows it, so that new rows cannot hide an earlier loss.
         """
         with self._lock_key():
             old = self.read_head(key)
@@ -163,7 +164,7 @@ class Anchors:
             yield
 
     def set_aside(self) -> None:
-        """Rename the present files, adding the time to their names, so that new ones can begin. Raises OSError."""
+        """Rename the current files with a timestamp suffix, so that new ones can be created. Raises OSError."""
         for name in (KEY_FILE, HEAD_FILE, ANCHORS_FILE):
             path = self._home / name
             with suppress(FileNotFoundError):
@@ -171,7 +172,7 @@ class Anchors:
 
 
 def is_same_log(old_anchor: Anchor, hashes: list[str]) -> bool:
-    """Return whether a log with these hashes is the anchored one, or a continuation of it."""
+    """Return whether a log with these hashes matches the anchor, allowing for rows appended since."""
     return old_anchor.count <= len(hashes) and (
         old_anchor.count == 0 or hashes[old_anchor.count - 1] == old_anchor.hash
     )
@@ -190,7 +191,7 @@ def _parse_anchor(key: AuditKey, line: str) -> Anchor | None:
 
 
 def _write_private(path: Path, text: str, extra_flags: int = os.O_TRUNC) -> None:
-    """Write a file that only its owner can read, and flush it to the disk."""
+    """Write a file with owner-only permissions, and fsync it."""
     with open(os.open(refuse_link(path), os.O_WRONLY | os.O_CREAT | extra_flags, 0o600), "a", encoding="utf-8") as sink:
         sink.write(text)
         sink.flush()

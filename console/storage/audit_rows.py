@@ -1,4 +1,4 @@
-"""Reads the audit log: the contents and relations of rows, counts of a period, its people, and the results of jobs."""
+"""Queries on the audit log: row data, related rows, action counts, user activity and scheduled job results."""
 
 from __future__ import annotations
 
@@ -21,18 +21,17 @@ JOB_ACTION = "scheduled"
 
 
 class AuditCount(NamedTuple):
-    """How often something happened."""
+    """The number of occurrences of an action at a point in time."""
 
     at_wall: float  # Unix seconds
-    name: str  # an action of the log, or a name above
+    name: str  # an audit action, or one of the constants above
     number: int
 
 
 async def list_counts(db: Database, since: float, until: float) -> list[AuditCount]:
-    """Return the counts of a period, by the minute.
+    """Return per-minute action counts for a period. Raises StorageError.
 
-    A command that a chat was not allowed counts as `refused`; of a synthesis only its newest seal counts. Raises
-    StorageError.
+    A denied chat command counts as `refused`. For a synthesis, only its latest seal is counted.
     """
     rows = await db.fetch_rows(
         "SELECT min(at_wall), CASE WHEN json_extract(data, '$.allowed') = 0 THEN 'refused' ELSE action END,"
@@ -52,14 +51,14 @@ async def list_counts(db: Database, since: float, until: float) -> list[AuditCou
 
 
 class LoginHour(Struct, frozen=True):
-    """An hour in which a person did something that the audit log has."""
+    """An hour in which a user has at least one audit log entry."""
 
-    at_wall: float  # its start, in Unix seconds
+    at_wall: float  # the start of the hour, in Unix seconds
     login: str
 
 
 async def list_login_hours(db: Database, since: float, until: float) -> list[LoginHour]:
-    """Return every hour of every person in a time span, oldest first. Raises StorageError."""
+    """Return each user's active hours in a period, oldest first. Raises StorageError."""
     rows = await db.fetch_rows(
         "SELECT DISTINCT CAST(at_wall / ? AS INTEGER) * ?,"
         " coalesce(json_extract(data, '$.login.sudo'), json_extract(data, '$.login.user')) FROM audit"
@@ -70,15 +69,15 @@ async def list_login_hours(db: Database, since: float, until: float) -> list[Log
 
 
 class JobResult(Struct, frozen=True):
-    """The end of a job."""
+    """The result of a scheduled job."""
 
     at_wall: float  # Unix seconds
     exit_code: int
-    message: str  # the last line that its command printed
+    message: str  # the last line of the command's output
 
 
 async def add_job_result(db: Database, job: str, exit_code: int, message: str) -> None:
-    """Record the end of a job. Raises StorageError."""
+    """Record the result of a scheduled job. Raises StorageError."""
     await audit.append(db, "watch", JOB_ACTION, {"job": job, "exit_code": exit_code, "why": message})
 
 
@@ -93,7 +92,7 @@ async def find_last_result(db: Database, job: str) -> JobResult | None:
 
 
 def parse_data(row: AuditRow) -> dict[str, Any]:
-    """Return the row's data; `unreadable` holds whatever is not a JSON object."""
+    """Parse a row's data. Anything other than a JSON object is returned under the key `unreadable`."""
     try:
         data = json.loads(row.data)
     except ValueError:
@@ -107,7 +106,7 @@ def format_brief(row: AuditRow) -> str:
 
 
 def find_related(row: AuditRow, rows: Iterable[AuditRow]) -> list[AuditRow]:
-    """Return the other rows that follow from the same intent, or are about the same injection or run."""
+    """Return the other rows that share a correlation ID, injection ID or run ID with this row."""
     names = _list_ids(row)
     return [r for r in rows if r.seq != row.seq and _list_ids(r) & names]
 

@@ -1,4 +1,4 @@
-"""Backups and exports of the whole database: a copy by SQLite's online backup, or all rows with secrets redacted."""
+"""Backs up the database with SQLite's online backup, and exports its rows with secrets redacted."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from console.util.secrets import redact_secrets
 from .connection import StorageError
 from .database import Database
 
-# All permanent data. Leases are left out, because they only tell who is working at the moment.
+# All persistent data. Leases are omitted because they are transient.
 EXPORTED_TABLES = (
     "labs",
     "lever",
@@ -59,16 +59,16 @@ _JSON_COLUMNS = {
 
 
 async def back_up(db: Database, target: Path) -> int:
-    """Copy everything that is committed to a new, private file, while others go on writing. Returns its size in bytes.
+    """Copy the database to a new private file without blocking writers, and return the file's size in bytes.
 
-    Raises StorageError, and then leaves no file behind. An existing file is never touched.
+    An existing file is never overwritten. On failure, the new file is removed and StorageError is raised.
     """
     create_private_file(target)
     try:
         copy = await aiosqlite.connect(target, isolation_level=None)
         try:
             await db.copy_into(copy)
-            await copy.execute("PRAGMA journal_mode=DELETE")  # a single file, without a separate log
+            await copy.execute("PRAGMA journal_mode=DELETE")  # a single file, without a WAL
             check_rows = list(await copy.execute_fetchall("PRAGMA integrity_check(1)"))
         finally:
             await copy.close()

@@ -1,4 +1,4 @@
-"""Campaigns on disk: one row per campaign, and one per attempt at each run, written before the run and after it."""
+"""Stores campaigns: one row per campaign, and one per run attempt, which is written before and after the run."""
 
 from __future__ import annotations
 
@@ -23,10 +23,7 @@ LEASE_S = 30.0
 
 
 class StoredCampaign(Struct, frozen=True):
-    """A campaign as the database keeps it.
-
-    Times are Unix seconds.
-    """
+    """A row of the `campaigns` table. Times are Unix seconds."""
 
     id: str
     title: str
@@ -34,7 +31,7 @@ class StoredCampaign(Struct, frozen=True):
     digest: str
     budget: Budget
     stop_on: tuple[str, ...]
-    options: Mapping[str, Any]  # how its session was opened, so that a resumed campaign opens it the same way
+    options: Mapping[str, Any]  # the session options, reused when the campaign is resumed
     project: str
     mode: str
     lab: str
@@ -45,14 +42,14 @@ class StoredCampaign(Struct, frozen=True):
 
 
 class StoredItem(Struct, frozen=True):
-    """One attempt at one run."""
+    """One attempt at one of a campaign's runs."""
 
     seq: int
     attempt: int
     name: str
     axes: Mapping[str, Any]
     source: str
-    raw: Mapping[str, Any]  # the whole experiment as it was when the campaign began
+    raw: Mapping[str, Any]  # the experiment definition, as of the start of the campaign
     state: ItemState
     reason: str
     run: str
@@ -62,7 +59,7 @@ class StoredItem(Struct, frozen=True):
 
     @property
     def label(self) -> str:
-        """Return the name with its axes, as shown to people."""
+        """The display name, including the axis values."""
         return format_item_name(self.name, self.axes)
 
 
@@ -105,7 +102,7 @@ def _add_item(connection: Connection, values: tuple[Any, ...]) -> None:
 
 
 async def start_item(db: Database, campaign: str, item: StoredItem, run_id: str) -> None:
-    """Mark an item as running, with its run's id, before the run does anything. Raises StorageError."""
+    """Mark an item as running and record its run ID. Call this before the run starts. Raises StorageError."""
     await db.execute(
         "UPDATE campaign_items SET state = ?, run = ?, began_wall = ? WHERE campaign = ? AND seq = ? AND attempt = ?",
         (ItemState.RUNNING.value, run_id, time.time(), campaign, item.seq, item.attempt),
@@ -113,7 +110,7 @@ async def start_item(db: Database, campaign: str, item: StoredItem, run_id: str)
 
 
 async def note_spent(db: Database, campaign: str, item: StoredItem, spending: CampaignSpending) -> None:
-    """Record what a run has cost so far: after a SIGKILL this is all that is known of it."""
+    """Record the budget that a run has used so far, so that it is known even after a SIGKILL."""
     await db.execute(
         "UPDATE campaign_items SET spent_s = ?, target_s = ?, bad_s = ?, blind_s = ?"
         " WHERE campaign = ? AND seq = ? AND attempt = ?",
@@ -122,7 +119,7 @@ async def note_spent(db: Database, campaign: str, item: StoredItem, spending: Ca
 
 
 async def end_item(db: Database, campaign: str, item: StoredItem, state: ItemState, reason: str) -> None:
-    """Record that an item has ended, or that it will not be run."""
+    """Record that an item has finished or was skipped."""
     await db.execute(
         "UPDATE campaign_items SET state = ?, reason = ?, ended_wall = ?"
         " WHERE campaign = ? AND seq = ? AND attempt = ?",
@@ -131,13 +128,13 @@ async def end_item(db: Database, campaign: str, item: StoredItem, state: ItemSta
 
 
 async def plan_retry(db: Database, campaign: str, item: StoredItem) -> None:
-    """Plan another attempt at an item that had no result; the row of the first attempt stays."""
+    """Add another attempt for an item that has no result. The previous attempt's row is kept."""
     values = (campaign, item.seq, item.attempt + 1, item.name, json.dumps(dict(item.axes)), item.source)
     await db.transact(lambda c: _add_item(c, (*values, json.dumps(item.raw), ItemState.PLANNED.value)))
 
 
 async def set_campaign_state(db: Database, campaign: str, state: CampaignState, reason: str = "") -> None:
-    """Change a campaign's state; a running campaign has no end time."""
+    """Set a campaign's state, and its end time unless the new state is running."""
     ended_at = None if state is CampaignState.RUNNING else time.time()
     await db.execute(
         "UPDATE campaigns SET state = ?, reason = ?, ended_wall = ? WHERE id = ?",
@@ -146,13 +143,13 @@ async def set_campaign_state(db: Database, campaign: str, state: CampaignState, 
 
 
 async def list_campaigns(db: Database) -> list[StoredCampaign]:
-    """Return all campaigns, oldest first, each with its real state."""
+    """Return all campaigns, oldest first. Those whose process has died are reported as interrupted."""
     rows = await db.fetch_rows("SELECT * FROM campaigns ORDER BY began_wall, id")
     return [await _correct_state(db, _parse_campaign(r)) for r in rows]
 
 
 async def find_campaign(db: Database, campaign: str) -> StoredCampaign | None:
-    """Return the campaign with this id, or the only one whose id begins with it."""
+    """Return the campaign with this ID or unique ID prefix, or None."""
     values = (campaign, f"{campaign}%")
     rows = await db.fetch_rows("SELECT * FROM campaigns WHERE id = ? OR id LIKE ? ORDER BY id LIMIT 2", values)
     exact = [r for r in rows if r["id"] == campaign]
@@ -171,7 +168,7 @@ async def _correct_state(db: Database, c: StoredCampaign) -> StoredCampaign:
 
 
 async def list_items(db: Database, campaign: str) -> list[StoredItem]:
-    """Return every attempt, in the order of the runs."""
+    """Return all attempts, in run order."""
     rows = await db.fetch_rows("SELECT * FROM campaign_items WHERE campaign = ? ORDER BY seq, attempt", (campaign,))
     return [_parse_item(r) for r in rows]
 
@@ -180,7 +177,7 @@ async def list_items(db: Database, campaign: str) -> list[StoredItem]:
 
 
 async def claim_campaign(db: Database, campaign: str, holder: str) -> str:
-    """Take or renew the campaign's lease. Returns an empty string, or the process that holds it."""
+    """Acquire or renew the campaign's lease. Returns an empty string on success, or else the holding process."""
     other_holder = await acquire_lease(db, _build_lease_room(campaign), LEASE_NAME, holder, LEASE_S)
     return "" if other_holder is None else f"process {other_holder.pid}"
 

@@ -1,4 +1,4 @@
-"""The journal of the keys that consistency checks write: a row from before the first write until all are removed."""
+"""Tracks the keys written by consistency checks. A row exists from before the first write until cleanup is done."""
 
 from __future__ import annotations
 
@@ -7,9 +7,10 @@ from .leases import ProcessIdentity, identify_this_process
 
 
 async def add_keys(db: Database, lab: str, run_id: str, parts: int, cluster_id: str) -> None:
-    """Note that this process is about to write keys in so many ranges, or with 0 a database of TiDB.
+    """Record that this process is about to write keys. Like the other functions here, this raises StorageError.
 
-    Raises StorageError, as all these do.
+    Args:
+        parts: The number of key ranges, or 0 for a TiDB database.
     """
     me = identify_this_process()
     row = (lab, run_id, parts, me.pid, me.start, me.boot, cluster_id)
@@ -17,11 +18,11 @@ async def add_keys(db: Database, lab: str, run_id: str, parts: int, cluster_id: 
 
 
 async def forget_keys(db: Database, lab: str, run_id: str | None = None) -> None:
-    """Note that the keys of one check are gone, or those of all."""
+    """Record that the keys of one check have been removed, or of all checks if `run_id` is None."""
     await db.execute("DELETE FROM check_keys WHERE lab=? AND run=COALESCE(?, run)", (lab, run_id))
 
 
 async def list_abandoned_keys(db: Database, lab: str) -> list[tuple[str, int, str]]:
-    """Return the checks whose process has ended before its keys were removed: name, number of ranges, cluster id."""
+    """Return the run ID, range count and cluster ID of each check whose process exited without cleaning up."""
     rows = await db.fetch_rows("SELECT run, parts, cluster, pid, process, boot FROM check_keys WHERE lab=?", (lab,))
     return [(row["run"], row["parts"], row["cluster"]) for row in rows if not ProcessIdentity(*row[3:]).alive]

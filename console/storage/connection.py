@@ -1,6 +1,6 @@
-"""Connections to the database file, or to an in-memory copy of it, each checked and migrated.
+"""Opens, checks and migrates connections to the database file or to an in-memory copy.
 
-Every function blocks. A connection is opened in one thread and used in another, but never in two at once.
+All functions block. A connection may be opened in one thread and used in another, but never concurrently.
 """
 
 from __future__ import annotations
@@ -25,32 +25,33 @@ _DAMAGE_CODES = (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB)
 
 
 class StorageError(Exception):
-    """The database cannot be used; the message says which file and why."""
+    """The database cannot be used. The message names the file and the cause."""
 
 
 class DatabaseDamagedError(sqlite3.DatabaseError):
-    """SQLite's own integrity check has failed."""
+    """SQLite's integrity check failed."""
 
 
 def is_damage(error: BaseException) -> bool:
-    """Return whether SQLite calls the file malformed or not a database.
+    """Return whether an error means that the database file is corrupt.
 
-    A full disk, a lock or a folder without write permission says nothing about the file.
+    A full disk, a lock or a read-only directory does not count as corruption.
     """
     code = getattr(error, "sqlite_errorcode", None)
     return isinstance(error, DatabaseDamagedError) or (code is not None and code & 0xFF in _DAMAGE_CODES)
 
 
 def open_file(path: Path) -> sqlite3.Connection:
-    """Open or create the file. Raises OSError, sqlite3.Error, and StorageError for a newer schema."""
+    """Open or create the database file. Raises OSError, sqlite3.Error, or StorageError if its schema is too new."""
     _prepare_file(path)
     return _prepare_connection(_open_connection(path), path)
 
 
 def open_copy(path: Path) -> sqlite3.Connection:
-    """Return an in-memory copy of what was committed last, for a file that cannot be opened where it is.
+    """Return an in-memory copy of the last committed state, for a file that cannot be opened in place.
 
-    The copy of a damaged file holds what can still be read. Raises OSError if the file cannot be read, StorageError.
+    If the file is corrupt, the copy contains the salvageable rows. Raises OSError if the file cannot be read, or
+    StorageError.
     """
     try:
         image = read_committed(path)
@@ -70,7 +71,7 @@ def open_copy(path: Path) -> sqlite3.Connection:
 
 
 def open_salvaged(target: Path | str, image: bytearray, kept_as: str, reason: str) -> sqlite3.Connection:
-    """Return a new database with the readable rows of a damaged one, and a note of the damage. Raises sqlite3.Error."""
+    """Create a database from the readable rows of a corrupt one, and record the damage. Raises sqlite3.Error."""
     salvaged = salvage_rows(image)
     new_connection = _prepare_connection(_open_connection(target), Path(target), log=False)
     insert_rows(new_connection, salvaged)
@@ -83,10 +84,10 @@ def _open_connection(target: Path | str) -> sqlite3.Connection:
 
 
 def _prepare_file(path: Path) -> None:
-    """Create the file if it is missing, readable by its owner only. Raises OSError, StorageError.
+    """Create the file with owner-only permissions if it is missing. Raises OSError or StorageError.
 
-    An existing file is never opened directly: closing any descriptor of it drops all locks that this process has on it,
-    and the next process to close the database would then remove SQLite's log while it is in use.
+    An existing file must not be opened here. Closing any descriptor for it would drop all of this process's locks on
+    it, and another process could then delete the WAL while it is in use.
     """
     path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
     _refuse_links(path)
@@ -101,7 +102,7 @@ def _prepare_file(path: Path) -> None:
 
 
 def _refuse_links(path: Path) -> None:
-    """Refuse links in place of the file or of SQLite's files beside it. Raises StorageError."""
+    """Raise StorageError if the database or one of its auxiliary files is a symlink."""
     try:
         for suffix in ("", WAL_SUFFIX, SHM_SUFFIX, JOURNAL_SUFFIX):
             refuse_link(path.with_name(path.name + suffix))
@@ -110,10 +111,10 @@ def _refuse_links(path: Path) -> None:
 
 
 def _prepare_connection(connection: sqlite3.Connection, path: Path, *, log: bool = True) -> sqlite3.Connection:
-    """Check and migrate the database and return its connection.
+    """Configure a connection, check the database's integrity, and migrate its schema.
 
     Args:
-        log: Let others read while one writes (WAL).
+        log: Enable WAL mode, if the file system supports it.
     """
     try:
         connection.row_factory = sqlite3.Row
@@ -121,7 +122,7 @@ def _prepare_connection(connection: sqlite3.Connection, path: Path, *, log: bool
             _choose_journal_mode(connection, path)
         connection.execute("PRAGMA synchronous=FULL")
         connection.execute("PRAGMA foreign_keys=ON")
-        connection.execute("PRAGMA secure_delete=ON")  # what the journal drops may be a secret
+        connection.execute("PRAGMA secure_delete=ON")  # deleted journal data may contain secrets
         check = connection.execute("PRAGMA quick_check(1)").fetchall()
         if not check or check[0][0] != "ok":
             raise DatabaseDamagedError(f"integrity check failed: {check[0][0] if check else 'no response'}")
@@ -134,7 +135,7 @@ def _prepare_connection(connection: sqlite3.Connection, path: Path, *, log: bool
 
 
 def _choose_journal_mode(connection: sqlite3.Connection, path: Path) -> None:
-    """Write ahead, so that others can read meanwhile, except on a network drive, where that is unsafe.
+    """Enable WAL mode for concurrent reads, except on a network file system, where it is unsafe.
 
     Raises sqlite3.Error.
     """
@@ -144,7 +145,7 @@ def _choose_journal_mode(connection: sqlite3.Connection, path: Path) -> None:
         return
     try:
         connection.execute("PRAGMA journal_mode=DELETE")
-    except sqlite3.OperationalError as error:  # another process still writes ahead
+    except sqlite3.OperationalError as error:  # another process is still using WAL mode
         raise sqlite3.OperationalError(
             f"{error}: the data directory is on a network drive ({kind}) and may be locked by an older console or one "
             "on another host; close that console"
@@ -153,7 +154,7 @@ def _choose_journal_mode(connection: sqlite3.Connection, path: Path) -> None:
 
 def _migrate_schema(connection: sqlite3.Connection, path: Path) -> None:
     if connection.execute("PRAGMA user_version").fetchone()[0] == len(MIGRATION_STEPS):
-        return  # a write could fail on a full disk, so none is made without need
+        return  # avoid an unnecessary write, which could fail on a full disk
     with hold_transaction(connection):
         have = int(connection.execute("PRAGMA user_version").fetchone()[0])  # another process may have migrated it
         if have > len(MIGRATION_STEPS):

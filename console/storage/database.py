@@ -1,10 +1,11 @@
-"""The console's SQLite database. If the file is damaged or read-only, its rows are read from a copy.
+"""The console's SQLite database, with fallbacks for a read-only or corrupt file.
 
-A file that cannot be written is read from a copy in memory, and `unwritable` says why. A damaged file is set aside by
-the next process that wants to write, and its readable rows go into a new file. A full disk never counts as damage.
+If the file is not writable, it is read from an in-memory copy and `unwritable` gives the reason. A corrupt file is
+moved aside by the next process that needs to write, and its readable rows are copied to a new file. A full disk is
+never treated as corruption.
 
-An interruption of that loses nothing: the new file is complete before the old one is moved, its name says so, and the
-next process that opens the database continues from there.
+The rebuild is crash-safe. The new file is completed and renamed with a marker before the old one is moved, so the next
+process to open the database can finish the job.
 """
 
 from __future__ import annotations
@@ -37,20 +38,20 @@ from .transaction import hold_transaction
 
 _REBUILT_MARK = ".rebuilt-"
 T = TypeVar("T")
-DATABASE_FILE = "console.db"  # in the data folder
+DATABASE_FILE = "console.db"  # in the data directory
 LOCK_RETRY_S = 0.1
 MIN_FREE_BYTES = 1 << 20  # disk space for an injection, its revert and their audit rows
 
 
 def find_unfinished(path: Path) -> Path | None:
-    """Return a rebuilt file that is complete but not yet in place, or None."""
+    """Return a rebuilt file that is complete but has not been moved into place, or None."""
     return next(iter(sorted(path.parent.glob(f"{path.name}{_REBUILT_MARK}*"))), None)
 
 
 def rebuild_database(path: Path, reason: str) -> None:
-    """Replace the damaged database; no other process may have it open.
+    """Replace a corrupt database with its salvageable rows. No other process may have it open.
 
-    Raises OSError, sqlite3.Error, and then the old file is untouched.
+    Raises OSError or sqlite3.Error, leaving the old file unchanged.
     """
     stamp = f"{int(time.time())}"
     draft = path.with_name(f"{path.name}.draft")
@@ -86,7 +87,7 @@ def _build_damaged_path(path: Path, stamp: str) -> Path:
 
 
 class _InlineConnection(aiosqlite.Connection):
-    """A connection that works in the caller's thread."""
+    """A connection that runs queries in the caller's thread."""
 
     def __init__(self, connection: sqlite3.Connection) -> None:
         super().__init__(lambda: connection, 64)
@@ -96,7 +97,6 @@ class _InlineConnection(aiosqlite.Connection):
         return fn(*args, **kwargs)
 
     async def close(self) -> None:
-        """Close the connection."""
         self._conn.close()
         self._connection = None
 
@@ -129,10 +129,10 @@ class Database:
     async def open(path: Path, *, repair: bool = True) -> Database:
         """Open or create the database. Raises StorageError if the file cannot be read at all.
 
-        See `unwritable`.
+        If the file is not writable, an in-memory copy is opened instead. See `unwritable`.
 
         Args:
-            repair: Replace a damaged file by one with its readable rows. Without it, a damaged file stays unchanged.
+            repair: Rebuild a corrupt file from its readable rows. If False, the file is left unchanged.
         """
         try:
             connection, lock = await _open_locked(path, repair)
@@ -146,15 +146,15 @@ class Database:
 
     @staticmethod
     async def open_in(home: Path, *, repair: bool = True) -> Database:
-        """Open the database of a data folder. Raises StorageError."""
+        """Open the database in a data directory. Raises StorageError."""
         return await Database.open(home / DATABASE_FILE, repair=repair)
 
     @staticmethod
     def open_in_memory(home: Path) -> Database:
-        """Open a new database without a file or a thread, for a session in virtual time.
+        """Open a new in-memory database that uses no thread, for a session that runs in virtual time.
 
         Args:
-            home: An empty folder.
+            home: An empty directory.
         """
         return Database(
             home / DATABASE_FILE, _InlineConnection(open_copy(home / DATABASE_FILE)), None, "", repair=False
@@ -162,12 +162,14 @@ class Database:
 
     @property
     def unwritable(self) -> str:
-        """Return why nothing new may be begun, or an empty string: the database is a copy, or the disk has no room for
-        the end of what is begun."""
+        """The reason why no new work may start, or an empty string.
+
+        This is set if the database is an in-memory copy, or if the disk is too full to record a revert.
+        """
         return self._why_copy or _describe_full_disk(self.path.parent)
 
     async def attach(self) -> bool:
-        """If a copy stands in for the file, try to open the file again. Returns whether the file is open."""
+        """Try to switch from an in-memory copy back to the file. Returns whether the file is now open."""
         if not self._why_copy:
             return True
         try:
@@ -183,11 +185,10 @@ class Database:
         return True
 
     async def transact(self, work: Callable[[sqlite3.Connection], T]) -> T:
-        """Run one durable transaction and return its result: committed to disk when `work` ends, rolled back when it
-        raises. Raises StorageError.
+        """Run `work` in a durable transaction and return its result. Raises StorageError.
 
-        `work` runs in the connection's own thread. The file is locked for other processes only while SQLite works,
-        however busy the event loop of this one is.
+        The transaction is committed when `work` returns, and rolled back if it raises. `work` runs in the connection's
+        thread, so a busy event loop never prolongs the file lock.
         """
         self._check_open()
         if self._why_copy:
@@ -204,7 +205,7 @@ class Database:
             raise StorageError(f"{self.path}: {_describe_error(error)}") from error
 
     async def execute(self, sql: str, values: Iterable[Any] = ()) -> int:
-        """Run one durable statement. Returns the number of rows that it changed. Raises StorageError."""
+        """Run one statement in a durable transaction, and return the number of changed rows. Raises StorageError."""
         return await self.transact(lambda connection: connection.execute(sql, tuple(values)).rowcount)
 
     async def fetch_rows(self, sql: str, values: Iterable[Any] = ()) -> list[sqlite3.Row]:
@@ -216,7 +217,7 @@ class Database:
             raise StorageError(f"{self.path}: {error}") from error
 
     async def truncate_log(self) -> bool:
-        """Empty the write-ahead log, which keeps deleted content. Returns False if another process prevents that.
+        """Truncate the WAL, which retains deleted content. Returns False if another process is blocking that.
 
         Raises StorageError.
         """
@@ -230,11 +231,11 @@ class Database:
         return self._data_version != before
 
     def _check_open(self) -> None:
-        if self._is_closed:  # a late caller, after a session's end, gets the usual error for an unusable database
+        if self._is_closed:  # late callers after the session ends get a regular StorageError
             raise StorageError(f"{self.path}: database is closed")
 
     async def copy_into(self, target: aiosqlite.Connection) -> None:
-        """Copy the database by SQLite's online backup, consistently while others write. Raises sqlite3.Error."""
+        """Make a consistent copy with SQLite's online backup, even during writes. Raises sqlite3.Error."""
         await self._db.backup(target)
 
     async def check_integrity(self) -> str:
@@ -248,7 +249,7 @@ class Database:
         return str(rows[0][0] if rows else "no response")
 
     async def close(self) -> None:
-        """Close the connection. Idempotent."""
+        """Close the connection. This is idempotent."""
         self._is_closed = True
         try:
             await self._db.close()
@@ -261,7 +262,7 @@ class Database:
 
 @asynccontextmanager
 async def open_database(home: Path, *, repair: bool = False) -> AsyncIterator[Database]:
-    """Open the database of a data folder, and close it when the block ends. Raises StorageError."""
+    """Open the database in a data directory, and close it when the block exits. Raises StorageError."""
     db = await Database.open_in(home, repair=repair)
     try:
         yield db
@@ -270,9 +271,9 @@ async def open_database(home: Path, *, repair: bool = False) -> AsyncIterator[Da
 
 
 async def _open_locked(path: Path, repair: bool) -> tuple[aiosqlite.Connection, FolderLock]:
-    """Return a connection to the file itself, and the lock on its folder.
+    """Open the database file, repairing it if requested, and return the connection and the directory lock.
 
-    Raises OSError, sqlite3.Error, StorageError.
+    Raises OSError, sqlite3.Error or StorageError.
     """
     path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
     lock = FolderLock(path.parent)
@@ -305,10 +306,10 @@ async def _open_locked(path: Path, repair: bool) -> tuple[aiosqlite.Connection, 
 
 
 async def _connect(open_connection: Callable[[], sqlite3.Connection]) -> aiosqlite.Connection:
-    # Not by aiosqlite, which leaves a thread behind if opening fails.
+    # Open the file outside aiosqlite, which leaks a thread if opening fails.
     opened_file = await asyncio.to_thread(open_connection)
     connection = aiosqlite.Connection(lambda: opened_file, 64)
-    connection._thread.daemon = True  # a connection that nobody closed must not hang the exit of the process
+    connection._thread.daemon = True  # an unclosed connection must not block process exit
     return await connection
 
 
@@ -322,7 +323,7 @@ def _describe_full_disk(folder: Path) -> str:
 
 
 def _describe_error(error: BaseException) -> str:
-    """Return the error for people: SQLite reports a full disk as `disk I/O error`."""
+    """Return a user-friendly error message. SQLite may report a full disk as `disk I/O error`."""
     full = ("SQLITE_FULL", "SQLITE_IOERR_SHMSIZE")
     if getattr(error, "sqlite_errorname", "") in full or getattr(error, "errno", None) == errno.ENOSPC:
         return "the disk is full"

@@ -1,4 +1,4 @@
-"""Attempts at drills: who tried which drill, and with what result."""
+"""Stores drill attempts and their scores."""
 
 from __future__ import annotations
 
@@ -10,18 +10,18 @@ from msgspec.structs import astuple
 
 from .database import Database
 
-PASSING_POINTS = 60  # of 100
-REPEAT_AFTER_S = 3 * 86400.0  # a passed drill is repeated after this time
+PASSING_POINTS = 60  # out of 100
+REPEAT_AFTER_S = 3 * 86400.0  # an attempt this long after a pass counts as a repeat
 
 
 class Attempt(Struct, frozen=True):
     """One learner's attempt at a drill, with its score."""
 
-    who: str  # a login
+    who: str  # the login name
     drill: str
     level: int
     seed: int
-    points: int  # of 100
+    points: int  # out of 100
     hints: int
     seconds: float  # from the drill's event to the answer
     answer: str
@@ -29,22 +29,22 @@ class Attempt(Struct, frozen=True):
 
     @property
     def passed(self) -> bool:
-        """Whether the points sufficed."""
+        """Whether the score is a passing one."""
         return self.points >= PASSING_POINTS
 
 
 def list_repeats(attempts: Sequence[Attempt]) -> list[Attempt]:
-    """Return the attempts at a drill that the same learner had passed days before.
+    """Return the attempts made at least `REPEAT_AFTER_S` after the same learner first passed that drill.
 
     Args:
-        attempts: Oldest first.
+        attempts: The attempts, oldest first.
     """
     first_passes = {(a.who, a.drill): a.at_wall for a in reversed(attempts) if a.passed}
     return [a for a in attempts if a.at_wall - first_passes.get((a.who, a.drill), a.at_wall) >= REPEAT_AFTER_S]
 
 
 async def add_attempt(db: Database, attempt: Attempt) -> None:
-    """Add an attempt, at the present time unless `at_wall` is set. Raises StorageError."""
+    """Store an attempt, using the current time unless `at_wall` is set. Raises StorageError."""
     *values, at = astuple(attempt)
     await db.execute(
         "INSERT INTO drill_attempts VALUES (NULL, ?, ?, ?, ?, ?, ?, ?, ?, ?)", (*values, at or time.time())
@@ -52,7 +52,7 @@ async def add_attempt(db: Database, attempt: Attempt) -> None:
 
 
 async def list_attempts(db: Database, learner: str = "") -> list[Attempt]:
-    """Return the attempts of one person, or of everybody, oldest first. Raises StorageError."""
+    """Return one learner's attempts, or everyone's by default, oldest first. Raises StorageError."""
     rows = await db.fetch_rows(
         "SELECT who, drill, level, seed, points, hints, seconds, answer, at_wall FROM drill_attempts"
         " WHERE ? IN ('', who) ORDER BY number",
@@ -62,5 +62,8 @@ async def list_attempts(db: Database, learner: str = "") -> list[Attempt]:
 
 
 async def delete_attempts(db: Database, learner: str, drill: str) -> int:
-    """Delete one person's attempts, at one drill or at all. Returns how many there were. Raises StorageError."""
+    """Delete a learner's attempts at one drill, or at all if `drill` is empty. Returns the number deleted.
+
+    Raises StorageError.
+    """
     return await db.execute("DELETE FROM drill_attempts WHERE who = ? AND ? IN ('', drill)", (learner, drill))

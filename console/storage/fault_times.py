@@ -1,4 +1,4 @@
-"""Past injections by the journal: when which component had one, how long its steps took, and the tickets it caused."""
+"""Queries past injections in the journal for their timing, and links them to the tickets that they caused."""
 
 from __future__ import annotations
 
@@ -17,22 +17,22 @@ from .database import Database
 from .leases import TICKET_LEASE_PREFIX, has_living_holder
 
 MAX_INJECTIONS = 500
-MAX_AFTERMATH_S = 30.0  # a cluster shows a fault for a while after its revert
+MAX_AFTERMATH_S = 30.0  # symptoms can persist this long after a revert
 MAX_CLOCK_ERROR_S = 2.0
-SIMULATED_PLACES = ("simulated", "served")  # of tickets, beside the project: such a cluster has no lasting id
+SIMULATED_PLACES = ("simulated", "served")  # ticket lab prefixes of simulated clusters, which have no stable ID
 LINKING_ACTOR = "another process"
 REVERTED_REASON = "its injected fault was completely reverted; no console watched the recovery"
 
 
 class StepTimes(Struct, frozen=True):
-    """Seconds of one injection. None: it never came so far."""
+    """The durations of an injection's phases in seconds. None means that the phase never completed."""
 
-    injected_s: float | None  # from its entry in the journal until its effect was read back
-    reverted_s: float | None  # from the order to revert until that was verified
+    injected_s: float | None  # from the journal entry until the effect was verified
+    reverted_s: float | None  # from the start of the revert until it was verified
 
 
 async def list_step_times(db: Database) -> list[StepTimes]:
-    """Return the times of the newest injections, newest first. Raises StorageError."""
+    """Return the phase durations of the latest injections, newest first. Raises StorageError."""
     rows = await db.fetch_rows(
         "SELECT MIN(at_wall) AS began,"
         " MIN(CASE WHEN state = 'verified' THEN at_wall END) AS verified,"
@@ -45,7 +45,7 @@ async def list_step_times(db: Database) -> list[StepTimes]:
 
 
 async def count_used_kinds(db: Database) -> int:
-    """Return how many kinds of faults were ever injected. Raises StorageError."""
+    """Return the number of distinct fault types ever injected. Raises StorageError."""
     rows = await db.fetch_rows("SELECT COUNT(DISTINCT kind) FROM injections")
     return int(rows[0][0])
 
@@ -55,9 +55,9 @@ def _subtract(end: float | None, begin: float | None) -> float | None:
 
 
 class FaultTime(Struct, frozen=True):
-    """The time in which one injection was live.
+    """The period during which an injection was live.
 
-    Times are Unix seconds; `ended_wall` is that of its latest step, or its expiry.
+    Times are Unix seconds. `ended_wall` is the time of its last step if it has ended, and otherwise its expiry.
     """
 
     id: str
@@ -66,10 +66,10 @@ class FaultTime(Struct, frozen=True):
     components: frozenset[str]
     began_wall: float
     ended_wall: float
-    is_over: bool = False  # completely reverted, or gone with its instance
+    is_over: bool = False  # fully reverted, or ended by the removal of its instance
 
     def explains(self, lab: str, component: str, began_wall: float) -> bool:
-        """Return whether an incident that began then, on these components, is an effect of this injection."""
+        """Return whether this injection explains an incident with the given lab, components and start time."""
         named_components = set(component.split(","))
         is_within = self.began_wall - MAX_CLOCK_ERROR_S <= began_wall <= self.ended_wall + MAX_AFTERMATH_S
         is_reached = (
@@ -78,8 +78,7 @@ class FaultTime(Struct, frozen=True):
         return self.is_of_lab(lab) and is_within and is_reached
 
     def is_of_lab(self, lab: str) -> bool:
-        """Return whether a ticket's lab is this injection's: those of simulated clusters only have the project's name
-        in common."""
+        """Return whether a ticket's lab is this injection's lab. Simulated clusters are matched by project name."""
         place, _, project = lab.partition("/")
         return lab == self.lab or (place in SIMULATED_PLACES and project == self.lab.rpartition("/")[2])
 
@@ -88,7 +87,7 @@ class FaultTime(Struct, frozen=True):
 
 
 async def list_fault_times(db: Database, until: float) -> list[FaultTime]:
-    """Return all injections that began before a moment (Unix seconds), oldest first. Raises StorageError."""
+    """Return all injections that began before `until` (Unix seconds), oldest first. Raises StorageError."""
     rows = await db.fetch_rows(
         "SELECT i.id, i.kind, i.lab, i.targets, i.began_wall, i.expires_wall,"
         " (SELECT MAX(at_wall) FROM steps WHERE injection = i.id AND i.state IN ('reverted', 'gone-with-target'))"
@@ -122,10 +121,10 @@ def _parse_services(text: str) -> frozenset[str]:
 
 
 async def link_to_faults(db: Database, candidates: Sequence[Ticket]) -> list[tuple[Ticket, FaultTime]]:
-    """Name its injection on each ticket that one explains, and return these pairs. Raises StorageError."""
+    """Link tickets to the finished injections that explain them, and return the pairs. Raises StorageError."""
     faults = await list_fault_times(db, math.inf) if candidates else []
     pairs = [(t, fault) for t in candidates if (fault := find_fault(faults, t.lab, t.component, t.began_wall))]
-    # A fault that is still in effect may be the game master's secret.
+    # Skip active faults, because the game master may be hiding one.
     pairs = [(ticket, fault) for ticket, fault in pairs if fault.is_over]
     for ticket, fault in pairs:
         if not ticket.injection:
@@ -134,16 +133,16 @@ async def link_to_faults(db: Database, candidates: Sequence[Ticket]) -> list[tup
 
 
 async def list_injected_ids(db: Database, candidates: Sequence[Ticket]) -> set[str]:
-    """Return the ids of the tickets that an injection caused, also one that is still in effect. Raises StorageError."""
+    """Return the IDs of the tickets caused by an injection, including an active one. Raises StorageError."""
     faults = await list_fault_times(db, math.inf) if candidates else []
     return {t.id for t in candidates if t.injection or find_fault(faults, t.lab, t.component, t.began_wall)}
 
 
 async def end_reverted_tickets(db: Database) -> None:
-    """End the tickets of faults that were completely reverted.
+    """End the tickets whose faults have been fully reverted.
 
-    A ticket stays open if it was written after the revert, or if a console that writes the lab's tickets runs and will
-    see the true end. Raises StorageError.
+    A ticket stays open if it was updated after the revert, or if a running console is tracking the lab's tickets and
+    will observe the actual recovery. Raises StorageError.
     """
     for ticket, fault in await link_to_faults(db, await tickets.list_tickets(db, unresolved=True)):
         if ticket.last_wall <= fault.ended_wall and not await has_living_holder(db, ticket.lab, TICKET_LEASE_PREFIX):
@@ -151,10 +150,10 @@ async def end_reverted_tickets(db: Database) -> None:
 
 
 async def end_drill_tickets(db: Database, record: str, drill: str) -> None:
-    """Mark and end the tickets of a drill, whose faults are in no journal. Raises StorageError.
+    """Link a drill's tickets to the drill and end them. Drill faults are not journaled. Raises StorageError.
 
     Args:
-        record: The path of its flight record.
+        record: The path of the drill's recording.
     """
     for ticket in await tickets.list_tickets(db):
         if ticket.record == record:

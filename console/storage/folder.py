@@ -1,8 +1,8 @@
-"""The data folder as a place for SQLite: its lock, and network drives, where the write-ahead log is unsafe.
+"""Locks the data directory, and detects network file systems, on which SQLite's WAL mode is unsafe.
 
-The lock is shared by all processes that have the database open, and exclusive for replacing the file. It is on the
-folder, so that no file has to be written for it: the disk may be full. Other files are locked in the same way by those
-who use them, and `is_in_use` asks for either. For network drives see docs/facts/platforms.md 3.1.
+Every process that has the database open holds a shared lock, and replacing the file requires an exclusive lock. The
+directory itself is locked so that locking also works on a full disk. `is_in_use` tests such a lock on any file or
+directory. For network file systems, see docs/facts/platforms.md 3.1.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ import os
 import re
 from pathlib import Path
 
-_MOUNTS_FILE = Path("/proc/self/mountinfo")  # Linux only; elsewhere no drive counts as one of the network
+_MOUNTS_FILE = Path("/proc/self/mountinfo")  # Linux only; other systems are assumed to use local disks
 _NETWORK_TYPES = frozenset(
     (
         *("nfs", "nfs4", "cifs", "smb3", "smbfs", "9p", "afs", "ceph", "glusterfs", "lustre", "gpfs", "beegfs", "gfs2"),
@@ -23,7 +23,7 @@ _ESCAPE_PATTERN = re.compile(r"\\([0-7]{3})")
 
 
 class FolderLock:
-    """The lock of one folder. Where the file system supports no locks, taking one always succeeds."""
+    """A non-blocking lock on a directory. If the file system does not support locks, locking always succeeds."""
 
     def __init__(self, folder: Path) -> None:
         try:
@@ -32,15 +32,15 @@ class FolderLock:
             self._descriptor = -1
 
     def take_shared(self) -> bool:
-        """Share the lock with others. Returns False while a process replaces the file."""
+        """Take a shared lock. Returns False while another process is replacing the database file."""
         return self._take_lock(fcntl.LOCK_SH)
 
     def take_exclusive(self) -> bool:
-        """Take the lock alone. Returns False if another process holds it; then this process holds no lock at all."""
+        """Take an exclusive lock. Returns False if another process holds a lock, which also drops any shared one."""
         return self._take_lock(fcntl.LOCK_EX)
 
     def release(self) -> None:
-        """Release the lock. Idempotent."""
+        """Release the lock. This is idempotent."""
         if self._descriptor >= 0:
             os.close(self._descriptor)
             self._descriptor = -1
@@ -52,13 +52,13 @@ class FolderLock:
             fcntl.flock(self._descriptor, lock_mode | fcntl.LOCK_NB)
         except BlockingIOError:
             return False
-        except OSError:  # this file system supports no locks
+        except OSError:  # the file system does not support locks
             return True
         return True
 
 
 def is_in_use(path: str | Path, open_flags: int = 0) -> bool:
-    """Return whether a living process holds a lock on a file or folder; True if that cannot be determined."""
+    """Return whether any process holds a lock on a file or directory. Returns True if that cannot be determined."""
     try:
         descriptor = os.open(path, os.O_RDONLY | open_flags)
     except (FileNotFoundError, NotADirectoryError):
@@ -75,13 +75,13 @@ def is_in_use(path: str | Path, open_flags: int = 0) -> bool:
 
 
 def find_network_type(folder: Path, mounts_file: Path = _MOUNTS_FILE) -> str:
-    """Return the type of the network file system that holds a folder, such as `nfs4`; empty if it holds none."""
+    """Return the network file system type of a directory, such as `nfs4`, or an empty string if it is local."""
     kind = _find_type(os.path.realpath(folder), mounts_file)
     return kind if kind.removeprefix("fuse.") in _NETWORK_TYPES else ""
 
 
 def _find_type(folder: str, mounts_file: Path) -> str:
-    """Return the type of the file system with the longest mount point above a folder; the last of several counts."""
+    """Return the file system type of a directory's innermost mount. For stacked mounts, the last one wins."""
     try:
         lines = mounts_file.read_text(errors="replace").splitlines()
     except OSError:

@@ -1,6 +1,6 @@
-"""The journal of injections: each row is written before its fault is applied, and each change is a transaction.
+"""The injection journal. Each row is written before its fault is applied, and each change is a transaction.
 
-Damage of the journal is kept until a human acknowledges it, because a lost injection may still be in a cluster.
+Journal corruption is reported until a user acknowledges it, because a lost injection may still be active in a cluster.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from .database import Database
 
 LOG = logging.getLogger(__name__)
 T = TypeVar("T")
-# columns that are stored unconverted
+# Columns that are stored without conversion.
 _PLAIN_COLUMNS = (
     "id",
     "lab",
@@ -40,11 +40,11 @@ LIVE_CONDITION = "state NOT IN ('reverted', 'gone-with-target')"  # InjectionSta
 
 
 class Damage(Struct, frozen=True):
-    """A damage that was found in the journal."""
+    """A record of corruption found in the journal."""
 
-    at_wall: float  # Unix seconds when it was found
-    file: str  # the damaged file that was set aside, or empty
-    message: str  # what was wrong with it and what could be read
+    at_wall: float  # when it was found, in Unix seconds
+    file: str  # the name that the corrupt file was moved to, or empty
+    message: str  # what was wrong, and what could be salvaged
 
     def __str__(self) -> str:
         file_note = f" (kept as {self.file})" if self.file else ""
@@ -52,13 +52,13 @@ class Damage(Struct, frozen=True):
 
 
 async def list_unacknowledged_damages(db: Database) -> list[Damage]:
-    """Return the unacknowledged damages, oldest first. Raises StorageError."""
+    """Return the unacknowledged damage records, oldest first. Raises StorageError."""
     rows = await db.fetch_rows("SELECT at_wall, file, said FROM damages WHERE acknowledged = '' ORDER BY at_wall")
     return [Damage(row["at_wall"], row["file"], row["said"]) for row in rows]
 
 
 async def acknowledge_damages(db: Database, actor: str, reason: str) -> list[Damage]:
-    """Record that a human has checked the cluster. Returns the damages acknowledged by this. Raises StorageError."""
+    """Record that a user has checked the cluster, and return the newly acknowledged records. Raises StorageError."""
     damages = await list_unacknowledged_damages(db)
     if damages:
         await db.execute("UPDATE damages SET acknowledged = ? WHERE acknowledged = ''", (f"{actor}: {reason}",))
@@ -66,11 +66,11 @@ async def acknowledge_damages(db: Database, actor: str, reason: str) -> list[Dam
 
 
 class ConcurrentUpdateError(StorageError):
-    """Another process has changed the injection in the meantime."""
+    """Another process changed the injection concurrently."""
 
 
 class RevertSteps(Struct, frozen=True):
-    """The last revert of an injection, as the journal has it. Times are Unix seconds."""
+    """The reason and timing of an injection's last revert. Times are Unix seconds."""
 
     reason: str
     began_wall: float
@@ -97,10 +97,10 @@ class Journal:
     def __init__(self, db: Database, lab: str) -> None:
         self._db = db
         self.lab = lab
-        self._unwritten: dict[str, Injection] = {}  # ended reverts that could not be written to the disk
+        self._unwritten: dict[str, Injection] = {}  # revert results that could not be written to disk
 
     async def begin(self, injection: Injection) -> None:
-        """Write the intent, with everything that a revert needs. Raises StorageError: then nothing may be injected."""
+        """Write a new injection and its revert plan. If this raises StorageError, the fault must not be applied."""
         columns = _build_row(injection)
         names = ", ".join(columns)
         marks = ", ".join("?" * len(columns))
@@ -114,20 +114,23 @@ class Journal:
     async def move(
         self, injection: Injection, event: InjectionEvent, note: str = "", **changes: Unpack[InjectionChanges]
     ) -> Injection:
-        """Write the event's state and `changes` durably, and return the changed injection.
+        """Durably record a state transition and `changes`, and return the updated injection.
 
-        Raises ConcurrentUpdateError if the event is not allowed in the journal's state, or if another process has
-        reverted the injection meanwhile, and StorageError if nothing can be written.
+        Raises:
+            ConcurrentUpdateError: The event is not allowed in the journaled state, or another process has already
+                reverted the injection.
+            StorageError: The journal is not writable.
         """
         after = replace(injection, state=event.after, note=note or injection.note, **changes)
         reopens = after.state.live and injection.state.live
         return await self._write_change(after, event.before, note, ("state", "note", *changes), only_live=reopens)
 
     async def hand_over(self, injection: Injection, owner: str, note: str) -> Injection:
-        """Write the new owner, and return the changed injection.
+        """Transfer an injection to a new owner, and return the updated injection.
 
-        Raises ConcurrentUpdateError if the journal has another state than `injection`, and StorageError if nothing can
-        be written.
+        Raises:
+            ConcurrentUpdateError: The journaled state differs from that of `injection`.
+            StorageError: The journal is not writable.
         """
         after = replace(injection, owner=owner, note=note)
         return await self._write_change(after, injection.state, note, ("owner", "note"))
@@ -141,8 +144,11 @@ class Journal:
         *,
         only_live: bool = False,
     ) -> Injection:
-        """Write the changed columns, if the journal has the state `old_state`; None allows every state, or with
-        `only_live` every live one. Returns the injection as written: one that has ended loses its secrets."""
+        """Update the changed columns if the journaled state is `old_state`, and return the injection as written.
+
+        If `old_state` is None, any state is accepted, or any live state with `only_live`. Secrets are removed from an
+        injection that has ended.
+        """
         drops_secrets = not new_injection.state.live and UNTIL_REVERTED in new_injection.undo
         if drops_secrets:
             new_injection = replace(
@@ -171,7 +177,7 @@ class Journal:
         return new_injection
 
     async def _erase_log(self, ended_injection: Injection) -> None:
-        """Remove the former rows from SQLite's log. A failure does not undo the change that is written already."""
+        """Truncate the WAL to erase old row versions. Failures are only logged, since the change is committed."""
         try:
             if not await self._db.truncate_log():
                 LOG.warning(
@@ -183,10 +189,10 @@ class Journal:
     async def end(
         self, injection: Injection, event: InjectionEvent, note: str, **changes: Unpack[InjectionChanges]
     ) -> None:
-        """Write how a revert ended.
+        """Record the result of a revert.
 
-        Raises ConcurrentUpdateError. After any other StorageError the result is kept in memory until `write_pending`
-        writes it.
+        Raises ConcurrentUpdateError or StorageError. Except for a concurrent update, the result is kept
+        in memory until `write_pending` succeeds.
         """
         try:
             await self.move(injection, event, note, **changes)
@@ -198,20 +204,20 @@ class Journal:
 
     @property
     def behind(self) -> bool:
-        """Return whether results of reverts are still to be written."""
+        """Whether there are revert results that have not been written yet."""
         return bool(self._unwritten)
 
     def get_latest(self, injection: Injection) -> Injection:
-        """Return the injection, or its newer state if that could not be written yet."""
+        """Return the injection, or its newer in-memory state if a write is pending."""
         return self._unwritten.get(injection.id, injection)
 
     async def write_pending(self) -> None:
-        """Write the results that could not be written before. Raises StorageError while they still cannot."""
+        """Retry writing the pending revert results. Raises StorageError if that still fails."""
         for injection in list(self._unwritten.values()):
             await self._write_change(injection, None, injection.note, ("state", "note"))
 
     async def list_live(self) -> list[Injection]:
-        """Return the injections of which something may still be in the system, oldest first. Raises StorageError."""
+        """Return the injections that may still affect the system, oldest first. Raises StorageError."""
         sql = f"SELECT * FROM injections WHERE lab=? AND {LIVE_CONDITION} ORDER BY began_wall, id"  # noqa: S608 - a constant
         injections = await self._read_injections(sql, self.lab)
         return [i for i in injections if i.state.live]
@@ -222,7 +228,7 @@ class Journal:
         return await self._read_injections(sql, self.lab, limit)
 
     async def get(self, injection: str) -> Injection | None:
-        """Return one injection by its id, or None. Raises StorageError."""
+        """Return an injection by ID, or None. Raises StorageError."""
         injections = await self._read_injections("SELECT * FROM injections WHERE lab=? AND id=?", self.lab, injection)
         return injections[0] if injections else None
 
@@ -231,12 +237,12 @@ class Journal:
         return [self.get_latest(i) for i in injections]
 
     async def was_applied(self, injection: str) -> bool:
-        """Return whether the platform completed the call of an injection. Raises StorageError."""
+        """Return whether the platform completed the call that applies an injection. Raises StorageError."""
         sql = "SELECT 1 FROM steps WHERE injection=? AND state=? LIMIT 1"
         return bool(await self._db.fetch_rows(sql, (injection, InjectionState.APPLIED.value)))
 
     async def find_revert_reason(self, injection: str) -> str:
-        """Return why the last revert of one injection began; empty if the journal does not know."""
+        """Return the reason for an injection's last revert, or an empty string if it is unknown."""
         sql = "SELECT note FROM steps WHERE injection=? AND state=? AND note != '' ORDER BY seq DESC LIMIT 1"
         try:
             rows = await self._db.fetch_rows(sql, (injection, InjectionState.REVERTING.value))
@@ -245,7 +251,7 @@ class Journal:
         return str(rows[0]["note"]) if rows else ""
 
     async def find_revert_steps(self, injection: str) -> RevertSteps | None:
-        """Return the last revert of one injection; None if it had none. Raises StorageError."""
+        """Return an injection's last revert, or None if it has none. Raises StorageError."""
         rows = await self._db.fetch_rows(
             "SELECT state, at_wall FROM steps WHERE injection=? ORDER BY seq", (injection,)
         )
@@ -270,16 +276,16 @@ def _build_row(injection: Injection) -> dict[str, Any]:
 
 
 def _parse_injection(row: Row) -> Injection:
-    """Return what can be read of the row.
+    """Parse a row, using defaults for corrupt columns.
 
-    An injection without its undo data counts as failed: only a human can revert it.
+    A live injection with an unreadable revert plan is marked as failed, because it must be reverted manually.
     """
     wrong: list[str] = []
 
     def read_column(name: str, parse: Callable[[str], T], default: T) -> T:
         try:
             return parse(row[name])
-        except (ValueError, TypeError, AttributeError) as error:  # the value is damaged, or of another version
+        except (ValueError, TypeError, AttributeError) as error:  # corrupt, or written by another version
             wrong.append(f"{name}: {error}")
             return default
 

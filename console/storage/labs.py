@@ -1,4 +1,4 @@
-"""Each lab on disk: its settings, and whether the kill switch has disarmed it."""
+"""Stores the known labs with their addresses and arming state."""
 
 from __future__ import annotations
 
@@ -13,20 +13,20 @@ from .database import Database
 from .journal import LIVE_CONDITION, Journal
 from .leases import CONSOLE_LEASE, find_holder
 
-EMBEDDED_PREFIX = "embedded "  # prefix of labs that live inside a console's own process
+EMBEDDED_PREFIX = "embedded "  # ID prefix of simulated labs that run inside a console process
 
 
 class Arming(Struct, frozen=True):
     """The arming state of a lab."""
 
-    disarmed: bool  # nothing may be injected
+    disarmed: bool  # whether injection is blocked
     reason: str
     who: str
     at_wall: float
 
 
 async def read_arming(db: Database, lab: str) -> Arming:
-    """Return the arming state of a lab; an unknown lab is armed. Raises StorageError."""
+    """Return a lab's arming state. An unknown lab is armed. Raises StorageError."""
     rows = await db.fetch_rows("SELECT engaged, reason, who, at_wall FROM lever WHERE lab=?", (lab,))
     if not rows:
         return Arming(disarmed=False, reason="", who="", at_wall=0.0)
@@ -35,7 +35,7 @@ async def read_arming(db: Database, lab: str) -> Arming:
 
 
 async def set_disarmed(db: Database, lab: str, disarmed: bool, reason: str, actor: str) -> None:
-    """Disarm or arm a lab, durably. Raises StorageError."""
+    """Durably disarm or arm a lab. Raises StorageError."""
     await db.execute(
         "INSERT INTO lever VALUES (?, ?, ?, ?, ?) ON CONFLICT (lab) DO UPDATE SET engaged=excluded.engaged,"
         " reason=excluded.reason, who=excluded.who, at_wall=excluded.at_wall",
@@ -46,13 +46,13 @@ async def set_disarmed(db: Database, lab: str, disarmed: bool, reason: str, acto
 class KnownLab(Struct, frozen=True):
     """A lab that this machine has opened before."""
 
-    id: str  # the engine's own id and the project
-    engine_url: str  # how the engine was reached
+    id: str  # the engine ID and the project name
+    engine_url: str  # the address used to reach the engine
     project: str
 
 
 async def remember_lab(db: Database, lab: str, engine_url: str, project: str) -> None:
-    """Store where a lab is. Raises StorageError."""
+    """Save a lab's address and project, so that other processes can reopen it. Raises StorageError."""
     await db.execute(
         "INSERT INTO labs VALUES (?, ?, ?, ?) ON CONFLICT (lab) DO UPDATE SET engine_url=excluded.engine_url,"
         " project=excluded.project, seen_wall=excluded.seen_wall",
@@ -61,12 +61,12 @@ async def remember_lab(db: Database, lab: str, engine_url: str, project: str) ->
 
 
 async def list_labs(db: Database) -> list[KnownLab]:
-    """Return every lab that this machine has worked on. Raises StorageError."""
+    """Return all known labs. Raises StorageError."""
     return _parse_labs(await db.fetch_rows("SELECT lab, engine_url, project FROM labs"))
 
 
 async def list_labs_with_live(db: Database) -> list[KnownLab]:
-    """Return the labs that have something to revert, whoever injected it. Raises StorageError."""
+    """Return the labs that have live injections from any owner. Raises StorageError."""
     return _parse_labs(
         await db.fetch_rows(
             "SELECT lab, engine_url, project FROM labs WHERE lab IN "  # noqa: S608 - the condition is a constant
@@ -85,7 +85,7 @@ async def list_disarmed_labs(db: Database) -> list[KnownLab]:
 
 
 async def find_engine_url(db: Database, lab: str, project: str) -> str | None:
-    """Return the last engine of a lab, else that of its project; None if neither is known. Raises StorageError."""
+    """Return the most recently used engine address of a lab or its project, or None. Raises StorageError."""
     rows = await db.fetch_rows(
         "SELECT engine_url FROM labs WHERE lab = ? OR project = ? ORDER BY seen_wall", (lab, project)
     )
@@ -93,15 +93,15 @@ async def find_engine_url(db: Database, lab: str, project: str) -> str | None:
 
 
 async def is_ended_simulation(db: Database, lab: KnownLab) -> bool:
-    """Return whether the lab was a simulated cluster that ended with its console, and all faults with it."""
+    """Return whether the lab was an embedded simulation whose console has exited, which ended all its faults."""
     console = await find_holder(db, lab.id, CONSOLE_LEASE)
     return lab.id.startswith(EMBEDDED_PREFIX) and not (console is not None and console.alive)
 
 
 async def close_ended_simulations(db: Database) -> int:
-    """Mark injections into simulated clusters that ended with their console as gone.
+    """Close the injections of embedded simulations whose console has exited.
 
-    Returns how many. Raises StorageError.
+    Returns the number of closed injections. Raises StorageError.
     """
     closed_count = 0
     for lab in await list_labs_with_live(db):

@@ -1,7 +1,7 @@
-"""Leases on a lab: one for the only console that may inject, one for the watchdog that reverts for it.
+"""Per-lab leases: one for the only console that may inject faults, and one for its watchdog.
 
-A holder is identified by its process number, its start time and the boot, so that a reused number is not mistaken for
-it.
+This module also identifies processes by PID, start time and boot ID, so that a reused PID is not mistaken for the
+original process.
 """
 
 from __future__ import annotations
@@ -22,9 +22,9 @@ from .database import Database
 
 CONSOLE_LEASE = "console"
 WATCHDOG_LEASE = "watchdog"
-TICKET_LEASE_PREFIX = "tickets of "  # each console that has written a ticket holds one, until it closes
-_PTY_MAJORS = range(136, 144)  # major device numbers of pseudo terminals, 256 terminals each
-_TTY_MAJOR = 4  # the major device number of the machine's own terminals
+TICKET_LEASE_PREFIX = "tickets of "  # held by each console that has written a ticket, until it closes
+_PTY_MAJORS = range(136, 144)  # major device numbers of pseudoterminals, with 256 terminals each
+_TTY_MAJOR = 4  # major device number of the virtual consoles
 _TTY_COUNT = 64  # tty0 to tty63
 _BOOT_ID_BYTES = 64
 
@@ -35,21 +35,21 @@ class Holder(Struct, frozen=True):
     name: str
     pid: int
     boot: str
-    expires: float  # on the boot clock, which a change of the wall clock does not affect
+    expires: float  # on the boot clock, which is not affected by wall clock changes
 
     @property
     def alive(self) -> bool:
-        """Return whether the lease is valid and its process runs on this boot."""
+        """Whether the lease is unexpired and its process is running."""
         return self.expires >= read_boot_clock() and self.running
 
     @property
     def running(self) -> bool:
-        """Return whether the process runs. On a full disk no lease can be renewed, so this is all there is to go by."""
+        """Whether the process is running. This is the only usable signal if a full disk prevents renewals."""
         return self.boot == read_boot_id() and is_process_running(self.pid)
 
 
 def read_boot_id() -> str:
-    """Return an id that changes with every start of the machine."""
+    """Return an ID that changes on every boot."""
     try:
         return Path("/proc/sys/kernel/random/boot_id").read_text(encoding="utf-8").strip()
     except OSError:
@@ -58,7 +58,10 @@ def read_boot_id() -> str:
 
 @cache
 def _read_macos_boot_id() -> str:
-    """Return the id of this boot on macOS, and an empty text elsewhere. The time of the boot moves with the clock."""
+    """Return the macOS boot session UUID, or an empty string elsewhere.
+
+    The boot time is not used, because it shifts when the clock is set.
+    """
     import ctypes
 
     ask = getattr(ctypes.CDLL(None), "sysctlbyname", None)
@@ -70,13 +73,13 @@ def _read_macos_boot_id() -> str:
 
 
 def read_boot_clock() -> float:
-    """Return the seconds of a clock that all processes of this boot share and nobody can set."""
-    # On macOS this clock counts the time of sleep too, which `time.monotonic` does not.
+    """Return the seconds on a monotonic clock that is shared by all processes until the next boot."""
+    # On macOS, this clock also counts time spent asleep, unlike `time.monotonic`.
     return time.clock_gettime(getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC))
 
 
 def is_process_running(pid: int) -> bool:
-    """Return whether the process runs; a zombie does not count."""
+    """Return whether a process is running. A zombie does not count."""
     try:
         os.kill(pid, 0)
     except ProcessLookupError:
@@ -87,10 +90,12 @@ def is_process_running(pid: int) -> bool:
 
 
 def read_process_stat(pid: int) -> tuple[str, str]:
-    """Return a process's state letter and start time (on Linux in clock ticks since boot), or two empty strings if
-    there is no such process."""
+    """Return a process's state letter and start time, or two empty strings if it does not exist.
+
+    On Linux, the start time is in clock ticks since boot.
+    """
     try:
-        # The process name before these fields may contain blanks and brackets.
+        # The process name precedes these fields, and may contain spaces and parentheses.
         words = Path(f"/proc/{pid}/stat").read_text(encoding="utf-8").rpartition(")")[2].split()
         return words[0], words[19]
     except (OSError, IndexError):
@@ -98,7 +103,7 @@ def read_process_stat(pid: int) -> tuple[str, str]:
 
 
 def _read_stat_without_proc(pid: int) -> tuple[str, str]:
-    """Tell a zombie from a running process. The start stays unknown: psutil shifts it when the clock is set."""
+    """Return `Z` or `R` using psutil. The start time is omitted, because psutil's value shifts with the clock."""
     import psutil
 
     try:
@@ -110,7 +115,7 @@ def _read_stat_without_proc(pid: int) -> tuple[str, str]:
 
 
 async def find_holder(db: Database, lab: str, name: str) -> Holder | None:
-    """Return the holder of a lease, alive or not, or None. Raises StorageError."""
+    """Return a lease's holder, even if it has expired, or None. Raises StorageError."""
     rows = await db.fetch_rows("SELECT holder, pid, boot, expires FROM leases WHERE lab=? AND name=?", (lab, name))
     return Holder(rows[0]["holder"], rows[0]["pid"], rows[0]["boot"], rows[0]["expires"]) if rows else None
 
@@ -122,7 +127,7 @@ async def has_living_holder(db: Database, lab: str, prefix: str) -> bool:
 
 
 async def acquire_lease(db: Database, lab: str, name: str, holder: str, seconds: float) -> Holder | None:
-    """Take or renew a lease. Returns None, or the living holder who keeps it. Raises StorageError."""
+    """Acquire or renew a lease. Returns None on success, or else the current holder. Raises StorageError."""
 
     def take_lease(connection: Connection) -> Holder | None:
         sql = "SELECT holder, pid, boot, expires FROM leases WHERE lab=? AND name=?"
@@ -147,15 +152,15 @@ async def release_lease(db: Database, lab: str, name: str, holder: str) -> None:
 
 
 class ProcessIdentity(Struct, frozen=True):
-    """The identity of a process."""
+    """Identifies a process in a way that is safe against PID reuse."""
 
     pid: int
-    start: str  # its start time as the kernel reports it; empty if the kernel reports none
+    start: str  # the start time reported by the kernel, or empty if unavailable
     boot: str
 
     @property
     def alive(self) -> bool:
-        """Return whether this very process runs, and not another one with the same number."""
+        """Whether this exact process is running, rather than another one with the same PID."""
         if self.boot != read_boot_id() or not is_process_running(self.pid):
             return False
         return not self.start or read_process_stat(self.pid)[1] in ("", self.start)
@@ -167,7 +172,10 @@ def identify_this_process() -> ProcessIdentity:
 
 
 def describe_process(pid: int) -> str:
-    """Return `process 4242 of ann on pts/3, since 2026-01-01 12:00:00 UTC`, without the parts that are unknown."""
+    """Describe a process, as in `process 4242 of ann on pts/3, since 2026-01-01 12:00:00 UTC`.
+
+    If its details cannot be read, only the PID is included.
+    """
     try:
         words = Path(f"/proc/{pid}/stat").read_text(encoding="utf-8").rpartition(")")[2].split()
         user = _find_user_name(os.stat(f"/proc/{pid}").st_uid)
@@ -189,7 +197,7 @@ def _find_user_name(number: int) -> str:
 
 
 def _find_terminal_name(device: int) -> str:
-    """Return the terminal's name by its device number; empty if there is no terminal, or for an unknown kind of one."""
+    """Return the terminal name for a device number, or an empty string if there is none or its type is unknown."""
     major = os.major(device)
     minor = os.minor(device)
     if major in _PTY_MAJORS:

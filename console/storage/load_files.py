@@ -1,7 +1,8 @@
-"""The two files by which other processes hear the console's own load, and put a fault on it.
+"""The heartbeat and fault files through which other processes monitor and control the built-in workload.
 
-The load writes its heartbeat at every report. A fault is a file that the load looks for, and the heartbeat confirms it.
-So any console, command or watchdog of the data folder can inject and revert it, and no signal is needed.
+The workload writes its heartbeat with every report. It polls the fault file, and confirms an active fault in its
+heartbeat. Any console, command or watchdog that shares the data directory can therefore inject and revert faults
+without sending signals.
 """
 
 from __future__ import annotations
@@ -22,25 +23,25 @@ T = TypeVar("T")
 
 
 class Heartbeat(msgspec.Struct, frozen=True):
-    """The latest report of a load."""
+    """The latest status report of a workload."""
 
     process: ProcessIdentity
     state: OwnLoadState
-    fault: str = ""  # the injection that is in force
+    fault: str = ""  # the ID of the active injection, if any
 
 
 class LoadFault(msgspec.Struct, frozen=True):
-    """A fault that a load is to carry out."""
+    """A fault that the workload is asked to apply."""
 
     run: str
     injection: str
     kind: str
-    threads: int = 0  # of a second client
-    rate: int = 0  # of a second client; 0: as fast as it goes
+    threads: int = 0  # thread count of the second client
+    rate: int = 0  # request rate of the second client; 0 is unlimited
 
 
 class LoadFiles:
-    """The files of one lab. Writing and removing raise OSError."""
+    """The heartbeat and fault files of one lab. Methods that write or remove files raise OSError."""
 
     def __init__(self, data_folder: Path, lab: str) -> None:
         name = hashlib.sha256(lab.encode(errors="replace")).hexdigest()[:16]
@@ -48,31 +49,31 @@ class LoadFiles:
         self._fault = data_folder / LOAD_FOLDER / f"{name}.fault.json"
 
     def read_heartbeat(self) -> Heartbeat | None:
-        """Return the heartbeat of a load whose process is alive."""
+        """Return the workload's heartbeat, or None if its process is not running."""
         heartbeat = _read_file(self._heartbeat, Heartbeat)
         return heartbeat if heartbeat is not None and heartbeat.process.alive else None
 
     def write_heartbeat(self, heartbeat: Heartbeat) -> None:
-        """Replace the heartbeat."""
+        """Atomically replace the heartbeat."""
         _write_file(self._heartbeat, heartbeat)
 
     def read_fault(self, run_id: str) -> LoadFault | None:
-        """Return the fault that was put on this load."""
+        """Return the fault requested for this workload run, or None."""
         fault = _read_file(self._fault, LoadFault)
         return fault if fault is not None and fault.run == run_id else None
 
     def write_fault(self, fault: LoadFault) -> None:
-        """Put a fault on a load."""
+        """Ask the workload to apply a fault."""
         _write_file(self._fault, fault)
 
     def remove_fault(self, injection: str) -> None:
-        """Take the fault away, if it is that of this injection."""
+        """Remove the fault file if it belongs to this injection."""
         fault = _read_file(self._fault, LoadFault)
         if fault is not None and fault.injection == injection:
             self._fault.unlink(missing_ok=True)
 
     def remove_all(self, run_id: str) -> None:
-        """Remove the files of a load that has ended."""
+        """Remove the files of a workload run that has ended."""
         if self.read_fault(run_id) is not None:
             self._fault.unlink(missing_ok=True)
         heartbeat = _read_file(self._heartbeat, Heartbeat)

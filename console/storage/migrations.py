@@ -1,4 +1,4 @@
-"""The schema, as numbered steps that only ever add. `PRAGMA user_version` is the number of applied steps."""
+"""The database schema, as a list of additive migrations. `PRAGMA user_version` is the number applied so far."""
 
 AUDIT_TABLE = """
     CREATE TABLE audit (

@@ -1,4 +1,4 @@
-"""Finished experiment runs on disk: one row per run, written once and never changed."""
+"""Stores finished experiment runs. Each run has one row, which is never modified."""
 
 from __future__ import annotations
 
@@ -19,13 +19,13 @@ from .database import Database
 
 
 async def list_needed_records(db: Database) -> frozenset[str]:
-    """Return the paths of the records that somebody may still open from a ticket or a run. Raises StorageError."""
+    """Return the paths of the recordings that a ticket or a run refers to. Raises StorageError."""
     rows = await db.fetch_rows("SELECT record FROM tickets UNION SELECT record FROM runs_begun")
     return frozenset(str(row["record"]) for row in rows if row["record"])
 
 
 class StoredRun(Struct, frozen=True):
-    """A run as lists and period reports need it."""
+    """A row of the `runs` table, as used by listings and period reports."""
 
     id: str
     experiment: str
@@ -43,27 +43,27 @@ class StoredRun(Struct, frozen=True):
     detection_s: float | None
     recovery_s: float | None
     folder: str
-    journal: dict[str, Any]  # the whole Chaos Toolkit journal
+    journal: dict[str, Any]  # the full Chaos Toolkit journal
 
     @property
     def facts(self) -> RunFacts:
-        """Return the console's own block of the journal; empty if the journal comes from another program."""
+        """The `chaos-console` section of the journal. It is empty if another tool wrote the journal."""
         block = self.journal.get("chaos-console")
         return cast("RunFacts", block) if isinstance(block, Mapping) else {}
 
     @property
     def outage(self) -> str:
-        """The sentence about the outage; empty if there was none, or if the run was stored without it."""
+        """A sentence that describes the outage, or an empty string if none was recorded."""
         return str(self.facts.get("outage", ""))
 
     @property
     def outage_s(self) -> float | None:
-        """The longest time without any operation; None if it was not measured or not stored."""
+        """The longest time without a completed operation, or None if it was not recorded."""
         return self.facts.get("outage_s")
 
 
 async def add_run(db: Database, run: Run, folder: str, journal: dict[str, Any], report: str = "") -> None:
-    """Add a run, and the text of its report for the search. Raises StorageError."""
+    """Store a run, along with its report text for full-text search. Raises StorageError."""
     e = run.experiment
 
     def add_rows(connection: Connection) -> None:
@@ -106,7 +106,7 @@ async def list_runs(db: Database, since: float = 0.0, until: float = 1e12) -> li
 
 
 async def list_newest_runs(db: Database, limit: int) -> list[StoredRun]:
-    """Return the newest runs, newest first, without their journals, which are most of a row. Raises StorageError."""
+    """Return the latest runs, newest first, omitting their large journals. Raises StorageError."""
     columns = ", ".join(f.name for f in fields(StoredRun) if f.name != "journal")
     rows = await db.fetch_rows(
         f"SELECT {columns}, '{{}}' AS journal FROM runs ORDER BY began_wall DESC, id DESC LIMIT ?",  # noqa: S608 - ours
@@ -116,7 +116,7 @@ async def list_newest_runs(db: Database, limit: int) -> list[StoredRun]:
 
 
 async def find_run(db: Database, run_id: str) -> StoredRun | None:
-    """Return the run with this id, or the only one whose id begins with it. Raises StorageError."""
+    """Return the run with this ID or unique ID prefix, or None. Raises StorageError."""
     rows = await db.fetch_rows(
         "SELECT * FROM runs WHERE id = ? OR id LIKE ? ORDER BY id LIMIT 2", (run_id, f"{run_id}%")
     )
@@ -126,7 +126,7 @@ async def find_run(db: Database, run_id: str) -> StoredRun | None:
 
 
 async def list_series(db: Database, run: StoredRun) -> list[StoredRun]:
-    """Return the runs that one `--repeat` has made with this one, oldest first. Raises StorageError."""
+    """Return all runs in the same `--repeat` series as this one, oldest first. Raises StorageError."""
     first_id = run.facts.get("repeats") or run.id
     rows = await db.fetch_rows(
         "SELECT * FROM runs WHERE id = ? OR json_extract(journal, '$.\"chaos-console\".repeats') = ?"
@@ -137,9 +137,9 @@ async def list_series(db: Database, run: StoredRun) -> list[StoredRun]:
 
 
 async def is_confirmed(db: Database, experiment: str, max_targets: int) -> bool:
-    """Return whether the experiment was confirmed with at most this many targets; dry runs do not count.
+    """Return whether a run with at most `max_targets` targets has confirmed the experiment's hypothesis.
 
-    Raises StorageError.
+    Dry runs do not count. Raises StorageError.
     """
     rows = await db.fetch_rows(
         "SELECT DISTINCT experiment FROM runs WHERE max_targets <= ? AND status = 'HYPOTHESIS_CONFIRMED'"

@@ -1,8 +1,8 @@
-"""The readable rows of a damaged database, page by page, without its schema, its indexes or its header.
+"""Recovers rows from a corrupt database page by page, without relying on its schema, indexes or header.
 
-Every page that holds rows is read independently, and each row is assigned to a table by the number and the types of its
-values: the tables are strict, and no two of them look alike. The sqlite3 command line's `.recover` does the same where
-it was built in, which it is not everywhere; Debian's lacks it. Format: https://sqlite.org/fileformat2.html 1.5 to 2.1.
+Each table leaf page is read independently, and each row is assigned to a table by the number and types of its values.
+This works because the tables are STRICT and all have different shapes. The sqlite3 shell's `.recover` does the same,
+but is missing from some builds, including Debian's. File format: https://sqlite.org/fileformat2.html 1.5 to 2.1.
 """
 
 from __future__ import annotations
@@ -21,12 +21,12 @@ from .migrations import MIGRATION_STEPS
 from .snapshot import read_page_size
 from .transaction import hold_transaction
 
-_LEAF_PAGE = 0x0D  # type of a page that holds rows of a table
-_INTEGER_BYTES = {1: 1, 2: 2, 3: 3, 4: 4, 5: 6, 6: 8}  # bytes of an integer, by the type of the value
-_FIRST_BLOB_TYPE = 12  # from this type on, even types are bytes and odd types are text
+_LEAF_PAGE = 0x0D  # the page type of a table b-tree leaf
+_INTEGER_BYTES = {1: 1, 2: 2, 3: 3, 4: 4, 5: 6, 6: 8}  # integer size in bytes, by serial type
+_FIRST_BLOB_TYPE = 12  # from this serial type on, even types are blobs and odd types are text
 _PYTHON_TYPES: dict[str, tuple[type, ...]] = {"TEXT": (str,), "INTEGER": (int,), "REAL": (float, int)}
-_MAX_ROW_BYTES = 1 << 28  # bytes of one row; a greater length means damage
-_SKIPPED_TABLES = ("leases",)  # leases expire by themselves, so losing them does no harm
+_MAX_ROW_BYTES = 1 << 28  # a larger row size indicates corruption
+_SKIPPED_TABLES = ("leases",)  # leases are transient, so losing them is harmless
 _CLOSED_STATES = {s.value for s in InjectionState if not s.live}
 Value = int | float | str | bytes | None
 
@@ -36,7 +36,7 @@ class SchemaColumn(Struct, frozen=True):
 
     type: str
     nullable: bool
-    default: Value  # the value for rows older than the column; None if the column was always there
+    default: Value  # the value for rows that predate the column; None if it has no default
     is_row_number: bool
 
 
@@ -45,7 +45,7 @@ class Salvaged:
     """The salvaged rows by table."""
 
     rows: dict[str, list[tuple[Value, ...]]] = field(default_factory=dict)
-    lost: tuple[str, ...] = ()  # names of injections whose row could not be read and which had not been reverted
+    lost: tuple[str, ...] = ()  # IDs of unreverted injections whose row could not be read
 
     def __str__(self) -> str:
         count = len(self.rows.get("injections", ()))
@@ -54,7 +54,7 @@ class Salvaged:
 
 
 def read_schema() -> dict[str, tuple[SchemaColumn, ...]]:
-    """Return the columns of all tables in the present schema."""
+    """Return the columns of every table in the current schema."""
     memory_db = sqlite3.connect(":memory:")
     for step in MIGRATION_STEPS:
         memory_db.executescript(step)
@@ -80,7 +80,7 @@ def _parse_column(
 
 
 def salvage_rows(image: bytes | bytearray) -> Salvaged:
-    """Return all rows that can be read. Raises nothing for what is in the image."""
+    """Return all readable rows of a database image. Corrupt data never raises an exception."""
     schema = read_schema()
     salvaged = Salvaged()
     for number, values in _read_records(bytes(image)):
@@ -90,7 +90,7 @@ def salvage_rows(image: bytes | bytearray) -> Salvaged:
                 salvaged.rows.setdefault(name, []).append(row)
                 break
     read = {row[0] for row in salvaged.rows.get("injections", ())}
-    last: dict[str, tuple[int, str]] = {}  # (number, state) of the last step of injections that could not be read
+    last: dict[str, tuple[int, str]] = {}  # the last step (seq, state) of each unreadable injection
     for injection, seq, state, *_ in salvaged.rows.get("steps", ()):
         if injection not in read:
             last[str(injection)] = max(last.get(str(injection), (-1, "")), (int(str(seq)), str(state)))
@@ -101,9 +101,9 @@ def salvage_rows(image: bytes | bytearray) -> Salvaged:
 
 def insert_rows(target: sqlite3.Connection, salvaged_data: Salvaged) -> None:
     """Insert the rows into an empty database. Raises sqlite3.Error."""
-    # Of two copies of an injection, keep the one that is still to be reverted: reverting twice does no harm.
+    # If an injection has two copies, prefer the live one, because reverting twice is harmless.
     salvaged_data.rows.get("injections", []).sort(key=lambda row: row[5] in _CLOSED_STATES)
-    target.execute("PRAGMA foreign_keys=OFF")  # the row that a foreign key refers to may be lost
+    target.execute("PRAGMA foreign_keys=OFF")  # referenced rows may have been lost
     with hold_transaction(target):
         for name, rows in salvaged_data.rows.items():
             if rows and name not in _SKIPPED_TABLES:
@@ -129,7 +129,7 @@ def _fit_row(columns: tuple[SchemaColumn, ...], number: int, values: list[Value]
 
 
 def _read_records(image: bytes) -> Iterator[tuple[int, list[Value]]]:
-    """Yield number and values of every row on every page that holds rows, without those that cannot be read."""
+    """Yield the row ID and values of every readable row on every table leaf page."""
     size = read_page_size(image)
     usable = size - (image[20] if image.startswith(b"SQLite format 3\0") else 0)
     for start in range(0, len(image), size):
@@ -141,7 +141,7 @@ def _read_records(image: bytes) -> Iterator[tuple[int, list[Value]]]:
             try:
                 yield _read_cell(image, start + int.from_bytes(pointer, "big"), size, usable)
             except (IndexError, ValueError, KeyError, struct.error):
-                continue  # this row is damaged; the next may be intact
+                continue  # skip the corrupt row
 
 
 def _read_cell(image: bytes, offset: int, size: int, usable: int) -> tuple[int, list[Value]]:
@@ -194,7 +194,7 @@ def _parse_value(payload: bytes, kind: int, offset: int) -> tuple[Value, int]:
 
 
 def _parse_varint(data: bytes, offset: int) -> tuple[int, int]:
-    """Return one of SQLite's variable-length integers, of one to nine bytes, and the position after it."""
+    """Parse a SQLite varint of one to nine bytes, and return its value and the next offset."""
     value = 0
     for place in range(8):
         byte = data[offset + place]

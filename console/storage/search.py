@@ -1,4 +1,4 @@
-"""The full-text search over tickets, their history, reports, the audit log, repository events and questions."""
+"""Full-text search over tickets, ticket history, reports, the audit log, repository events and advisor questions."""
 
 from __future__ import annotations
 
@@ -21,14 +21,14 @@ from .search_index import (
     IndexedTable,
 )
 
-MAX_RESULTS = 20  # results of each kind
-SNIPPET_WORDS = 14  # words in a snippet
+MAX_RESULTS = 20  # per result type
+SNIPPET_WORDS = 14  # the length of a snippet
 _WORD_PATTERN = re.compile(r"[^\W_]+")
-_JSON_MARKS = str.maketrans("", "", '"{}[]')  # marks that are removed from JSON columns in snippets
+_JSON_MARKS = str.maketrans("", "", '"{}[]')  # removed from snippets of JSON columns
 
 
 class _SearchedTable(Struct, frozen=True):
-    """A searched table and how its rows are shown. The last three fields are SQL over `t`, the table itself."""
+    """A searchable table. `name`, `title` and `at` are SQL expressions, in which the table's alias is `t`."""
 
     where: FoundIn
     indexed: IndexedTable
@@ -48,12 +48,12 @@ _SEARCHED_TABLES = (
 
 
 def split_words(text: str) -> tuple[str, ...]:
-    """Return the words of a query as the index knows them, without quotes and operators."""
+    """Split a query into words the way the index does, dropping quotes and operators."""
     return tuple(_WORD_PATTERN.findall(text))
 
 
 async def search_texts(db: Database, text: str, limit: int = MAX_RESULTS) -> list[SearchResult]:
-    """Return the texts that contain all words, each as the beginning of a word. Raises StorageError."""
+    """Return the records that contain every word of the query as a word prefix. Raises StorageError."""
     match = " ".join(f'"{w}"*' for w in split_words(text))
     if not match:
         return []
@@ -65,7 +65,7 @@ async def search_texts(db: Database, text: str, limit: int = MAX_RESULTS) -> lis
 
 async def _search_table(db: Database, p: _SearchedTable, match: str, limit: int) -> list[SearchResult]:
     index = p.indexed.index
-    # Sorted by number, because sorting by rank would read every matching row before the first result.
+    # Sort by row ID, because sorting by rank would read every match before returning the first result.
     sql = (
         f"SELECT {p.name}, {p.title}, snippet({index}, -1, '', '', '…', {SNIPPET_WORDS}), {p.at}"  # noqa: S608 - names of our own
         f" FROM {index} JOIN {p.indexed.table} AS t ON t.{p.indexed.number} = {index}.rowid"

@@ -1,7 +1,7 @@
-"""The full-text index: one FTS5 table beside each searched table, kept up to date by triggers.
+"""The full-text index: one FTS5 table per searchable table, kept up to date by triggers.
 
-The index stores only where each word is, so it can be rebuilt at any time. It is created when a database without it is
-opened. If SQLite was built without FTS5 there is no index, and a search says so.
+The index holds no content of its own, so it can be rebuilt at any time. It is created when the database is opened, if
+it is missing. If SQLite lacks FTS5, there is no index and searches report an error.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from .transaction import hold_transaction
 
 
 class IndexedTable(Struct, frozen=True):
-    """A searched table: its row number column, and the columns whose words are indexed."""
+    """A searchable table, with its row ID column and its indexed columns."""
 
     table: str
     number: str
@@ -24,7 +24,7 @@ class IndexedTable(Struct, frozen=True):
 
     @property
     def index(self) -> str:
-        """Return the name of the FTS5 table."""
+        """The name of the FTS5 table."""
         return f"search_{self.table}"
 
     def build_definitions(self) -> Iterator[tuple[str, str]]:

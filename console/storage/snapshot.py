@@ -1,7 +1,7 @@
-"""The last committed state of a database, read without SQLite and without writing: file and log as one image.
+"""Reads the last committed state of a database by merging its file and WAL, without SQLite and without writing.
 
-It is for folders without write permission. SQLite itself cannot open a database in WAL mode there, and without the log
-the file lacks exactly what a console wrote before it died. Formats: https://sqlite.org/fileformat2.html 1.3 and 4.
+This is needed in read-only directories, where SQLite cannot open a database in WAL mode. The file alone would lack the
+last writes of a crashed console. File formats: https://sqlite.org/fileformat2.html 1.3 and 4.
 """
 
 from __future__ import annotations
@@ -11,31 +11,32 @@ import struct
 import sys
 from pathlib import Path
 
-# The suffixes of SQLite's files beside the database.
+# The suffixes of SQLite's auxiliary files.
 WAL_SUFFIX = "-wal"
 SHM_SUFFIX = "-shm"
 JOURNAL_SUFFIX = "-journal"
-DEFAULT_PAGE_BYTES = 4096  # SQLite's default, used if the file does not tell its page size
+DEFAULT_PAGE_BYTES = 4096  # SQLite's default, used if the header has no valid page size
 _LOG_HEADER = struct.Struct(">8I")
 _FRAME_HEADER = struct.Struct(">6I")
-_WAL_MAGIC = 0x377F0682  # the lowest bit tells the byte order of the checksums
+_WAL_MAGIC = 0x377F0682  # the lowest bit gives the byte order of the checksums
 _MAX_ATTEMPTS = 5
 
 
 def read_committed(path: Path) -> bytearray:
-    """Return the file with every committed page of its log in place, as a database that needs no log. Raises OSError.
+    """Return a standalone database image with all committed WAL pages applied. Raises OSError.
 
-    Do not call this for a file that this process has open: closing any descriptor of it would drop SQLite's locks.
+    Do not call this for a file that this process has open, because closing any descriptor for it would drop SQLite's
+    locks.
     """
     log = path.with_name(path.name + WAL_SUFFIX)
     for _ in range(_MAX_ATTEMPTS):
         frames = _read_if_exists(log)
         image = bytearray(path.read_bytes())
-        if _read_if_exists(log) == frames:  # in the meantime nobody wrote, or moved pages from the log to the file
+        if _read_if_exists(log) == frames:  # no write or checkpoint happened during the read
             break
     _apply_log(image, frames)
     if len(image) >= 20 and image.startswith(b"SQLite format 3\0"):
-        image[18:20] = b"\1\1"  # no write-ahead log, because a database in memory supports none
+        image[18:20] = b"\1\1"  # disable WAL mode, which in-memory databases do not support
     return image
 
 
@@ -67,7 +68,7 @@ def _apply_log(image: bytearray, log: bytes) -> None:
         data = log[offset + _FRAME_HEADER.size : offset + _FRAME_HEADER.size + size]
         sums = _compute_checksum(data, _compute_checksum(log[offset : offset + 8], sums, little), little)
         if rest != [*salts, *sums]:
-            return  # the frame is from an earlier log, or incomplete; nothing after it was committed
+            return  # a stale or incomplete frame; nothing after it was committed
         pages[number] = data
         if pages_after:  # this is the last frame of a transaction
             image.extend(bytes(max(0, pages_after * size - len(image))))

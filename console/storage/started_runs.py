@@ -1,4 +1,4 @@
-"""Experiment runs that have begun: a row is written before a run does anything, so that unfinished runs are known."""
+"""Stores started experiment runs. A row is written before a run does anything, so unfinished runs can be found."""
 
 from __future__ import annotations
 
@@ -20,17 +20,17 @@ RUNNING = "RUNNING"
 
 
 class RunLocation(Struct, frozen=True):
-    """The place of a run."""
+    """The cluster and console that a run belongs to."""
 
     project: str
     mode: str
     lab: str
     owner: str  # the console's name in the journal
-    record: str  # its flight record
+    record: str  # the path of its recording
 
 
 class BegunRun(Struct, frozen=True):
-    """A run's first row."""
+    """The row that is written when a run starts."""
 
     id: str
     experiment: str
@@ -40,16 +40,16 @@ class BegunRun(Struct, frozen=True):
     began_wall: float  # Unix seconds
     folder: str
     process: ProcessIdentity
-    broke: str = ""  # why it ended early, if its process could still write that
+    broke: str = ""  # why it ended early, if its process was able to record that
 
     @property
     def status(self) -> str:
-        """Return the status of a run without a result: running or interrupted."""
+        """The status of a run that has no result: RUNNING or INTERRUPTED."""
         return INTERRUPTED if self.broke or not self.process.alive else RUNNING
 
     @property
     def why(self) -> str:
-        """Return one sentence that says why there is no report."""
+        """A sentence that explains why the run has no report."""
         if self.broke:
             return self.broke
         if self.status == RUNNING:
@@ -60,7 +60,7 @@ class BegunRun(Struct, frozen=True):
 async def add_begun_run(
     db: Database, run_id: str, e: Experiment, place: RunLocation, began_wall: float, folder: str
 ) -> None:
-    """Add a run that begins. Raises StorageError: then the run must not begin."""
+    """Record the start of a run. If this raises StorageError, the run must not start."""
     me = identify_this_process()
     await db.execute(
         "INSERT INTO runs_begun (id, experiment, source, max_targets, project, mode, lab, owner, began_wall,"
@@ -87,20 +87,20 @@ async def add_begun_run(
 async def record_failure(db: Database, run_id: str, reason: str) -> None:
     """Record that a run ended without a result.
 
-    A failing database is ignored, because the process reports the error too.
+    Database errors are ignored, because the process also reports the failure itself.
     """
     with contextlib.suppress(StorageError):
         await db.execute("UPDATE runs_begun SET broke = ? WHERE id = ?", (reason, run_id))
 
 
 async def list_unfinished_runs(db: Database) -> list[BegunRun]:
-    """Return the runs without a result, oldest first: running or interrupted. Raises StorageError."""
+    """Return the running and interrupted runs, oldest first. Raises StorageError."""
     rows = await db.fetch_rows("SELECT * FROM runs_begun WHERE id NOT IN (SELECT id FROM runs) ORDER BY began_wall, id")
     return [_parse_begun_run(r) for r in rows]
 
 
 async def find_begun_run(db: Database, run_id: str) -> BegunRun | None:
-    """Return the run with this id, or the only one whose id begins with it, finished or not. Raises StorageError."""
+    """Return the started run, finished or not, with this ID or unique ID prefix. Raises StorageError."""
     rows = await db.fetch_rows(
         "SELECT * FROM runs_begun WHERE id = ? OR id LIKE ? ORDER BY id LIMIT 2", (run_id, f"{run_id}%")
     )
@@ -110,9 +110,9 @@ async def find_begun_run(db: Database, run_id: str) -> BegunRun | None:
 
 
 async def list_injections(db: Database, run: BegunRun, until: float = 1e12) -> list[Injection]:
-    """Return the injections by the run's console in the run's lab, from its beginning to `until` (Unix seconds).
+    """Return the injections that the run's console made in its lab between the run's start and `until`.
 
-    Raises StorageError.
+    `until` is in Unix seconds. Raises StorageError.
     """
     rows = await db.fetch_rows(
         "SELECT id FROM injections WHERE lab = ? AND owner = ? AND began_wall >= ? AND began_wall <= ?"

@@ -22,8 +22,8 @@ from console.util.safe_output import clean_line, clean_structure
 
 from .database import Database
 
-SAME_MOMENT_S = 2.0  # two consoles see the same beginning or end at slightly different times
-MAX_TEXT_CHARS = 2000  # characters of a note
+SAME_MOMENT_S = 2.0  # tolerance, since consoles observe the same start or end at slightly different times
+MAX_TEXT_CHARS = 2000  # maximum length of a note
 MAX_CANDIDATES = 50  # earlier tickets with the same component and symptom
 _STATE_AFTER = {
     TicketAct.ACK: TicketState.ACKNOWLEDGED,
@@ -32,12 +32,12 @@ _STATE_AFTER = {
 }
 
 
-INJECTED_ENTRY = "injected"  # history entry that names the injection behind the preceding occurrence
-ISSUE_ENTRY = "issue"  # history entry that holds the issue's address
+INJECTED_ENTRY = "injected"  # history entry that names the injection that caused the preceding occurrence
+ISSUE_ENTRY = "issue"  # history entry that holds the issue URL
 
 
 class TicketError(Exception):
-    """A ticket cannot be changed as asked; the message is one sentence."""
+    """The requested ticket change is not possible."""
 
 
 def build_no_ticket_error(name: str) -> TicketError:
@@ -69,9 +69,10 @@ class IncidentSnapshot(Struct, frozen=True):
 
 
 async def record_incident(db: Database, actor: str, s: IncidentSnapshot) -> str:
-    """Write an incident to its ticket and return the ticket's id. Raises StorageError.
+    """Write an incident to its ticket and return the ticket ID. Raises StorageError.
 
-    A new cause gets a new ticket. A known one gets another occurrence, or an update if the incident is still open.
+    A new cause opens a new ticket. A known cause adds an occurrence to the existing ticket, or updates it if the
+    incident is still ongoing.
     """
     evidence = json.dumps(clean_structure(list(s.evidence)))
     diagnosis = json.dumps(clean_structure(dict(s.diagnosis)))
@@ -126,14 +127,14 @@ async def record_incident(db: Database, actor: str, s: IncidentSnapshot) -> str:
 
 
 def _is_next_occurrence(ticket: Row, began_wall: float) -> bool:
-    """Return whether an incident follows the ticket's newest occurrence, which may have ended in that very moment."""
+    """Return whether an incident is a new occurrence, rather than the ticket's latest one seen by another console."""
     if ticket["over_wall"] is None:
         return False
     return bool(began_wall > max(ticket["began_wall"] + SAME_MOMENT_S, ticket["over_wall"] - SAME_MOMENT_S))
 
 
 async def record_end(db: Database, actor: str, ticket: str, at_wall: float, reason: str) -> None:
-    """Record the end of an incident, which resolves its ticket unless that is held. Raises StorageError."""
+    """Record the end of an incident, and resolve its ticket unless it is on hold. Raises StorageError."""
 
     def write_end(connection: Connection) -> None:
         old = _find_row(connection, ticket)
@@ -157,7 +158,7 @@ async def record_end(db: Database, actor: str, ticket: str, at_wall: float, reas
 
 
 async def record_diagnosis(db: Database, ticket: str, author: str, diagnosis: Mapping[str, object]) -> None:
-    """Record a requested diagnosis. Raises StorageError."""
+    """Record a diagnosis that was requested for a ticket. Raises StorageError."""
 
     def write_diagnosis(connection: Connection) -> None:
         old = _find_row(connection, ticket)
@@ -175,7 +176,7 @@ async def record_diagnosis(db: Database, ticket: str, author: str, diagnosis: Ma
 
 
 async def link_ticket(db: Database, actor: str, ticket: str, *, injection: str = "", run: str = "") -> None:
-    """Link a ticket to the injection or the run that it has to do with. Raises StorageError."""
+    """Link a ticket to a related injection or run. Raises StorageError."""
 
     def write_link(connection: Connection) -> None:
         old = _find_row(connection, ticket)
@@ -191,7 +192,7 @@ async def link_ticket(db: Database, actor: str, ticket: str, *, injection: str =
 
 
 async def record_escalation(db: Database, actor: str, ticket: str, route: str, minutes: float) -> None:
-    """Record that nobody acknowledged a ticket and that another route was alerted. Raises StorageError."""
+    """Record that an unacknowledged ticket was escalated to another route. Raises StorageError."""
     message = f"to {route}: unacknowledged for {minutes:g}min"
     await db.transact(lambda connection: _add_entry(connection, ticket, actor, "escalated", message))
 
@@ -202,7 +203,7 @@ async def record_issue(db: Database, actor: str, ticket: str, url: str) -> None:
 
 
 async def apply_act(db: Database, actor: str, ticket: str, act: TicketAct, text: str) -> Ticket:
-    """Change a ticket as a human asks, and return it. Raises TicketError if that is impossible, StorageError."""
+    """Apply a user action to a ticket, and return the updated ticket. Raises TicketError or StorageError."""
     text = clean_line(text.strip(), MAX_TEXT_CHARS)
 
     def change_state(connection: Connection) -> Row | None:
@@ -227,7 +228,7 @@ async def apply_act(db: Database, actor: str, ticket: str, act: TicketAct, text:
 
 
 async def list_tickets(db: Database, lab: str = "", *, unresolved: bool = False, most: int = 500) -> list[Ticket]:
-    """Return the tickets of one lab, or of all, unresolved ones first, then the newest. Raises StorageError."""
+    """Return the tickets of one lab or all labs, unresolved first and then newest first. Raises StorageError."""
     rows = await db.fetch_rows(
         "SELECT * FROM tickets WHERE (? = '' OR lab = ?) AND (? = 0 OR state != 'resolved')"
         " ORDER BY state = 'resolved', last_wall DESC, number DESC LIMIT ?",
@@ -237,7 +238,7 @@ async def list_tickets(db: Database, lab: str = "", *, unresolved: bool = False,
 
 
 async def list_ongoing_tickets(db: Database, lab: str, before_wall: float) -> list[Ticket]:
-    """Return the tickets whose incident has no known end, last updated before a time. Raises StorageError."""
+    """Return the tickets with an ongoing incident that were last updated before `before_wall`. Raises StorageError."""
     rows = await db.fetch_rows(
         "SELECT * FROM tickets WHERE lab = ? AND over_wall IS NULL AND last_wall < ?", (lab, before_wall)
     )
@@ -245,7 +246,7 @@ async def list_ongoing_tickets(db: Database, lab: str, before_wall: float) -> li
 
 
 async def find_ticket(db: Database, ticket: str) -> Ticket | None:
-    """Return a ticket by its id, in upper or lower case, or None. Raises StorageError."""
+    """Return a ticket by its case-insensitive ID, or None. Raises StorageError."""
     rows = await db.fetch_rows("SELECT * FROM tickets WHERE id = ?", (ticket.strip().upper(),))
     return _parse_ticket(rows[0]) if rows else None
 

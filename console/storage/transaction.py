@@ -1,4 +1,4 @@
-"""One durable transaction on a connection that commits each statement by itself otherwise."""
+"""A context manager for transactions on an autocommit SQLite connection."""
 
 from __future__ import annotations
 
@@ -9,12 +9,12 @@ from contextlib import contextmanager, suppress
 
 @contextmanager
 def hold_transaction(connection: sqlite3.Connection) -> Iterator[None]:
-    """Commit what the block writes when it ends, and nothing of it if it raises. Raises sqlite3.Error."""
+    """Run the block in a write transaction, and roll it back if the block raises. Raises sqlite3.Error."""
     connection.execute("BEGIN IMMEDIATE")
     try:
         yield
         connection.execute("COMMIT")
     except BaseException:
-        with suppress(sqlite3.Error):  # SQLite rolls back by itself when the disk is full
+        with suppress(sqlite3.Error):  # SQLite rolls back automatically when the disk is full
             connection.execute("ROLLBACK")
         raise

@@ -1,4 +1,4 @@
-"""Results of trials of the failure modes: one row per mode and trial, which shows a trend."""
+"""Stores the results of failure mode trials, one row per failure mode and trial, so that trends can be shown."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ class TrialResult(Struct, frozen=True):
 
 
 async def add_trial(db: Database, seed: int, mode: str, results: Iterable[tuple[str, str, str]]) -> int:
-    """Add a trial with scenario, result and evidence of each mode. Returns the trial's number. Raises StorageError."""
+    """Store a trial's (scenario, result, evidence) tuples, and return the trial number. Raises StorageError."""
     now = time.time()
 
     def add_rows(connection: Connection) -> int:
@@ -44,7 +44,7 @@ async def add_trial(db: Database, seed: int, mode: str, results: Iterable[tuple[
 
 
 async def list_results(db: Database, limit: int) -> dict[str, list[TrialResult]]:
-    """Return the newest results of each failure mode, oldest first. Raises StorageError."""
+    """Return the latest `limit` results of each failure mode, oldest first. Raises StorageError."""
     rows = await db.fetch_rows(
         "SELECT trial, scenario, at_wall, seed, mode, result, said FROM (SELECT *, ROW_NUMBER() OVER"
         " (PARTITION BY scenario ORDER BY trial DESC) AS back FROM trials) WHERE back <= ? ORDER BY trial",

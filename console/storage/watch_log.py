@@ -1,4 +1,4 @@
-"""The log of watching sessions: when they watched, how clients were served, answer times, and the stores' space."""
+"""Stores monitoring history: session periods, per-minute client metrics, response times and store disk usage."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ HOUR_S = 3600
 
 
 class WatchedTime(Struct, frozen=True):
-    """One session's time over one lab, in Unix seconds, and the components that it saw."""
+    """The period in which a session monitored a lab, in Unix seconds, and the components that it saw."""
 
     session: str
     lab: str
@@ -28,7 +28,7 @@ class WatchedTime(Struct, frozen=True):
 
 
 async def record_watched_time(db: Database, w: WatchedTime) -> None:
-    """Write a session's period, or its new length. Raises StorageError."""
+    """Insert or update a session's monitoring period. Raises StorageError."""
     await db.execute(
         "INSERT OR REPLACE INTO watched VALUES (?, ?, ?, ?, ?, ?)",
         (w.session, w.lab, w.mode, json.dumps(w.components), w.began_wall, w.until_wall),
@@ -36,7 +36,7 @@ async def record_watched_time(db: Database, w: WatchedTime) -> None:
 
 
 async def list_watched_times(db: Database, since: float, until: float, modes: Sequence[str]) -> list[WatchedTime]:
-    """Return the watched periods that overlap a time span. Raises StorageError."""
+    """Return the monitoring periods that overlap a time range. Raises StorageError."""
     rows = await db.fetch_rows("SELECT * FROM watched WHERE until_wall > ? AND began_wall < ?", (since, until))
     watched_times = [
         WatchedTime(
@@ -48,22 +48,22 @@ async def list_watched_times(db: Database, since: float, until: float, modes: Se
 
 
 class ClientMinute(Struct, frozen=True):
-    """One minute of one lab."""
+    """The client metrics of one lab for one minute."""
 
     lab: str
-    minute: int  # minutes since 1970
-    answer_ms: float  # the mean time until an answer
-    operations: int  # numbers of requests
-    failed: int  # numbers of requests
+    minute: int  # minutes since the Unix epoch
+    answer_ms: float  # the mean latency
+    operations: int  # the request count
+    failed: int  # the failed request count
 
     @property
     def at_wall(self) -> float:
-        """When the minute began, in Unix seconds."""
+        """The start of the minute, in Unix seconds."""
         return float(self.minute * MINUTE_S)
 
 
 async def record_minute(db: Database, mode: str, m: ClientMinute) -> None:
-    """Write a minute. Of several consoles that watch the same lab the last one counts. Raises StorageError."""
+    """Store one minute's metrics. If several consoles watch the lab, the last write wins. Raises StorageError."""
     await db.execute(
         "INSERT OR REPLACE INTO client_minutes VALUES (?, ?, ?, ?, ?, ?)",
         (m.lab, m.minute, mode, m.answer_ms, m.operations, m.failed),
@@ -71,7 +71,7 @@ async def record_minute(db: Database, mode: str, m: ClientMinute) -> None:
 
 
 async def list_minutes(db: Database, since: float, until: float, mode: str) -> list[ClientMinute]:
-    """Return the minutes of a time span, oldest first. Raises StorageError."""
+    """Return the per-minute metrics in a time range, oldest first. Raises StorageError."""
     rows = await db.fetch_rows(
         "SELECT lab, minute, answer_ms, operations, failed FROM client_minutes"
         " WHERE minute >= ? AND minute < ? AND mode = ? ORDER BY minute, lab",
@@ -81,28 +81,28 @@ async def list_minutes(db: Database, since: float, until: float, mode: str) -> l
 
 
 class ResponseTime(NamedTuple):
-    """The time that a service took to answer one check."""
+    """A service's response time for one check."""
 
     at_wall: float  # Unix seconds
-    lab: str  # empty if the answer does not depend on a cluster's health
+    lab: str  # empty if the service does not depend on a cluster
     service: str
     answer_ms: float
 
     @property
     def minute(self) -> int:
-        """The minute of the answer, since 1970."""
+        """The time of the response, in minutes since the Unix epoch."""
         return int(self.at_wall // MINUTE_S)
 
 
 async def record_answer_time(db: Database, mode: str, answer: ResponseTime) -> None:
-    """Write the time of an answer. Raises StorageError."""
+    """Store a response time. Raises StorageError."""
     await db.execute(
         "INSERT INTO answer_times (at_wall, lab, service, answer_ms, mode) VALUES (?, ?, ?, ?, ?)", (*answer, mode)
     )
 
 
 async def list_answer_times(db: Database, since: float, until: float, mode: str) -> list[ResponseTime]:
-    """Return the answers of a time span. Raises StorageError."""
+    """Return the response times in a time range. Raises StorageError."""
     rows = await db.fetch_rows(
         "SELECT at_wall, lab, service, answer_ms FROM answer_times WHERE at_wall >= ? AND at_wall < ? AND mode = ?",
         (since, until, mode),
@@ -111,28 +111,28 @@ async def list_answer_times(db: Database, since: float, until: float, mode: str)
 
 
 class StoreSpace(Struct, frozen=True):
-    """The disk space of one store in one hour. Sizes in bytes."""
+    """A store's disk space during one hour, in bytes."""
 
     store: str
-    hour: int  # hours since 1970
+    hour: int  # hours since the Unix epoch
     capacity: float
     available: float
 
     @property
     def used(self) -> float:
-        """Return the used bytes, including the reserve and other users of the disk."""
+        """The used bytes, including reserved space and other data on the disk."""
         return self.capacity - self.available
 
 
 async def record_sizes(db: Database, lab: str, now: float, sizes: Mapping[str, tuple[float, float]]) -> None:
-    """Write (capacity, available) of each store; within an hour the last call counts. Raises StorageError."""
+    """Store each store's (capacity, available) sizes. The last write in an hour wins. Raises StorageError."""
     rows = [(lab, store, int(now // HOUR_S), *size) for store, size in sizes.items()]
     sql = "INSERT OR REPLACE INTO store_space VALUES (?, ?, ?, ?, ?)"
     await db.transact(lambda connection: connection.executemany(sql, rows))
 
 
 async def list_space_since(db: Database, lab: str, hour: int) -> list[StoreSpace]:
-    """Return all rows of a lab since an hour, oldest first. Raises StorageError."""
+    """Return a lab's disk space samples from `hour` onward, oldest first. Raises StorageError."""
     rows = await db.fetch_rows(
         "SELECT store, hour, capacity, available FROM store_space WHERE lab = ? AND hour >= ? ORDER BY hour",
         (lab, hour),

@@ -1,6 +1,6 @@
-"""News from a watch for every console on this machine: repository events, and critical alerts that reached nobody.
+"""Passes repository events and undelivered critical alerts from `watch` to the consoles on this machine.
 
-The alerts stand in a file beside the queued ones, because the database may be what is broken.
+Undelivered alerts are stored in a file in the outbox directory, because the database itself may be the problem.
 """
 
 from __future__ import annotations
@@ -21,13 +21,13 @@ from console.util.safe_output import clean_line
 
 from .database import Database
 
-MAX_EVENTS = 10_000  # the newest events that are kept
+MAX_EVENTS = 10_000  # only this many recent events are kept
 LOG = logging.getLogger(__name__)
-MAX_AGE_S = 6 * 3600.0  # the watch that wrote an older one has ended without a word
+MAX_AGE_S = 6 * 3600.0  # older alerts are assumed to be left over from a `watch` process that died
 
 
 async def add_event(db: Database, name: str, event: RepositoryEvent) -> bool:
-    """Add an event under a unique name. Returns False if there is one of that name. Raises StorageError."""
+    """Store an event under a unique name. Returns False if the name already exists. Raises StorageError."""
 
     def add_row(connection: Connection) -> bool:
         values = (name, event.at_wall, event.repository, event.kind, event.text, event.who, event.url)
@@ -41,13 +41,13 @@ async def add_event(db: Database, name: str, event: RepositoryEvent) -> bool:
 
 
 async def find_newest_number(db: Database) -> int:
-    """Return the number of the newest event, 0 if there is none. Raises StorageError."""
+    """Return the number of the latest event, or 0 if there are none. Raises StorageError."""
     rows = await db.fetch_rows("SELECT COALESCE(max(number), 0) FROM repository_events")
     return int(rows[0][0])
 
 
 async def list_events_after(db: Database, number: int, limit: int = 50) -> list[tuple[int, RepositoryEvent]]:
-    """Return the events after a number, oldest first, with their numbers. Raises StorageError."""
+    """Return the events after `number`, oldest first, paired with their numbers. Raises StorageError."""
     rows = await db.fetch_rows(
         "SELECT * FROM repository_events WHERE number > ? ORDER BY number LIMIT ?", (number, limit)
     )
@@ -55,13 +55,13 @@ async def list_events_after(db: Database, number: int, limit: int = 50) -> list[
 
 
 async def find_event(db: Database, number: int) -> RepositoryEvent | None:
-    """Return the event of a number, or None. Raises StorageError."""
+    """Return an event by number, or None. Raises StorageError."""
     rows = await db.fetch_rows("SELECT * FROM repository_events WHERE number = ?", (number,))
     return RepositoryEvent(*tuple(rows[0])[2:]) if rows else None
 
 
 async def list_events_before(db: Database, wall: float, seconds: float, limit: int = 8) -> list[RepositoryEvent]:
-    """Return the events in the `seconds` before a moment, newest first. Raises StorageError."""
+    """Return the events in the `seconds` before `wall`, newest first. Raises StorageError."""
     rows = await db.fetch_rows(
         "SELECT * FROM repository_events WHERE at_wall <= ? AND at_wall > ? ORDER BY at_wall DESC LIMIT ?",
         (wall, wall - seconds, limit),
@@ -70,7 +70,7 @@ async def list_events_before(db: Database, wall: float, seconds: float, limit: i
 
 
 class UnsentAlert(msgspec.Struct, frozen=True):
-    """One alert with the reason why nobody got it."""
+    """An alert that could not be delivered, and the reason."""
 
     title: str
     reason: str
@@ -81,7 +81,7 @@ class UnsentAlert(msgspec.Struct, frozen=True):
 
 
 def read_unsent_alerts(home: Path, lab: str) -> tuple[UnsentAlert, ...]:
-    """Return the alerts of a lab that reached nobody, the oldest first. It blocks."""
+    """Return a lab's undelivered alerts, oldest first. This call blocks."""
     try:
         content = text_file.read_file(_get_path(home, lab), caps.SETTINGS_FILE)
         stored = msgspec.json.decode(content, type=list[UnsentAlert])
@@ -92,7 +92,7 @@ def read_unsent_alerts(home: Path, lab: str) -> tuple[UnsentAlert, ...]:
 
 
 def write_unsent_alerts(home: Path, lab: str, alerts: Sequence[UnsentAlert]) -> None:
-    """Replace the alerts of a lab that reached nobody. It blocks."""
+    """Replace a lab's list of undelivered alerts. This call blocks."""
     path = _get_path(home, lab)
     temporary = path.with_name(f"{path.name}.new")
     try:
