@@ -1,8 +1,8 @@
 """Connects observation, detection, diagnosis and fault injection into one running session.
 
-Input is the `Options` of a command, followed by operator requests. Output is an immutable `View` for the UI and events
-for the timeline, tickets and logs. The terminal UI and the headless commands use the same session.
+Input is a command's `Options`, followed by user requests. Output is an immutable `View` for the UI, and events for the
+timeline, tickets and logs. The terminal UI and the headless commands use the same session.
 
-Start with `live.py`. `factory.py` opens a session, `wiring.py` connects its parts, and `replay/` plays a flight record
+Start with `live.py`. `factory.py` opens a session, `wiring.py` connects its parts, and `replay/` plays a recording
 through the same interface.
 """

@@ -1,4 +1,4 @@
-"""The application of a session: it starts the program, keeps it probed, and says when it is not ready."""
+"""Starts the user's app, runs its probes, and reports why it is not ready."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ if TYPE_CHECKING:
 
     from .application_verifier import DataVerifier
 
-UNREADY_LOGS_FOLDER = "app-logs"  # in the data directory, for the latest logs that belong to no run
+UNREADY_LOGS_FOLDER = "app-logs"  # in the data directory; holds the latest logs that belong to no run
 PD_TIMEOUT_S = 20.0
 CONNECT_TIMEOUT_S = 3.0
 MAX_TRIED_STORES = 3
@@ -56,7 +56,7 @@ _PLAIN_ADDRESS = re.compile(r"[\w.:\[\]-]+", re.ASCII)
 
 
 class NotReadyError(Exception):
-    """The app cannot be tested. The message is one line, and `output` has the last lines of the program at fault."""
+    """The app cannot be tested. `output` holds the last output lines of the program that failed."""
 
     def __init__(self, reason: str, output: tuple[str, ...] = ()) -> None:
         super().__init__(f"the app is not ready: {reason}")
@@ -65,7 +65,7 @@ class NotReadyError(Exception):
 
 
 def find_unready_refusal(resources: SessionResources) -> Refusal | None:
-    """Return the refusal of every fault while the session's application has never been ready."""
+    """Return a refusal for any fault if the app's probe or verify command has never passed."""
     state = resources.pipeline.cluster.application
     if resources.application is None:
         return None
@@ -77,7 +77,7 @@ def find_unready_refusal(resources: SessionResources) -> Refusal | None:
 
 
 class ApplicationController:
-    """Starts and probes the application that the session's resources name. Its figures are in `Cluster.application`."""
+    """Manages the lifecycle of the session's app. Probe results are in `Cluster.application`."""
 
     def __init__(
         self,
@@ -97,21 +97,21 @@ class ApplicationController:
         self._prober: Prober | None = None
         self._first_start: asyncio.Task[NotReadyError | None] | None = None
         self.sql_probe: SqlProbe | None = None  # None unless it is a SQL app
-        self.sql_problem = ""  # why that probe is not running
+        self.sql_problem = ""  # why the SQL probe is not running
 
     @property
     def settings(self) -> ApplicationSettings | None:
-        """The application of this session; None if it has none."""
+        """The app settings, or None if the session has no app."""
         return self._resources.application
 
     @property
     def can_restart(self) -> bool:
-        """Whether the console has started its process."""
+        """Whether the console started the app's process and can therefore restart it."""
         return self._application is not None and self._application.can_restart
 
     @cached_property
     def verifier(self) -> DataVerifier | None:
-        """Runs the verify command; None if there is none."""
+        """The verify command runner, or None if there is no verify command."""
         if self.settings is None or not self.settings.verify:
             return None
         from .application_verifier import DataVerifier
@@ -141,7 +141,7 @@ class ApplicationController:
         return self._resources.pipeline.cluster.application
 
     def begin(self) -> None:
-        """Start the application in the background, if there is one."""
+        """Start the app in the background, if the session has one."""
         if self.settings is not None and self._first_start is None:
             self._first_start = asyncio.create_task(self._start_and_report(), name="start of the application")
 
@@ -174,11 +174,11 @@ class ApplicationController:
         return [] if self.settings is None else await self._logs.save(folder)
 
     def list_last_lines(self) -> tuple[str, ...]:
-        """Return the end of its output."""
+        """Return the last lines of the app's output."""
         return () if self._application is None else self._application.list_last_lines()
 
     async def start_anew(self) -> None:
-        """End its process, start another, and wait until a probe of that has passed. Raises NotReadyError."""
+        """Start or restart the app, and wait until a probe passes. Raises NotReadyError."""
         from console.application.probes import Prober
         from console.application.program import ProgramError
 
@@ -212,7 +212,7 @@ class ApplicationController:
         return "" if self.sql_probe is None else self.sql_probe.endpoint
 
     async def _start_sql_probe(self, settings: ApplicationSettings) -> None:
-        """Start it once. Raises NotReadyError if the app needs an endpoint that cannot be verified."""
+        """Start the SQL probe if needed. Raises NotReadyError if a required SQL endpoint cannot be verified."""
         from console.application.interface import asks_for_sql
 
         if self.sql_probe is not None or settings.is_simulated:
@@ -234,7 +234,7 @@ class ApplicationController:
         self._tasks.start(_SQL_TASK, probe.run(resources.clock, self._feed))
 
     async def explain_failure(self, what: str) -> NotReadyError:
-        """Return the error of an application that has ended, or of which `what` holds."""
+        """Build a NotReadyError with a likely cause. `what` describes the failure if the app has not exited."""
         state = self._state
         error = elide_middle(self.last_probe_error, MAX_QUOTED_ERROR_LENGTH)
         reason = f"{what} ({error})" if state is not None and state.error else what
@@ -265,7 +265,7 @@ class ApplicationController:
             return []
 
     async def close(self) -> None:
-        """End the probes and the program."""
+        """Stop the probes, the verifier and the app."""
         if self._first_start is not None:
             self._first_start.cancel()
             await asyncio.wait({self._first_start})
@@ -310,13 +310,13 @@ class ApplicationController:
             )
 
     async def wait_for_pd_endpoints(self) -> list[str]:
-        """Raises NotReadyError."""
+        """Wait for PD to respond and return its endpoints. Raises NotReadyError on timeout."""
         if not await self._changes.wait_until(lambda: bool(self._resources.pipeline.cluster.stores), PD_TIMEOUT_S):
             raise NotReadyError("not started because PD is not responding")
         return self._list_pd_endpoints()
 
     def _list_pd_endpoints(self) -> list[str]:
-        """Return `host:port` of each PD member, as the console itself reaches it."""
+        """Return the `host:port` at which the console reaches each PD member."""
         addresses = (join_address(*split_address(url)) for _, url in sorted(self._sources.directory.pd_urls.items()))
         return list(filter(_PLAIN_ADDRESS.fullmatch, addresses))
 

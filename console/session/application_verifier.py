@@ -23,7 +23,7 @@ from .resources import SessionResources
 
 GRACE_S = 20.0  # the lock TTL of client-go; until it expires, an abandoned transaction can block readers
 RETRY_PERIOD_S = 3.0
-QUIET_S = 10.0  # without an active fault, before an automatic verification
+QUIET_S = 10.0  # fault-free time required before an automatic verification
 POLL_S = 0.25
 _AUTOMATIC_TASK = "automatic verification"
 _REJECTIONS = (ProbeErrorKind.RATE_LIMITED, ProbeErrorKind.UNAUTHORIZED)
@@ -64,15 +64,15 @@ class DataVerifier:
         self._tasks = Tasks()
         self._runners = 0
         self._timeout_s = resources.application.verify_timeout
-        self._passing_s = 0.0  # the duration of the last run that passed
+        self._passing_s = 0.0  # duration of the last passing run
         self._covered_injections = frozenset[str]()
         self.is_failing = False  # the last conclusive result was a failure
-        self._has_known_damage = False  # unlike a timeout, that failure showed damaged data
+        self._has_known_damage = False  # that failure showed damaged data rather than a timeout
         self.has_passed = False  # at least once
 
     @property
     def is_due(self) -> bool:
-        """Whether it has never passed, or a fault was injected since its last conclusive result."""
+        """Whether verification has never passed, or a fault was injected since the last conclusive result."""
         return not self.has_passed or not self._list_injections() <= self._covered_injections
 
     async def verify(self) -> Verification:
@@ -80,7 +80,7 @@ class DataVerifier:
         clock = self._resources.clock
         injections = self._list_injections()
         async with self._pause_probes():
-            # Damage that is already known gets no grace period, or every later fault would pay for it.
+            # Known damage gets no grace period, which would otherwise slow down every later fault.
             deadline = clock.now() + (0.0 if self._has_known_damage else GRACE_S)
             attempts: list[VerifyAttempt] = []
             while True:
@@ -123,7 +123,7 @@ class DataVerifier:
         return replace(result, status=DataStatus.FAILED)
 
     def _find_excuse(self, result: Verification, began: float) -> str:
-        """Return what explains a failure better than damaged data does, or an empty string."""
+        """Return a more likely explanation for a failure than damaged data, or an empty string."""
         cluster = self._resources.pipeline.cluster
         rounds = (each for each in cluster.reads.rounds if each.t >= began - each.seconds)
         if any(each.is_stall or each.is_timestamp_stall for each in rounds):
@@ -134,7 +134,7 @@ class DataVerifier:
             return "the app was rejecting requests"
         if result.has_timed_out and self.is_failing:
             return "it also failed before this fault"
-        if result.has_timed_out and self._passing_s > self._timeout_s / 2:  # It has more to check after each fault.
+        if result.has_timed_out and self._passing_s > self._timeout_s / 2:  # The data grows after each fault.
             return f"the previous run already took {self._passing_s:.0f}s, so raise --verify-timeout"
         return ""
 
@@ -164,7 +164,7 @@ class DataVerifier:
             quiet_since = clock.now()
 
     async def close(self) -> None:
-        """End any running verification."""
+        """Stop any running verification."""
         await asyncio.gather(self._tasks.close(), self._command.stop())
 
     def _is_app_serving(self) -> bool:

@@ -1,4 +1,4 @@
-"""Counts the changes of a session, and lets others wait for one."""
+"""Counts session changes and lets tasks wait for them."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from collections.abc import Callable
 
 
 class ChangeCounter:
-    """`version` rises with every change, `news` only with events."""
+    """Change counters for a session. `version` increases on every change, and `news` only on events."""
 
     def __init__(self) -> None:
         self.version = self.news = 0
@@ -16,7 +16,7 @@ class ChangeCounter:
         self._has_news = asyncio.Event()
 
     def note_change(self, *, news: bool = True) -> None:
-        """Count a change and wake everyone who waits for one."""
+        """Record a change and wake the waiting tasks."""
         self.version += 1
         self._changed.set()
         if news:
@@ -24,14 +24,14 @@ class ChangeCounter:
             self._has_news.set()
 
     async def wait_for_news(self, seconds: float) -> None:
-        """Wait for the next event, at most `seconds` of real time."""
+        """Wait for the next event, or for `seconds` of wall-clock time."""
         self._has_news.clear()
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(seconds):
                 await self._has_news.wait()
 
     def wake_waiting(self) -> None:
-        """Let `wait_until` check its condition again, although nothing has changed here."""
+        """Make `wait_until` recheck its condition without recording a change."""
         self._changed.set()
 
     async def wait_until(self, condition: Callable[[], bool], seconds: float) -> bool:

@@ -1,4 +1,4 @@
-"""The consistency check of a session: it starts the recorder's process, and passes on what that reports."""
+"""Runs a session's consistency check in a recorder process, and forwards its reports as observations."""
 
 from __future__ import annotations
 
@@ -37,18 +37,18 @@ ALREADY_RUNNING = "a consistency check is already running"
 
 
 class CheckController(ClientController[CheckState]):
-    """Starts and ends the consistency check of a session; implements `ConsistencyApi`.
+    """Starts and stops a session's consistency check. Implements `ConsistencyApi`.
 
-    The state of the check is `Cluster.consistency`.
+    The check's state is in `Cluster.consistency`.
     """
 
     @property
     def state(self) -> CheckState | None:
-        """The check that runs, or the last one."""
+        """The running or most recent check."""
         return self._resources.pipeline.cluster.consistency
 
     async def preview(self, request: CheckRequest) -> CheckPreview:
-        """Return what a check would do, and why it cannot start."""
+        """Describe what a check would do, or why it cannot start."""
         actor = self._resources.actor
         is_raw = request.is_raw or self._resources.settings.safety.raw
         if actor is None or self._resources.read_only:
@@ -65,7 +65,7 @@ class CheckController(ClientController[CheckState]):
             return CheckPreview(refusal=str(error))
 
     async def start(self, request: CheckRequest) -> CheckState:
-        """Start a check and wait until it records. Raises RefusedError."""
+        """Start a check and wait until it is recording. Raises RefusedError."""
         try:
             async with self._starting:
                 await self._start_process(request)
@@ -142,11 +142,11 @@ class CheckController(ClientController[CheckState]):
             self._emit(Noted(now, "check", f"check finished: {text}", "good" if is_good else "bad"))
 
     def set_stale_reads(self, on: bool) -> bool:
-        """Let reads go to followers, or to leaders again. Returns False if no check is recording."""
+        """Direct reads to followers or back to leaders. Returns False if no check is recording."""
         return self._process is not None and self._process.send_line(b"stale" if on else b"fresh")
 
     async def stop(self) -> CheckState | None:
-        """End the check, wait until it has read and removed its keys, and return its last state."""
+        """Stop the check, wait for its final reads and cleanup, and return its final state."""
         if self._process is not None and self._following is not None:
             self._process.send_line(CONCLUDE_LINE)
             self._process.stop()
@@ -155,7 +155,7 @@ class CheckController(ClientController[CheckState]):
 
 
 def _build_broken_state(state: CheckState) -> CheckState:
-    """Without the last read of all keys, a check that saw no violation has not tested that nothing was lost."""
+    """Return the state after a recorder crash. Without the final reads, a valid verdict becomes NOT_TESTED."""
     analysis = state.analysis
     if analysis.verdict is Verdict.VALID:
         analysis = replace(analysis, verdict=Verdict.NOT_TESTED, reason="the final key read did not run")

@@ -1,4 +1,4 @@
-"""The base of the controllers that run a client of the cluster in a process of its own."""
+"""The base class for controllers that run a cluster client in a separate process."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ from console.storage import StorageError
 
 from .resources import SessionResources
 
-CLOSE_TIMEOUT_S = 10.0  # the console waits so long for the recorder, which goes on removing its keys without it
+CLOSE_TIMEOUT_S = 10.0  # after this, the recorder continues its cleanup without the console
 State = TypeVar("State")
 
 
 class ClientController(Generic[State]):
-    """Holds the process of a check or a load, and the task that follows its reports."""
+    """Owns a check or workload process, and the task that reads its reports."""
 
     def __init__(self, resources: SessionResources, feed: Emit, emit: Callable[[SessionEvent], None]) -> None:
         self._resources = resources
@@ -34,11 +34,11 @@ class ClientController(Generic[State]):
 
     @property
     def is_running(self) -> bool:
-        """Whether this session's process runs."""
+        """Whether this session's client process is running."""
         return self._following is not None and not self._following.done()
 
     async def remove_abandoned_keys(self) -> None:
-        """Remove the keys of checks and loads whose process has died, and say so."""
+        """Delete the keys left by crashed checks and workloads, and report the result in the timeline."""
         resources = self._resources
         actor = resources.actor
         if actor is None or resources.read_only:
@@ -51,7 +51,7 @@ class ClientController(Generic[State]):
             self._emit(Noted(resources.clock.now(), "revert", message, "bad" if failed else "warn"))
 
     async def close(self) -> None:
-        """End the process with the session, with some time to remove its keys. A simulated cluster takes them along."""
+        """Stop the process and give it time to delete its keys. With an embedded simulator, kill it immediately."""
         if self._process is None or self._following is None or not self.is_running:
             return
         process = self._process

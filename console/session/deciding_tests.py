@@ -1,4 +1,4 @@
-"""Contradictory explanations: the read-only test that decides between two, when it runs by itself, and its results."""
+"""Runs deciding tests, the read-only checks that choose between two competing hypotheses."""
 
 from __future__ import annotations
 
@@ -27,10 +27,10 @@ _SHOWN_MEANS = {
     "wait_s": ("wait_n", "thread wait"),
     "grpc_s": ("grpc_n", "request"),
 }
-MIN_AMBIGUITY_S = 3.0  # evidence of the first seconds settles most contradictions
+MIN_AMBIGUITY_S = 3.0  # early evidence resolves most ambiguities
 MAX_RESULTS = 50
 MAX_RESULT_LENGTH = 600
-ENGINE_PROBES = ("state", "log")  # probes that read the engine, which data-plane mode must not do
+ENGINE_PROBES = ("state", "log")  # these query the engine, which data-plane mode forbids
 
 
 class DecidingResult(Struct, frozen=True):
@@ -43,7 +43,7 @@ class DecidingResult(Struct, frozen=True):
 async def run_deciding_test(
     ambiguity: Ambiguity, cluster: Cluster, directory: ComponentAddresses, details: DetailsReader
 ) -> DecidingResult:
-    """Run the probe of a contradiction and return one line of result. It never uses the injector, and only reads."""
+    """Run the read-only probe for an ambiguity and return its result."""
     name = ambiguity.component.split(",")[0]
     if ambiguity.probe == "state":
         result = await _read_state(name, details)
@@ -77,7 +77,7 @@ async def _read_log(name: str, details: DetailsReader) -> str:
 
 
 async def _probe_port(name: str, directory: ComponentAddresses) -> str:
-    """Open fresh connections, one after the other; return how each ended and how long it took."""
+    """Probe a port with several new connections, and describe each outcome and response time."""
     role = directory.find_role(name)
     url = directory.list_urls(role).get(name)
     if url is None:
@@ -122,16 +122,18 @@ def _is_answering(seen: Probe) -> bool:
 
 
 class DecidingTestRunner(Struct):
-    """The tests that decide between two explanations of an incident, and their results."""
+    """Tracks which deciding tests are due and stores their results."""
 
-    results: dict[str, str] = field(default_factory=dict)  # one line of result of the deciding test, by incident
+    results: dict[str, str] = field(default_factory=dict)  # one-line result by incident ID
     _since: dict[str, tuple[frozenset[str], float]] = field(default_factory=dict)
 
     def find_due(
         self, diagnosed: Iterable[DiagnosedIncident], now: float, *, blind: bool
     ) -> tuple[str, Ambiguity] | None:
-        """Return the next contradiction to test, with its incident: one that has lasted `MIN_AMBIGUITY_S`, belongs to
-        an open incident and was never tested. At most one at a time."""
+        """Return the next (incident ID, ambiguity) to test, or None.
+
+        An ambiguity is due once it has lasted `MIN_AMBIGUITY_S` in an open incident that has not been tested.
+        """
         for j in diagnosed:
             ambiguity = j.diagnosis.ambiguity
             if (
@@ -159,7 +161,7 @@ class DecidingTestRunner(Struct):
 
 
 class DecidingTests:
-    """Runs the tests that decide between contradictory explanations. They only read; `View.looks` has their results."""
+    """Runs deciding tests automatically or on request. Results appear in `View.looks`."""
 
     def __init__(
         self,
@@ -178,18 +180,18 @@ class DecidingTests:
 
     @property
     def results(self) -> dict[str, str]:
-        """One line of result by incident."""
+        """The one-line results, by incident ID."""
         return self._ambiguities.results
 
     def start_due_test(self, now: float) -> None:
-        """Start the test of a contradiction that has lasted long enough, if there is one."""
+        """Start a test for the next ambiguity that has lasted long enough, if any."""
         recent = self._pipeline.diagnosed[-MAX_RECENT_INCIDENTS:]
         due = self._ambiguities.find_due(recent, now, blind=self._pipeline.detection.blind)
         if due is not None:
             self._start_task(f"deciding test {due[0]}", self.run_test(*due))
 
     async def run_test(self, incident: str, ambiguity: Ambiguity) -> str:
-        """Run the test of one contradiction, store its result for the incident and return it with the question."""
+        """Run one test, store its result for the incident, and return the summary."""
         result = await run_deciding_test(ambiguity, self._pipeline.cluster, self._directory, self._details)
         self._ambiguities.record_result(incident, result.finding or result.summary)
         self._changed()

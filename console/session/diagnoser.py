@@ -1,4 +1,4 @@
-"""Runs one diagnosis at a time, keeps the answers, and serves the model's read-only looks at the cluster."""
+"""Runs one diagnosis at a time, stores the answers, and executes the model's read-only tool calls."""
 
 from __future__ import annotations
 
@@ -29,18 +29,18 @@ MAX_ANSWER_LENGTH = 2000
 RULES_AUTHOR = "rules"
 MAX_EARLIER = 10
 CLOSE_S = 2.0  # a connection that takes longer to close is abandoned
-PROMPTS_FOLDER = "prompts"  # in the data folder, with a folder for each flight record
-UNRECORDED_FOLDER = "unrecorded"  # within it, for all sessions without a record, such as a command in a shell
+PROMPTS_FOLDER = "prompts"  # in the data directory, with one subdirectory per recording
+UNRECORDED_FOLDER = "unrecorded"  # subdirectory for sessions without a recording, such as shell commands
 LOG = logging.getLogger(__name__)
 
 
 class ModelTools:
-    """The read-only tools that a model may call during a diagnosis.
+    """The read-only tools that a model can call during a diagnosis.
 
     Args:
-        pd: Asks PD.
+        pd: The client for PD queries.
         directory: The known components.
-        details: Reads logs.
+        details: Fetches a component's details, including its log.
     """
 
     def __init__(
@@ -51,7 +51,7 @@ class ModelTools:
         self._details = details
 
     async def run_tool(self, name: str, arguments: Mapping[str, Any]) -> str:
-        """Return the answer to one look; bad input and a failed request are answers too."""
+        """Execute a tool call. Invalid input and failed requests are returned as text rather than raised."""
         if name == "pd_query":
             path = str(arguments.get("path")).lower()
             if path not in PD_PATHS:
@@ -86,12 +86,12 @@ def _format_body(answer: PdResponse) -> str:
 
 
 class Diagnoser:
-    """Runs one diagnosis at a time, and holds its present state.
+    """Runs one diagnosis at a time and holds its current state.
 
     Args:
-        clock: The session's.
+        clock: Returns the session time.
         changed: Called whenever the run changes.
-        ended: Called with each run that ended.
+        ended: Called with each finished run.
     """
 
     def __init__(
@@ -114,28 +114,28 @@ class Diagnoser:
 
     @property
     def earlier(self) -> tuple[DiagnosisRun, ...]:
-        """The runs before it, newest first."""
+        """The previous runs, newest first."""
         return tuple(reversed(self._earlier))
 
     @property
     def streaming(self) -> bool:
-        """Whether an answer is being written."""
+        """Whether an answer is streaming."""
         return self._run is not None and self._run.status is DiagnosisStatus.STREAMING
 
     def answer_by_rules(self, diagnosed: DiagnosedIncident, note: str = "") -> None:
-        """Give the answer of the rules, which is there at once."""
+        """Publish the rule-based diagnosis as a completed run."""
         run = self._start_run(diagnosed.incident.id, RULES_AUTHOR, note)
         diagnosis = diagnosed.diagnosis
         finished_run = replace(run, diagnosis=diagnosis, text=diagnosis.narrative, finished=run.started)
         self._set_run(replace(finished_run, status=DiagnosisStatus.DONE))
 
     def answer_by_model(self, incident: str, name: str, chunks: AsyncIterator[Chunk], note: str = "") -> None:
-        """Start an answer of a model."""
+        """Start streaming a model's answer."""
         self._start_run(incident, name, note)
         self._task = asyncio.create_task(self._read_chunks(chunks), name=f"diagnosis {incident}")
 
     def revise_answer(self, diagnosed: DiagnosedIncident) -> None:
-        """Update the rules' finished answer, as evidence keeps arriving. A model's answer stays as it was given."""
+        """Update a completed rule-based answer with new evidence. Model answers are never revised."""
         run = self._run
         if run is None or run.author != RULES_AUTHOR or run.status is not DiagnosisStatus.DONE:
             return
@@ -144,7 +144,7 @@ class Diagnoser:
         if run.incident != diagnosed.incident.id or before == after:
             return
         self._run = replace(run, diagnosis=after, text=after.narrative)
-        # New figures are no event: they are shown with the observation that brought them.
+        # Updated numbers alone are not an event. They are redrawn with the observation that changed them.
         if before is None or (before.fault, before.component) != (after.fault, after.component):
             self._changed()
 
@@ -153,14 +153,14 @@ class Diagnoser:
         return next((run for run in (self._run, *self.earlier) if run is not None and run.incident == incident), None)
 
     def set_score(self, incident: str, score: DiagnosisScore) -> None:
-        """Add to the newest answer about an incident how it compares with the injected fault."""
+        """Attach a score against the injected fault to an incident's newest answer."""
         newest = self.find_run(incident)
         self._earlier = [replace(run, score=score) if run is newest else run for run in self._earlier]
         if self._run is not None and self._run.incident == incident and self._run.score != score:
             self._set_run(replace(self._run, score=score))
 
     def cancel(self) -> bool:
-        """Cancel the answer that is being written; its text so far stays."""
+        """Cancel the streaming answer, keeping its partial text. Return False if there is none."""
         if not self.streaming or self._run is None:
             return False
         if self._task is not None:
@@ -172,7 +172,7 @@ class Diagnoser:
         return True
 
     async def close(self) -> None:
-        """Cancel the running diagnosis and wait for its end."""
+        """Cancel the running diagnosis and wait for it to stop."""
         if self._task is not None:
             self._task.cancel()
             await asyncio.wait([self._task], timeout=CLOSE_S)
@@ -199,7 +199,7 @@ class Diagnoser:
                 self._add_chunk(chunk)
         except DiagnosisError as failed:
             self._end_run(DiagnosisStatus.FAILED, clean_line(failed, 300))
-        except Exception as error:  # whatever a model answers, the pane reports the failure and the session goes on
+        except Exception as error:  # a malformed response must not crash the session
             LOG.exception("diagnosis")
             self._end_run(DiagnosisStatus.FAILED, clean_line(f"invalid response: {type(error).__name__}: {error}", 300))
         else:
@@ -231,7 +231,7 @@ class Diagnoser:
 
 
 def save_looks(folder: Path, incident: str, looks: Sequence[ToolCall]) -> Path:
-    """Write the looks that the model made by itself beside its prompt, in a private file."""
+    """Save the model's tool calls to a private file next to its prompt."""
     path = refuse_link(folder / f"prompt-{incident}-looks.json")
     rows = [{"tool": look.tool, "asked": look.asked, "said": look.message} for look in looks]
     path.write_bytes(msgspec.json.format(msgspec.json.encode(rows)))
@@ -240,7 +240,7 @@ def save_looks(folder: Path, incident: str, looks: Sequence[ToolCall]) -> Path:
 
 
 def save_prompt(folder: Path, incident: str, request: dict[str, object], bundle: Bundle) -> Path:
-    """Write the request to the model beside the flight record, in a private file."""
+    """Save a model request to a private file, and return its path."""
     path = make_private_folder(folder) / f"prompt-{incident}.json"
     refuse_link(path)
     path.write_bytes(msgspec.json.format(msgspec.json.encode({"request": request, "components": bundle.components})))
@@ -249,7 +249,7 @@ def save_prompt(folder: Path, incident: str, request: dict[str, object], bundle:
 
 
 def read_last_prompt(home: Path) -> object:
-    """Return the newest saved request to the model. Raises ValueError if there is none or it is damaged, OSError."""
+    """Return the newest saved model request. Raises OSError, or ValueError if it is missing or corrupt."""
     saved_prompts = [p for p in (home / PROMPTS_FOLDER).glob("*/prompt-*.json") if not p.stem.endswith("-looks")]
     if not saved_prompts:
         raise ValueError(f"no saved model request in {home / PROMPTS_FOLDER}; rule-based diagnosis sends none")

@@ -1,4 +1,4 @@
-"""Decides when a detected incident is diagnosed, and by whom: by the rules on their own, by the model on request."""
+"""Decides when to diagnose an incident, and whether to use the rules or the model."""
 
 from __future__ import annotations
 
@@ -22,10 +22,10 @@ from console.util.safe_output import clean_line
 
 from .diagnoser import RULES_AUTHOR, Diagnoser, save_looks, save_prompt
 
-SETTLE_S = 0.6  # evidence of the first moment is collected before an answer begins
+SETTLE_S = 0.6  # time to collect initial evidence before answering
 LOG_TAIL_LINES = 6
-MAX_RECENT_INCIDENTS = 12  # incidents that are considered
-MAX_LOG_TAILS = 3  # components whose log goes into the bundle
+MAX_RECENT_INCIDENTS = 12  # only this many recent incidents are considered
+MAX_LOG_TAILS = 3  # number of component logs included in the bundle
 LOG = logging.getLogger(__name__)
 
 
@@ -33,12 +33,12 @@ class DiagnosisPolicy:
     """Decides when an incident is diagnosed, and whether by the rules or by the model.
 
     Args:
-        details: Reads log tails.
-        prompts: The folder for the requests to the model.
-        look: Answers the model's own looks, if the settings allow them.
-        earlier: Describes earlier tickets like an incident.
-        audit: Called with every call of the model.
-        changes: Lists repository changes before an incident.
+        details: Fetches a component's details, including its log tail.
+        prompts: The directory in which model requests are saved.
+        look: Executes the model's tool calls, if the settings allow them.
+        earlier: Describes earlier tickets that resemble an incident.
+        audit: Called for every model request.
+        changes: Lists the repository changes before an incident.
     """
 
     def __init__(
@@ -73,8 +73,10 @@ class DiagnosisPolicy:
         self.max_answer_s = self._model.settings.whole_s
 
     def follow_incidents(self, now: float) -> list[DiagnosedIncident]:
-        """Answer the worst of the incidents, and another one once that has ended or is less severe; update the rules'
-        finished answer with the evidence. Returns the new incidents."""
+        """Diagnose the most severe incident, and keep its rule-based answer up to date. Return the new incidents.
+
+        The diagnosis moves to another incident when a more severe one appears or the current cause ends.
+        """
         recent = self._pipeline.diagnosed[-MAX_RECENT_INCIDENTS:]
         for diagnosed in recent:
             if diagnosed.incident.id in self._answered:
@@ -102,9 +104,9 @@ class DiagnosisPolicy:
         return new
 
     def _is_more_urgent(self, worst: DiagnosedIncident) -> bool:
-        """Return whether the cause of the shown incident has ended, while this one's lasts.
+        """Return whether an incident's cause is active while that of the displayed incident has ended.
 
-        An answer that the operator requested also stays until then.
+        Until then, an answer that the user requested also stays on screen.
         """
         run = self._diagnoser.run
         shown_incident = next(
@@ -114,14 +116,14 @@ class DiagnosisPolicy:
         return is_over and worst is not shown_incident and worst.incident.cause_ended is None
 
     def _is_model_answering(self) -> bool:
-        """Return whether a model's answer is being written: only a new and more urgent incident interrupts it."""
+        """Return whether a model answer is streaming. Only a new, more urgent incident interrupts it."""
         run = self._diagnoser.run
         return self._diagnoser.streaming and run is not None and run.author != RULES_AUTHOR
 
     def diagnose_now(self, incident: str = "") -> str:
-        """Diagnose one incident, by default the newest open one, else the newest.
+        """Diagnose an incident, by default the newest open one or else the newest. Return a one-line reply.
 
-        The model answers if there is one, else the rules, and the answer says so. Returns one line of reply.
+        Uses the model if one is configured, and otherwise the rules.
         """
         if not self._pipeline.diagnosed:
             return "no incident to diagnose"
@@ -140,8 +142,10 @@ class DiagnosisPolicy:
         return f"rule-based diagnosis of {diagnosed_incident.incident.component} (no model set)"
 
     def find_ambiguity(self) -> tuple[str, Ambiguity] | None:
-        """Return the contradiction about the incident that is shown, else the newest, with the incident's id: rules
-        against model, else two hypotheses of the rules."""
+        """Return (incident ID, ambiguity) for the displayed or newest incident, or None.
+
+        A disagreement between the rules and the model takes precedence over one between two rule-based hypotheses.
+        """
         if not self._pipeline.diagnosed:
             return None
         run = self._diagnoser.run

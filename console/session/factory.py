@@ -1,4 +1,4 @@
-"""Opens sessions: finds the cluster, its platform and the rights, or reports in one line why there is none."""
+"""Opens sessions by locating the cluster, its platform and its permissions."""
 
 from __future__ import annotations
 
@@ -43,11 +43,11 @@ RECORD_FOLDER = "records"
 
 
 async def open_session(options: Options) -> Session:
-    """Return a session that is not yet started. Raises OpenError.
+    """Create a session without starting it. Raises OpenError.
 
-    If a cluster was named (`--live`, `--project`, `--docker-host`, `--pd`, DOCKER_HOST, DOCKER_CONTEXT, a remote
-    context), the session is for that cluster or an error is raised. Otherwise a running scratch lab comes first. A
-    simulated cluster is used only if none was named and none was found; the session then says why.
+    If a cluster was specified (`--live`, `--project`, `--docker-host`, `--pd`, DOCKER_HOST, DOCKER_CONTEXT or a remote
+    context), that cluster is used or an error is raised. Otherwise, a running scratch lab is preferred. The simulator
+    is the fallback only if no cluster was specified or found, and the session then reports why.
     """
     if options.pd:
         return await _open_pd_only(options)
@@ -65,7 +65,7 @@ async def open_session(options: Options) -> Session:
 async def open_on_lab(
     options: Options, lab: Lab, clock: Clock, *more_closers: Callable[[], Awaitable[None]]
 ) -> Session:
-    """Return a session on a lab, which it disconnects at its end. Raises OpenError."""
+    """Create a session for a lab. The session disconnects the lab when it closes. Raises OpenError."""
     mode = Mode.SIMULATED if lab.is_simulated else Mode.LIVE
     closers = (lab.disconnect, *more_closers)
     try:
@@ -84,15 +84,15 @@ async def open_on_lab(
                 actor.policy = replace(actor.policy, owner=DETACHED_OWNER)
             else:
                 actor.lease_conflict = str(error)
-    # A command that only looks, or injects and leaves, writes no record and no tickets: the open console has both.
+    # Short-lived commands write no recording or tickets, because an open console already does.
     keeps_history = options.record and not actor.policy.detached
     recording = None
     unrecorded_reason = ""
     if options.brief:
-        with contextlib.suppress(StorageError):  # the session itself reports a database that cannot be read
+        with contextlib.suppress(StorageError):  # the session reports an unreadable database later
             keeps_history = not await has_living_holder(db, lab.id, CONSOLE_LEASE)
     elif keeps_history:
-        with contextlib.suppress(StorageError, OSError):  # the session itself reports a folder that cannot be written
+        with contextlib.suppress(StorageError, OSError):  # the session reports an unwritable directory later
             needed_records = await list_needed_records(db)
             await asyncio.to_thread(
                 remove_old_records, options.home / RECORD_FOLDER, options.settings.record, needed_records
@@ -123,7 +123,7 @@ async def open_on_lab(
 
 
 def _build_with_application(resources: SessionResources, options: Options) -> Session:
-    """Return the session. A probe does real work, so one that only watches takes no application from the settings."""
+    """Build the session. Probes do real work, so read-only sessions skip an app that comes from the settings."""
     application = options.application
     unused_reason = ""
     if application is not None and options.is_application_default:
@@ -139,7 +139,7 @@ def _build_with_application(resources: SessionResources, options: Options) -> Se
 
 
 def _start_recording(options: Options, mode: Mode, project: str, clock: Clock) -> tuple[Recording | None, str]:
-    """Return the flight record, or why there is none although one was requested: a session also works without it."""
+    """Start a recording if one was requested. Return it, or None and the error, which is not fatal."""
     if not options.record or options.brief:
         return None, ""
     stamp = _format_record_start(clock.started_wall)
@@ -158,7 +158,7 @@ def _format_record_start(wall: float) -> str:
 
 
 async def _open_pd_only(options: Options) -> Session:
-    """Open a session that observes by PD alone. One member lists the others. Raises OpenError for a bad address."""
+    """Open a session that observes only PD, discovering the other members. Raises OpenError for a bad address."""
     try:
         urls = [parse_pd_url(text) for text in options.pd]
         tls = build_tls(options.settings)
@@ -227,7 +227,7 @@ async def _open_simulated(options: Options, why: str) -> Session:
     lab.is_simulated = True
     lab.is_embedded = True
     lab.simulated_at = address
-    settings = remove_cluster_settings(options.settings)  # it has its own ports, without TLS
+    settings = remove_cluster_settings(options.settings)  # the simulator has its own ports and no TLS
     session = await open_on_lab(replace(options, settings=settings), lab, Clock(options.speed), stop_server)
     session.resources.simulate_application = partial(SimulatedApplication, call_world)
     session.resources.tune_simulator = lambda raft: call_world(lambda world: world.tune_stores(raft))

@@ -1,4 +1,4 @@
-"""The flight records of sessions: their place, a full disk, compression, and the removal of unneeded old ones."""
+"""Manages session recordings: file naming, write errors, compression and retention."""
 
 from __future__ import annotations
 
@@ -27,22 +27,22 @@ DAY_S = 86_400.0
 FRESH_S = 600.0
 COMPRESSION_LEVEL = 4
 FLUSH_PERIOD_S = 1.0
-MAX_NAME_LENGTH = 80  # characters of the project in a file's name
-START_DELAY_S = 5.0  # the start of a session needs the processor itself
-_UNSAFE_CHARACTERS = re.compile(r"[^\w-]+", re.ASCII)  # the name of a project comes from instance labels
+MAX_NAME_LENGTH = 80  # maximum length of the project name in a file name
+START_DELAY_S = 5.0  # avoid competing with session startup for CPU
+_UNSAFE_CHARACTERS = re.compile(r"[^\w-]+", re.ASCII)  # project names come from untrusted labels
 
 
 def remove_old_records(folder: Path, settings: RecordSettings, needed: Collection[str]) -> None:
-    """Remove the records that are too many, too old or take too much space, oldest first, each with its further parts.
+    """Delete recordings that exceed the count, age or size limits, oldest first, with all their parts.
 
-    Without locks (some network file systems) every record counts as written.
+    Recordings that are being written are kept. The writer holds a lock on the first part, so on file systems without
+    locks, nothing is deleted.
 
     Args:
-        needed: The files that a ticket, a run or a report names. They stay, as does every record that a process still
-            writes: it holds a lock on the first part.
+        needed: Recordings that a ticket, run or report refers to. These are also kept.
     """
     kept_bytes = 0
-    for number, first in enumerate(reversed(list_records(folder)), 2):  # the record that is about to begin is number 1
+    for number, first in enumerate(reversed(list_records(folder)), 2):  # the new recording counts as number 1
         parts = list_parts(first)
         size, changed = _measure(parts)
         kept_bytes += size
@@ -57,7 +57,7 @@ def remove_old_records(folder: Path, settings: RecordSettings, needed: Collectio
 
 
 def lock_record(path: Path) -> int:
-    """Mark a record as open until the returned file descriptor is closed. Raises OSError."""
+    """Lock a recording as in use until the returned file descriptor is closed. Raises OSError."""
     descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
     try:
         fcntl.flock(descriptor, fcntl.LOCK_SH | fcntl.LOCK_NB)
@@ -68,7 +68,7 @@ def lock_record(path: Path) -> int:
 
 
 def compress_ended_records(folder: Path) -> None:
-    """Compress the records that nobody writes any more. A fresh one stays as it is for whoever has just made it."""
+    """Compress finished recordings. Recent ones are skipped, because the user may still be working with them."""
     for first in list_records(folder):
         parts = list_parts(first)
         if time.time() - _measure(parts)[1] > FRESH_S and not is_in_use(first):
@@ -78,11 +78,11 @@ def compress_ended_records(folder: Path) -> None:
 
 
 def compress_part(part: Path) -> int | None:
-    """Replace a closed part by a compressed one.
+    """Replace a closed part with a compressed copy.
 
-    Returns a descriptor that holds the lock of the new file; None if the part stays as it is, as on a full disk.
+    Returns a descriptor that holds the new file's lock, or None if compression failed, as on a full disk.
     """
-    # Left by a process that ended here, and used again by the next.
+    # If a process exits during compression, the next attempt reuses this temporary file.
     unfinished_path = part.with_name(f".{part.name}.part")
     try:
         descriptor = os.open(unfinished_path, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600)
@@ -99,7 +99,7 @@ def compress_part(part: Path) -> int | None:
             with gzip.GzipFile(part.name, "wb", COMPRESSION_LEVEL, raw) as packed:
                 shutil.copyfileobj(plain, packed)
         os.fsync(descriptor)
-        shutil.copystat(part, unfinished_path)  # its age decides when it is removed
+        shutil.copystat(part, unfinished_path)  # retention is based on the modification time
         unfinished_path.rename(part.with_name(part.name + PACKED_SUFFIX))
         part.unlink()
     except OSError as error:
@@ -112,13 +112,13 @@ def compress_part(part: Path) -> int | None:
 
 
 def _measure(parts: list[Path]) -> tuple[int, float]:
-    """Return the size of a record in bytes and the time of its last change; a part may vanish meanwhile."""
+    """Return a recording's size in bytes and its last modification time, ignoring deleted parts."""
     file_stats = [p.stat() for p in parts if p.exists()]
     return sum(s.st_size for s in file_stats), max((s.st_mtime for s in file_stats), default=0.0)
 
 
 class Recording:
-    """Writes observations as they arrive; a failure ends the recording with one message and has no other effect."""
+    """Writes observations to a recording. A write error stops the recording and is reported once, but is not fatal."""
 
     def __init__(self, folder: Path, name: str, header: dict[str, Any], *, megabytes: int) -> None:
         make_private_folder(folder)
@@ -126,19 +126,19 @@ class Recording:
         self.path = _find_free_path(folder, f"{stamp}-{_UNSAFE_CHARACTERS.sub('_', name)[:MAX_NAME_LENGTH]}")
         header = {**header, "dense": True, "ticks": True}
         self._writer: RecordWriter | None = RecordWriter(self.path, header, max_bytes=megabytes * 1_000_000)
-        self._lock = lock_record(self.path)  # until its end, no other console removes it
+        self._lock = lock_record(self.path)  # prevents other consoles from deleting it
         self._writer.closed_part = lambda part: _start_thread(partial(self._compress_part, part))
-        self._packed_lock: int | None = None  # of the first part, once it is compressed
+        self._packed_lock: int | None = None  # lock on the first part after it is compressed
         self._flushed = 0.0
         _start_thread(partial(compress_ended_records, folder), START_DELAY_S)
-        self.error = ""  # why the record is incomplete
+        self.error = ""  # why the recording is incomplete
         self.failed: Callable[[str], None] = lambda _: None
 
     def write(self, obs: Observation, *, cleaned: bool = False) -> None:
-        """Add one observation.
+        """Write one observation.
 
         Args:
-            cleaned: Its secrets are already removed.
+            cleaned: The observation has already been redacted.
         """
         if self._writer is None:
             return
@@ -158,11 +158,11 @@ class Recording:
             os.close(lock)
 
     def close(self) -> None:
-        """Finish the file."""
+        """Flush and close the recording."""
         self._end_recording("")
 
     def _end_recording(self, why: str) -> None:
-        """Close the file; data that can no longer be flushed is lost."""
+        """Close the file and release its locks. Data that cannot be flushed is lost."""
         if self._writer is not None:
             writer = self._writer
             self._writer = None
@@ -179,7 +179,7 @@ class Recording:
 
 
 def _start_thread(work: Callable[[], None], delay_s: float = 0.0) -> None:
-    """Compress beside the session. The exit does not wait for it: a later session does what is left."""
+    """Run compression in a daemon thread. If the console exits first, a later session finishes the work."""
     timer = threading.Timer(delay_s, work)
     timer.daemon = True
     timer.start()

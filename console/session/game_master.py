@@ -1,4 +1,4 @@
-"""The game master, who injects a secret fault, and the view without the console's opinion for those who seek it."""
+"""Injects a secret fault, and hides diagnoses from participants."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ HIDDEN_SOURCES = ("detected", "diagnosis")  # sources of timeline events that re
 GAME_MASTER = "game-master"
 MAX_TRIES = 5
 RANDOM_SELECTOR = "random"
-# Their signs are only in PD's configuration, or need another event to appear: an audience would see nothing.
+# These faults show only in PD's configuration or after another event, so participants would see no symptoms.
 _UNPLAYABLE_FAULTS = frozenset((*PD_WIDE_FAULTS, FaultWord.STORE_LIMIT, FaultWord.DNS))
 GAME_MASTER_SPEC = Fault(
     kind=GAME_MASTER,
@@ -50,12 +50,12 @@ def remove_opinion(view: View) -> View:
 
 
 class GameMaster:
-    """Chooses faults at random from a seed, and knows which injections are still secret."""
+    """Chooses random faults from a seed, and tracks which injections are still secret."""
 
     def __init__(self, seed: int | None) -> None:
         self._rng = random.Random(seed)
         self._secret_ids: set[str] = set()
-        self._known_ids: frozenset[str] | None = None  # ids from before the running injection; all others are secret
+        self._known_ids: frozenset[str] | None = None  # during a secret injection, the IDs that predate it
 
     async def inject_secret_fault(
         self,
@@ -64,10 +64,10 @@ class GameMaster:
         earlier_ids: Collection[str],
         inject: Callable[[InjectionRequest], Awaitable[tuple[Injection, ...] | Refusal]],
     ) -> tuple[Injection, ...] | Refusal:
-        """Inject a fault that works here; return the refusal of the last try if none was accepted.
+        """Inject a random available fault. If all attempts are refused, return the last refusal.
 
         Args:
-            earlier_ids: The ids of the injections so far.
+            earlier_ids: The IDs of all existing injections.
         """
         self._known_ids = frozenset(earlier_ids)
         earlier_secrets = set(self._secret_ids)
@@ -108,18 +108,18 @@ class GameMaster:
         return refusal
 
     def reveal_injection(self, injection: str) -> bool:
-        """End the secrecy of an injection; return whether it was secret."""
+        """Reveal an injection, and return whether it was secret."""
         was_secret = injection in self._secret_ids
         self._secret_ids.discard(injection)
         return was_secret
 
     @property
     def keeps_secret(self) -> bool:
-        """Whether an injection is secret, or is being made in secret."""
+        """Whether a secret injection is active or in progress."""
         return bool(self._secret_ids) or self._known_ids is not None
 
     def mask_secret(self, injection: Injection) -> Injection:
-        """Return the injection as it may be shown: a secret one without its kind, targets and details."""
+        """Return an injection for display, hiding its type, targets and details if it is secret."""
         if self._known_ids is not None and injection.id not in self._known_ids:
             self._secret_ids.add(injection.id)
         if injection.id not in self._secret_ids:
@@ -128,13 +128,13 @@ class GameMaster:
 
 
 def hide_injection(injection: Injection) -> Injection:
-    """Return an injection without its kind, targets and details."""
+    """Return a copy of an injection with its type, targets and details hidden."""
     masked_targets = tuple(Target(HIDDEN_NAME, "", HIDDEN_NAME, "") for _ in injection.targets)
     return replace(injection, kind=HIDDEN_NAME, targets=masked_targets, params={}, undo={}, note="", verified=())
 
 
 def _is_playable(entry: FaultEntry) -> bool:
-    """Return whether a fault ends with its injection, has visible effects, and needs no permission of its own."""
+    """Return whether a fault is available, lasts until reverted, has visible effects and needs no extra permission."""
     fault = entry.fault
     plain = fault.kind in FAULTS and not (fault.momentary or fault.majority or fault.one_by_one)
     quiet = entry.fault.kind in _UNPLAYABLE_FAULTS or is_usually_invisible(entry.fault.kind)
@@ -142,7 +142,7 @@ def _is_playable(entry: FaultEntry) -> bool:
 
 
 def _choose_selector(fault: Fault) -> str:
-    """Return a random selector among the targets with a visible effect: clients do not notice a slow PD follower."""
+    """Return a selector for a target where the fault is visible. For example, a slow PD follower is not."""
     if fault.removes_target:
         return RANDOM_SELECTOR
     if Role.STORE in fault.targets:

@@ -1,4 +1,4 @@
-"""The path of an observation through a session: flight record, fold, detection, and follow-up on incidents."""
+"""Passes each observation through recording, folding and detection, then acts on incident changes."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from .parts import SessionParts
 from .sinks import IncidentChanges
 from .verdict import find_earlier_start
 
-YOUNG_INCIDENT_S = 120.0  # an older one may stand for days, and its regions are not asked for all the time
+YOUNG_INCIDENT_S = 120.0  # stop polling regions for older incidents, which can stay open for days
 
 
 class Ingestion:
@@ -22,15 +22,14 @@ class Ingestion:
     def __init__(self, parts: SessionParts) -> None:
         self._parts = parts
         self._incidents = IncidentChanges()
-        self._fed_t = 0.0  # of the last observation
+        self._fed_t = 0.0  # time of the last observation
 
     def feed(self, obs: Observation) -> None:
-        """Take one observation from a source through record, fold, detection and rules.
+        """Record one observation and run it through the diagnosis pipeline.
 
-        Its text is made printable and loses its secrets here, so that all later code may show, send and store it.
+        Text is sanitized and redacted here, so that all later code can safely display, send and store it.
         """
-        # The session evaluates the times that its record has, in their order, so that a replay finds the same
-        # incidents.
+        # Use the same rounded, nondecreasing times as the recording, so that a replay finds the same incidents.
         self._fed_t = max(self._fed_t, round(obs.t, TIME_DIGITS))
         obs = clean_observation(obs, self._fed_t)
         if self._parts.resources.recording is not None:
@@ -50,14 +49,14 @@ class Ingestion:
         self._parts.changes.note_change(news=have_regions_moved or self._parts.timeline.events is not earlier_events)
 
     def _report_incidents(self) -> None:
-        """Pass the changes of the incidents to the sinks."""
+        """Emit an event for each incident change."""
         for change in self._incidents.find_changes(self._parts.now(), (j.incident for j in self._parts.diagnosed)):
             self._parts.emit(change)
             if change.incident.began_before_session and change.incident.ended is None:
                 self._parts.tasks.start(f"start of {change.incident.id}", self._date_incident(change.incident))
 
     async def _date_incident(self, incident: Incident) -> None:
-        """Date an incident from before the session by what an earlier process has stored."""
+        """Look up the start time of an incident that predates the session in data stored by earlier processes."""
         began_wall = await find_earlier_start(self._parts.resources, self._parts.lookups.tickets.lab, incident)
         if began_wall is not None:
             resources = self._parts.resources

@@ -1,4 +1,4 @@
-"""An instance for the details screen: the engine's description, important rows first, and its recent usage."""
+"""Collects the data for the details screen: an instance's platform description, log tail and recent usage."""
 
 from __future__ import annotations
 
@@ -28,11 +28,11 @@ USAGE_MEASURES: tuple[tuple[str, str, Callable[[InstanceStats], float | None]], 
 )
 
 LOG_LINES = 200
-MAX_LOGS = 24  # components whose logs are read at once
+MAX_LOGS = 24  # maximum number of logs read concurrently
 
 
 class UsageHistory:
-    """Collects samples; the history of an instance begins again when it is restarted."""
+    """Keeps recent resource usage samples per instance. The history resets when an instance restarts."""
 
     def __init__(self) -> None:
         self._samples: dict[str, deque[InstanceStats]] = {}
@@ -57,7 +57,7 @@ class UsageHistory:
 
 
 def build_rows(instance: InstanceFacts) -> tuple[tuple[str, str], ...]:
-    """Return labels and values, in reading order."""
+    """Return (label, value) rows in display order."""
     limits = ", ".join(f"{k} {v}" for k, v in instance.limits.items() if v) or "none"
     networks = "; ".join(
         f"{name} {n.get('IPAddress') or '-'} ({', '.join(map(str, read_list(n.get('Aliases')))) or 'no alias'})"
@@ -82,7 +82,7 @@ def build_rows(instance: InstanceFacts) -> tuple[tuple[str, str], ...]:
 
 
 def format_inspection(inspected: Mapping[str, Any]) -> str:
-    """Return the whole answer as indented JSON, without the environment, which often holds secrets."""
+    """Format a platform description as indented JSON, omitting environment variables, which often hold secrets."""
     inspection = _drop_environment(clean_structure(dict(inspected)))
     return msgspec.json.format(msgspec.json.encode(inspection, enc_hook=str)).decode()
 
@@ -94,10 +94,10 @@ def _drop_environment(value: Any) -> Any:
 
 
 class ComponentInspector:
-    """Reads what the engine knows of one component.
+    """Fetches component details and logs from the platform.
 
     Args:
-        usage: The samples of its recent usage.
+        usage: The recent resource usage samples.
     """
 
     def __init__(self, instances: InstanceReader | None, pipeline: DiagnosisPipeline, usage: UsageHistory) -> None:
@@ -106,7 +106,7 @@ class ComponentInspector:
         self._usage = usage
 
     async def read_logs(self) -> dict[str, tuple[str, ...]]:
-        """Return the end of each component's log, cleaned and redacted. One that cannot be read is left out."""
+        """Return each component's sanitized and redacted log tail. Unreadable logs are omitted."""
         if self._instances is None:
             return {}
         reader = self._instances
@@ -122,7 +122,7 @@ class ComponentInspector:
         }
 
     async def inspect_component(self, component: str) -> ComponentDetails:
-        """Return the engine's description and the end of the log of one component, cleaned and redacted."""
+        """Return a component's platform description and log tail, sanitized and redacted."""
         instance = self._pipeline.cluster.instances.get(component)
         if self._instances is None or instance is None or not instance.id:
             return ComponentDetails(component, "", (), error="container not found")

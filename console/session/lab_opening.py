@@ -1,4 +1,4 @@
-"""Finds the lab that the options name, and opens the actor on it. It loads nothing that only a whole session needs."""
+"""Finds the lab that the options specify and opens an actor for it, without importing the full session."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from .options import Options
 
 
 class NothingNamedError(OpenError):
-    """No cluster was named and none was found, so a simulated one may take its place."""
+    """No cluster was specified or found, so the simulator can be used instead."""
 
     def __init__(self, why: str) -> None:
         super().__init__(f"{why}; use --sim for a simulated cluster")
@@ -42,7 +42,7 @@ def choose_platform(address: str) -> Platform[Any]:
 
 
 async def find_wanted_lab(options: Options) -> Lab:
-    """Return the lab that the options name. If they name none, a scratch lab that is up comes first.
+    """Return the lab that the options specify, defaulting to a running scratch lab.
 
     Raises OpenError, or its subclass NothingNamedError.
     """
@@ -71,14 +71,14 @@ async def find_wanted_lab(options: Options) -> Lab:
 
 
 async def open_actor(options: Options, lab: Lab, clock: Clock) -> Actor:
-    """Return the actor of a lab, with its database open. Raises OpenError."""
+    """Open the database and create an actor for a lab. Raises OpenError."""
     try:
         db = await Database.open_in(options.home, repair=not options.read_only)
     except StorageError as error:
         raise OpenError(
             f"failed to open the journal, which is required to revert faults after a crash: {error}", ExitCode.NOT_RUN
         ) from error
-    with contextlib.suppress(StorageError):  # The guard reports that nothing can be written.
+    with contextlib.suppress(StorageError):  # The guard reports an unwritable journal.
         await close_ended_simulations(db)
         await remember_lab(db, lab.id, lab.address, lab.project)
     policy = Policy(

@@ -1,4 +1,4 @@
-"""Keeps a session's lab in order: its lease, expired injections, and what a crashed console left behind."""
+"""Renews the lab lease, starts due reverts, and cleans up after crashed consoles."""
 
 from __future__ import annotations
 
@@ -19,11 +19,11 @@ from console.storage.leases import CONSOLE_LEASE, Holder, acquire_lease, describ
 from console.util.formatting import pluralize
 from console.util.own_process import REST_BEAT_S, calculate_beat_delay
 
-BEAT_S = 0.5  # while a fault is live, whose end may be due
-LEASE_S = 30.0  # for a console that hangs; a dead one is recognised by its process, a starved one keeps its lab
-RENEW_EVERY_S = 5.0  # by the clock, because the beats of a starved console are long
-REFRESH_ANYWAY_S = 5  # the journal is read even if no other process has written
-SWEEP_EVERY_S = 30.0  # for helpers that appeared late, or whose process died while it used them
+BEAT_S = 0.5  # check interval while a fault is active
+LEASE_S = 30.0  # expires a hung console but not a starved one; dead consoles are detected by PID
+RENEW_EVERY_S = 5.0  # in elapsed time, because a starved console's loop runs late
+REFRESH_ANYWAY_S = 5  # reread the journal this often even without external writes
+SWEEP_EVERY_S = 30.0  # finds helper containers that started late or were orphaned
 
 
 class LeaseHeldError(Exception):
@@ -31,7 +31,7 @@ class LeaseHeldError(Exception):
 
 
 class SupervisedSession(Protocol):
-    """The four calls that the supervisor needs of its session."""
+    """The session methods that the supervisor uses."""
 
     def now(self) -> float:
         """Return the session clock in seconds."""
@@ -40,14 +40,14 @@ class SupervisedSession(Protocol):
         """Pass an event to every sink."""
 
     def start_task(self, name: str, work: Coroutine[Any, Any, object]) -> None:
-        """Run a task beside the session."""
+        """Run a background task."""
 
     def collect_due_reverts(self) -> list[Coroutine[Any, Any, object]]:
         """Return the reverts that are due now, as coroutines to be started."""
 
 
 def _describe_holder(other: Holder) -> str:
-    """Say who holds the lab, where that process runs, and what to do: one message for the refused operator."""
+    """Build a refusal message that identifies the lease holder and says what to do."""
     return (
         f"this lab is locked by {other.name} ({describe_process(other.pid)}); press `q` in that console or wait for "
         "its run to finish; `chaos-console revert` reverts active faults"
@@ -55,14 +55,14 @@ def _describe_holder(other: Holder) -> str:
 
 
 class LabSupervisor:
-    """Runs on real time: protection of the cluster does not run faster in a faster simulation."""
+    """Holds the lab lease and triggers due reverts. It uses wall-clock time, even in an accelerated simulation."""
 
     def __init__(self, actor: Actor, db: Database) -> None:
         self._actor = actor
         self._db = db
         self._has_lease = False
-        self._is_outdated = True  # the journal may hold changes that are not read yet
-        self._last_warning = ""  # the last warning; the same one is not repeated
+        self._is_outdated = True  # the journal may have unread changes
+        self._last_warning = ""  # suppresses repeated warnings
         self._write_error = ""
 
     @property
@@ -71,9 +71,9 @@ class LabSupervisor:
         return self._db.unwritable or self._write_error
 
     async def claim_lease(self) -> None:
-        """Take the lab's lease. Raises LeaseHeldError.
+        """Acquire the lab lease. Raises LeaseHeldError.
 
-        If the database is not writable, the last holder keeps the lease while its process runs.
+        If the database is not writable, the last holder keeps the lease as long as its process is running.
         """
         lab = self._actor.lab.id
         owner = self._actor.policy.owner
@@ -89,7 +89,7 @@ class LabSupervisor:
             raise LeaseHeldError(_describe_holder(other_holder))
 
     async def _renew_before_injection(self) -> None:
-        """Renew the lease. Raises StorageError, also if another console has taken it over."""
+        """Renew the lease. Raises StorageError if that fails or another console has taken it."""
         other_holder = await acquire_lease(
             self._db, self._actor.lab.id, CONSOLE_LEASE, self._actor.policy.owner, LEASE_S
         )
@@ -97,7 +97,7 @@ class LabSupervisor:
             raise StorageError(_describe_holder(other_holder))
 
     async def revert_leftovers(self, session: SupervisedSession) -> None:
-        """Revert the injections that the journal still has from consoles that no longer run."""
+        """Revert journaled injections whose console has exited."""
         if self.journal_error:
             consequence = "injection is disabled, but active faults can be reverted"
             self._warn_once(session, f"failed to write the journal: {self.journal_error}; {consequence}")
@@ -118,7 +118,7 @@ class LabSupervisor:
             self._warn_once(session, f"no watchdog for the remaining injections: {error}")
 
     async def sweep_leftovers(self, session: SupervisedSession) -> None:
-        """Remove everything that has this console's mark and is in no journal. No other task waits for it."""
+        """Remove leftovers that carry the console's labels but have no journal entry."""
         if not self._has_lease:
             return
         lab = self._actor.lab
@@ -138,7 +138,7 @@ class LabSupervisor:
             session.emit(Noted(session.now(), "console", text, "warn"))
 
     async def keep_sweeping(self, session: SupervisedSession) -> None:
-        """Sweep for this console's helper containers every 30 s, at the cost of one engine call."""
+        """Remove orphaned helper containers every 30s, using one engine call per sweep."""
         lab = self._actor.lab
         while self._has_lease:
             await asyncio.sleep(SWEEP_EVERY_S)
@@ -146,7 +146,7 @@ class LabSupervisor:
                 await self._actor.refresh()
                 swept = await get_platform(lab).sweep_helpers(lab, {i.id for i in self._actor.live})
             except (PlatformError, StorageError):
-                continue  # a source and the beat report it already
+                continue  # already reported by a source or the supervisor loop
             self._report_sweep(session, swept)
 
     def _report_sweep(self, session: SupervisedSession, swept: Sweep) -> None:
@@ -154,8 +154,8 @@ class LabSupervisor:
             session.emit(Noted(session.now(), "revert", message, "bad" if failed else "warn"))
 
     async def run(self, session: SupervisedSession) -> None:
-        """Renew the lease and start due reverts until cancelled. A journal that fails does not delay a revert."""
-        elapsed_s = 0.0  # the sum of the beats
+        """Renew the lease and start due reverts until canceled. Journal errors never delay a revert."""
+        elapsed_s = 0.0  # sum of the nominal sleep intervals
         renewed_at = time.monotonic()
         numbers = itertools.count()
         while True:
@@ -181,7 +181,7 @@ class LabSupervisor:
             session.emit(Noted(session.now(), "console", text, "warn"))
 
     async def _refresh_journal(self, *, anyway: bool) -> None:
-        """Read the changes of other processes, if one has written since the last successful read."""
+        """Reload the journal if another process has written to it since the last successful read."""
         self._is_outdated = await self._db.has_external_writes() or self._is_outdated or anyway
         if self._is_outdated:
             await self._actor.refresh()
@@ -208,10 +208,10 @@ class LabSupervisor:
             session.emit(Noted(session.now(), "console", text, "bad"))
 
     async def release_lease(self) -> None:
-        """Release the lease."""
+        """Release the lab lease, if this session holds it."""
         if self._has_lease:
             self._has_lease = False
             try:
                 await release_lease(self._db, self._actor.lab.id, CONSOLE_LEASE, self._actor.policy.owner)
             except StorageError:
-                return  # the lease expires by itself
+                return  # the lease will expire

@@ -1,4 +1,4 @@
-"""The order in which a session starts its background tasks and closes its parts."""
+"""Defines the order in which a session starts its background tasks and shuts down its parts."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from console.model.platform import PlatformError
 from .parts import SessionParts
 from .watch_log import WatchLog
 
-CLEANUP_TIMEOUT_S = 8.0  # for this console's helper containers to be removed
+CLEANUP_TIMEOUT_S = 8.0  # time allowed for removing helper containers
 
 
 def start_background_tasks(parts: SessionParts) -> None:

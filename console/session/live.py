@@ -1,4 +1,4 @@
-"""A live or simulated session: it takes observations, offers a frozen view, and acts on the cluster."""
+"""The live session, which observes a real or simulated cluster, provides views and injects faults."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ from .parts import SessionParts
 from .resources import Experiments
 from .view_builder import build_view
 
-FIRST_PICTURE_TIMEOUT_S = 1.0  # a cluster whose PD is silent is shown without its leader
+FIRST_PICTURE_TIMEOUT_S = 1.0  # after this, draw the cluster even without a PD leader
 
 
 @dataclass(eq=False, kw_only=True)
@@ -48,13 +48,13 @@ class Session(SessionParts):
     All methods run on one event loop. `wiring.py` creates and connects the parts.
     """
 
-    why_simulated: str = ""  # why a simulated cluster is used although none was requested
+    why_simulated: str = ""  # set if the simulator is a fallback
     _ingestion: Ingestion = field(init=False)
     _view: View | None = None
     _chapter: Chapter | None = None
     _demo: Demo | None = None
-    _is_presented: bool = False  # a demo plays, or has played
-    _opinion_hidden: bool = False  # True while an audience guesses
+    _is_presented: bool = False  # a demo is running or has run
+    _opinion_hidden: bool = False  # True while participants are guessing the fault
     _closing: asyncio.Task[tuple[Revert, ...]] | None = None
 
     def __post_init__(self) -> None:
@@ -63,11 +63,11 @@ class Session(SessionParts):
     # -- start and close ----------------------------------------------------------------------------------------------
 
     async def start(self, *, draws_first: bool = False) -> None:
-        """Revert what a crashed console left, then begin to observe.
+        """Revert faults left by a crashed console, then start observing.
 
         Args:
-            draws_first: A screen waits for the cluster. All that its first picture does not need begins after it, and
-                no fault is injected before the preflight and the sweep have ended.
+            draws_first: Defer nonessential startup work until the UI has drawn its first frame. Injections wait until
+                the preflight and the first sweep have finished.
         """
         self.operations.list_faults()
         if self.resources.supervisor is not None:
@@ -84,7 +84,7 @@ class Session(SessionParts):
     async def _start_after_first_picture(self) -> None:
         try:
             await self.wait_until(lambda: self.cluster.leader is not None, FIRST_PICTURE_TIMEOUT_S)
-            await asyncio.sleep(BEAT_S)  # the screen draws meanwhile
+            await asyncio.sleep(BEAT_S)  # let the UI draw
             self._start_background_tasks()
             await self.tasks.wait("preflight", "first sweep")
         finally:
@@ -98,7 +98,7 @@ class Session(SessionParts):
             self.tasks.start("sweep", self.resources.supervisor.keep_sweeping(self))
 
     def start_task(self, name: str, work: Coroutine[Any, Any, object]) -> None:
-        """Run a task beside the session, at most until the session closes."""
+        """Run a background task, which is canceled when the session closes."""
         self.tasks.start(name, work)
 
     def collect_due_reverts(self) -> list[Coroutine[Any, Any, object]]:
@@ -106,7 +106,7 @@ class Session(SessionParts):
         return self.operations.collect_due_reverts()
 
     async def close(self, reason: str) -> tuple[Revert, ...]:
-        """Revert live injections, stop the sources, finish the record. A second call waits for the first."""
+        """Revert active injections, stop the sources and finish the recording. Repeated calls await the first."""
         if self._closing is None:
             self._closing = asyncio.create_task(close_parts(self, reason))
         return await asyncio.shield(self._closing)
@@ -125,48 +125,48 @@ class Session(SessionParts):
 
     @property
     def version(self) -> int:
-        """A number that rises with every change."""
+        """A counter that increases on every change."""
         return self.changes.version
 
     @property
     def news(self) -> int:
-        """A number that rises with every event."""
+        """A counter that increases on every event."""
         return self.changes.news
 
     def relax_polling(self, relaxed: bool) -> None:
-        """Poll less often while the operator is idle and the cluster healthy."""
+        """Poll less often while the user is idle and the cluster is healthy."""
         self.sources.set_operator_idle(relaxed)
 
     def defer_for_key(self) -> None:
-        """Let a key that the operator has pressed go before the observations."""
+        """Briefly defer observation processing so that a key press is handled first."""
         self.sources.defer_for_key()
 
     async def wait_for_news(self, timeout_s: float) -> None:
-        """Wait for the next event, at most so many real seconds."""
+        """Wait for the next event, or for `timeout_s` wall-clock seconds."""
         await self.changes.wait_for_news(timeout_s)
 
     def watch_regions(self, is_watching: bool) -> None:
-        """Begin or end to watch the regions; PD is asked for them while anybody does."""
+        """Start or stop watching regions. PD is polled while there is at least one watcher."""
         self.sources.watch_regions(is_watching)
 
     def set_own_reads(self, is_wanted: bool) -> str:
-        """Start or stop the console's own reads, and return one line of reply."""
+        """Start or stop the read probes, and return a one-line reply."""
         self.reading.set_wanted(is_wanted)
         reply = f"read probes {'on' if is_wanted else 'off'}"
         self.note(reply)
         return reply
 
     def is_probed(self, component: str) -> bool:
-        """Return whether a store's own port is probed within seconds."""
+        """Return whether a store's status port is probed at least every few seconds."""
         return self.sources.is_probed(component)
 
     @property
     def has_instances(self) -> bool:
-        """Whether a platform lists the instances; else only PD is known."""
+        """Whether a platform lists the instances. False in a PD-only session."""
         return self.resources.plan.instances is not None
 
     def view(self) -> View:
-        """Return the present state."""
+        """Return the current view, cached until the next change."""
         if self._view is not None and self._view.seq == self.changes.version:
             return self._view
         self.update_records()
@@ -177,16 +177,16 @@ class Session(SessionParts):
         return self._view
 
     async def inspect_component(self, component: str) -> ComponentDetails:
-        """Return the engine's description and the end of the log of one component, cleaned and redacted."""
+        """Return a component's platform description and log tail, sanitized and redacted."""
         return await self.inspector.inspect_component(component)
 
     async def list_crashes(
         self, since: float, ordered: Sequence[OrderedEnd] = (), *, allows_kills: bool
     ) -> tuple[Crash, ...]:
-        """Return the crashes of servers from `since` on, once the logs of all that have ended are read.
+        """Wait for pending crash logs, then return the server crashes from `since` onward.
 
         Args:
-            ordered: The ends that the caller's own faults order. Those of other consoles are taken from the journal.
+            ordered: Exits expected from the caller's faults. Those from other consoles are read from the journal.
         """
         await self.sources.wait_for_crash_log()
         ordered = [*ordered]
@@ -201,7 +201,7 @@ class Session(SessionParts):
         return list_crashes(self.resources.pipeline.cluster, incidents, since, ordered, allows_kills=allows_kills)
 
     async def run_deciding_test(self) -> str:
-        """Run the deciding test of the present contradiction, add its result to the timeline and return it."""
+        """Run the deciding test for the current ambiguity, add its result to the timeline and return it."""
         ambiguous = self.policy.find_ambiguity()
         if ambiguous is None:
             return "no conflicting hypotheses to test"
@@ -217,11 +217,11 @@ class Session(SessionParts):
         remote: bool = False,
         from_shell: bool = False,
     ) -> AdvisorApi:
-        """Return the advisor.
+        """Build an advisor for this session.
 
         Args:
-            visible_session: This session as a learner in a drill sees it.
-            remote: For a chat.
+            visible_session: The restricted session that a learner sees in a drill.
+            remote: Whether the questions come from a chat.
         """
         secret = self.operations.master.keeps_secret
         lab = self.lookups.tickets.lab
@@ -247,11 +247,11 @@ class Session(SessionParts):
             )
 
     def report_action(self, text: str) -> None:
-        """Add to the timeline, and only there, what is done in the operator's name."""
+        """Add a user action to the timeline without writing it to the audit log."""
         self.emit(Noted(self.now(), "operator", text, "act"))
 
     def diagnose(self, incident: str = "") -> str:
-        """Start a diagnosis: by the model if there is one, else by the rules, and the answer says so."""
+        """Start a diagnosis with the model if one is configured, or else with the rules. Return a one-line reply."""
         if self._opinion_hidden:
             return "diagnosis hidden until you answer (:answer KIND COMPONENT)"
         return self.policy.diagnose_now(incident)
@@ -264,21 +264,21 @@ class Session(SessionParts):
 
     @property
     def live(self) -> Operations | None:
-        """The capability to act on the cluster; None if only PD is known."""
+        """Fault injection and other cluster operations. None in a PD-only session."""
         return self.operations if self.resources.actor is not None else None
 
     @property
     def transport(self) -> None:
-        """None: a live session cannot move in time."""
+        """Always None, because a live session has no playback controls."""
         return
 
     @property
     def demo(self) -> Demo | None:
-        """The guided demo that is presented here."""
+        """The guided demo in progress, if any."""
         return self._demo
 
     def set_experiments(self, experiments: Experiments) -> None:
-        """Let the console run the library's experiments."""
+        """Attach the experiment runner."""
         self.resources.experiments = experiments
 
     async def tune_simulator(self, settings: RaftSettings) -> None:
@@ -287,7 +287,7 @@ class Session(SessionParts):
         await self.resources.tune_simulator(settings)
 
     def set_demo(self, demo: Demo | None) -> None:
-        """Direct the presenter's keys to this demo, or to none. From the first one on, nothing private is shown."""
+        """Route the presenter's keys to a demo, or to none. Setting a demo enables presentation mode permanently."""
         self._demo = demo
         if demo is not None and not self._is_presented:
             self._is_presented = True
@@ -295,16 +295,16 @@ class Session(SessionParts):
             self.changes.note_change()
 
     def hide_opinion(self, hidden: bool) -> None:
-        """Hide incidents and diagnoses while an audience guesses, or show them again."""
+        """Hide or show incidents and diagnoses, for when participants are guessing the fault."""
         if hidden != self._opinion_hidden:
             self._opinion_hidden = hidden
             self.changes.note_change()
 
     def wake_waiting(self) -> None:
-        """Let `wait_until` check its condition again."""
+        """Make `wait_until` recheck its condition."""
         self.changes.wake_waiting()
 
     def set_chapter(self, chapter: Chapter | None) -> None:
-        """Show a caption."""
+        """Set or clear the displayed demo chapter."""
         self._chapter = chapter
         self.changes.note_change()

@@ -1,4 +1,4 @@
-"""The console's own load in a session: it starts the process, and passes on what that, or another's, reports."""
+"""Runs the built-in workload process and forwards its reports, or those of another console's workload."""
 
 from __future__ import annotations
 
@@ -28,32 +28,32 @@ from console.util.structs import replace
 from .client_controller import ClientController
 from .resources import SessionResources
 
-LOOK_PERIOD_S = 1.0  # between two looks for the load of another process
-HEAR_PERIOD_S = 0.1  # while there is one; a report is dated when it is heard
+LOOK_PERIOD_S = 1.0  # how often to check for another process's workload
+HEAR_PERIOD_S = 0.1  # poll interval while there is one; reports are timestamped when read
 
 
 class LoadFailedError(RefusedError):
-    """A load was allowed, and could not begin."""
+    """The workload was permitted but failed to start."""
 
 
 class LoadController(ClientController[OwnLoadState]):
-    """Starts and stops the load. Its figures are in `Cluster.workload`."""
+    """Starts and stops the built-in workload. Its metrics are in `Cluster.workload`."""
 
     def __init__(self, resources: SessionResources, feed: Emit, emit: Callable[[SessionEvent], None]) -> None:
         super().__init__(resources, feed, emit)
-        self._request = LoadRequest()  # the last one, whose choices hold for the next
-        self.state: OwnLoadState | None = None  # the latest report of this session's load, or of another's
+        self._request = LoadRequest()  # the previous request, which provides defaults for the next
+        self.state: OwnLoadState | None = None  # latest report from this or another session's workload
         self.listeners: list[Callable[[OwnLoadState], None]] = []
 
     def _complete(self, request: LoadRequest) -> tuple[str, int, bool]:
-        """Return workload, rate and whether the cluster is raw: from the request, the last one, or the settings."""
+        """Return (workload, rate, is_raw) from the request, falling back to the previous one, then the settings."""
         settings = self._resources.settings
         workload = request.workload or self._request.workload or settings.load.workload
         rate = request.rate or self._request.rate or settings.load.rate
         return workload, rate, request.is_raw or self._request.is_raw or settings.safety.raw
 
     async def preview(self, request: LoadRequest) -> CheckPreview:
-        """Return what a load would do, and why it cannot start."""
+        """Describe what a workload would do, or why it cannot start."""
         actor = self._resources.actor
         if actor is None or self._resources.read_only:
             return CheckPreview(refusal=f"this console is read-only: {self._resources.read_only}")
@@ -70,9 +70,9 @@ class LoadController(ClientController[OwnLoadState]):
             return CheckPreview(refusal=str(error))
 
     async def start(self, request: LoadRequest) -> str:
-        """Start a load in place of this session's present one, and wait until it sends requests.
+        """Start a workload, replacing the current one, and wait until it is sending requests.
 
-        Returns what runs. Raises RefusedError.
+        Returns a description of the workload. Raises RefusedError.
         """
         actor = self._resources.actor
         async with self._starting:
@@ -133,7 +133,7 @@ class LoadController(ClientController[OwnLoadState]):
             self._has_begun.set()
 
     async def hear_others(self) -> None:
-        """Pass on the reports of a load that another process of this data folder runs, until cancelled."""
+        """Forward reports from a workload run by another process with the same data directory, until canceled."""
         actor = self._resources.actor
         assert actor is not None
         heard: OwnLoadState | None = None
@@ -160,17 +160,17 @@ class LoadController(ClientController[OwnLoadState]):
     def _remove_files(self, run: str) -> None:
         actor = self._resources.actor
         assert actor is not None
-        with contextlib.suppress(OSError):  # Files of a dead process mean nothing.
+        with contextlib.suppress(OSError):  # A dead process's files are ignored anyway.
             LoadFiles(actor.db.path.parent, actor.lab.id).remove_all(run)
 
     async def stop(self) -> None:
-        """End this session's load, and wait until it has removed its records."""
+        """Stop this session's workload and wait until it has deleted its records."""
         if self._process is not None and self._following is not None:
             self._process.stop()
             await asyncio.wait({self._following})
 
     async def close(self) -> None:
-        """End the load with the session."""
+        """Stop the workload when the session closes."""
         if self.state is None or not self.is_running:
             return
         await super().close()

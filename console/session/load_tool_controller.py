@@ -25,9 +25,9 @@ from .application_controller import NotReadyError
 from .resources import SessionResources
 
 FIRST_REPORT_TIMEOUT_S = 35.0  # the tools report every 10s by default, and sysbench tries to connect for 30s
-EXIT_GRACE_S = 1.0  # for a tool to exit by itself after a worker has failed
+EXIT_GRACE_S = 1.0  # time for a tool to exit after a worker fails
 RESTART_DELAY_S = 1.0
-QUICK_RESTARTS = 30  # in a row, which is enough for a failover
+QUICK_RESTARTS = 30  # consecutive fast restarts; enough to cover a failover
 SLOW_RESTART_DELAY_S = 5.0
 
 
@@ -36,10 +36,10 @@ class LoadToolError(RefusedError):
 
 
 class LoadToolController:
-    """Runs one process of the tool at a time, below a guardian, so that none outlives the console.
+    """Runs the load tool under a guardian process, so that it cannot outlive the console.
 
-    A failure before the first throughput report is a mistake in the command, and ends the attempt. After that report,
-    the tool is restarted until it is stopped.
+    A failure before the first throughput report is treated as an invalid command and is not retried. After that report,
+    the tool is restarted on failure until it is stopped.
 
     Args:
         wait_for_pd_endpoints: Returns the addresses for `{pd}`. Raises NotReadyError.
@@ -49,24 +49,24 @@ class LoadToolController:
         self, resources: SessionResources, feed: Emit, wait_for_pd_endpoints: Callable[[], Awaitable[list[str]]]
     ) -> None:
         self.command = LoadCommand(resources.load_command)
-        self.repeats = False  # also restart it after a normal end, because a demo or an experiment needs load
+        self.repeats = False  # also restart after a normal exit, for demos and experiments
         self._resources = resources
         self._feed = feed
         self._wait_for_pd_endpoints = wait_for_pd_endpoints
         self._thinner = LogThinner(LOAD_TOOL)
         self._supervisor: asyncio.Task[None] | None = None
-        self._output: LoadOutput | None = None  # of the latest process
+        self._output: LoadOutput | None = None  # output of the latest process
         self._switching = asyncio.Lock()
         self._state = ToolReport(self.command.name, ToolPhase.STOPPED)
         self._has_left_startup = asyncio.Event()
 
     @property
     def is_on(self) -> bool:
-        """Whether it is running, starting or restarting."""
+        """Whether the tool is running, starting or restarting."""
         return self._supervisor is not None and not self._supervisor.done()
 
     async def begin(self) -> None:
-        """Start it in the background, unless it is on. The timeline shows the result."""
+        """Start the tool in the background, unless it is already on. The result appears in the timeline."""
         async with self._switching:
             if self.is_on:
                 return
@@ -74,7 +74,7 @@ class LoadToolController:
             self._supervisor = asyncio.create_task(self._supervise(), name="load tool")
 
     async def start(self) -> None:
-        """Start it, and wait for its first throughput report. Raises LoadToolError."""
+        """Start the tool and wait for its first throughput report. Raises LoadToolError."""
         await self.begin()
         await self._has_left_startup.wait()
         if self._state.phase is ToolPhase.FAILED and self._state.failure is not None:
@@ -83,7 +83,7 @@ class LoadToolController:
             raise LoadToolError(f"{self.command.name} was stopped")
 
     async def stop(self) -> None:
-        """End it with all its descendants."""
+        """Stop the tool and all its child processes."""
         async with self._switching:
             if self._supervisor is None or not self.is_on:
                 return

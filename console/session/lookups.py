@@ -1,4 +1,4 @@
-"""The lookups of a session: the stored data and the services that an operator can look at beside the cluster."""
+"""Gives the UI access to stored data, such as the audit log and KPIs, and to external service checks."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from .text_search import LogReader, TextSearch, read_no_logs
 from .tickets import Tickets
 
 MAX_ROWS = 1000
-_UNLISTED_FIELDS = ("login", "correlation", "lab")  # the list leaves them to the full text of a row
+_UNLISTED_FIELDS = ("login", "correlation", "lab")  # shown only in a row's full text
 _SENTENCE_BY_ACTION = {
     "inject": "injected {kind} on {targets}",
     "exceed-limit": "confirmed exceeding the limit of {limit} for {domain}: {targets}",
@@ -42,15 +42,15 @@ _SENTENCE_BY_ACTION = {
     "note": "{text}",
 }
 DAY_S = 86400.0
-TREND_PARTS = 14  # of a trend: two weeks by the day
+TREND_PARTS = 14  # points per trend: one per day over two weeks
 StartTask = Callable[[str, Coroutine[Any, Any, object]], None]
 
 
 class AuditReader:
-    """Reads the audit log for a screen; implements `AuditApi`.
+    """Reads the audit log for the UI. Implements `AuditApi`.
 
     Args:
-        why_none: The message where there is no log, or none that may be shown.
+        why_none: The message to show if the log is missing or hidden.
     """
 
     def __init__(self, db: Database | None = None, *, why_none: str = "a recording has no audit log") -> None:
@@ -77,7 +77,7 @@ class AuditReader:
         )
 
     async def read_row(self, seq: int) -> tuple[str, ...]:
-        """Return a row in full, then the rows of the same intent."""
+        """Return the full text of a row, followed by the other rows for the same request."""
         if self._db is None:
             return (self._why_none,)
         try:
@@ -97,7 +97,7 @@ class AuditReader:
         return clean_lines(lines, 600)
 
     async def verify_chain(self) -> tuple[str, bool]:
-        """Return one line on whether the log is intact, and whether it is."""
+        """Verify the hash chain. Return a one-line result and whether the log is intact."""
         if self._db is None:
             return "", True
         verification = await audit.verify(self._db)
@@ -107,7 +107,7 @@ class AuditReader:
 
 
 def _describe_row(action: str, data: Mapping[str, Any]) -> str:
-    """Return what happened, as in `injected kill on tikv1`; for other rows their fields, as in `job weekly`."""
+    """Describe a row, such as `injected kill on tikv1`. Actions without a template list their fields."""
     shown_fields = {k: ", ".join(map(str, v)) if isinstance(v, list) else v for k, v in data.items()}
     with contextlib.suppress(KeyError):
         return _SENTENCE_BY_ACTION[action].format_map(shown_fields)
@@ -116,10 +116,10 @@ def _describe_row(action: str, data: Mapping[str, Any]) -> str:
 
 
 class KpiReader:
-    """Reads the key figures for a screen; implements `KpiApi`.
+    """Reads KPIs for the UI. Implements `KpiApi`.
 
     Args:
-        mode: Figures of live and of simulated clusters are never mixed.
+        mode: The session mode. Data from live and simulated clusters is never mixed.
     """
 
     def __init__(self, db: Database | None = None, mode: str = "") -> None:
@@ -127,7 +127,7 @@ class KpiReader:
         self._mode = mode
 
     async def list_kpis(self, days: int) -> tuple[Kpi, ...]:
-        """Return the figures of the last `days` days, each with its trend. Raises UnavailableError."""
+        """Return the KPIs for the last `days` days, with their trends. Raises UnavailableError."""
         if self._db is None:
             raise UnavailableError("a recording has no KPIs")
         from console.reports.period_figures import load_period_figures
@@ -142,13 +142,13 @@ class KpiReader:
 
 
 class Lookups:
-    """All that an operator can look up beside the cluster; implements `LookupsApi`.
+    """Groups the readers for stored data and service status. Implements `LookupsApi`.
 
-    Without arguments all lookups are empty, as in a record.
+    Without arguments, all lookups are empty, as in a replay.
 
     Args:
-        keeps_secret: Returns whether the stored data would reveal a fault that is still secret.
-        start_task: Runs a task beside the session.
+        keeps_secret: Returns whether the stored data would reveal a secret fault.
+        start_task: Runs a background task.
         read_logs: Returns the components' logs.
     """
 
@@ -173,7 +173,7 @@ class Lookups:
 
     @property
     def audit(self) -> AuditReader:
-        """The audit log, except while it would reveal a secret."""
+        """The audit log reader. The log is hidden while a secret fault is active."""
         if self._keeps_secret():
             return AuditReader(why_none="hidden while a game master fault is active")
         return AuditReader(self._db)
@@ -185,12 +185,12 @@ class Lookups:
 
     @cached_property
     def trials(self) -> TrialsApi:
-        """The trials of the failure modes; their catalogue is imported on request."""
+        """The failure mode trials, imported on first use."""
         trials: TrialsApi = load_extra("TrialService")(self._db, self._start_task)
         return trials
 
     async def check_services(self) -> tuple[ServiceStatus, ...]:
-        """Ask the services around the console for their present state; a record asks none."""
+        """Check the status of the external services. Returns nothing in a replay."""
         if self._settings is None:
             return ()
 

@@ -1,4 +1,4 @@
-"""Reverts injections from any terminal, without a console: those of every lab in the journal."""
+"""Reverts injections and arms labs from the command line, using the journal instead of a running console."""
 
 from __future__ import annotations
 
@@ -43,21 +43,21 @@ ARM_HINT = "check the cluster, then run `chaos-console arm REASON`"
 
 @dataclass
 class RevertReport:
-    """The result of a revert."""
+    """The results of reverting one or more labs. Each message list has one line per item."""
 
     results: list[Revert] = field(default_factory=list)
-    # A line per lab in which nothing could be reverted although its engine answered.
+    # Failures in labs whose engine was reachable.
     failed: list[str] = field(default_factory=list)
-    unreachable: list[str] = field(default_factory=list)  # a line per engine that gave no answer
+    unreachable: list[str] = field(default_factory=list)  # engines that did not respond
     unreachable_projects: set[str] = field(default_factory=set)
-    # A line per audit log, arming state or journal that could not be written and per settings file that could not be
-    # read, although the faults were reverted.
+    # Problems that did not prevent the revert: an unwritable audit log, arming state or journal, or unreadable
+    # settings.
     write_errors: list[str] = field(default_factory=list)
-    swept: list[str] = field(default_factory=list)  # a line per thing with this console's mark that was in no journal
-    unchecked: list[str] = field(default_factory=list)  # a line per lab without injections whose engine gave no answer
-    # The warnings about a damaged journal that nobody has acknowledged.
+    swept: list[str] = field(default_factory=list)  # removed leftovers that had no journal entry
+    unchecked: list[str] = field(default_factory=list)  # unreachable labs that had no injections
+    # Unacknowledged warnings about a corrupt journal.
     damages: list[str] = field(default_factory=list)
-    disarmed: list[str] = field(default_factory=list)  # the projects that take no injection from now on
+    disarmed: list[str] = field(default_factory=list)  # projects that were disarmed
 
 
 @correlate_call
@@ -68,15 +68,16 @@ async def revert_labs(
     disarm: bool = True,
     reason: str = "revert from the command line",
 ) -> RevertReport:
-    """Revert one injection or all (of one project).
+    """Revert one injection, or all injections if `injection` is None, optionally limited to one project.
 
-    Reverting all is the kill switch: it disarms unless `disarm` is False.
-
-    Reverting all also removes everything that has this console's mark and is in no journal. A lab that fails does not
-    stop the others, nor does a journal that cannot be written. Raises StorageError if it cannot be read.
+    Reverting all is the kill switch. It disarms the labs unless `disarm` is False, and removes labeled leftovers that
+    have no journal entry. A failing lab or an unwritable journal does not stop the other reverts.
 
     Args:
-        reason: What ends the faults, for the journal and the audit log.
+        reason: The revert reason for the journal and the audit log.
+
+    Raises:
+        StorageError: The journal cannot be read.
     """
     reverts = RevertReport()
     async with open_database(get_state_dir(), repair=True) as db:
@@ -93,7 +94,7 @@ async def revert_labs(
             await _sweep_labs(db, project, reverts)
         reverts.damages += await list_damage_warnings(db)
         if reverts.results and not reverts.write_errors:
-            with contextlib.suppress(StorageError):  # the next console ends them, when it finds the cluster healthy
+            with contextlib.suppress(StorageError):  # otherwise the next console ends them once the cluster is healthy
                 await end_reverted_tickets(db)
     return reverts
 
@@ -109,13 +110,12 @@ async def revert_faults_of(project: str, reason: str) -> list[str]:
 
 
 async def list_damage_warnings(db: Database) -> list[str]:
-    """Return the warnings about a damaged journal, for every command that reads it, until somebody has acknowledged
-    the damage."""
+    """Return the unacknowledged warnings about a corrupt journal, which every command that reads it shows."""
     return [f"{damage}; {ARM_HINT}" for damage in await list_unacknowledged_damages(db)]
 
 
 def spawn_revert() -> None:
-    """Run `chaos-console revert` in a process of its own, which neither waits for this one nor ends with it."""
+    """Run `chaos-console revert` in a detached process that survives this one."""
     subprocess.Popen(
         build_own_command("console", "revert"),
         stdin=subprocess.DEVNULL,
@@ -128,7 +128,7 @@ def spawn_revert() -> None:
 
 
 async def _list_labs_to_revert(db: Database) -> list[KnownLab]:
-    """Return the labs with something to revert. Ended simulations are closed first, on disk if it can be written."""
+    """Return the labs with active injections, excluding simulations that have ended."""
     with contextlib.suppress(StorageError):
         await close_ended_simulations(db)
     return [lab for lab in await list_labs_with_live(db) if not await is_ended_simulation(db, lab)]
@@ -137,7 +137,7 @@ async def _list_labs_to_revert(db: Database) -> list[KnownLab]:
 async def _revert_lab(
     db: Database, known_lab: KnownLab, injection: str | None, reason: str, disarm: bool, reverts: RevertReport
 ) -> None:
-    """Revert the injections of one lab. What cannot be written is reported and stops nothing: the faults go first."""
+    """Revert one lab's injections. Write errors are reported but never block a revert."""
     journal = Journal(db, known_lab.id)
     due = await journal.list_live()
     if injection is not None:
@@ -167,7 +167,7 @@ async def _revert_lab(
 
 @contextlib.asynccontextmanager
 async def _open_lab(db: Database, known: KnownLab, settings: Settings) -> AsyncIterator[Lab]:
-    """Open a lab whose engine answers. Raises PlatformError, TlsError."""
+    """Open a lab and check that its engine responds. Raises PlatformError or TlsError."""
     lab = find_platform(known.engine_url).open_lab(known.id, known.engine_url, known.project, settings)
     lab.folder = db.path.parent
     try:
@@ -182,15 +182,14 @@ async def _open_lab(db: Database, known: KnownLab, settings: Settings) -> AsyncI
 
 
 def _is_of(lab: str, project: str | None) -> bool:
-    """Return whether a lab is this project, or one of its clusters. None stands for every project."""
+    """Return whether a lab is this project or one of its clusters. None matches every project."""
     return project in (None, lab, lab.partition(MEMBERS_MARK)[0])
 
 
 async def _sweep_labs(db: Database, project: str | None, reverts: RevertReport) -> None:
-    """Remove what a crashed console and its dead watchdog left with this console's mark, in all labs.
+    """Remove labeled leftovers that a crashed console and its watchdog left in any lab.
 
-    If the journal was damaged, also report unusual state without a mark. All injections are reverted by now, so nothing
-    waits.
+    If the journal was corrupt, also report unlabeled drift. This runs after all reverts, so it cannot delay them.
     """
     has_damages = bool(await list_unacknowledged_damages(db))
     for known in await list_labs(db):
@@ -213,9 +212,9 @@ async def _sweep_labs(db: Database, project: str | None, reverts: RevertReport) 
 
 
 async def close_removed_lab(project: str, *, with_data: bool) -> list[Injection]:
-    """Close the injections that ended with the instances of a removed lab.
+    """Close the injections that ended when a lab's instances were removed.
 
-    Returns those that remain, in PD's data. Raises StorageError, PlatformError.
+    Returns the injections that persist in PD's data. Raises StorageError or PlatformError.
     """
     leftovers: list[Injection] = []
     async with open_database(get_state_dir(), repair=True) as db:
@@ -233,7 +232,7 @@ async def close_removed_lab(project: str, *, with_data: bool) -> list[Injection]
 
 
 async def _ensure_leftovers_watched(db: Database, lab: KnownLab, journal: Journal, reverts: RevertReport) -> None:
-    """Let the watchdog watch faults that may still take effect; without a watchdog, tell the operator to do it."""
+    """Start a watchdog for faults that may still take effect. If that fails, ask the user to rerun the revert."""
     leftovers = [i for i in await journal.list_live() if i.state in (InjectionState.WATCHED, InjectionState.REVERTING)]
     if not leftovers:
         return
@@ -249,7 +248,7 @@ async def _ensure_leftovers_watched(db: Database, lab: KnownLab, journal: Journa
 
 
 def _load_settings(reverts: RevertReport) -> Settings:
-    """Return the settings. If they cannot be read, report that and use the defaults: the faults must be reverted."""
+    """Load the settings. On failure, report it and use the defaults, so that the revert can proceed."""
     try:
         return load_settings()
     except SettingsError as error:
@@ -260,9 +259,9 @@ def _load_settings(reverts: RevertReport) -> Settings:
 
 
 async def list_injections(everything: bool) -> list[Injection]:
-    """Return the injections of all labs, newest first; without `everything` only those that may still be in effect.
+    """Return the injections of all labs, newest first. Raises StorageError.
 
-    Raises StorageError.
+    Unless `everything` is true, only injections that may still be active are included.
     """
     async with open_database(get_state_dir()) as db:
         with contextlib.suppress(StorageError):
@@ -277,7 +276,7 @@ async def list_injections(everything: bool) -> list[Injection]:
 
 
 async def find_injection(injection: str) -> Injection | None:
-    """Return an injection of any lab, also one that has ended. Raises StorageError."""
+    """Find an active or finished injection in any lab. Raises StorageError."""
     async with open_database(get_state_dir()) as db:
         for lab in await list_labs(db):
             if (journalled := await Journal(db, lab.id).get(injection)) is not None:
@@ -293,9 +292,9 @@ async def read_damage_warnings() -> list[str]:
 
 @correlate_call
 async def arm_labs(reason: str, project: str | None) -> list[str] | Refusal:
-    """Arm every lab, or those of one project, and acknowledge the damage of a damaged journal.
+    """Arm all labs, or those of one project, and acknowledge any journal corruption.
 
-    Returns the acts, a line each. Raises StorageError.
+    Returns one line per action taken. Raises StorageError.
     """
     if not reason.strip():
         return Refusal(RefusalCode.NO_REASON, "arming requires a reason for the audit log")

@@ -1,6 +1,6 @@
-"""The short way of `inject`: it observes the cluster as a session does, but detects, explains and records nothing.
+"""A lightweight path for `inject` that observes the cluster but skips detection, diagnosis and recording.
 
-The guard evaluates the folded cluster alone, so it is as strict here as in a session.
+The guard uses only the cluster snapshot, so it is as strict here as in a full session.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ LOG = logging.getLogger(__name__)
 
 
 class OneShotInjector:
-    """A look at one lab that lasts for one request. Its faults are left to the watchdog."""
+    """Observes a lab for the duration of one injection request. The watchdog reverts the fault later."""
 
     has_instances = True
 
@@ -54,11 +54,11 @@ class OneShotInjector:
         return await self._changes.wait_until(condition, seconds)
 
     def is_probed(self, component: str) -> bool:
-        """Return whether a store's own port is probed within seconds."""
+        """Return whether a store's status port is probed at least every few seconds."""
         return self.sources.is_probed(component)
 
     async def preview(self, request: InjectionRequest) -> Preview:
-        """Return what an injection would do; the cluster is not touched."""
+        """Describe what an injection would do, without changing the cluster."""
         try:
             return await self.actor.preview(request, self._read_cluster)
         except PlatformError as error:
@@ -85,7 +85,7 @@ class OneShotInjector:
 
 @contextlib.asynccontextmanager
 async def open_one_shot_injector(options: Options) -> AsyncIterator[OneShotInjector]:
-    """Observe the lab that the options name, for one block. Raises OpenError."""
+    """Observe the lab that the options specify for the duration of the block. Raises OpenError."""
     clock = Clock()
     async with contextlib.AsyncExitStack() as stack:
         lab = await find_wanted_lab(options)

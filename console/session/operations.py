@@ -1,4 +1,4 @@
-"""The operator's acts on the cluster of a session: inject, revert, arm, load. Each is reported to the sinks."""
+"""User operations on a session's cluster: inject, revert, arm and control the workload. Each one emits events."""
 
 from __future__ import annotations
 
@@ -57,19 +57,20 @@ from .resources import SessionResources
 from .verdict import score_diagnosis
 
 REVERTING_STATE = InjectionState.REVERTING
-# The text and the reason of a revert that has to be repeated
+# The timeline text and revert reason for a revert that must be repeated.
 _DUE_WORDING = {
     InjectionState.REVERTING: ("has no verified revert yet; checking it", "an earlier revert did not finish"),
     InjectionState.WATCHED: ("took effect after its revert; reverting it again", "the injection was delayed"),
 }
-FRESH_DATA_TIMEOUT_S = 20.0  # a busy machine delays answers, which is no reason to refuse a fault
+FRESH_DATA_TIMEOUT_S = 20.0  # a busy host delays responses, which should not block a fault
 NOT_CHECKED = Availability(ok=True, known=False)
 
 
 class Operations:
-    """Implements `Live` for a session. `emit` passes an event to its sinks, `changed` is called after every change.
+    """Implements `Live` for a session by delegating to the actor and reporting each step.
 
-    Without an actor nothing can be injected here, and the components say why.
+    `emit` sends an event to the sinks, and `changed` is called after every change. Without an actor, all injections are
+    refused with an explanation.
     """
 
     def __init__(
@@ -95,25 +96,25 @@ class Operations:
         self._load_tool = load_tool
         own_load.listeners.append(self._offer_load_faults)
         self.progress: RevertProgress | None = None
-        self.detached = False  # True once the injected faults are to outlive this session
+        self.detached = False  # True if active faults should outlive this session
         self.master = game_master.GameMaster(self.actor.policy.seed if self.actor is not None else None)
         self._watches: dict[str, abort_conditions.AbortWatch] = {}
         self.tripped: dict[str, abort_conditions.TrippedCondition] = {}  # by injection
         self.faults: tuple[FaultEntry, ...] = ()
-        self._correlation_ids: dict[str, str] = {}  # correlation id by injection, so that its revert has the same one
+        self._correlation_ids: dict[str, str] = {}  # by injection, so that its revert is logged with the same ID
 
     @property
     def _cluster(self) -> Cluster:
         return self._resources.pipeline.cluster
 
     def list_faults(self) -> None:
-        """List every fault kind; `check_availability` finds out later which of them work here."""
+        """Populate the fault list with unknown availability. `check_availability` fills that in later."""
         if self.actor is not None:
             self.actor.set_listeners(self._changed, self._report_foreign_change, self._report_audit_failure)
             self.faults = tuple(FaultEntry(fault, NOT_CHECKED) for fault in self.actor.faults)
 
     async def check_availability(self) -> None:
-        """Ask every fault kind whether it works here. This may take a second, and only an injection waits for it."""
+        """Check which fault types are available. This can take a second, but only injections wait for it."""
         if self.actor is not None:
             availability = await self.actor.list_availability()
             entries = [FaultEntry(fault, availability[fault.kind]) for fault in self.actor.faults]
@@ -126,7 +127,7 @@ class Operations:
     # -- injecting --------------------------------------------------------------------------------------------------
 
     async def preview(self, request: InjectionRequest) -> Preview:
-        """Return the expected consequences of an injection; the cluster is not touched."""
+        """Return an injection's expected effects, without changing the cluster."""
         if self.actor is None:
             return _build_refused_preview(request.kind, Refusal(RefusalCode.READ_ONLY, self._resources.no_actor_reason))
         if refusal := find_unready_refusal(self._resources):
@@ -166,7 +167,7 @@ class Operations:
         except abort_conditions.AbortError as error:
             return await self._record_refusal(request, Refusal(RefusalCode.BAD_ABORT, str(error)))
         if request.kind == game_master.GAME_MASTER:
-            await self.check_availability()  # a session that has just begun knows no kind that works
+            await self.check_availability()  # a new session has not checked availability yet
             earlier_ids = {i.id for i in self.actor.injections}
             result = await self.master.inject_secret_fault(request, self.faults, earlier_ids, self._inject_by_actor)
         else:
@@ -212,7 +213,7 @@ class Operations:
         self._emit(Injected(self._now(), began, injection, self.master.mask_secret(injection)))
 
     def _report_foreign_change(self, before: Injection | None, after: Injection, revert: RevertSteps | None) -> None:
-        """Report that another console, a command or the watchdog changed an injection, with the journal's times."""
+        """Emit events for a change made by another console, a command or the watchdog, using the journal's times."""
         now = self._now()
         if before is None and after.state.live:
             (began,) = self._to_past_times(now, after.began_wall)
@@ -250,10 +251,10 @@ class Operations:
         return worst
 
     async def revert_injections(self, ids: Sequence[str], reason: str = ASKED_FOR) -> tuple[Revert, ...]:
-        """Revert these injections in parallel and verify them; those that are already reverted are only verified.
+        """Revert injections in parallel and verify them. Those that are already reverted are only verified.
 
         Args:
-            reason: What ends them.
+            reason: Why they are being reverted.
         """
         if self.actor is None:
             return ()
@@ -263,9 +264,9 @@ class Operations:
 
     @correlate_call
     async def revert_all(self, reason: str, *, disarm: bool = True) -> tuple[Revert, ...]:
-        """Revert all live injections in parallel, verify them and disarm: the kill switch.
+        """Trigger the kill switch: revert all active injections in parallel, verify them and disarm.
 
-        Without `disarm`: revert those of this session.
+        If `disarm` is False, revert only this session's injections and stay armed.
         """
         if self.actor is None:
             return ()
@@ -286,12 +287,14 @@ class Operations:
         return results
 
     def collect_due_reverts(self) -> list[Coroutine[Any, Any, object]]:
-        """Return the reverts that are due now, as coroutines to be started: a revert may take a minute, and the
-        caller's beat must not wait for it."""
+        """Return coroutines for the reverts that are due.
+
+        The caller runs them in the background, because a revert can take a minute.
+        """
         return [*self._collect_expired(), *self._collect_aborted()]
 
     def _collect_expired(self) -> list[Coroutine[Any, Any, object]]:
-        """Return the reverts of injections that have reached their duration, or have ended before."""
+        """Return the reverts of injections that have expired or ended early."""
         due = self.actor.list_due() if self.actor is not None else []
         if self.actor is None or not due:
             return []
@@ -344,7 +347,7 @@ class Operations:
         self._changed()
 
     def _report_verdict(self, result: Revert) -> None:
-        """Compare the diagnosis with the fault, which is no longer secret now that it is reverted."""
+        """Score the diagnosis against the reverted fault, which is no longer secret."""
         record = self._tracker.find_record(result.injection)
         if record is None:
             return
@@ -359,7 +362,7 @@ class Operations:
             if diagnosis is not None:
                 self._diagnoser.set_score(run.incident, score_diagnosis(diagnosis, injections, record.began))
 
-    # -- lever and load ---------------------------------------------------------------------------------------------
+    # -- arming and workload ----------------------------------------------------------------------------------------
 
     @correlate_call
     async def arm(self, reason: str) -> Refusal | None:
@@ -375,8 +378,10 @@ class Operations:
 
     @correlate_call
     async def detach(self) -> tuple[bool, str]:
-        """Leave the injected faults in the system until their duration is over; this session reverts nothing from then
-        on. Returns whether that is so, and one line for the operator."""
+        """Leave active faults in place until they expire, instead of reverting them when the session closes.
+
+        Returns whether detaching succeeded, and a one-line message.
+        """
         if self._resources.embedded:
             return False, "the simulated cluster and its faults stop when this console exits"
         if self.actor is None or not self.actor.live:
@@ -394,17 +399,17 @@ class Operations:
         )
 
     async def toggle_load(self) -> str:
-        """Start or stop the load generator; return one line of result."""
+        """Start or stop the workload, and return a one-line message."""
         return await self.set_load(not is_load_running(self._cluster))
 
     @correlate_call
     async def set_load(self, on: bool, request: LoadRequest | None = None) -> str:
-        """Start or stop the `--load` tool, else the project's load generator, else the built-in workload.
+        """Start or stop the workload, and return a one-line message.
 
-        Returns one line of result.
+        Uses the `--load` tool if there is one, then the project's load generator, then the built-in workload.
 
         Args:
-            request: For the built-in workload.
+            request: Options for the built-in workload.
         """
         if self.actor is None:
             return self._resources.no_actor_reason
@@ -464,7 +469,7 @@ class Operations:
         return f"load off: {load.state.error if load.state and load.state.error else 'records deleted'}"
 
     def _offer_load_faults(self, state: OwnLoadState) -> None:
-        """Where the platform has no faults of clients, they are there while the console's own load runs."""
+        """If the platform lacks client faults, make them available while the built-in workload is running."""
         if self.actor is None:
             return
         missing = get_platform(self.actor.lab).missing

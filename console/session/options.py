@@ -1,5 +1,4 @@
-"""The options of a session. They have a module of their own, so that the first frame does not wait for the modules that
-open a session."""
+"""Session options. They are in a separate module so that the first frame does not wait for the session's imports."""
 
 from __future__ import annotations
 
@@ -19,37 +18,37 @@ class Options(Struct, frozen=True):
 
     sim: bool | None = None  # None simulates only if no lab is found
     project: str | None = None
-    cluster: str = ""  # a component of the wanted cluster, where the project has several
+    cluster: str = ""  # any component of the cluster to use, if the project has several
     pd: tuple[str, ...] = ()
-    address: str = ""  # of the cluster on its platform; empty for the default one
+    address: str = ""  # platform-specific cluster address; empty for the default
     seed: int | None = None
     speed: float = 1.0
     stores: int = SIMULATED_STORES
-    zones: int = 0  # of the simulated cluster
+    zones: int = 0  # number of zones in the simulated cluster
     simulated_raft: RaftSettings = RaftSettings()
     simulated_pd: PdSettings = PdSettings()
     blind: bool = False
     read_only: bool = False
     detached: bool = False  # injected faults outlive this process, and the watchdog reverts them
     guest: bool = False  # if another console holds the lab, the session is detached instead of read-only
-    own: bool = False  # at its end the session reverts only its own injections
+    own: bool = False  # on close, revert only this session's injections
     record: bool = True
-    brief: bool = False  # it writes no flight record, and tickets only while no console is open on the lab
-    simulate: bool = True  # whether a simulated cluster may be used if there is no other
-    application: ApplicationSettings | None = None  # to start and to probe
-    is_application_default: bool = False  # only the settings name it, so a session that could not use it leaves it out
-    load_command: str = ""  # of `--load`; it may contain a password
+    brief: bool = False  # write no recording, and write tickets only if no console has the lab open
+    simulate: bool = True  # allow falling back to the simulator
+    application: ApplicationSettings | None = None  # the app to start and probe
+    is_application_default: bool = False  # the app comes from the settings, so skip it if it cannot be used
+    load_command: str = ""  # value of `--load`; may contain a password
     settings: Settings = field(default_factory=Settings)
     home: Path = field(default_factory=get_state_dir)
 
     @property
     def is_short(self) -> bool:
-        """Whether the session serves a command that only looks, or that injects and leaves."""
+        """Whether this is a short-lived session, for a command that only reads, or that injects and exits."""
         return self.brief or self.detached or not self.record
 
     @property
     def wanted_address(self) -> str:
-        """The given address; else the namespace of the settings, unless an option names another cluster."""
+        """The explicit address, or the configured Kubernetes namespace if no option selects a cluster."""
         kube = self.settings.kube
         if self.address or self.project or self.sim or not kube.namespace:
             return self.address

@@ -1,4 +1,4 @@
-"""Runs the reading client of a session wherever it may read."""
+"""Runs a session's read probes whenever they are permitted."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ NOT_ALLOWED = "faults are not allowed here, and reads wake hibernated regions; e
 
 
 class ReadingSupervisor:
-    """Starts and stops the reading client, as the settings, the operator and the cluster's consent say."""
+    """Starts and stops the read probes according to the settings, the user's choice and the cluster's permissions."""
 
     def __init__(self, resources: SessionResources, sources: Sources, feed: Emit) -> None:
         self._resources = resources
@@ -42,11 +42,11 @@ class ReadingSupervisor:
         self._choice = resources.settings.observe.reads
 
     def set_wanted(self, is_wanted: bool) -> None:
-        """Read or do not read for the rest of the session, whatever the settings say."""
+        """Turn the probes on or off for the rest of the session, overriding the settings."""
         self._choice = "on" if is_wanted else "off"
 
     async def run(self) -> None:
-        """Supervise the reading client until cancelled."""
+        """Supervise the read probes until canceled."""
         while True:
             await self._wait_a_turn()
             if not self._list_up_stores():
@@ -59,7 +59,7 @@ class ReadingSupervisor:
                     await self._wait_a_turn()
 
     def report_failure(self, why: str) -> None:
-        """Report why the console does not read. The cluster is observed all the same, so no source has failed."""
+        """Record why the probes are paused. This is not a source failure, because the cluster is still observed."""
         reason = clean_line(why, 300)
         if reason != self._resources.pipeline.cluster.reads.pause_reason:
             self._feed(Observation(self._resources.clock.now(), READER, PAUSE_KIND, reason))
@@ -69,7 +69,7 @@ class ReadingSupervisor:
         await clock.sleep_until_due(clock.now(), PERMISSION_PERIOD_S)
 
     def _find_refusal(self) -> str | None:
-        # The client has to start anew with such a lab: it would wait for ever on the stores and regions of the old one.
+        # Restart the client when a scratch lab is recreated, or it would wait forever for the old stores and regions.
         if (scratch := read_record(self._resources.project)) is not None and not scratch.is_ready:
             return LAB_RENEWED
         if self._choice != "auto":
@@ -81,7 +81,7 @@ class ReadingSupervisor:
         return None
 
     def _list_up_stores(self) -> list[int]:
-        """Return the ids of the stores that PD calls up, without those that are known not to run."""
+        """Return the IDs of the stores that PD reports as Up, excluding those known to be stopped."""
         cluster = self._resources.pipeline.cluster
         ended_components = {name for name, instance in cluster.instances.items() if instance.state != "running"}
         pd_stores = (store.pd for name, store in cluster.stores.items() if name not in ended_components)
@@ -100,7 +100,7 @@ class ReadingSupervisor:
         return (build_tls if actor is None else actor.lab.load_tls)(self._resources.settings)
 
     async def _read(self) -> None:
-        # gRPC takes a tenth of a second to load, for which the probes must not wait.
+        # Importing gRPC takes 0.1s, which must not block the probes.
         await asyncio.to_thread(importlib.import_module, "console.observe.reading_client")
         from console.observe.reading_client import ReadingClient, TimestampAccess
         from console.tikv.timestamp_client import TimestampClient
@@ -116,7 +116,7 @@ class ReadingSupervisor:
         await ReadingClient(pd, client, timestamps, resources.clock, self._feed).run(self._list_up_stores())
 
     async def _find_member_endpoint(self, member: str) -> Endpoint:
-        """Return where a PD member is reached: through its platform, or without one at the port of its HTTP API."""
+        """Return a PD member's gRPC endpoint from its platform, or else from its HTTP API address."""
         from console.faults.server_endpoint import open_member_endpoint
         from console.tikv.grpc_channel import Endpoint
 
@@ -133,7 +133,7 @@ class ReadingSupervisor:
         return Endpoint(member, host, port, () if instance is None else instance.addresses)
 
     async def _find_store_endpoint(self, store_id: int) -> Endpoint:
-        """Return where a store is reached: through its platform, or without one at the address that it advertises."""
+        """Return a store's gRPC endpoint from its platform, or else from its advertised address."""
         from console.faults.server_endpoint import open_store_endpoint
         from console.tikv.grpc_channel import Endpoint
 

@@ -1,4 +1,4 @@
-"""The parts of a session, and the few operations on them that its lifecycle, ingestion and view all need."""
+"""Holds the parts of a session, and the operations that its lifecycle, ingestion and view code share."""
 
 from __future__ import annotations
 
@@ -40,9 +40,9 @@ from .watch_feeds import RepositoryFeed, UnsentAlertFeed
 
 @dataclass(eq=False, kw_only=True)
 class SessionParts:
-    """The base of `Session`. `wiring.py` creates and connects the parts.
+    """The base class of `Session`. `wiring.py` creates and connects the parts.
 
-    Only `console.session` reads `resources`. Other packages use the properties below.
+    Only `console.session` accesses `resources`. Other packages use the properties.
     """
 
     resources: SessionResources
@@ -87,7 +87,7 @@ class SessionParts:
 
     @property
     def is_embedded(self) -> bool:
-        """Whether the cluster is simulated in this process, and ends with it."""
+        """Whether the cluster is a simulation that runs in this process."""
         return self.resources.embedded
 
     @property
@@ -117,12 +117,12 @@ class SessionParts:
 
     @property
     def recording(self) -> Recording | None:
-        """The flight recorder, or None if it is off or failed to start."""
+        """The recording, or None if it is off or failed to start."""
         return self.resources.recording
 
     @property
     def no_recording_reason(self) -> str:
-        """Why there is no flight recorder although one was requested, or an empty string."""
+        """Why a requested recording failed to start, or an empty string."""
         return self.resources.no_record_reason
 
     @property
@@ -136,12 +136,12 @@ class SessionParts:
 
     @property
     def cluster(self) -> Cluster:
-        """The present state of the cluster."""
+        """The current cluster snapshot."""
         return self.resources.pipeline.cluster
 
     @property
     def diagnosed(self) -> tuple[DiagnosedIncident, ...]:
-        """The incidents, each with the rules' diagnosis."""
+        """The incidents, each with its rule-based diagnosis."""
         return self.resources.pipeline.diagnosed
 
     def emit(self, event: SessionEvent) -> None:
@@ -149,7 +149,7 @@ class SessionParts:
         self.sinks.emit(event)
 
     def list_shown_injections(self) -> tuple[Injection, ...]:
-        """Return the injections, with the game master's secret one masked."""
+        """Return the injections, with secret ones masked."""
         actor = self.resources.actor
         return tuple(self.operations.master.mask_secret(i) for i in actor.injections) if actor else ()
 

@@ -1,4 +1,4 @@
-"""The resources of a session, chosen when it is opened and never changed afterwards."""
+"""The dependencies and configuration of a session, which are chosen when it is opened."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
 
 class Experiments(Protocol):
-    """Experiments from within a session; `console/experiments/runs` implements this."""
+    """Runs experiments within a session. Implemented in `console/experiments/runs`."""
 
     @property
     def run(self) -> ExperimentRun | None:
@@ -48,7 +48,7 @@ class Experiments(Protocol):
 
 @dataclass
 class SessionResources:
-    """The parts of a session. `actor` is None if nothing can be injected; `no_actor_reason` then says why."""
+    """The dependencies of a session. If faults cannot be injected, `actor` is None and `no_actor_reason` says why."""
 
     mode: Mode
     project: str
@@ -60,39 +60,39 @@ class SessionResources:
     no_actor_reason: str = ""
     supervisor: LabSupervisor | None = None
     recording: Recording | None = None
-    no_record_reason: str = ""  # why there is no record although one was wanted
+    no_record_reason: str = ""  # why a requested recording failed to start
     db: Database | None = None
     experiments: Experiments | None = None
-    embedded: bool = False  # the cluster is simulated within this process, and ends with it
-    keeps_history: bool = True  # whether it writes tickets; a short command leaves that to the open console
-    is_short: bool = False  # it ends within seconds, and so does not begin to read from the stores
+    embedded: bool = False  # the cluster is a simulation that runs in this process
+    keeps_history: bool = True  # write tickets; short commands leave that to the open console
+    is_short: bool = False  # short-lived, so read probes are not started
     start_recorder: Callable[[CheckConfig], RunningClient[CheckState]] = start_check_process
     start_load: Callable[[LoadConfig], RunningClient[OwnLoadState]] = start_load_process
     application: ApplicationSettings | None = None
-    load_command: str = field(default="", repr=False)  # it may contain a password
-    tune_simulator: Callable[[RaftSettings], Awaitable[None]] | None = None  # in an embedded cluster
-    simulate_application: Callable[[SimulatedKind], Application] | None = None  # in an embedded cluster
+    load_command: str = field(default="", repr=False)  # may contain a password
+    tune_simulator: Callable[[RaftSettings], Awaitable[None]] | None = None  # embedded simulator only
+    simulate_application: Callable[[SimulatedKind], Application] | None = None  # embedded simulator only
     closers: tuple[Callable[[], Awaitable[None]], ...] = ()
 
     def build_audit_data(self) -> dict[str, object]:
-        """Return the record, the mode and the settings in force, for the audit log."""
+        """Return the mode, recording path and effective settings for the audit log."""
         record = str(self.recording.path) if self.recording is not None else ""
         settings = {n: msgspec.to_builtins(getattr(self.settings, n)) for n in ("safety", "diagnose")}
         return {"mode": self.mode.value, "record": record, "settings": settings}
 
     @property
     def read_only(self) -> str:
-        """Why nothing can be injected here; empty where it can."""
+        """Why faults cannot be injected, or an empty string if they can."""
         return self.no_actor_reason if self.actor is None else self.actor.read_only
 
     @property
     def owns_injections(self) -> bool:
-        """Whether injections belong to this process, which then reverts them when it ends."""
+        """Whether this process owns its injections and reverts them on exit."""
         return self.actor is not None and not self.actor.read_only and not self.actor.policy.detached
 
     @property
     def database(self) -> Database:
-        """The session's database. Raises RuntimeError in a session that observes only."""
+        """The session's database. Raises RuntimeError if there is none, as in a PD-only session."""
         if self.db is None:
             raise RuntimeError("a session without an engine has no database")
         return self.db

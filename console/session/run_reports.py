@@ -1,6 +1,6 @@
-"""Past runs for the reports screen: their list, the text of one report, the comparison of two runs.
+"""Lists, reads and compares stored runs for the reports screen.
 
-The modules that build reports are imported on request, so that a session starts without them.
+The report modules are imported on first use, to keep session startup fast.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ MAX_RUNS = 500
 
 
 class Reports:
-    """Implements `ReportsApi` over the database; without a database there are no reports."""
+    """Implements `ReportsApi` using the database. Without a database, there are no reports."""
 
     def __init__(self, db: Database | None = None) -> None:
         self._db = db
@@ -44,7 +44,7 @@ class Reports:
         return tuple(sorted(entries, key=lambda e: -e.began_wall)[:MAX_RUNS])
 
     async def read_report(self, run: str) -> tuple[str, ...]:
-        """Return the lines of a run's or campaign's report (Markdown), cleaned; or why there is none."""
+        """Return the sanitized Markdown lines of a run or campaign report, or a line that explains the error."""
         if self._db is None:
             return ("a recording has no reports",)
 
@@ -62,7 +62,7 @@ class Reports:
         return _clean_lines(report_text)
 
     async def _describe_unfinished(self, db: Database, name: str) -> tuple[str, ...]:
-        """Return the report of a campaign, or of a run that has not ended or never will."""
+        """Return the report of a campaign, or of a run that is in progress or was abandoned."""
         from console.reports.campaign_report import build_report, load_campaign_record
         from console.storage import started_runs
 
@@ -79,9 +79,9 @@ class Reports:
         return _clean_lines("\n".join([*head, *injection_lines, "", *record]))
 
     async def compare(self, first: str, second: str, *, keeps_order: bool = False) -> Comparison:
-        """Compare two sides; unless `keeps_order`, the earlier one comes first. Raises UnavailableError.
+        """Compare two sets of runs, earlier set first unless `keeps_order` is true. Raises UnavailableError.
 
-        A side is the ids of its runs, joined by commas. One run alone stands for the whole series of its `--repeat`.
+        Each set is a comma-separated list of run IDs. A single ID selects its whole `--repeat` series.
         """
         if self._db is None:
             raise UnavailableError("a recording has no reports")
@@ -89,7 +89,7 @@ class Reports:
 
         try:
             sides = [await _find_side(self._db, names) for names in (first, second)]
-            if sides[0] == sides[1]:  # These are two runs of one series.
+            if sides[0] == sides[1]:  # Both runs belong to the same series.
                 sides = [await _find_runs(self._db, names) for names in (first, second)]
         except StorageError as error:
             raise UnavailableError(str(error)) from error
@@ -118,7 +118,7 @@ def _clean_lines(text: str) -> tuple[str, ...]:
 
 
 def _build_begun_entry(run: BegunRun) -> ReportEntry:
-    """Build the entry of a run that has not ended, or never will."""
+    """Build the entry for a run that is in progress or was abandoned."""
     reason = clean_line(run.why, 400)
     return ReportEntry(
         id=run.id,

@@ -1,6 +1,7 @@
-"""Starts and removes scratch labs, with the journal and the audit log. A temporary one also goes if its console dies.
+"""Starts and removes scratch labs, keeping the journal and the audit log up to date.
 
-Run as a module, it is the process that waits for the death of that console.
+A temporary lab is also removed if its console dies. When run as a module, this is the process that waits for the
+console to exit and then removes the lab.
 """
 
 from __future__ import annotations
@@ -36,13 +37,13 @@ from console.util.own_process import build_own_command, build_own_environment, d
 
 from .offline_revert import close_removed_lab, revert_faults_of
 
-OWNER_FILE = "owner"  # in the folder of a temporary lab; its console holds a lock on it
+OWNER_FILE = "owner"  # in a temporary lab's directory; locked by its console
 
 
 async def start_lab(request: ScratchRequest, emit: ProgressListener, timeout_s: float) -> ScratchRecord:
-    """Start a lab that stays until it is removed.
+    """Start a persistent lab.
 
-    Raises PlatformError, StorageError and OSError, and leaves nothing then.
+    Raises PlatformError, StorageError or OSError after removing any partially created lab.
     """
     record = await _prepare_lab(request, emit, timeout_s, is_temporary=False)
     make_lab_folder(record.name)
@@ -55,9 +56,9 @@ async def start_lab(request: ScratchRequest, emit: ProgressListener, timeout_s: 
 
 @contextlib.asynccontextmanager
 async def run_temporary_lab(request: ScratchRequest, emit: ProgressListener) -> AsyncIterator[ScratchRecord]:
-    """Yield a lab that is removed with the end of the block or of this process.
+    """Yield a lab that is removed when the block ends or this process exits.
 
-    Raises PlatformError, StorageError, OSError.
+    Raises PlatformError, StorageError or OSError.
     """
     await remove_abandoned_labs()
     record = await _prepare_lab(request, emit, lifecycle.READY_TIMEOUT_S, is_temporary=True)
@@ -84,7 +85,7 @@ async def _prepare_lab(
 
 
 async def _build_first(record: ScratchRecord, emit: ProgressListener, timeout_s: float) -> ScratchRecord:
-    write_record(record)  # Only a lab that has a record is ever removed.
+    write_record(record)  # Write this first, because cleanup only finds labs that have a record.
     await _audit(
         "scratch-up", record.name, platform=record.platform, programs=record.programs, **to_builtins(record.spec)
     )
@@ -93,13 +94,13 @@ async def _build_first(record: ScratchRecord, emit: ProgressListener, timeout_s:
 
 
 async def remove_lab(name: str) -> list[str]:
-    """Revert the faults of a lab, and remove it with its data. Returns a line for each revert, and for what stays.
+    """Revert a lab's faults, then remove it and its data. Return a line for each revert and anything left behind.
 
-    Raises PlatformError, StorageError, OSError.
+    Raises PlatformError, StorageError or OSError.
     """
     await lifecycle.mark_ending(name)
     try:
-        # A rule of the firewall or a limit would outlive the servers.
+        # Revert first, because firewall rules and limits would outlive the servers.
         lines = await revert_faults_of(name, "lab removed")
     finally:
         kept_notes = await lifecycle.destroy_lab(name)
@@ -109,7 +110,7 @@ async def remove_lab(name: str) -> list[str]:
 
 
 async def remove_abandoned_labs() -> list[str]:
-    """Remove the temporary labs that have outlived both their console and its remover, and return their names."""
+    """Remove temporary labs whose console and remover process have both exited, and return their names."""
     removed_labs = []
     for record in list_records():
         if not record.is_temporary:

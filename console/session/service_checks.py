@@ -1,7 +1,7 @@
-"""Checks whether the services in the settings answer: one small request each, in parallel, with a deadline. No data is
-sent to them.
+"""Checks whether the configured external services respond, using one small request each.
 
-The time since when each has been in its state is stored in the data folder, so that it outlives a session.
+The requests run in parallel with a timeout, and send no data. The time of each state change is stored in the data
+directory, so it persists across sessions.
 """
 
 from __future__ import annotations
@@ -41,20 +41,18 @@ _SETUP_HINTS = {
 
 
 class _CheckedService(Struct, frozen=True):
-    """A service whose state is checked."""
-
     name: str
     address: str  # an HTTP URL, or `smtp://HOST:PORT`; empty if not configured
-    # The address where the Compose profile would run it, which is in no setting: without an answer there, the service
+    # True if the address is the Compose profile's default rather than a setting. If it does not respond, the service
     # counts as not configured.
     guessed: bool = False
 
 
 class ServiceChecks:
-    """Checks the services that the settings name.
+    """Checks the external services in the settings.
 
     Args:
-        home: The data folder.
+        home: The data directory.
     """
 
     def __init__(self, settings: Settings, home: Path, environ: Mapping[str, str] = os.environ) -> None:
@@ -135,7 +133,7 @@ class ServiceChecks:
 
 
 def _write_state(path: Path, text: str) -> None:
-    """Write the states; a folder that cannot be written must not stop the check."""
+    """Save the service states, ignoring write errors so that the check still succeeds."""
     temporary = path.with_suffix(f".{os.getpid()}")
     try:
         refuse_link(temporary).write_text(text, encoding="utf-8")
@@ -180,10 +178,10 @@ def _build_absent_status(name: str) -> ServiceStatus:
 
 
 def _check_http(url: str, strict: bool) -> str:
-    """Return the problem, empty if the service answers; a demand for credentials is an answer too.
+    """Return an error message, or an empty string if the service responds. An authentication error is a response.
 
     Args:
-        strict: Any program may listen there, and only the expected one has a page of that name.
+        strict: Treat 3xx and 4xx responses as errors, because another program may be using the port.
     """
     try:
         call_api("GET", url, deadline_s=DEADLINE_S)

@@ -1,4 +1,4 @@
-"""The sinks of a session, which receive its events, and the count of its changes. A sink that fails stops no other."""
+"""Dispatches session events to sinks, and defines the recording and log sinks. A failing sink never affects others."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ from console.model.session_events import (
 from .flight_recorder import Recording
 
 LOG = logging.getLogger(__name__)
-ATTEMPT_KIND = "attempt"  # of the line about an injection that began, and failed or was reverted before it was complete
+ATTEMPT_KIND = "attempt"  # observation kind for an injection that failed or was reverted before completing
 
 
 class Sinks:
@@ -40,7 +40,6 @@ class Sinks:
         self._failing: set[int] = set()
 
     def add_sink(self, sink: Sink) -> None:
-        """Add a sink."""
         self._sinks.append(sink)
 
     def emit(self, event: SessionEvent) -> None:
@@ -48,7 +47,7 @@ class Sinks:
         for sink in self._sinks:
             try:
                 sink.take(event)
-            except Exception:  # no failure of a sink may end the session
+            except Exception:  # a sink failure must not end the session
                 if id(sink) not in self._failing:
                     self._failing.add(id(sink))
                     LOG.exception("sink %s failed; further failures are not logged", type(sink).__name__)
@@ -56,13 +55,13 @@ class Sinks:
 
 
 class RecordSink:
-    """Writes the injector's own acts into the flight record; detection and diagnosis never see them."""
+    """Writes the injector's actions to the recording. Detection and diagnosis never see them."""
 
     def __init__(self, recording: Recording) -> None:
         self._recording = recording
 
     def take(self, event: SessionEvent) -> None:
-        """Write injections and reverts, also those of other processes; ignore all other events."""
+        """Record injections and reverts, including those of other processes."""
         if isinstance(event, Injected):
             display = _describe_display(event.injection, is_secret=event.shown.kind != event.injection.kind)
             self._write_observation(event.began, "inject", event.injection, display)
@@ -89,7 +88,7 @@ class RecordSink:
 
 
 def _describe_display(injection: Injection, *, is_secret: bool) -> dict[str, Any]:
-    """Return what a replay needs besides kind and target to show an injection as the session did."""
+    """Return the extra fields that a replay needs to display an injection as the session did."""
     data = {
         "planned_at": round(injection.began_wall, 3),
         "duration_s": round(injection.expires_wall - injection.began_wall, 3),
@@ -101,10 +100,10 @@ def _describe_display(injection: Injection, *, is_secret: bool) -> dict[str, Any
 
 
 class LogSink:
-    """Writes what a session did and detected into the console's own log."""
+    """Writes a session's actions and detections to the console's log file."""
 
     def take(self, event: SessionEvent) -> None:
-        """Write one line per event; notes only if they are warnings, as the timeline has them all."""
+        """Log one line per event. Notes are logged only if they are warnings or errors."""
         match event:
             case IncidentChanged(_, change, incident):
                 LOG.info("incident %s %s: %s", incident.id, change.value, incident.component)
@@ -127,10 +126,10 @@ class LogSink:
 
 
 class IncidentChanges:
-    """Finds the changes of the incidents since the last call."""
+    """Compares incidents between calls to produce change events."""
 
     def __init__(self) -> None:
-        self._last_states: dict[str, tuple[int, bool, bool]] = {}  # by id: number of vantage points, ended, sure
+        self._last_states: dict[str, tuple[int, bool, bool]] = {}  # by ID: (source count, ended, confirmed)
 
     def find_changes(self, t: float, incidents: Iterable[Incident]) -> list[IncidentChanged]:
         """Return at most one change per incident."""

@@ -1,7 +1,7 @@
-"""Starts a load generator again that stays stuck after a fault.
+"""Restarts a load generator that stays stuck after a fault.
 
-The client library of some go-ycsb builds never reconnects to a store that was killed and came back, so its threads wait
-for ever while the cluster is healthy.
+In some go-ycsb builds, the client library never reconnects to a store that was killed and restarted. Its threads then
+wait forever although the cluster is healthy.
 """
 
 from __future__ import annotations
@@ -21,13 +21,13 @@ from .operations import Operations
 from .resources import SessionResources
 
 CHECK_PERIOD_S = 5.0
-EVALUATED_S = 20.0  # a client works well until the leaders return to the store that it cannot reach
-MIN_UNCONNECTED_S = 10.0  # after the revert, if the client itself says that it has no connection
-WATCHED_S = 120.0  # after the revert
+EVALUATED_S = 20.0  # a client works normally until leaders return to the store that it cannot reach
+MIN_UNCONNECTED_S = 10.0  # wait after the revert if the client reports having no connection
+WATCHED_S = 120.0  # how long to watch the client after the revert
 
 
 class ClientRestarter:
-    """Implements `Sink`: it notes when the last fault began and ended. `run` looks after the client."""
+    """Restarts a stuck load generator. As a `Sink`, it tracks when the last fault began and ended."""
 
     def __init__(
         self, resources: SessionResources, operations: Operations, emit: Callable[[SessionEvent], None]
@@ -39,7 +39,7 @@ class ClientRestarter:
         self._ended: float | None = None
 
     def take(self, event: SessionEvent) -> None:
-        """Note the beginning and the end of faults."""
+        """Record the start and end times of faults."""
         if isinstance(event, Injected):
             is_first = self._began is None or (self._ended is not None and event.began - self._ended > MIN_STUCK_S)
             self._began = event.began if is_first else self._began
@@ -48,7 +48,7 @@ class ClientRestarter:
             self._ended = event.t
 
     async def run(self) -> None:
-        """Start the client again where it is stuck, until cancelled."""
+        """Check the client after each fault and restart it if it is stuck, until canceled."""
         clock = self._resources.clock
         pipeline = self._resources.pipeline
         while True:
@@ -71,7 +71,7 @@ class ClientRestarter:
 
 
 def lacks_connection(cluster: Cluster) -> bool:
-    """Return whether the client has lately said that it has no usable connection to a component."""
+    """Return whether the client recently logged that it has no usable connection to a component."""
     complaints = cluster.workload.complaints.items()
     return any(
         kind is ClientErrorKind.NO_CONNECTION and cluster.t - c.at < CHECK_PERIOD_S for (_, kind), c in complaints
@@ -79,11 +79,11 @@ def lacks_connection(cluster: Cluster) -> bool:
 
 
 def is_client_stuck(cluster: Cluster, began: float, ended: float) -> bool:
-    """Return whether all components are well and clients still do next to nothing since a fault that has ended."""
+    """Return whether throughput is still near zero after a fault although all components are healthy."""
     intervals = cluster.workload.intervals
     before = [i.ops for i in intervals if i.t < began][-BASELINE_INTERVALS:]
     after = [i.ops for i in intervals if i.t - i.seconds >= max(ended, cluster.t - EVALUATED_S)]
-    if cluster.workload.by_application:  # its count says nothing of the load generator
+    if cluster.workload.by_application:  # app probe counts say nothing about the load generator
         return False
     if len(before) < MIN_BASELINE_INTERVALS or not after or median(before) <= 0:
         return False

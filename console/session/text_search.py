@@ -1,5 +1,4 @@
-"""One search over all stored data, the components' logs and the console's own texts; it also returns each result in
-full."""
+"""Full-text search over stored data, component logs and built-in documentation."""
 
 from __future__ import annotations
 
@@ -18,18 +17,18 @@ from console.util.safe_output import clean_lines
 from .run_reports import Reports
 
 SNIPPET_MARGIN = 60  # characters on either side of the first word
-LogReader = Callable[[], Awaitable[Mapping[str, Sequence[str]]]]  # the lines of each component's log
-MAX_LOG_LINES = 20  # found lines, the newest of each component
+LogReader = Callable[[], Awaitable[Mapping[str, Sequence[str]]]]  # returns log lines by component
+MAX_LOG_LINES = 20  # maximum number of log matches
 
 
 @cache
 def load_texts() -> dict[tuple[FoundIn, str], tuple[str, str]]:
-    """Return title and text, by kind and name."""
+    """Return the built-in fault and scenario descriptions as (title, text), keyed by (type, name)."""
     return dict(_iterate_texts())
 
 
 def _iterate_texts() -> Iterator[tuple[tuple[FoundIn, str], tuple[str, str]]]:
-    from console.sim.scenarios import ScenarioError, load_scenarios  # a session begins without them
+    from console.sim.scenarios import ScenarioError, load_scenarios  # imported lazily to keep startup fast
 
     for name, kind in load_platform().kinds.items():
         spec = kind.spec
@@ -46,7 +45,7 @@ def _iterate_texts() -> Iterator[tuple[tuple[FoundIn, str], tuple[str, str]]]:
 
 
 def search_manual(question: str) -> list[SearchResult]:
-    """Return the texts in which every word of the question begins some word."""
+    """Return the built-in texts in which every query word matches the start of a word."""
     question_words = [w.lower() for w in split_words(question)]
     results = []
     for (where, name), (title, text) in load_texts().items():
@@ -66,17 +65,17 @@ def _cut_snippet(text: str, word: str) -> str:
 
 
 async def read_no_logs() -> Mapping[str, Sequence[str]]:
-    """Return no logs: there is no cluster."""
+    """Return no logs, for sessions without a cluster."""
     return {}
 
 
 class TextSearch:
-    """Searches tickets, runs, the audit log and the manual; implements `SearchApi`.
+    """Searches tickets, runs, the audit log and the manual. Implements `SearchApi`.
 
-    Without a database it searches only the console's own texts.
+    Without a database, it searches only the built-in texts.
 
     Args:
-        secret: The game master has injected a fault that the audit log would name.
+        secret: Hide audit log results, because they would reveal a game master fault.
         read_logs: Returns the logs to search.
     """
 
@@ -88,7 +87,7 @@ class TextSearch:
         self._read_logs = read_logs
 
     async def find(self, question: str, *, logs: bool = False) -> tuple[SearchResult, ...]:
-        """Return the results in stored data, then those in the console's texts. Raises UnavailableError."""
+        """Return matches from stored data, logs if requested, and built-in texts. Raises UnavailableError."""
         try:
             stored_results = await search_texts(self._db, question) if self._db is not None else []
         except StorageError as error:
@@ -102,11 +101,11 @@ class TextSearch:
         return (*stored_results, *from_logs, *search_manual(question))
 
     async def read_logs(self) -> Mapping[str, Sequence[str]]:
-        """Return the lines that a search of the logs looks through, by component."""
+        """Return the searchable log lines, by component."""
         return await self._read_logs()
 
     async def _search_logs(self, question: str) -> list[SearchResult]:
-        """Return the lines that hold all words, newest first."""
+        """Return the log lines that contain all words, newest first."""
         words = question.casefold().split()
         results: list[SearchResult] = []
         if words:
@@ -118,7 +117,7 @@ class TextSearch:
         return results[:MAX_LOG_LINES]
 
     async def read_result(self, found: SearchResult) -> tuple[str, ...]:
-        """Return the whole text of a result."""
+        """Return the full text of a result."""
 
         if found.where is FoundIn.REPORT:
             return await Reports(self._db).read_report(found.name)

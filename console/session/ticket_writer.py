@@ -1,7 +1,7 @@
-"""Stores incidents as tickets: a sink notes the changes, and a task of its own writes them to the database.
+"""Stores incidents as tickets. A sink collects the changes, and a background task writes them to the database.
 
-Flickers and incidents of severity info get no ticket. A database that cannot be written delays nothing: the changes are
-written with a later beat, and the failure is reported once.
+Flickers and incidents with severity `info` get no ticket. An unwritable database never blocks the session. Writes are
+retried later, and the failure is reported once.
 """
 
 from __future__ import annotations
@@ -46,34 +46,34 @@ from .resources import SessionResources
 from .tickets import Tickets
 
 LOG = logging.getLogger(__name__)
-BEAT_S = 1.0  # while an incident is open or a change is unwritten
-SETTLE_S = 1.5  # so that every vantage point has reported before the cause is named
+BEAT_S = 1.0  # write interval while an incident is open or a change is pending
+SETTLE_S = 1.5  # lets all sources report before the cause is recorded
 LOCATE_S = 15.0  # how long a ticket waits for the failing component to be identified
-MIN_HEALTHY_S = 15.0  # a session without any incident for so long may close earlier tickets
-OLD_CHECK_S = 60.0  # between two looks for tickets whose console is gone
+MIN_HEALTHY_S = 15.0  # incident-free time required before closing tickets from earlier sessions
+OLD_CHECK_S = 60.0  # how often to check for tickets whose console has exited
 CLOSE_S = 3.0
-MAX_WAITING_EVENTS = 50  # events of a kind that may wait to be written
-MAX_EVIDENCE_LINES = 12  # lines
+MAX_WAITING_EVENTS = 50  # queue size per event type
+MAX_EVIDENCE_LINES = 12
 
 
 class _WrittenState(Struct, frozen=True):
-    """The state of an incident as its ticket last had it."""
+    """The state of an incident when its ticket was last written."""
 
     ticket: str
     seen: int
     severity: str
     fault: str
     ended: bool
-    is_over: bool  # its cause
+    is_over: bool  # whether the cause had ended
 
 
 class TicketWriter:
-    """Keeps a ticket for each incident of a session; implements `Sink`.
+    """Maintains a ticket for each incident of a session. Implements `Sink`.
 
     Args:
-        diagnosed: Returns all incidents of the session with the rules' diagnosis.
-        find_record: Returns the record of an injection's fault.
-        ticket_book: The tickets of the session, which it tells the incident of each.
+        diagnosed: Returns all incidents with their rule-based diagnoses.
+        find_record: Returns the fault record for an injection ID.
+        ticket_book: The session's tickets. The writer records each ticket's incidents there.
     """
 
     def __init__(
@@ -103,7 +103,7 @@ class TicketWriter:
     # -- sink -------------------------------------------------------------------------------------------------------
 
     def take(self, event: SessionEvent) -> None:
-        """Note the events that concern tickets; the task in `run` writes them."""
+        """Queue the events that affect tickets, for `run` to write."""
         match event:
             case IncidentChanged():
                 pass
@@ -120,10 +120,10 @@ class TicketWriter:
         self._wake.set()
 
     async def run(self) -> None:
-        """Write changes until cancelled."""
+        """Write changes until canceled."""
         while True:
             diagnosed_incidents = self._diagnosed()
-            # An incident becomes sure with time, without an event.
+            # An incident can become confirmed over time, without an event.
             is_ongoing = any(j.incident.ended is None for j in diagnosed_incidents) or any(
                 not w.ended for w in self._written.values()
             )
@@ -142,7 +142,7 @@ class TicketWriter:
             await self.write_tickets()
 
     async def close(self) -> None:
-        """Write the remaining changes, and close the tickets of a simulated cluster, which ends with its console."""
+        """Write the remaining changes. For an embedded simulator, also end its open tickets."""
         if not self._resources.keeps_history:
             return
         try:
@@ -160,10 +160,10 @@ class TicketWriter:
             LOG.warning("tickets: failed to write final updates: %s", error)
 
     async def write_tickets(self, *, last: bool = False) -> None:
-        """Write all changes.
+        """Write all pending changes.
 
         Args:
-            last: Also those of incidents that have not settled yet.
+            last: Include incidents that have not settled yet.
         """
         if self._resources.db is None:
             return
@@ -179,7 +179,7 @@ class TicketWriter:
             if not self._failing:
                 self._emit(Noted(self._now(), "console", f"failed to write tickets: {error}", "warn"))
             self._failing = str(error)
-        except Exception as error:  # one unusual incident must not keep the next one from being written
+        except Exception as error:  # an unexpected error must not stop later writes
             if not self._failing:
                 LOG.exception("tickets")
                 self._emit(Noted(self._now(), "console", f"tickets: {type(error).__name__}; see the log", "warn"))
@@ -193,7 +193,7 @@ class TicketWriter:
         return self._resources.clock.now()
 
     def _to_wall_time(self, t: float) -> float:
-        """Return the wall time of a moment on the session clock."""
+        """Convert a session time to Unix time."""
         return self._resources.clock.wall() - (self._now() - t) / self._resources.clock.speed
 
     def _is_unwritten(self, diagnosed: DiagnosedIncident) -> bool:
@@ -207,10 +207,9 @@ class TicketWriter:
         return before != self._build_written_state(before.ticket, diagnosed)
 
     def _has_settled(self, diagnosed: DiagnosedIncident) -> bool:
-        """Return whether the cause can be named.
+        """Return whether an incident's cause is stable enough to record.
 
-        A lowered memory limit without an effect may still end in an exit, and only a ticket of that name counts as
-        downtime.
+        A lowered memory limit with no effect yet may still lead to an exit, and only an exit ticket counts as downtime.
         """
         incident = diagnosed.incident
         if incident.ended is not None:
@@ -290,8 +289,8 @@ class TicketWriter:
         }
         for run in list(self._answers):
             if run.incident in unwritten:
-                continue  # its ticket is opened with the next beat
-            # The rules diagnose every incident by themselves; an answer on request has a note in its run.
+                continue  # its ticket is opened in the next cycle
+            # Skip automatic rule-based diagnoses. A requested one has a note.
             is_by_model = run.author != RULES_AUTHOR or bool(run.note)
             if run.incident in self._written and run.diagnosis is not None and is_by_model:
                 data = _build_diagnosis_data(run.author, run.diagnosis)
@@ -318,11 +317,11 @@ class TicketWriter:
             self._runs.popleft()
 
     async def _end_old_tickets(self) -> None:
-        """Close the open tickets of consoles that are gone, if the cluster is healthy."""
+        """End the open tickets of consoles that have exited, if the cluster is healthy."""
         if self._now() < self._next_old_check:
             return
         incidents = [j.incident for j in self._diagnosed()]
-        # Without an incident, orange only means that there is no load.
+        # Without an incident, ORANGE only means that there is no load.
         is_healthy = evaluate_level(self._resources.pipeline.cluster, incidents) in (Level.GREEN, Level.ORANGE)
         if not is_healthy or any(i.ended is None and i.sure for i in incidents):
             return
@@ -339,9 +338,9 @@ class TicketWriter:
         self._next_old_check = self._now() + OLD_CHECK_S
 
     async def describe_earlier_tickets(self, diagnosed: DiagnosedIncident) -> tuple[str, ...]:
-        """Describe earlier tickets like this incident, for a diagnosis.
+        """Describe earlier tickets that resemble an incident, as evidence for a diagnosis.
 
-        Injected faults and notes, which may name them, are left out.
+        Injected faults are omitted, as are notes, which might mention them.
         """
         if self._resources.db is None:
             return ()
@@ -358,7 +357,7 @@ class TicketWriter:
 
 
 def _list_evidence(incident: Incident, cluster: Cluster) -> list[str]:
-    """Return the first findings, and the end of the log of the first server that crashed."""
+    """Return the first findings, and the log excerpt of the first server that crashed."""
     findings = sorted(incident.findings, key=lambda f: f.seen)[:MAX_EVIDENCE_LINES]
     lines = [f"{f.seen - incident.began:+.1f}s {name_vantage(f.vantage.value, cluster)}: {f.text}" for f in findings]
     for crash in list_incident_crashes(incident, cluster)[:1]:

@@ -1,4 +1,4 @@
-"""The tickets of a session's lab and the drafts of their post-mortems; without a database there are none."""
+"""Lists and updates a lab's tickets, and drafts postmortems. Tickets require a database."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ NO_TICKETS = "tickets require a database, which replays and --pd sessions do not
 
 
 async def draft_postmortem(db: Database, ticket: str) -> tuple[Ticket, str]:
-    """Return the ticket and the text of its draft. Raises TicketError, StorageError."""
+    """Return a ticket and its postmortem draft. Raises TicketError or StorageError."""
     from console.reports.incident_report import NotRecordedError
     from console.reports.postmortem import PostmortemCase, build_postmortem
 
@@ -45,9 +45,9 @@ async def draft_postmortem(db: Database, ticket: str) -> tuple[Ticket, str]:
 
 
 async def write_postmortem(db: Database, who: str, ticket: str, to: Path | None = None) -> tuple[Ticket, Path]:
-    """Write the draft to `to`, by default a new file, and note it in the ticket.
+    """Write a postmortem draft to `to`, by default a new file, and record that in the ticket.
 
-    Raises TicketError, StorageError, OSError.
+    Raises TicketError, StorageError or OSError.
     """
     found, text = await draft_postmortem(db, ticket)
     path = await asyncio.to_thread(_write_text, to, db.path.parent / POSTMORTEM_FOLDER, found.id, text)
@@ -55,7 +55,7 @@ async def write_postmortem(db: Database, who: str, ticket: str, to: Path | None 
 
 
 def _read_incident(ticket: Ticket) -> IncidentReport:
-    """Return the incident of a ticket as its flight record shows it. Raises NotRecordedError."""
+    """Rebuild a ticket's incident from its recording. Raises NotRecordedError."""
     from console.reports.incident_report import NotRecordedError, build_incident_report
 
     if not ticket.record:
@@ -74,13 +74,13 @@ def _write_text(to: Path | None, folder: Path, ticket: str, text: str) -> Path:
 
 
 class Tickets:
-    """Lists and changes the tickets of a lab; implements `TicketsApi`.
+    """Lists and updates the tickets of a lab. Implements `TicketsApi`.
 
     Args:
-        lab: The lab of the tickets.
-        who: The operator who acts.
-        audit: Called with every act.
-        why_none: The message if there is no database.
+        lab: The lab name under which the tickets are stored.
+        who: The user to whom actions are attributed.
+        audit: Called for every action.
+        why_none: The message to show if there is no database.
     """
 
     def __init__(
@@ -100,10 +100,10 @@ class Tickets:
 
     @staticmethod
     def create(resources: SessionResources) -> Tickets:
-        """Create the tickets of a session's lab.
+        """Create the ticket store for a session's lab.
 
-        Every simulated cluster is a new one, so their tickets share one name; those of `chaos-console sim`, which
-        others use too and which outlives a console, have another.
+        Each simulated cluster has a new ID, so their tickets are stored under a shared name. A standalone
+        `chaos-console sim` cluster, which outlives the console, uses a different shared name.
         """
         actor = resources.actor
         if actor is None:

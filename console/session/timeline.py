@@ -1,4 +1,4 @@
-"""The event timeline of a session: a log of what was reported, merged with the events of the fault records."""
+"""Builds a session's timeline by merging logged events with the events of the fault records."""
 
 from __future__ import annotations
 
@@ -29,11 +29,11 @@ from console.util.structs import replace
 from .records.events import FINDING_SOURCE, list_record_events
 
 MAX_EVENTS = 1000
-MAX_LINE_LENGTH = 1000  # characters; the result of a revert may end with a command to copy
+MAX_LINE_LENGTH = 1000  # long enough for a revert result that ends with a command to copy
 _TONE_BY_OUTCOME = {Outcome.COMPLETE: "good", Outcome.PARTIAL: "warn", Outcome.FAILED: "bad"}
-MAX_REPEATED_PANICS = 5  # a line that is among so many earlier ones is not added again
-MAX_RECORDS = 100  # the latest ones
-SOURCE_TOLERANCE_S = 5.0  # sources are polled, so they fail and return a little apart from their fault
+MAX_REPEATED_PANICS = 5  # skip a panic line that matches one of this many recent ones
+MAX_RECORDS = 100  # only the latest records are shown
+SOURCE_TOLERANCE_S = 5.0  # polled sources fail and recover slightly out of step with their fault
 PD_SOURCE = "pd"
 _REPEATED_ACTIONS = ("start", "connect", "disconnect")  # the engine may report one event several times
 # The engine's `stop` and `restart` only follow its `die` and `start`.
@@ -52,10 +52,10 @@ WORDING_BY_ACTION = {
 
 
 class Timeline:
-    """A sink that logs events, and merges them with those of the fault records; a view shows `events`.
+    """A sink that logs events and merges them with those of the fault records. Views display `events`.
 
-    Everything that other panes also show (injection, detection, client impact, revert, recovery) comes from the
-    records, so the log holds no times of its own for them.
+    Injection, detection, client impact, revert and recovery events come from the records, so their times always match
+    the other panes.
     """
 
     def __init__(self) -> None:
@@ -68,7 +68,7 @@ class Timeline:
         self._leader: str | None = None
         self._sources: dict[str, bool] = {}
         self._pd_members: frozenset[str] = frozenset()
-        self._last_actions: dict[str, str] = {}  # of the engine, by component
+        self._last_actions: dict[str, str] = {}  # last engine action, by component
         self._last_engine_event: EngineEvent | None = None
         self._application: ApplicationState | None = None  # as of its latest report
         self._is_application_late = False
@@ -76,7 +76,7 @@ class Timeline:
 
     @property
     def events(self) -> tuple[TimelineEvent, ...]:
-        """The newest events, oldest first. It is the same object as long as they are the same."""
+        """The newest events, oldest first. The same tuple is returned until they change."""
         if self._is_outdated:
             self._is_outdated = False
             merged = self._merge_events()
@@ -85,7 +85,7 @@ class Timeline:
         return self._events
 
     def set_records(self, records: tuple[FaultRecord, ...]) -> None:
-        """Show the events of these fault records."""
+        """Set the fault records whose events are merged into the timeline."""
         self._is_outdated |= records is not self._records
         self._records = records
 
@@ -105,9 +105,9 @@ class Timeline:
         return tuple(sorted(events, key=lambda event: event.t)[-MAX_EVENTS:])
 
     def _is_explained(self, event: TimelineEvent) -> bool:
-        """Return whether a PD source failed or returned during a PD fault, which has its own lines.
+        """Return whether a PD source failed or recovered during a PD fault, which already has its own events.
 
-        Requests to every member fail while PD has no leader, but only one member is at fault.
+        While PD has no leader, requests to every member fail although only one member is at fault.
         """
         if event.source_name not in self._pd_members:
             return False
@@ -124,7 +124,7 @@ class Timeline:
         self._log_event(TimelineEvent(t, source, text, tone))
 
     def _log_event(self, event: TimelineEvent) -> None:
-        """Log an event; untrusted text is cleaned here."""
+        """Sanitize and log an event."""
         self._log.append(replace(event, text=self._clean(event.text), refusal=self._clean(event.refusal)))
         self._is_outdated = True
 
@@ -133,7 +133,7 @@ class Timeline:
         return hide_private(text) if self._is_presented else text
 
     def present(self) -> None:
-        """Remove what an audience should not read from all events, now and later."""
+        """Enable presentation mode, which removes private details from all past and future events."""
         self._is_presented = True
         logged = list(self._log)
         self._log.clear()
@@ -174,7 +174,7 @@ class Timeline:
         if wording is None or ends_with_instance:
             return
         if event.action == "kill" and event.signal_name in ("9", "KILL"):
-            return  # the exit follows at once
+            return  # an exit event follows immediately
         if event.action in _REPEATED_ACTIONS and self._last_actions.get(event.service) == event.action:
             return
         self._last_actions[event.service] = event.action
@@ -185,7 +185,7 @@ class Timeline:
         self._log_event(TimelineEvent(event.t, source, line, wording[1], action=event.action))
 
     def _add_application_changes(self, cluster: Cluster, application: ApplicationState) -> None:
-        """Add that the application is ready, is verified, is late, panics or ends."""
+        """Log app readiness, verification results, slow recovery, panics and exits."""
         before = self._application or replace(application, phase=ApplicationPhase.STARTING, panics=())
         self._application = application
         t = application.t
@@ -209,7 +209,7 @@ class Timeline:
         self._is_application_late = bool(lag)
 
     def _add_tool_changes(self, t: float, tool: LoadToolState) -> None:
-        """Log a failure with its last output. A failed restart gets one line, unless it failed like the last one."""
+        """Log load tool state changes, with the last output on failure. Identical restart failures are skipped."""
         before = self._tool or tool
         self._tool = tool
         failure = tool.failure
@@ -240,7 +240,7 @@ class Timeline:
                 self._log_event(TimelineEvent(t, "console", text, "good", source_name=source.name))
 
     def take(self, event: SessionEvent) -> None:
-        """Add an event of the session as a line."""
+        """Log a session event, if it belongs on the timeline."""
         match event:
             case Noted():
                 self.add_event(event.t, event.source, event.text, event.tone)
@@ -265,7 +265,7 @@ class Timeline:
 
 
 def _keep_first_wording(lines: Sequence[TimelineEvent], earlier: Sequence[TimelineEvent]) -> list[TimelineEvent]:
-    """Return the lines with each finding as it was first shown. Its own text follows its latest value and tense."""
+    """Keep each finding's text as first displayed, although its values and tense change later."""
     shown = [event for event in earlier if event.source == FINDING_SOURCE]
     kept = list[TimelineEvent]()
     for event in lines:

@@ -1,4 +1,4 @@
-"""Compares a diagnosis with the injected fault, and dates an incident that began before the session."""
+"""Scores a diagnosis against the injected fault, and finds the start of incidents that predate the session."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ from .resources import SessionResources
 
 
 async def find_earlier_start(resources: SessionResources, lab: str, incident: Incident) -> float | None:
-    """Return the beginning in Unix seconds, or None.
+    """Return an incident's Unix start time from the journal or an open ticket, or None.
 
-    A ticket counts only while a console is open, which would have closed it if the incident had ended in between.
+    A ticket is trusted only while another console is open, because that console would have ended it on recovery.
 
     Args:
-        lab: That of the tickets.
+        lab: The lab name under which tickets are stored.
     """
     actor = resources.actor
     db = resources.db
@@ -43,10 +43,9 @@ async def find_earlier_start(resources: SessionResources, lab: str, incident: In
 
 
 def score_diagnosis(diagnosis: Diagnosis, injections: Sequence[Injection], began: float) -> DiagnosisScore:
-    """Compare a diagnosis with the injections of one request, which began at that session time.
+    """Score a diagnosis against the injections of one request that started at session time `began`.
 
-    A fault with several targets can have one incident for each, so naming any of its targets, and nothing else, is
-    correct.
+    A fault with several targets can have one incident per target, so any subset of the targets is correct.
     """
     kind = injections[0].kind
     targets = ",".join(injection.component for injection in injections)

@@ -1,4 +1,4 @@
-"""Builds the frozen `View` that screens and commands read from a live session."""
+"""Builds the immutable `View` of a live session, which the UI and commands read."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ MAX_START_S = 10.0  # after this time without any data, the session reports that
 
 
 def build_view(parts: SessionParts, *, why_simulated: str, chapter: Chapter | None, is_presented: bool) -> View:
-    """Return the current state. With `is_presented`, a demo audience sees it, so private details are hidden."""
+    """Build the current view. If `is_presented` is true, private details are hidden from the audience."""
     resources = parts.resources
     cluster = parts.resources.pipeline.cluster
     actor = resources.actor
@@ -63,6 +63,6 @@ def _describe_disarming(parts: SessionParts, *, is_presented: bool) -> str:
 
 
 def _has_begun(cluster: Cluster) -> bool:
-    """Return whether there is anything to evaluate: before that, the state of the cluster is unknown."""
+    """Return whether any cluster data has arrived, or the startup timeout has passed."""
     has_components = bool(cluster.stores or cluster.members or cluster.instances)
     return has_components or cluster.t > MAX_START_S

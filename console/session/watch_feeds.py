@@ -1,4 +1,4 @@
-"""Brings what a watch has stored into a session: repository events, and critical alerts that reached nobody."""
+"""Brings data stored by a watch into a session: repository events and undelivered critical alerts."""
 
 from __future__ import annotations
 
@@ -20,11 +20,11 @@ RECENT_CHANGES_S = 6 * 3600.0
 
 
 class RepositoryFeed:
-    """Passes on the repository events that a watch has stored.
+    """Adds the repository events that a watch has stored to the timeline.
 
     Args:
-        emit: Passes an event to every sink.
-        has_secret: Whether somebody must find the fault here without hints.
+        emit: Sends an event to every sink.
+        has_secret: Returns whether participants must find the fault without hints.
     """
 
     def __init__(
@@ -36,7 +36,7 @@ class RepositoryFeed:
         self._last: int | None = None
 
     async def run(self) -> None:
-        """Report new events until cancelled. A simulated cluster within this process has no repositories."""
+        """Report new events until canceled. Does nothing with an embedded simulator."""
         while not self._resources.embedded:
             try:
                 await self.report_new_events()
@@ -45,7 +45,7 @@ class RepositoryFeed:
             await asyncio.sleep(calculate_beat_delay(CHECK_PERIOD_S))
 
     async def report_new_events(self) -> None:
-        """Report the events since the last call; while they could reveal a secret, keep them for later.
+        """Report the events since the last call, deferring them while they could reveal a secret fault.
 
         Raises StorageError.
         """
@@ -77,12 +77,12 @@ class RepositoryFeed:
 
 
 class UnsentAlertFeed:
-    """Passes on the alerts that a watch could not send.
+    """Reports the alerts that a watch failed to deliver.
 
     Args:
-        lab: The name under which the watch writes.
-        emit: Passes an event to every sink.
-        has_secret: Whether somebody must find the fault here without hints.
+        lab: The lab name that the watch uses.
+        emit: Sends an event to every sink.
+        has_secret: Returns whether participants must find the fault without hints.
     """
 
     def __init__(
@@ -100,17 +100,17 @@ class UnsentAlertFeed:
 
     @property
     def message(self) -> str:
-        """The newest alert that reached nobody, with the reason; empty if there is none."""
+        """The newest undelivered alert and the reason, or an empty string."""
         return str(self._unsent[-1]) if self._unsent and not self._has_secret() else ""
 
     async def run(self) -> None:
-        """Follow the watch until cancelled. A simulated cluster within this process has none."""
+        """Poll for undelivered alerts until canceled. Does nothing with an embedded simulator."""
         while not self._resources.embedded:
             await self.report_news()
             await asyncio.sleep(calculate_beat_delay(CHECK_PERIOD_S))
 
     async def report_news(self) -> None:
-        """Report the alerts that have reached nobody since the last call."""
+        """Report any new undelivered alerts."""
         home = self._resources.database.path.parent
         alerts = await asyncio.to_thread(read_unsent_alerts, home, self._lab)
         if alerts == self._unsent or self._has_secret():

@@ -1,6 +1,6 @@
-"""Records once a minute that a session watches its cluster, how full its stores are, and how clients were served.
+"""Records the monitored time, store disk usage and client performance once a minute.
 
-Uptime is a share of the watched time; the growth of a store is a line through its sizes over the hours.
+Uptime is later computed as a fraction of the monitored time, and store growth as a linear fit of the sizes.
 """
 
 from __future__ import annotations
@@ -32,10 +32,10 @@ WRITE_PERIOD_S = 60.0  # shorter sessions leave no entry
 
 
 class WatchLog:
-    """Stores when the cluster was watched, and how its clients were served meanwhile.
+    """Stores the periods in which the cluster was monitored, along with client performance.
 
     Args:
-        lab: The name under which the tickets are stored.
+        lab: The lab name under which tickets are stored.
     """
 
     def __init__(self, resources: SessionResources, lab: str) -> None:
@@ -46,13 +46,13 @@ class WatchLog:
         self._saw = True
 
     async def run(self) -> None:
-        """Write an entry a minute until cancelled."""
+        """Write one entry per minute until canceled."""
         while True:
             await asyncio.sleep(WRITE_PERIOD_S)
             await self.write_entry()
 
     async def write_entry(self) -> None:
-        """Write the watched time until now. An unobservable cluster is not watched; afterwards a new period begins."""
+        """Extend the monitored period to now. If the cluster was unobservable, a new period starts afterward."""
         cluster = self._resources.pipeline.cluster
         now = self._resources.clock.wall()
         seen_components = tuple(sorted({*cluster.stores, *cluster.members}, key=natural_sort_key))
@@ -87,7 +87,7 @@ class WatchLog:
 
 
 def _sum_up_minute(cluster: Cluster, lab: str, now: float) -> ClientMinute | None:
-    """Return how clients were served in the last minute, as far as it was measured; None without any request."""
+    """Summarize client traffic in the last minute, or return None if there were no requests."""
     intervals = [i for i in cluster.workload.intervals if cluster.t - i.t < MINUTE_S]
     weighted_latencies = [(i.mean_us, i.count) for i in intervals if i.mean_us is not None]
     operation_count = sum(i.count for i in intervals)
@@ -101,7 +101,7 @@ def _sum_up_minute(cluster: Cluster, lab: str, now: float) -> ClientMinute | Non
 
 
 def _find_slowest_pd_answer(cluster: Cluster) -> float | None:
-    """Return the slowest of the members' latest answers in milliseconds; silence counts against uptime instead."""
+    """Return the slowest current PD response time in milliseconds. Timeouts count against uptime instead."""
     probes = (probe for name in cluster.members for probe in cluster.get_probes(name).values())
     return max((p.rtt_ms for p in probes if p.rtt_ms is not None and not p.misses), default=None)
 

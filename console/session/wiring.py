@@ -1,4 +1,4 @@
-"""Makes the parts of a session and connects them."""
+"""Creates the parts of a session and connects them."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ from .watch_feeds import RepositoryFeed, UnsentAlertFeed
 
 
 def build_session(resources: SessionResources) -> Session:
-    """Return a session over these components; it is not yet started."""
+    """Build a session from its resources, without starting it."""
     clock = resources.clock
     pipeline = resources.pipeline
     actor = resources.actor
@@ -51,7 +51,7 @@ def build_session(resources: SessionResources) -> Session:
     _connect_recording(resources, sinks)
 
     # Observing
-    def feed(obs: Observation) -> None:  # the sources exist before the session, and emit only after its start
+    def feed(obs: Observation) -> None:  # sources are created first, but emit only after the session starts
         session.feed(obs)
 
     def list_status_addresses(role: Role) -> dict[str, str]:
@@ -102,7 +102,7 @@ def build_session(resources: SessionResources) -> Session:
 
     # Diagnosing
     def has_secret() -> bool:
-        """Return whether somebody must find the fault here without hints from other sources."""
+        """Return whether participants must find the fault without hints."""
         return pipeline.detection.blind or operations.master.keeps_secret
 
     repositories = RepositoryFeed(resources, sinks.emit, has_secret)
@@ -162,7 +162,7 @@ def build_session(resources: SessionResources) -> Session:
 
 
 def _connect_recording(resources: SessionResources, sinks: Sinks) -> None:
-    """Write the injector's acts into the flight record, and report if there is none or it fails."""
+    """Record the injector's actions, and report a recording that is missing or fails."""
     record = resources.recording
     clock = resources.clock
     if record is not None:

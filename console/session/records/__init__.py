@@ -1,4 +1,5 @@
-"""Builds one `FaultRecord` for each fault, for live sessions and replays alike.
+"""Builds one `FaultRecord` per fault, for both live sessions and replays.
 
-This is where injections meet incidents. Nothing flows back from here, so detection and diagnosis stay blind.
+This package matches injections to incidents. Its results are never fed back, so detection and diagnosis do not know
+what was injected.
 """

@@ -14,18 +14,18 @@ from console.model.vocabulary import FaultWord, Trait
 
 from .injected_fault import InjectedFault, list_affected_components
 
-CLOCK_TOLERANCE_S = 1.0  # a platform event can be dated slightly before the console's own call
-ONSET_TOLERANCE_S = 3.0  # usage is read every 2s, and a change is dated from the reading before it
+CLOCK_TOLERANCE_S = 1.0  # a platform event can be timestamped slightly before the console's call
+ONSET_TOLERANCE_S = 3.0  # usage is sampled every 2s, and a change is dated from the previous sample
 MAX_RESPONSE_DELAY_S = 120.0  # how long after a fault an eviction or a snapshot is still attributed to it
 
 
 def list_own_incidents(
     fault: InjectedFault, faults: Sequence[InjectedFault], diagnosed: Sequence[DiagnosedIncident]
 ) -> list[DiagnosedIncident]:
-    """Return the incidents that show a fault, oldest first. An incident can show several faults.
+    """Return the incidents caused by a fault, oldest first. An incident can belong to several faults.
 
     Args:
-        faults: All faults, including this one. An incident without a component belongs to the latest before it.
+        faults: All faults, including this one. An incident with no component belongs to the latest fault before it.
     """
     own = list[DiagnosedIncident]()
     for each in diagnosed:
@@ -59,7 +59,7 @@ def _shows_injection(
         return _has_joined(incident, components or (), injection.called, end)
     if incident.began > end or (components and incident.components and components.isdisjoint(incident.components)):
         return False
-    # An injection without an effect must not claim a later failure whose cause the platform has stated.
+    # An injection with no effect must not claim a later failure whose cause the platform reported.
     is_later_fact = bool(incident.facts) and incident.began > injection.called + ONSET_TOLERANCE_S
     is_expected = is_first if injection.is_hidden else is_correct
     return is_expected or not is_later_fact
@@ -86,10 +86,10 @@ def is_response(incident: Incident) -> bool:
 
 
 def is_side_effect(diagnosed: DiagnosedIncident, fault: InjectedFault, own: Sequence[DiagnosedIncident]) -> bool:
-    """Return whether an incident that shows no fault can be a side effect of this one.
+    """Return whether an unattributed incident can be a side effect of a fault.
 
-    That holds for the cluster's response on a target, and for inferred symptoms during the fault or its recovery. A
-    failure that the platform stated, or that is diagnosed with confidence on another component, is unrelated.
+    Side effects are the cluster's response on a target, and inferred symptoms during the fault or its recovery. A
+    failure that the platform reported, or that is confidently diagnosed on another component, is unrelated.
     """
     incident = diagnosed.incident
     if incident.began < fault.began - ONSET_TOLERANCE_S:

@@ -1,4 +1,4 @@
-"""The timeline events of a fault record, each at the time when it happened."""
+"""Generates the timeline events for a fault record."""
 
 from __future__ import annotations
 
@@ -17,8 +17,8 @@ from console.util.formatting import format_duration, join_words, pluralize
 from .injected_fault import MAX_NAMED_TARGETS
 
 FINDING_SOURCE = "detected"
-SAME_EVENT_S = 1.0  # a platform event this close to the detection is the detection
-# The tone of a period's start, and the words for its start and end.
+SAME_EVENT_S = 1.0  # a platform event this close to the detection is the same event
+# For each impact type: the tone of the start event, the start text and the end text.
 _WORDS_BY_IMPACT_TYPE = {
     ImpactType.STALLED: ("bad", "stalled", "resumed after {duration}"),
     ImpactType.BLOCKED: ("bad", "blocked", "resumed after {duration}"),
@@ -30,10 +30,10 @@ _WORDS_BY_IMPACT_TYPE = {
 
 
 def list_record_events(record: FaultRecord, platform_events: Sequence[TimelineEvent]) -> Iterator[TimelineEvent]:
-    """Yield the events of a record. Of events at the same time, the cause comes first.
+    """Yield a record's events. Among simultaneous events, the cause comes first.
 
     Args:
-        platform_events: The failures that the platform reported, which are on the timeline already.
+        platform_events: The platform's failure events, which are already on the timeline.
     """
     is_one_event = bool(record.injections and record.injections[0].domain) and not record.is_momentary
     for injection in record.injections[:1] if is_one_event else record.injections:
@@ -62,7 +62,7 @@ def _describe_injection(injection: Injection, record: FaultRecord) -> str:
 
 
 def _list_detection_events(record: FaultRecord, platform_events: Sequence[TimelineEvent]) -> Iterator[TimelineEvent]:
-    """Yield the first symptom and the cluster's response. The timer has the times of all sources."""
+    """Yield the first symptom and the cluster's response. The timer shows each source's detection time."""
     detected = record.detected
     if detected is None:
         return
@@ -93,12 +93,12 @@ def _find_nearest(findings: Sequence[Finding], t: float) -> Finding | None:
 
 def _list_impact_events(period: ImpactPeriod, record: FaultRecord) -> Iterator[TimelineEvent]:
     if period.tool_failure is not None:
-        return  # The timeline has the tool's own events.
+        return  # The timeline already has the tool's events.
     source = "app" if period.source is Source.APPLICATION else "clients"
     subject = "transactions" if period.type is ImpactType.BLOCKED else period.source.subject
     tone, start, end = _WORDS_BY_IMPACT_TYPE[period.type]
     values = {"duration": format_duration(period.seconds), "errors": pluralize(period.errors, "error")}
-    # Where a slowdown adjoins a stall, the stall's own line marks the change.
+    # If a slowdown is adjacent to a stall, the stall's event marks the transition.
     stalls = record.impact.select(ImpactType.STALLED) if period.type is ImpactType.DEGRADED else []
     if all(stall.ended != period.began for stall in stalls):
         began = period.began

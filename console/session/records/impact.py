@@ -1,4 +1,4 @@
-"""Adds the client impact to fault records, and rewords their diagnoses with it."""
+"""Adds client impact to fault records, and updates their diagnosis text to match."""
 
 from __future__ import annotations
 
@@ -76,7 +76,7 @@ def _find_end(record: FaultRecord, records: Sequence[FaultRecord]) -> float:
 def _merge_client_lane(
     record: FaultRecord, previous: FaultRecord | None, felt_at: float | None
 ) -> tuple[tuple[str, float | None], ...]:
-    """Return the lanes with the earliest time at which the screen showed a client impact."""
+    """Return the detection lanes, with the workload lane set to when client impact was first displayed."""
     if record.detected is None:
         return record.lanes
     lanes = dict(record.lanes)
@@ -87,7 +87,7 @@ def _merge_client_lane(
 
 
 def reword_diagnoses(record: FaultRecord, cluster: Cluster) -> FaultRecord:
-    """Return the record with its own durations and client impact in the narratives. No cause or confidence changes."""
+    """Rewrite a record's narratives with its own durations and client impact. Causes and confidence are unchanged."""
 
     def reword(recorded: RecordedIncident, incident: Incident, impact: ImpactSummary) -> RecordedIncident:
         blind = recorded.diagnosis
@@ -118,9 +118,9 @@ def reword_diagnoses(record: FaultRecord, cluster: Cluster) -> FaultRecord:
 
 
 def _apply_times(incident: Incident, record: FaultRecord) -> Incident:
-    """Return the incident with the times of its injected fault in place of the estimates.
+    """Replace an incident's estimated times with those of its injected fault.
 
-    A time that the platform stated remains if it is clearly another event, such as an OOM kill long after a memory
+    A time that the platform reported is kept if it is clearly a separate event, such as an OOM kill long after a memory
     limit was lowered, or a crash loop that ended before its revert.
     """
     if record.before or record.kind not in FAULTS or record.is_momentary:

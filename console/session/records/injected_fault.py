@@ -1,4 +1,4 @@
-"""What the injector knows about a fault: its injections, and when they were reverted."""
+"""The injector's view of a fault: its injections and their revert times."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ class InjectionTimes(Struct, frozen=True):
 
 
 class InjectedFault(Struct, frozen=True):
-    """The injections of one request, in the order of their calls. The first one has been called."""
+    """The injections of one request, in call order. At least the first has been called."""
 
     injections: tuple[Injection, ...]
     times: Mapping[str, InjectionTimes]  # by injection
@@ -50,35 +50,35 @@ class InjectedFault(Struct, frozen=True):
 
     @property
     def is_momentary(self) -> bool:
-        """Whether it ends with its call, as a restart does."""
+        """Whether this is a one-shot fault, such as a restart."""
         return self.first.kind in FAULTS and FAULTS[self.first.kind].momentary
 
     @property
     def ended(self) -> float | None:
-        """When it left its last target; None while it is active."""
+        """When the fault ended on its last target, or None while it is active."""
         end = max(self.find_end(each) for each in self.injections)
         return None if end == math.inf else max(end, self.began)
 
     @property
     def revert_began(self) -> float | None:
-        """When the last of its reverts began."""
+        """When the last revert began."""
         return self._find_last([each.revert_began for each in self.times.values()])
 
     @property
     def removed(self) -> float | None:
-        """When the last of its reverts returned."""
+        """When the last revert returned."""
         return self._find_last([each.removed for each in self.times.values()])
 
     @property
     def verified(self) -> float | None:
-        """When the last of its reverts was verified."""
+        """When the last revert was verified."""
         reverts = [each for each in self.times.values() if each.removed is not None]
         if any(each.verified is None for each in reverts):
             return None
         return self._find_last([each.verified for each in reverts])
 
     def find_end(self, injection: Injection) -> float:
-        """Return when one of its injections ended; infinity while that is active."""
+        """Return when an injection ended, or infinity while it is active."""
         if (removed := self.times[injection.id].removed) is not None:
             return removed
         return math.inf if injection.state.live else injection.returned or injection.called or 0.0
@@ -88,7 +88,7 @@ class InjectedFault(Struct, frozen=True):
 
 
 def list_affected_components(injection: Injection) -> set[str] | None:
-    """Return the components on which an injection can show; None for added load and for a hidden fault."""
+    """Return the components where an injection can cause symptoms, or None for load faults and hidden faults."""
     if injection.kind in LOAD_FAULTS or injection.is_hidden:
         return None
     return list_valid_components(injection.kind, injection.component) | set(injection.far_side)

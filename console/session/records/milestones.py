@@ -1,4 +1,4 @@
-"""Builds a fault's record from its incidents: the best diagnosis, and when it was detected, diagnosed and reverted."""
+"""Builds a fault record from its incidents, with the best diagnosis and the detection, diagnosis and revert times."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from console.util.structs import replace
 from .attribution import CLOCK_TOLERANCE_S
 from .injected_fault import InjectedFault
 
-STARTUP_S = 8.0  # an incident found while the console starts was there before
+STARTUP_S = 8.0  # an incident detected this early predates the session
 
 
 def build_injected_record(fault: InjectedFault, own: Sequence[DiagnosedIncident]) -> FaultRecord:
@@ -63,7 +63,7 @@ def _add_incidents(record: FaultRecord, own: Sequence[DiagnosedIncident]) -> Fau
     signatures = load_signatures()
     diagnosed_word = ranked[0].diagnosis.fault if ranked else ""
     signature = signatures.get(find_answer_word(record.kind)) or signatures.get(diagnosed_word)
-    # A first detection after the revert shows the revert, and one before the injection shows another fault.
+    # A detection after the revert is caused by the revert, and one before the injection by another fault.
     period = record.began - CLOCK_TOLERANCE_S, math.inf if record.reverted is None else record.reverted
     lanes = dict[str, float]()
     notices = list[float]()
@@ -102,7 +102,7 @@ def is_named(diagnosis: Diagnosis, kind: str) -> bool:
 def add_diagnosis_time(
     record: FaultRecord, previous: FaultRecord | None, run: DiagnosisRun | None, now: float
 ) -> FaultRecord:
-    """Return the record with the time at which its cause was named. Asking again does not change that time."""
+    """Set the time at which the fault was diagnosed. Later diagnoses do not change it."""
     if record.detected is None or run is None:
         return record
     if previous is not None:
@@ -112,7 +112,7 @@ def add_diagnosis_time(
             first_token=previous.first_token,
             model_diagnosis=previous.model_diagnosis,
         )
-    # An older fault can have opened the incident, and an answer about that fault says nothing about this one.
+    # An older fault may have opened the incident, so ignore answers that predate this fault.
     is_model_run = run.author != RULES_AUTHOR and record.has_incident(run.incident) and run.started >= record.began
     if is_model_run:
         record = _add_model_answer(record, run)
@@ -140,7 +140,7 @@ def _add_model_answer(record: FaultRecord, run: DiagnosisRun) -> FaultRecord:
 
 
 def add_healthy_time(record: FaultRecord) -> FaultRecord:
-    """Return the record with the time at which its targets and the clients had recovered from the ended fault."""
+    """Set the time at which the fault had ended and both its targets and the clients had recovered."""
     components = {name for each in record.incidents for name in each.incident.components}
     on_targets = (each for each in record.side_effects if components.intersection(each.incident.components))
     ends = [each.incident.ended for each in (*record.incidents, *on_targets)]

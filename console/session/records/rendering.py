@@ -1,4 +1,4 @@
-"""The parts of a view that are rendered from its fault records: chart marks and diagnoses."""
+"""Adds the data derived from fault records to a view: chart marks and diagnosis text."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ MAX_MARKS = 60
 
 
 def apply_records(view: View, records: tuple[FaultRecord, ...]) -> View:
-    """Return the view with these records, their marks, and their wording of the rule-based diagnoses."""
+    """Return the view with these records, their chart marks and their rewritten rule-based diagnoses."""
     if not records:
         return view
     worded = {each.incident.id: each.diagnosis for r in records for each in (*r.incidents, *r.side_effects)}
@@ -29,7 +29,7 @@ def apply_records(view: View, records: tuple[FaultRecord, ...]) -> View:
 
 
 def _choose_incident(run: DiagnosisRun, view: View) -> str:
-    """Return the incident to show in place of the one that the rules chose: a known cause outranks a vague one."""
+    """Return the incident whose diagnosis to display, preferring a fault's best diagnosis to a vague one."""
     for record in reversed(view.fault_records):
         best = record.diagnosis
         if run.note or best is None or record.incident not in view.verdicts or best.fault == FaultWord.UNKNOWN:

@@ -28,16 +28,16 @@ CLOSE_AFTER_S = MAX_RESPONSE_DELAY_S + 30.0  # a record without a change for thi
 
 
 class FaultTracker:
-    """Keeps a record for each injection request of any process, and for each incident that none of them explains.
+    """Maintains a record for each injection request from any process, and for each unattributed incident.
 
-    It is a sink, because only session events say when a fault was reverted.
+    The tracker is a sink, because revert times are available only from session events.
     """
 
     def __init__(self) -> None:
         self.records: tuple[FaultRecord, ...] = ()  # oldest first
         self._times: dict[str, InjectionTimes] = {}  # by injection
         self._periods: tuple[ImpactPeriod, ...] = ()  # including those whose samples have expired
-        self._inputs: tuple[object, ...] = ()  # of the last update
+        self._inputs: tuple[object, ...] = ()  # inputs of the last update
 
     @property
     def latest_injected(self) -> FaultRecord | None:
@@ -50,7 +50,7 @@ class FaultTracker:
         return next((r for r in self.records if any(each.id == injection for each in r.injections)), None)
 
     def take(self, event: SessionEvent) -> None:
-        """Note the times of injections and reverts. A repeated revert, by any process, does not change them."""
+        """Record injection and revert times. A repeated revert, by any process, does not change them."""
         match event:
             case Injected() if event.elsewhere:
                 self._set_times(event.injection.id, InjectionTimes(external_began=event.began))
@@ -126,7 +126,7 @@ class FaultTracker:
         return settled | summarize_faults(impact, unsettled, rivals=list(spans.values()), periods=self._periods)
 
     def _list_faults(self, injections: Sequence[Injection]) -> Iterator[InjectedFault]:
-        """Yield the requests of which an injection has been called, oldest first."""
+        """Yield the requests that have at least one started injection, oldest first."""
         for request in group_by_request(injections):
             times = {injection.id: self._get_times(injection.id) for injection in request}
             dated = [_date_injection(injection, times[injection.id]) for injection in request]
@@ -150,7 +150,7 @@ def _complete_record(
     record = add_impact(record, before, impact, cluster)
     record = add_healthy_time(add_diagnosis_time(record, before, run, cluster.t))
     if before is not None and not record.running and _has_same_facts(record, before):
-        return before  # the cluster's present state says nothing about a fault that has ended
+        return before  # the current cluster state is irrelevant to a fault that has ended
     return reword_diagnoses(record, cluster)
 
 
@@ -167,7 +167,7 @@ def _has_same_facts(record: FaultRecord, other: FaultRecord) -> bool:
 def _find_closed(
     records: Sequence[FaultRecord], faults: Sequence[InjectedFault], diagnosed: Sequence[DiagnosedIncident], now: float
 ) -> dict[str, FaultRecord]:
-    """Return the records that no longer change, by their keys."""
+    """Return the records that can no longer change, by key."""
     open_ids = {each.incident.id for each in diagnosed if each.incident.ended is None}
     fault_by_key = {fault.first.id: fault for fault in faults}
     closed = dict[str, FaultRecord]()
@@ -236,10 +236,10 @@ def _keep_shown_incidents(
     diagnosed: Sequence[DiagnosedIncident],
     taken_over: set[str],
 ) -> list[DiagnosedIncident]:
-    """Return a fault's incidents so that nothing the screen has shown is withdrawn.
+    """Return a fault's incidents, keeping any that have already been displayed.
 
-    An incident that ended unconfirmed remains a detection. One that the next fault has taken over keeps the state that
-    it had until then.
+    An incident that ended unconfirmed still counts as a detection. An incident that a later fault took over keeps its
+    earlier state.
     """
     shown = {} if before is None else {each.incident.id: each for each in before.incidents}
     flickers = [each for each in diagnosed if each.incident.flicker and each.incident.id in shown]

@@ -1,4 +1,4 @@
-"""The injections of a flight record, as the screen of its session showed them at each moment."""
+"""Reconstructs the injections in a recording as the original session displayed them over time."""
 
 from __future__ import annotations
 
@@ -22,16 +22,16 @@ MAX_NUMBER = 1e12
 
 
 class InjectionHistory(Struct, frozen=True):
-    """An injection and the times of its states on the record's clock. A time that never comes is infinite."""
+    """An injection and the times of its state changes. A state that is never reached has an infinite time."""
 
     injection: Injection
     planned: float
     began: float
     applied: float
     reverting: float
-    removed: float  # by a revert
-    ended: float  # also without one
-    is_secret: bool  # until it has ended
+    removed: float  # when a revert removed it
+    ended: float  # when it ended, with or without a revert
+    is_secret: bool  # hidden until it ends
 
     @property
     def times(self) -> tuple[float, ...]:
@@ -39,7 +39,7 @@ class InjectionHistory(Struct, frozen=True):
         return tuple(t for t in (self.planned, self.began, self.applied, self.reverting, self.ended) if t < math.inf)
 
     def build_injection(self, t: float) -> Injection:
-        """Return the injection as it was shown at a time."""
+        """Return the injection as it was displayed at time `t`."""
         states = (
             (self.ended, InjectionState.REVERTED),
             (self.reverting, InjectionState.REVERTING),
@@ -54,24 +54,24 @@ class InjectionHistory(Struct, frozen=True):
 
 
 def read_histories(observations: Iterable[Observation], started_wall: float, *, reveal: bool) -> list[InjectionHistory]:
-    """Return the injections that a session has shown; with `reveal` also its secrets and those of other injectors.
+    """Return the injections that the session displayed. `reveal` adds secrets and other injectors' faults.
 
     Args:
-        started_wall: The Unix time of the record's beginning; 0 if it is not known.
+        started_wall: The Unix time at which the recording began, or 0 if unknown.
     """
-    lines = sorted(observations, key=lambda obs: obs.t)  # an injection is written when it is complete
+    lines = sorted(observations, key=lambda obs: obs.t)  # an injection is written only after it completes
     lines = [Observation(obs.t, obs.src, "inject", obs.data) if obs.kind == ATTEMPT_KIND else obs for obs in lines]
     recorded_injections = [each for each in list_injections(lines) if each.fault and (reveal or "id" in each.details)]
     histories = list[InjectionHistory]()
     for number, each in enumerate(recorded_injections[:MAX_INJECTIONS]):
         is_further = number > 0 and _is_same_request(recorded_injections[number - 1], each)
         planned_at = histories[-1].planned if is_further else each.began
-        applied_at = math.inf if "id" in each.details else each.began  # other injectors need not say when they are done
+        applied_at = math.inf if "id" in each.details else each.began  # other injectors may not record completion
         applied_at = applied_at if each.applied is None else each.applied
         reverting_at = math.inf if each.ended is None else each.ended
         removed_at = reverting_at if each.removed is None else each.removed
         fault = FAULTS.get(str(each.fault))
-        if fault is not None and fault.one_by_one and is_further:  # its turn came when the one before had ended
+        if fault is not None and fault.one_by_one and is_further:  # it started when the previous one ended
             histories[-1] = replace(histories[-1], ended=min(histories[-1].ended, each.began))
         ended_at = min(applied_at, removed_at) if fault is not None and fault.momentary else removed_at
         injection = _build_injection(each, f"recorded-{number}", started_wall + planned_at, has_wall=bool(started_wall))

@@ -1,5 +1,4 @@
-"""Builds the output of `replay FILE --json`: the incidents of a record and, on request, their comparison with the
-injected faults."""
+"""Builds the output of `replay FILE --json`: a recording's incidents, optionally scored against the injected fault."""
 
 from __future__ import annotations
 
@@ -28,7 +27,7 @@ def build_report(
     reveal: bool = False,
     passed: Callable[[float], None] = lambda _: None,
 ) -> dict[str, Any]:
-    """Return the JSON object of docs/flight-record.md, with times on the record's own clock."""
+    """Return the JSON object described in docs/flight-record.md, with times on the recording's clock."""
     pipeline = evaluate_record(record, blind=blind, without=without, passed=passed)
     incidents = [_build_incident(j) for j in pipeline.diagnosed if not j.incident.flicker]
     answer: dict[str, Any] = {
@@ -95,7 +94,7 @@ def _summarize_throughput(load: Workload) -> dict[str, Any]:
 
 
 def find_truth(observations: Iterable[Observation]) -> dict[str, Any] | None:
-    """Return the first injection that the injector wrote into the record (source `lab`); None if there is none."""
+    """Return the first injection in a recording's `lab` observations, or None if there is none."""
     injection = next(iter(list_injections(observations)), None)
     if injection is None:
         return None
@@ -108,7 +107,7 @@ def find_truth(observations: Iterable[Observation]) -> dict[str, Any] | None:
 
 
 def _score_incidents(injected: dict[str, Any] | None, incidents: list[dict[str, Any]]) -> dict[str, Any]:
-    """Compare the incident nearest to the injection with it; without an injection, no incident is right."""
+    """Score the incident closest in time to the injection. Without an injection, any incident is a false alarm."""
     if injected is None:
         return {"false_incidents": len(incidents), "right": not incidents}
     if not incidents:
@@ -117,7 +116,7 @@ def _score_incidents(injected: dict[str, Any] | None, incidents: list[dict[str, 
     first = min(best["detected_s"].values(), default=None)
     kind = is_correct_diagnosis(best["fault"], str(injected["fault"]))
     place = best["component"] == injected["target"]
-    if injected["fault"] == FaultWord.CUT_BETWEEN:  # its target is one end, and the diagnosis names both
+    if injected["fault"] == FaultWord.CUT_BETWEEN:  # the target is one side, but the diagnosis names both
         place = injected["target"] in best["component"].split(",")
     return {
         "detected": True,

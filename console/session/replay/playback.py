@@ -1,4 +1,4 @@
-"""A flight record as a session: it is evaluated once in the background, and every moment of it can then be shown."""
+"""Plays a recording as a session. The recording is evaluated once in the background, after which seeking is instant."""
 
 from __future__ import annotations
 
@@ -38,49 +38,49 @@ from .injections import read_histories
 from .json_report import find_truth
 
 FRAME_PERIOD_S = 0.25
-SLICE_S = 0.008  # of the event loop at a time, while the frames are built
-MAX_FRAMES = 6000  # 8 kB each; if a record needs more, every second frame is dropped, repeatedly if necessary
-MAX_STEP_S = 5.0  # longest step through a time without observations
+SLICE_S = 0.008  # maximum time that frame building holds the event loop
+MAX_FRAMES = 6000  # about 8 kB each; at the limit, every second frame is dropped
+MAX_STEP_S = 5.0  # maximum step through a gap without observations
 OFFERED_SPEEDS = (0.25, 0.5, 1.0, 2.0, 5.0, 10.0, 30.0, 60.0)
 READ_ONLY_REASON = "a recording is read-only"
 
 
 class ShownSession:
-    """The part of `SessionApi` that is the same for all shown sessions."""
+    """The `SessionApi` methods shared by sessions that only display prerecorded data."""
 
     def relax_polling(self, relaxed: bool) -> None:
-        """Do nothing: there is no polling."""
+        """Do nothing, because there is no polling."""
 
     def defer_for_key(self) -> None:
-        """Do nothing: there are no sources."""
+        """Do nothing, because there are no sources."""
 
     async def wait_for_news(self, timeout_s: float) -> None:
-        """Wait for the whole time: the events of a record come with its clock."""
+        """Sleep for the full timeout, because replay events are driven by the playback clock."""
         await asyncio.sleep(timeout_s)
 
     def watch_regions(self, is_watching: bool) -> None:
-        """Do nothing: the regions are those that were recorded."""
+        """Do nothing, because only recorded regions are available."""
 
     def set_own_reads(self, is_wanted: bool) -> str:
-        """Refuse: the reads are those that were recorded."""
+        """Return a message that read probes cannot be changed."""
         del is_wanted
         return "read probes cannot be changed in a replay"
 
     @cached_property
     def lookups(self) -> Lookups:
-        """Lookups without stored data: only the console's own texts can be searched."""
+        """Lookups without stored data. Only the built-in documentation is searchable."""
         return Lookups()
 
     def advisor(self) -> AdvisorApi:
-        """Return the advisor over the shown data."""
+        """Return an advisor that uses the displayed data."""
         return cast("AdvisorApi", load_extra("build_record_advisor")(self))
 
     def cancel_diagnosis(self) -> bool:
-        """Return False: no diagnosis is streaming."""
+        """Return False, because no diagnosis is ever streaming."""
         return False
 
     def note(self, text: str) -> None:
-        """Do nothing: the timeline of a shown session is fixed."""
+        """Do nothing, because the timeline is read-only."""
 
 
 class _Frame(Struct, frozen=True):
@@ -93,9 +93,9 @@ class _Frame(Struct, frozen=True):
 
 
 class ReplaySession(ShownSession):
-    """Implements `SessionApi` and `Transport` over a record.
+    """Implements `SessionApi` and `Transport` for a recording.
 
-    Frames exist up to `ready`; a seek beyond that stops there.
+    `start` builds frames in the background and begins playback. Frames exist up to `ready`, and seeking stops there.
     """
 
     def __init__(self, record: FlightRecord, *, blind: bool = False, reveal: bool = False) -> None:
@@ -107,7 +107,7 @@ class ReplaySession(ShownSession):
         self._frames: list[_Frame] = [_Frame(0.0, Cluster(sparse=record.sparse), ())]
         self._times: list[float] = [0.0]
         self._every = FRAME_PERIOD_S
-        self._slice_end = 0.0  # when the event loop gets its next turn
+        self._slice_end = 0.0  # when to yield to the event loop next
         self._position = 0.0
         self._speed = 1.0
         self._playing = False
@@ -122,7 +122,7 @@ class ReplaySession(ShownSession):
         self._injections: tuple[Injection, ...] = ()
 
     async def start(self) -> None:
-        """Begin to evaluate the record and to play it."""
+        """Start evaluating and playing the recording."""
         self._tasks = [
             asyncio.create_task(self._build_frames(), name="frames"),
             asyncio.create_task(self._play(), name="play"),
@@ -147,7 +147,7 @@ class ReplaySession(ShownSession):
         return ()
 
     def _report_failure(self, task: asyncio.Task[None]) -> None:
-        """Report why the replay stopped early: a still picture would look like a still cluster."""
+        """Report why the replay stopped early, because a frozen screen would look like an idle cluster."""
         if not task.cancelled() and (error := task.exception()) is not None:
             at = self.ready
             reason = f"failed to replay past {at:.1f}s: {type(error).__name__}: {error}"
@@ -155,7 +155,7 @@ class ReplaySession(ShownSession):
             self._add_frame(at)
 
     async def build_views(self, every_s: float) -> list[View]:
-        """Return views of the whole record, one every `every_s` seconds of it."""
+        """Return a view for every `every_s` seconds of the recording."""
         await self._build_frames()
         self._playing = True
         out = []
@@ -167,7 +167,7 @@ class ReplaySession(ShownSession):
     # -- frames -----------------------------------------------------------------------------------------------------
 
     async def _build_frames(self) -> None:
-        """Fold and evaluate the whole record, in short slices of the event loop."""
+        """Evaluate the whole recording, yielding to the event loop regularly."""
         for obs in self._record.observations:
             if obs.src != LAB:
                 self._follow_injections(obs.t)
@@ -191,7 +191,7 @@ class ReplaySession(ShownSession):
             self._add_frame(max(t, self.ready))
 
     async def _advance_to(self, until: float) -> bool:
-        """Add the ticks that the record lacks; return whether an incident changed."""
+        """Add the ticks that the recording lacks, and return whether an incident changed."""
         has_changed = False
         for t in _iterate_steps(self._pipeline.cluster.t, until):
             has_changed |= self._pipeline.advance(t)
@@ -232,7 +232,7 @@ class ReplaySession(ShownSession):
 
     @property
     def ready(self) -> float:
-        """The time up to which the record can be shown, in seconds."""
+        """The time in seconds up to which frames have been built."""
         return self._times[-1]
 
     async def _play(self) -> None:
@@ -258,35 +258,35 @@ class ReplaySession(ShownSession):
 
     @property
     def live(self) -> None:
-        """None: a record has no cluster to act on."""
+        """Always None, because a replay has no cluster to change."""
         return
 
     @property
     def transport(self) -> ReplaySession:
-        """The capability to move in the record."""
+        """The playback controls, which this session implements."""
         return self
 
     @property
     def demo(self) -> None:
-        """None: a record has no guided demo."""
+        """Always None, because a replay has no guided demo."""
         return
 
     @property
     def version(self) -> int:
-        """A number that rises with every change."""
+        """A counter that increases on every change."""
         return self._version
 
     @property
     def news(self) -> int:
-        """The same as `version`: every frame counts as an event."""
+        """The same as `version`, because every frame counts as an event."""
         return self._version
 
     def now(self) -> float:
-        """Return the present position, in seconds of the record's clock."""
+        """Return the playback position, in seconds on the recording's clock."""
         return self._position
 
     def view(self) -> View:
-        """Return the view at the present position."""
+        """Return the view at the playback position."""
         frame = self._frames[max(0, bisect.bisect_right(self._times, self._position) - 1)]
         incidents = tuple(j.incident for j in frame.diagnosed)
         view = View(
@@ -324,7 +324,7 @@ class ReplaySession(ShownSession):
     # -- Transport --------------------------------------------------------------------------------------------------
 
     def play_pause(self) -> None:
-        """Play or pause; at the end, play from the beginning."""
+        """Toggle playback. At the end of the recording, restart from the beginning."""
         if not self._playing and self._position >= self._record.duration:
             self._set_position(0.0)
         self._playing = not self._playing
@@ -332,34 +332,34 @@ class ReplaySession(ShownSession):
         self._version += 1
 
     def step(self, seconds: float) -> None:
-        """Move by this many seconds, and pause."""
+        """Move forward by `seconds`, or backward if negative, and pause."""
         self._playing = False
         self._set_position(min(self._position + seconds, self.ready))
         self._version += 1
 
     def seek(self, t: float) -> None:
-        """Move to a time."""
+        """Jump to time `t`, or to the last frame built so far."""
         self._set_position(min(t, self.ready))
         self._version += 1
 
     def set_speed(self, factor: float) -> None:
-        """Set the speed of playing, limited to the offered range."""
+        """Set the playback speed multiplier, clamped to the supported range."""
         self._speed = max(OFFERED_SPEEDS[0], min(OFFERED_SPEEDS[-1], factor))
         self._version += 1
 
-    # -- SessionApi: what a record can be asked ---------------------------------------------------------------------
+    # -- SessionApi: queries ----------------------------------------------------------------------------------------
 
     def diagnose(self, incident: str = "") -> str:
-        """Refuse: the rules' diagnosis of this moment is already on the screen."""
+        """Return a message that a replay always shows the rule-based diagnosis."""
         del incident
         return "a replay shows the rule-based diagnosis at each point in time"
 
     async def run_deciding_test(self) -> str:
-        """Refuse: a record cannot be probed."""
+        """Return a message that tests cannot run in a replay."""
         return "cannot run tests in a replay; the test is listed with the hypotheses"
 
     async def inspect_component(self, component: str) -> ComponentDetails:
-        """Return the client's log lines about the component; a record has no engine's description of it."""
+        """Return the client log lines that mention a component. Recordings have no platform description."""
         lines = tuple(
             str(o.data)[:500]
             for o in self._record.iterate_source(YCSB)
@@ -369,7 +369,7 @@ class ReplaySession(ShownSession):
 
 
 def _iterate_steps(start: float, end: float) -> Iterator[float]:
-    """Yield times on the way through a long pause, until time alone can no longer change any detector."""
+    """Yield intermediate times within a long gap, until detector timeouts can no longer fire."""
     settled_at = start + MAX_DETECTOR_WAIT_S
     while end - start > MAX_STEP_S and start < settled_at:
         start += MAX_STEP_S
@@ -377,7 +377,7 @@ def _iterate_steps(start: float, end: float) -> Iterator[float]:
 
 
 def _build_diagnosis_run(incidents: Sequence[DiagnosedIncident]) -> DiagnosisRun | None:
-    """Return the rules' answer to the worst open incident, else to the newest."""
+    """Return the rule-based diagnosis of the most severe open incident, or else of the newest."""
     if not incidents:
         return None
     still_open = (each for each in reversed(incidents) if each.incident.ended is None)
@@ -388,7 +388,7 @@ def _build_diagnosis_run(incidents: Sequence[DiagnosedIncident]) -> DiagnosisRun
         status=DiagnosisStatus.DONE,
         started=diagnosed_incident.incident.opened,
         text=diagnosed_incident.diagnosis.narrative,
-        finished=diagnosed_incident.incident.opened,  # the rules answer at once
+        finished=diagnosed_incident.incident.opened,  # rule-based diagnosis is instant
         diagnosis=diagnosed_incident.diagnosis,
     )
 
