@@ -1,4 +1,4 @@
-"""The checker: a pure function from a history to a verdict, with the operations that contradict each other."""
+"""Checks a history for consistency. `check_history` is a pure function that returns a verdict with evidence."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ def check_history(
 
 
 def _has_succeeded(operation: Operation) -> bool:
-    """Return whether an operation got a proper response. A rejected CAS counts, because it has read its key."""
+    """Return whether an operation got a definite result. A rejected CAS counts, because it has read its key."""
     return operation.outcome is OperationOutcome.DONE or bool(operation.found)
 
 
@@ -63,7 +63,7 @@ def _group_by_key(operations: Sequence[Operation], default: Workload) -> list[_K
 
 
 def _identify_workload(history: list[Operation], default: Workload) -> Workload:
-    """Return the workload of one key: that of its first write, or else the one that fits its reads."""
+    """Infer a key's workload from its first write, or else from the shape of its reads."""
     if not default.has_key_ranges:
         return default
     for operation in history:
@@ -108,7 +108,7 @@ def _describe_unread_writes(succeeded: list[Operation]) -> str | None:
     A few such writes are normal: many histories end without a final read, and each write hides the previous one.
     """
     blind_writes = {function for workload in WORKLOADS.values() for function in workload.blind_writes}
-    # A write before time 0 is the initial value of an imported history.
+    # A write before time 0 represents the initial value of an imported history.
     writes = [op for op in succeeded if op.function in blind_writes and op.began >= 0]
     last_read = max((op.ended for op in succeeded if op.function in (READ, "cas")), default=-inf)
     late_count = sum(write.began > last_read for write in writes)

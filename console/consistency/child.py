@@ -1,4 +1,4 @@
-"""The inside of a process that `config.py` starts: it reads its configuration, opens the lab, and reports."""
+"""The entry point for check and workload subprocesses: reads the config, opens the lab, and reports the state."""
 
 from __future__ import annotations
 
@@ -29,22 +29,22 @@ StateT_co = TypeVar("StateT_co", bound=msgspec.Struct, covariant=True)
 
 
 class Work(Protocol[StateT_co]):
-    """A check or a load."""
+    """A consistency check or a built-in workload."""
 
     async def run(self, commands: asyncio.StreamReader) -> StateT_co:
-        """Work until the commands end, and return the last state."""
+        """Run until the command stream closes, and return the final state."""
 
     def stop(self) -> None:
-        """End in order."""
+        """Request a graceful shutdown."""
 
 
 def join_errors(earlier_error: str, text: str) -> str:
-    """Return the errors of a state with one more."""
+    """Append an error message to the existing ones."""
     return "; ".join(filter(None, (earlier_error, clean_line(text, MAX_ERROR_LENGTH))))
 
 
 def write_state(state: msgspec.Struct) -> None:
-    """Tell the console, if it still listens."""
+    """Write a state line to stdout. Errors are ignored, because the console may have exited."""
     with contextlib.suppress(OSError):
         os.write(sys.stdout.fileno(), msgspec.json.encode(state) + b"\n")
 
@@ -54,7 +54,11 @@ def run_child(
     build_work: Callable[[ConfigT, Lab, Database], Work[msgspec.Struct]],
     build_failure: Callable[[ConfigT, str], msgspec.Struct],
 ) -> None:
-    """Be the process of one order. `build_failure` returns the last state of work that could not begin."""
+    """Run one check or workload, configured by the first line of stdin.
+
+    Args:
+        build_failure: Builds the final state if the work cannot start.
+    """
 
     async def run_config() -> msgspec.Struct:
         loop = asyncio.get_running_loop()

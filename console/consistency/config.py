@@ -1,8 +1,7 @@
-"""The configuration of the process of a check or a load, and the start of that process.
+"""Configures and starts the subprocess that runs a consistency check or the built-in workload.
 
-It is a process of its own, so that neither the screen nor the end of the console disturbs it. It reads its
-configuration from its first line of input, and writes its state once a second. When its input ends, it removes its
-keys.
+A separate process is used so that UI rendering and console crashes cannot disturb it. It reads its config from the
+first line of stdin, and writes its state to stdout once per second. When stdin closes, it removes its keys and exits.
 """
 
 from __future__ import annotations
@@ -32,13 +31,13 @@ from console.util.structs import replace
 HISTORY_FOLDER = "histories"
 MAX_LINE_BYTES = 1 << 20
 REMOVE_TIMEOUT_S = 60.0
-IN_USE_S = 600.0  # a history that was written since then may belong to a check that runs
-CONCLUDE_LINE = b"conclude"  # It tells a check that its console will wait for the oracles.
+IN_USE_S = 600.0  # a history modified this recently may belong to a running check
+CONCLUDE_LINE = b"conclude"  # Signals that the console will wait for the oracle results.
 StateT_co = TypeVar("StateT_co", covariant=True)
 
 
 class CheckConfig(msgspec.Struct, frozen=True):
-    """All that the check's process needs to know to begin."""
+    """The configuration passed to a check's subprocess."""
 
     run: str
     parts: int
@@ -48,22 +47,22 @@ class CheckConfig(msgspec.Struct, frozen=True):
     project: str
     database: str
     settings: Settings
-    simulated_at: str = ""  # the address of a simulation that ends with the console
-    zero: float = 0.0  # of the session clock
-    speed: float = 1.0  # of the session clock
+    simulated_at: str = ""  # the address of an embedded simulation, if any
+    zero: float = 0.0  # the origin of the session clock
+    speed: float = 1.0  # the speed of the session clock
     stale_reads: bool = False
     check_rate: float = MAX_CHECK_RATE
-    only_removes: bool = False  # it removes the keys of an earlier check
-    through_sql: bool = False  # its keys are in a database of TiDB
+    only_removes: bool = False  # only remove the keys of an earlier check
+    through_sql: bool = False  # store the keys in a TiDB database
     oracles: tuple[Oracle, ...] = ()
-    settle_s: float = 0.0  # on the session clock
-    cluster_id: str = ""  # of the only cluster in which it writes; empty for keys that version 0.4.0 has left
+    settle_s: float = 0.0  # how long to wait for the cluster to settle, on the session clock
+    cluster_id: str = ""  # the only cluster that may be written to; empty for keys left by version 0.4.0
 
 
 def build_config(
     lab: Lab, database: Path, settings: Settings, run_id: str, parts: int, *, sql_address: str = ""
 ) -> CheckConfig:
-    """Return the configuration of a check of a lab. `sql_address` replaces the endpoint in the settings."""
+    """Build the config for a check in a lab. `sql_address` overrides the endpoint in the settings."""
     sql = replace(settings.sql, address=sql_address or settings.sql.address)
     needed_settings = Settings(tls=settings.tls, map=settings.map, sql=sql)
     return CheckConfig(
@@ -80,12 +79,12 @@ def build_config(
 
 
 def create_run_name(lab: Lab, wall: float) -> str:
-    """Return a new name for a check or a load, which is part of its keys."""
+    """Return a unique run name for a check or workload. The name becomes part of its keys."""
     return f"{time.strftime('%Y%m%d-%H%M%S', time.gmtime(wall))}-{lab.create_id()[:6]}"
 
 
 class RunningClient(Protocol[StateT_co]):
-    """The calls of `ClientProcess`; a session in virtual time has no process behind them."""
+    """The interface of `ClientProcess`. Sessions in virtual time implement it without a subprocess."""
 
     def send_line(self, line: bytes) -> bool: ...
     def stop(self) -> None: ...
@@ -94,8 +93,11 @@ class RunningClient(Protocol[StateT_co]):
 
 
 class ClientProcess(Generic[StateT_co]):
-    """The process, in a session of its own: neither a signal to the console's terminal nor the console's end stops it
-    before it has removed its keys. Raises OSError."""
+    """A check or workload subprocess. The constructor raises OSError.
+
+    The process runs in its own session, so that it can still remove its keys after a terminal signal or a console
+    crash.
+    """
 
     def __init__(self, module: str, config: CheckConfig, state_type: type[StateT_co]) -> None:
         self._state_type = state_type
@@ -112,7 +114,7 @@ class ClientProcess(Generic[StateT_co]):
         self.send_line(msgspec.json.encode(config))
 
     def send_line(self, line: bytes) -> bool:
-        """Return False if the process takes no more input."""
+        """Write a line to the process's stdin. Returns False if stdin is closed."""
         assert self._process.stdin is not None
         try:
             return bool(self._process.stdin.write(line + b"\n"))
@@ -120,17 +122,17 @@ class ClientProcess(Generic[StateT_co]):
             return False
 
     def stop(self) -> None:
-        """End its input, and so its work."""
+        """Close the process's stdin, which makes it shut down gracefully."""
         assert self._process.stdin is not None
         self._process.stdin.close()
 
     def kill(self) -> None:
-        """End it at once, and leave its keys."""
+        """Kill the process immediately, leaving its keys in place."""
         self._process.kill()
         self._process.wait()
 
     async def follow_states(self) -> AsyncIterator[StateT_co]:
-        """Yield its states until it has ended."""
+        """Yield the process's state reports until it exits."""
         lines = asyncio.StreamReader(MAX_LINE_BYTES)
         loop = asyncio.get_running_loop()
         pipe, _ = await loop.connect_read_pipe(lambda: asyncio.StreamReaderProtocol(lines), self._process.stdout)
@@ -150,7 +152,7 @@ def start_check_process(config: CheckConfig) -> ClientProcess[CheckState]:
 
 
 def remove_old_histories(database: Path, settings: RecordSettings) -> None:
-    """Remove the histories that are older, or together larger, than flight records may be. Raises OSError."""
+    """Remove histories that exceed the age or total size limits for recordings. Raises OSError."""
     kept_bytes = 0
     for folder in sorted((database.parent / HISTORY_FOLDER).glob("*/"), reverse=True):
         files = [path.stat() for path in folder.iterdir()]
@@ -163,9 +165,9 @@ def remove_old_histories(database: Path, settings: RecordSettings) -> None:
 
 
 async def remove_abandoned_keys(lab: Lab, db: Database, settings: Settings) -> list[tuple[str, bool]]:
-    """Remove the keys of checks and loads whose process has died.
+    """Remove the keys of checks and workloads whose process has died.
 
-    Returns a message for each, and whether keys remain. Raises StorageError, OSError.
+    Returns a message for each, and whether its keys may remain. Raises StorageError or OSError.
     """
     messages = []
     for run_id, parts, cluster_id in await list_abandoned_keys(db, lab.id):

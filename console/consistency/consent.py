@@ -1,4 +1,4 @@
-"""The preview of a check: what it will write to a cluster, and whether it may."""
+"""Builds the preview of a consistency check: what it will write to the cluster, and whether that is allowed."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ MAX_RANGES = 30
 
 
 def count_ranges(instances: Sequence[InstanceFacts]) -> int:
-    """Return the number of key ranges: one for each store."""
+    """Return the number of key ranges: one per store, between `MIN_RANGES` and `MAX_RANGES`."""
     return min(max(sum(c.role is Role.STORE for c in instances), MIN_RANGES), MAX_RANGES)
 
 
@@ -28,7 +28,7 @@ def build_preview(consent: WriteConsent, rows: tuple[tuple[str, str], ...]) -> C
 async def preview_check(
     lab: Lab, instances: Sequence[InstanceFacts], request: CheckRequest, sql_address: str = ""
 ) -> CheckPreview:
-    """Return what a check would do, and why it must not. Changes nothing."""
+    """Describe what a check would do, including the reason if it is not allowed. Changes nothing."""
     ranges = count_ranges(instances)
     consent = await request_consent(lab, instances, Writer.CHECK, is_raw=request.is_raw, sql_address=sql_address)
     if consent.through_sql:

@@ -1,4 +1,4 @@
-"""Which faults have met the operations of a check. A fault on a store that leads none of its keys tests nothing."""
+"""Tracks whether each fault affected a check's operations. A fault on a store that leads no keys tests nothing."""
 
 from __future__ import annotations
 
@@ -12,35 +12,35 @@ _IN_FORCE = (InjectionState.INTENT, InjectionState.APPLYING, InjectionState.APPL
 
 
 class FaultCoverage:
-    """Compares the journal's faults with the stores that served the check, at looks about a second apart."""
+    """Compares the faults in the journal with the stores that served the check, sampled about once per second."""
 
     def __init__(self, earlier_injections: Iterable[Injection]) -> None:
-        """Begin without faults of its own.
+        """Start tracking, ignoring faults that ended before the check.
 
         Args:
-            earlier_injections: The journal's newest injections when the check begins.
+            earlier_injections: The journal's latest injections at the start of the check.
         """
         self._seen_ids = {injection.id for injection in earlier_injections if injection.state not in _IN_FORCE}
         self._unmatched_faults: list[
             list[Injection]
-        ] = []  # faults that have met nothing so far, each with all its targets
+        ] = []  # active faults not yet covered, each as a list of injections
         self._served_before: Collection[str] = ()
-        self.unmet: list[str] = []  # faults that have ended so, such as `kill on tikv0`
+        self.unmet: list[str] = []  # faults that ended without coverage, such as `kill on tikv0`
 
     def add_look(
         self, injections: Sequence[Injection], served_stores: Collection[str], stores: Collection[str]
     ) -> None:
-        """Take the journal's newest injections, and the stores that served keys since the last look.
+        """Add a sample of the latest injections and the stores that served keys since the previous sample.
 
         Args:
-            stores: all that may lead. A fault on anything else meets the check wherever its keys are.
+            stores: All stores that may be leaders. A fault on any other component always counts as covered.
         """
         begun = defaultdict[str, list[Injection]](list)
         for injection in injections:
             if injection.id not in self._seen_ids and injection.component in stores:
                 begun[injection.kind].append(injection)
             self._seen_ids.add(injection.id)
-        # A fault is seen up to one look late, and its target may have served nothing since.
+        # A fault can be noticed one sample late, when its target has already stopped serving.
         recent = {*served_stores, *self._served_before}
         self._served_before = served_stores
         faults = [*self._unmatched_faults, *(fault for fault in begun.values() if not _is_covered(fault, recent))]
@@ -53,12 +53,12 @@ class FaultCoverage:
                 self._unmatched_faults.append(fault)
 
     def finish(self) -> None:
-        """Note that no more operations will come."""
+        """Mark all remaining unmatched faults as not covered. Call this when recording has ended."""
         self.unmet += map(_describe_fault, self._unmatched_faults)
         self._unmatched_faults = []
 
     def describe_unmet(self) -> str | None:
-        """Return why the check has not tested every fault."""
+        """Describe the faults that the check did not cover, or return None if it covered all of them."""
         if not self.unmet:
             return None
         overflow_text = f" (likewise for {len(self.unmet) - 1} more)" if len(self.unmet) > 1 else ""

@@ -1,7 +1,7 @@
-"""A reader of EDN as Clojure prints it, which is how Jepsen saves `history.edn`. It gives what JSON would.
+"""Parses EDN, the format of Jepsen's `history.edn`, into JSON-like values.
 
-Keywords, symbols and characters become texts; lists, vectors and sets become lists; the keys of a map become texts. A
-tag is dropped, so a record is its map. Nothing is evaluated.
+Keywords, symbols, characters and map keys become strings. Lists, vectors and sets become lists. Tags are dropped, so a
+record becomes a plain map. Nothing is evaluated.
 """
 
 from __future__ import annotations
@@ -31,11 +31,11 @@ _VALUE_BY_WORD = {"nil": None, "true": True, "false": False}
 
 
 class EdnError(json.JSONDecodeError):
-    """A text is no EDN. If it only ends too early, `pos` is its length."""
+    """The text is not valid EDN. If it is truncated, `pos` is its length."""
 
 
 def decode_edn(text: str, start: int) -> tuple[Any, int]:
-    """Return the value that begins at `start`, and where it ends. Raises EdnError and ExcessError."""
+    """Parse the value at `start`, and return it with its end position. Raises EdnError or ExcessError."""
     return _read_value(_find_token(text, start), 0)
 
 
@@ -101,5 +101,5 @@ def _read_word(word: str) -> Any:
 def _read_text(quoted_text: str) -> str:
     try:
         return str(json.loads(quoted_text, strict=False))
-    except ValueError:  # A regular expression has escapes that JSON does not know.
+    except ValueError:  # Regex literals contain escapes that are invalid in JSON.
         return quoted_text[1:-1]

@@ -1,4 +1,4 @@
-"""Histories as files in Jepsen's form: two events for each operation, its invocation and its completion."""
+"""Reads and writes histories in Jepsen's format, where each operation has an invocation and a completion event."""
 
 from __future__ import annotations
 
@@ -37,19 +37,19 @@ from .workloads import WORKLOAD_BY_WRITE_FUNCTION, WORKLOADS
 from .workloads.base import READ, Workload
 
 NS_PER_S = 1_000_000_000
-MAX_START_S = 1_000_000  # a later first time is a date, and times then count from it
+MAX_START_S = 1_000_000  # a larger first time is treated as absolute, and becomes the origin
 START_MOMENT = -1  # before the first event
-HINT_BUDGET = 1_000_000  # steps of the search for an option under which a history would pass
+HINT_BUDGET = 1_000_000  # search steps for finding an option that would make a history pass
 _UNEXPLAINED = (Verdict.VIOLATED, Verdict.UNKNOWN)
 _FUNCTIONS = (READ, *WORKLOAD_BY_WRITE_FUNCTION)
 _FUNCTION_BY_WORD = {colon + name: name for name in _FUNCTIONS for colon in ("", ":")}
 _OUTCOME_BY_WORD = {colon + outcome.value: outcome for outcome in OperationOutcome for colon in ("", ":")}
-_NEMESIS_NAMES = ("nemesis", ":nemesis", -1)  # the process that causes the faults
+_NEMESIS_NAMES = ("nemesis", ":nemesis", -1)  # names of the process that injects faults
 _PLAIN_TYPES = frozenset((int, str, float, type(None)))
 
 
 class HistoryWriter:
-    """Writes one event a line, each at once, so that a crash loses none. Every method raises OSError."""
+    """Writes one JSON event per line, flushing each so that a crash loses nothing. Every method raises OSError."""
 
     def __init__(self, path: Path) -> None:
         self._file = path.open("wb")
@@ -63,14 +63,14 @@ class HistoryWriter:
         self._file.close()
 
     def add_invocation(self, operation: Operation) -> None:
-        """Write that the operation begins; its `ending` and `ended` are not used."""
+        """Write an operation's invocation event. Its `outcome` and `ended` are ignored."""
         if operation.client not in self._process_by_client:
             self._process_by_client[operation.client] = self._process_count
             self._process_count += 1
         self._write(operation, "invoke", operation.began, None if operation.function == "read" else operation.value)
 
     def add_completion(self, operation: Operation) -> None:
-        """Write how the operation ended. After an unknown outcome its client goes on as a new process."""
+        """Write an operation's completion event. After an unknown outcome, its client gets a new process number."""
         self._write(operation, operation.outcome.value, operation.ended, operation.value)
         if operation.outcome is OperationOutcome.UNKNOWN:
             del self._process_by_client[operation.client]
@@ -106,27 +106,28 @@ class _Event(msgspec.Struct):
 
 
 class History:
-    """The operations of a file.
+    """The operations parsed from a history file.
 
-    As in Jepsen the order of the events is their time, so `began` and `ended` are the numbers of events, from 0. Only a
-    file whose times do not follow its order is put in the order of its times.
+    Create it from a path and call `evaluate` for the verdict. As in Jepsen, event order defines time, so `began` and
+    `ended` are zero-based event numbers, which `locate` maps back to lines. If the file's timestamps are out of order,
+    the events are sorted by timestamp instead.
     """
 
     def __init__(self, path: Path, model: Model) -> None:
-        """Read events in JSON or EDN, also packed by gzip. Raises OSError and HistoryError."""
+        """Read a JSON or EDN history, which may be gzipped. Raises OSError or HistoryError."""
         self.operations: list[Operation] = []
         self._model = model
         self._workload = WORKLOADS[model]
-        self._lines = array("q")  # the line of each event
+        self._lines = array("q")  # the line number of each event
         self._times = array("d")  # the time of each event
         self._origin_ns: float | None = None
         self._item_count = 0
         self._open_invocations: dict[int | str, tuple[int, _Event]] = {}
-        self._interned_names: dict[int | str | None, Any] = {}  # one object for all uses of a name
+        self._interned_names: dict[int | str | None, Any] = {}  # interned to save memory
         self._has_keyed_read = False
-        self._may_have_keys = False  # every value is a pair, and nothing tells whether it is [key, value]
-        self._has_late_value = False  # the value of some write is only in its completion
-        self._mismatch: Mismatch | None = None  # the first event that is of another model
+        self._may_have_keys = False  # all values are pairs, which may or may not be [key, value]
+        self._has_late_value = False  # some write has its value only in its completion event
+        self._mismatch: Mismatch | None = None  # the first event that does not fit the model
         with ExitStack() as files:
             try:
                 self._read_events(open_text(path, files))
@@ -142,13 +143,13 @@ class History:
             self._order_by_time()
 
     def evaluate(self, initial: Any = None, *, may_overdraw: bool = False) -> Analysis:
-        """Return the verdict; `locate` tells where the events of its evidence are.
+        """Check the history and return the verdict. Use `locate` to find the evidence in the file.
+
+        Raises HistoryError if an apparent violation is caused by checking against the wrong model.
 
         Args:
-            initial: the value of every register before its first write, as JSON gives it.
-            may_overdraw: whether a bank allows negative balances.
-
-        Raises HistoryError if the history only seems violated, because it is of another model.
+            initial: The initial value of every register, as decoded from JSON.
+            may_overdraw: Whether the bank model allows negative balances.
         """
         analysis = self._check(self.operations, self._freeze(initial), may_overdraw=may_overdraw)
         if analysis.verdict is not Verdict.VIOLATED:
@@ -163,7 +164,7 @@ class History:
     def _check(
         self, operations: list[Operation], initial: Any, budget: int = DEFAULT_BUDGET, *, may_overdraw: bool = False
     ) -> Analysis:
-        """Evaluate operations. An initial value is a write to each register that ends before the first event."""
+        """Check operations, modeling `initial` as a write to each register before the first event."""
         starts = []
         if initial is not None:
             keys = {operation.key for operation in operations} - {
@@ -198,7 +199,7 @@ class History:
                 )
 
     def _find_unnamed_write(self) -> Mismatch | None:
-        """Where only completions tell what was written, a write without one may have written anything."""
+        """Find an incomplete write whose value is unknown, in a history that records values only on completion."""
         if self._has_late_value:
             for operation in self.operations:
                 if (
@@ -217,9 +218,9 @@ class History:
         return "If overdrafts are allowed, pass --negative-balances."
 
     def _suggest_initial(self, analysis: Analysis) -> str | None:
-        """Return the option by which a first value would explain the violation.
+        """Return a hint with the `--initial` value that would explain the violation, or None.
 
-        Raises HistoryError if the history itself shows that the register did not begin empty.
+        Raises HistoryError if the history proves that the register did not start empty.
         """
         of_key = [operation for operation in self.operations if operation.key == analysis.evidence[0].key]
         if self._model is Model.SET or any(operation.function == "add" for operation in of_key):
@@ -236,7 +237,7 @@ class History:
         return None
 
     def locate(self, moment: float) -> tuple[int, float | None]:
-        """Return the line of an operation's `began` or `ended`, and its seconds if the file has times."""
+        """Return the line number of an operation's `began` or `ended` event, and its time in seconds if known."""
         return self._lines[int(moment)], self._times[int(moment)] if self._has_times else None
 
     def _format_times(self, moments: Collection[float]) -> dict[float, str]:
@@ -249,7 +250,7 @@ class History:
         return {**words, START_MOMENT: "before the history began"}
 
     def name_place(self, moment: float) -> str:
-        """Return `line 7` for an event, or `event 7` if the whole file is one line."""
+        """Return an event's location, such as `line 7`, or `event 7` if the whole file is one line."""
         is_one_line = len(self._lines) > 1 and self._lines[0] == self._lines[-1]
         return f"event {int(moment) + 1}" if is_one_line else f"line {self._lines[int(moment)]}"
 
@@ -342,7 +343,7 @@ class History:
         )
 
     def _freeze(self, value: Any, depth: int = 0) -> Any:
-        """Return a value that can be hashed. `true` becomes a text, because Python takes it for 1."""
+        """Convert a value to a hashable form. Booleans become strings, because `True == 1` in Python."""
         kind = type(value)
         if kind in _PLAIN_TYPES:
             return value
@@ -359,7 +360,7 @@ class History:
         return tuple(self._freeze(item, depth + 1) for item in value)
 
     def _split_keys(self) -> None:
-        """Take apart the `[key, value]` of Jepsen's independent keys, if every value is one."""
+        """Split Jepsen's `[key, value]` pairs for independent keys, if every value has that form."""
         is_certain = self._has_keyed_read
         for operation in self.operations:
             if operation.function == "read" and operation.outcome is not OperationOutcome.DONE:
@@ -406,7 +407,7 @@ class History:
         return HistoryError(f"{self.name_place(write.began)}: {problem}; use --model {right_model}")
 
     def _check_reads(self, workload_by_key: dict[int | str | None, Workload]) -> None:
-        """Raise HistoryError if all reads of a workload have the wrong shape. A few such reads are violations."""
+        """Raise HistoryError if all reads of a workload have the wrong shape. Isolated ones count as violations."""
         reads_by_workload: dict[Workload, list[Operation]] = {}
         for operation in self.operations:
             if operation.function != READ or operation.outcome is not OperationOutcome.DONE:

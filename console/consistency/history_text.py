@@ -1,4 +1,4 @@
-"""The text of a history's file, read as a stream of values: JSON or EDN, as one list or one value after another."""
+"""Streams values from a history file in JSON or EDN. The file may be a single list or a sequence of values."""
 
 from __future__ import annotations
 
@@ -17,8 +17,8 @@ from console.util.safe_output import clean_line
 
 from .edn import EdnError, decode_edn
 
-BLOCK_LENGTH = 1 << 18  # characters that are read at once
-HEAD_LENGTH = 4096  # characters from which the format is told
+BLOCK_LENGTH = 1 << 18  # characters per read
+HEAD_LENGTH = 4096  # characters used to detect the format
 _JSON_GAP = re.compile(r"[\s,]*")
 _EDN_GAP = re.compile(r"(?>[\s,]|;[^\n]*\n)*+")
 _EDN_START = re.compile(r"(?>[\s\[(]|;[^\n]*+)*+(?:#[\w.$/-]+\s*)?\{\s*:")
@@ -27,18 +27,18 @@ _NOT_TEXT = re.compile("[\udc80-\udcff\0]")
 _CONTROL_BYTE = re.compile(rb"[\0-\x08\x0e-\x1a]")
 _RESULTS_START = re.compile(r"\s*\{(?:(?!:process\s).)*?:valid\?\s", re.DOTALL)
 _LOG_START = re.compile(r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\S*\s+(?:INFO|WARN)\s|(?:INFO|WARN)\s.*jepsen\.")
-# The names of the histories of Jepsen and of the console's own runs.
+# History file names used by Jepsen and by the console.
 _HISTORY_NAMES = ("history.edn", "history.edn.gz", "history*.jsonl", "history*.json", "history*.jsonl.gz", "*.jsonl")
 MAX_NAMED_FILES = 5
 _CLOSING_BY_OPENING = {"[": "]", "(": ")"}
 
 
 class HistoryError(ValueError):
-    """A file is no history; the message is one line with the place and the cause."""
+    """The file is not a valid history. The message gives the location and the cause."""
 
 
 def find_history_file(path: Path) -> Path:
-    """Return the path itself, or the one history in the folder of a run. Raises HistoryError and OSError."""
+    """Return `path`, or the only history in it if it is a run directory. Raises HistoryError or OSError."""
     if not path.is_dir():
         return path
     files = next(filter(None, (sorted(path.glob(name)) for name in _HISTORY_NAMES)), [])
@@ -52,7 +52,7 @@ def find_history_file(path: Path) -> Path:
 
 
 def open_text(path: Path, files: ExitStack) -> IO[str]:
-    """Open a file in whatever encoding, also one that is packed by gzip. Raises OSError and HistoryError."""
+    """Open a file as text, detecting its encoding and gzip compression. Raises OSError or HistoryError."""
     raw: Any = files.enter_context(path.open("rb"))
     if raw.peek(2).startswith(GZIP_MARK):
         raw = files.enter_context(gzip.GzipFile(fileobj=raw))
@@ -68,7 +68,7 @@ def open_text(path: Path, files: ExitStack) -> IO[str]:
 
 
 def list_values(file: IO[str]) -> Iterator[tuple[int, Any]]:
-    """Yield each value with its line. Raises HistoryError."""
+    """Yield each value with its line number. Raises HistoryError."""
     reader = _ValueReader(file)
     try:
         yield from reader.list_values()
@@ -83,14 +83,14 @@ def _refuse_constant(name: str) -> None:
 
 
 class _ValueReader:
-    """A window on the file that holds at least the present value."""
+    """Parses values from a sliding window that holds at least the current value."""
 
     def __init__(self, file: IO[str]) -> None:
         self._file = file
         self._text = ""
-        self._start = 0  # of the part of `_text` that is still to be read
-        self._line = 1  # at `_start`
-        self._length = 0  # of all that was read
+        self._start = 0  # offset of the unread part of `_text`
+        self._line = 1  # the line number at `_start`
+        self._length = 0  # total characters read
         self._has_more = True
         self._gap = _JSON_GAP
         self._decode: Callable[[str, int], tuple[Any, int]]
@@ -126,7 +126,7 @@ class _ValueReader:
             self._gap = _EDN_GAP
 
     def _peek(self) -> str:
-        """Skip to the next value, and return its first character; an empty text at the end of the file."""
+        """Skip to the next value and return its first character, or an empty string at the end of the file."""
         while True:
             gap = self._gap.match(self._text, self._start)
             assert gap is not None, "the pattern matches everywhere"
@@ -144,7 +144,7 @@ class _ValueReader:
             try:
                 return self._decode(self._text, self._start)
             except json.JSONDecodeError as error:
-                if not self._has_more or self._text.find("\n", error.pos) >= 0:  # No token goes on in the next line.
+                if not self._has_more or self._text.find("\n", error.pos) >= 0:  # Tokens never span lines.
                     raise
             self._read_block(BLOCK_LENGTH)
 

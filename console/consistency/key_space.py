@@ -1,4 +1,4 @@
-"""The keys of a check or a load in a cluster: the way to them, their ranges and leaders, and their removal."""
+"""Manages the keys of a check or workload: client connections, key ranges, leader placement and cleanup."""
 
 from __future__ import annotations
 
@@ -27,16 +27,20 @@ from .config import REMOVE_TIMEOUT_S, CheckConfig
 from .sql_client import SqlClient, SqlProfile
 from .workloads.base import Workload
 
-LIST_PERIOD_S = 1.0  # between two looks at the platform's stores
+LIST_PERIOD_S = 1.0  # how long the platform's instance list is cached
 REACH_TIMEOUT_S = 10.0
 SPREAD_TIMEOUT_S = 10.0
-SPREAD_STEP_S = 0.5  # at the start
+SPREAD_STEP_S = 0.5  # interval between leader transfers during setup
 SQL_SPREAD_STEP_S = 1.0  # more frequent statements would pass for a user's steady traffic in TiDB's metrics
-SPREAD_PERIOD_S = 2.0  # later
+SPREAD_PERIOD_S = 2.0  # interval between leader checks during the run
 
 
 class KeySpace:
-    """The raw keys, or the database in TiDB, of one order. `raw_client` replaces the client of the stores."""
+    """The raw keys, or the TiDB database, of one check or workload.
+
+    Call `claim` to journal the keys, `create` to set up the ranges, send requests through `client`, and finally call
+    `remove`. Pass `raw_client` to override the default RawKV client.
+    """
 
     def __init__(
         self,
@@ -56,13 +60,13 @@ class KeySpace:
         if config.through_sql:
             self.sql = SqlClient(lab, config.run, config.settings.sql, self.cluster, sql_profile or SqlProfile())
         self.client = self.sql or self._raw_client
-        self.unled: tuple[str, ...] = ()  # the stores that run and lead none of the keys
-        self._rows: dict[int, dict[str, Any]] = {}  # PD's stores by id, kept for times when PD is away
-        self._sql_leaders: dict[int, int] = {}  # store by region
-        self._is_lab_ending = False  # the keys go with all data of a scratch lab
+        self.unled: tuple[str, ...] = ()  # running stores that lead none of the keys
+        self._rows: dict[int, dict[str, Any]] = {}  # store rows by ID, cached for PD outages
+        self._sql_leaders: dict[int, int] = {}  # leader store ID by region ID
+        self._is_lab_ending = False  # the scratch lab is being destroyed, along with the keys
 
     def create_raw_client(self) -> RawClient:
-        """Return a client of the stores with connections of its own. Raises TlsError."""
+        """Create a RawKV client with its own connections. Raises TlsError."""
         return RawClient(self._lab.pd, self._find_endpoint, self._lab.load_tls(self._config.settings))
 
     def list_stores(self) -> set[str]:
@@ -70,11 +74,11 @@ class KeySpace:
         return {row["component"] for row in self._rows.values()}
 
     def list_sql_leaders(self) -> set[str]:
-        """Return the stores that TiDB last named as leaders of the tables."""
+        """Return the stores that TiDB last reported as leaders of the tables."""
         return {self._rows[store]["component"] for store in self._sql_leaders.values() if store in self._rows}
 
     async def claim(self) -> None:
-        """Make sure that the cluster answers, and journal the keys. Raises PlatformError, StorageError."""
+        """Verify that the cluster is reachable, then journal the keys. Raises PlatformError or StorageError."""
         config = self._config
         await self.cluster.prove()
         if self.sql:
@@ -84,7 +88,7 @@ class KeySpace:
         await add_keys(self._db, config.lab, config.run, 0 if self.sql else config.parts, config.cluster_id)
 
     def hold_lab(self, stop: Callable[[], None]) -> contextlib.AbstractAsyncContextManager[None]:
-        """Keep a scratch lab during a block. `stop` is called when it is to be made anew or removed."""
+        """Prevent a scratch lab from being rebuilt or removed during a block, and call `stop` if that is requested."""
 
         def give_way() -> None:
             self._is_lab_ending = True
@@ -93,7 +97,7 @@ class KeySpace:
         return use_lab(self._config.project, give_way)
 
     async def create(self, workloads: Sequence[Workload] = ()) -> None:
-        """Make the ranges, and give each store one to lead as far as PD agrees. Raises PlatformError."""
+        """Split the key ranges, and try to give each store a leader. Raises PlatformError."""
         starts = [keys.format_range_start(part, is_encoded=not self.sql) for part in range(self._config.parts)]
         if self.sql:
             await self.sql.create_tables(starts[1:], workloads)
@@ -108,9 +112,11 @@ class KeySpace:
                     await asyncio.sleep(SQL_SPREAD_STEP_S if self.sql else SPREAD_STEP_S)
 
     async def keep_spreading(self) -> None:
-        """PD moves leaders as it likes, and gives none to a store that has just returned.
+        """Keep a leader on every store until canceled.
 
-        A fault is not opposed, but for a background fault: the faults above it have to meet operations too.
+        PD moves leaders on its own, and gives none to a store that has just returned. Balancing pauses during faults so
+        as not to counteract them. Background faults are the exception, because the faults injected on top of them must
+        still affect operations.
         """
         journal = Journal(self._db, self._config.lab)
         while True:
@@ -121,12 +127,12 @@ class KeySpace:
                         injection for injection in await journal.list_live() if injection.kind not in BACKGROUND_KINDS
                     ]
                     if any(not injection.state.undone for injection in faults):
-                        self.unled = ()  # A lack of leaders is then the fault's doing, and would betray a secret one.
+                        self.unled = ()  # Missing leaders are caused by the fault, and could reveal a hidden one.
                     elif await self._note_stores_without_leader():
                         await self._spread_leaders()
 
     async def remove(self) -> None:
-        """Remove the keys, and then their row of the journal. Raises KeysRemainError, StorageError."""
+        """Remove the keys, then their journal entry. Raises KeysRemainError or StorageError."""
         config = self._config
         if self._is_lab_ending:
             await forget_keys(self._db, config.lab, config.run)
@@ -171,7 +177,7 @@ class KeySpace:
         return await open_store_endpoint(self._lab, instance, row["addr"])
 
     async def _list_serving(self) -> list[int]:
-        """Return the ids of the stores that run and may lead."""
+        """Return the IDs of the running stores that can be leaders."""
         instances = await self._lab.request_once("endpoints", self._lab.list_reachable, LIST_PERIOD_S)
         running = {c.service for c in instances if c.running and not c.paused}
         rows = [
@@ -186,7 +192,7 @@ class KeySpace:
         return "" if self._lab.forwards_ports else f"; publish its port {STORE_PORT}"
 
     async def _check_reach(self) -> None:
-        """Raise PlatformError unless each store can be reached, and a raw read is answered."""
+        """Raise PlatformError unless every store is reachable and a raw read succeeds."""
         for store in await self._list_serving():
             try:
                 await self._raw_client.connect(store)
@@ -199,20 +205,20 @@ class KeySpace:
             await asyncio.sleep(keys.RETRY_S)
 
     async def _note_stores_without_leader(self) -> bool:
-        """Note the stores that lead none of the keys, and return whether there are any."""
+        """Record the stores that lead none of the keys, and return whether there are any."""
         stores = await self._list_serving()
         if self.sql:
             self._sql_leaders = await self.sql.map_leaders() or self._sql_leaders
             leaders = set(self._sql_leaders.values())
         else:
             leaders = await keys.list_leaders(self._lab.pd, self._config.parts) or set()
-        if not leaders:  # Nobody tells, so nothing new is known.
+        if not leaders:  # The leaders are unknown, so keep the previous result.
             return False
         self.unled = tuple(self._rows[store]["component"] for store in stores if store not in leaders)
         return bool(self.unled)
 
     async def _spread_leaders(self) -> None:
-        """Take one step towards a leader on each store."""
+        """Request the next round of operators toward having a leader on each store."""
         stores = await self._list_serving()
         if self.sql:
             await keys.spread_regions(self.cluster, list(self._sql_leaders), stores)
@@ -222,4 +228,4 @@ class KeySpace:
 
 
 class KeysRemainError(PlatformError):
-    """Keys could not be removed; the message says how they will be, or that their cluster was replaced."""
+    """The keys could not be removed. The message says how to remove them, or that the cluster was replaced."""

@@ -1,14 +1,14 @@
-"""The keys of a check: their ranges, one for each store to lead, and their removal.
+"""The key layout of a check, with one range per store, and functions to split, balance and remove its keys.
 
-All checks use the same ranges, so that a cluster is split once. Within a range each check has a prefix of its own.
+All checks use the same ranges, so a cluster is split only once. Each check has its own prefix within a range.
 
-A range starts at a memcomparable-encoded key, and each of its raw keys begins with that encoded key. This keeps them
+A range starts at a memcomparable-encoded key, and all of its raw keys begin with that encoded key. This makes them
 harmless to transactional clients:
 
 - TiKV drops whatever follows an encoded prefix from a split key (`split_observer.rs`), so no automatic split by size or
-  load can turn one of these keys into an undecodable region boundary.
+load can turn one of these keys into an undecodable region boundary.
 - Raw keys are stored only in the default column family. Transactional scans and GC iterate over the write and lock
-  column families, and only look up exact keys in the default one.
+column families, and only look up exact keys in the default one.
 """
 
 from __future__ import annotations
@@ -30,11 +30,11 @@ from console.tikv.region_split import build_split_request
 
 SPLIT_DEADLINE_S = 20.0
 RETRY_S = 0.25
-SETTLE_S = 2.0  # a write whose answer never came may still be applied, so keys have to stay away for so long
+SETTLE_S = 2.0  # keys must stay absent this long, since an unanswered write may still be applied
 
 
 class RemovalError(Exception):
-    """What a check has written may remain; the message says why."""
+    """A check's data could not be removed and may remain."""
 
 
 def format_range_start(part: int, *, is_encoded: bool = True) -> bytes:
@@ -44,12 +44,12 @@ def format_range_start(part: int, *, is_encoded: bool = True) -> bytes:
 
 
 def format_prefix(part: int, run_id: str, *, is_encoded: bool = True) -> bytes:
-    """Return the common beginning of the keys of one check in one range."""
+    """Return the key prefix of one check in one range."""
     return format_range_start(part, is_encoded=is_encoded) + f".{run_id}.".encode()
 
 
 async def split_ranges(pd: PdClient, cluster: ClusterIdentity, parts: int) -> None:
-    """Make each range a region of its own. Raises PlatformError."""
+    """Split regions so that each key range has its own. Raises PlatformError."""
     deadline = read_loop_time() + SPLIT_DEADLINE_S
     failure = "no response"
     while read_loop_time() < deadline:
@@ -67,14 +67,14 @@ async def split_ranges(pd: PdClient, cluster: ClusterIdentity, parts: int) -> No
 
 
 async def list_leaders(pd: PdClient, parts: int) -> set[int] | None:
-    """Return the stores that lead one of the ranges; None if PD does not tell."""
+    """Return the IDs of the stores that lead the ranges, or None if PD does not report all of them."""
     regions = [await request_region(pd, format_range_start(part)) for part in range(parts)]
     leaders = [region.leader for region in regions if region is not None]
     return set(leaders) if len(leaders) == parts else None
 
 
 async def spread_leaders(pd: PdClient, cluster: ClusterIdentity, parts: int, stores: Sequence[int]) -> None:
-    """Ask PD for the next step towards a leader on each store."""
+    """Request the next operator for each range, toward having a leader on each store."""
     labels = await read_store_labels(pd)
     if labels is None:
         return
@@ -86,7 +86,7 @@ async def spread_leaders(pd: PdClient, cluster: ClusterIdentity, parts: int, sto
 
 
 async def spread_regions(cluster: ClusterIdentity, regions: Sequence[int], stores: Sequence[int]) -> None:
-    """Ask PD to let the stores lead these regions in turn. It declines where a store has no replica."""
+    """Assign the regions' leaders to the stores round-robin. PD rejects a transfer to a store without a replica."""
     for region, store in zip(regions, cycle(stores)):
         step = {"name": "transfer-leader", "region_id": region, "to_store_id": store}
         await cluster.request_pd("POST", "/operators", step)
@@ -95,10 +95,11 @@ async def spread_regions(cluster: ClusterIdentity, regions: Sequence[int], store
 async def remove_keys(
     client: RawClient, run_id: str, parts: int, timeout_s: float, *, is_leftover: bool = False
 ) -> None:
-    """Delete the keys of a check, and read back that they stay away. Raises RemovalError.
+    """Delete a check's keys, and verify that they stay deleted. Raises RemovalError.
 
     Args:
-        is_leftover: The run is from the journal, so version 0.6.0 or earlier may have written it with unencoded keys.
+        is_leftover: The run comes from the journal, so also delete the unencoded keys that version 0.6.0 and earlier
+            wrote.
     """
     prefixes = [format_prefix(part, run_id) for part in range(parts)]
     if is_leftover:
@@ -120,7 +121,7 @@ async def remove_keys(
 
 
 async def _remove_some(client: RawClient, prefix: bytes) -> str:
-    """Delete keys until none is left. Returns an empty text only if there was none at all."""
+    """Delete all keys with a prefix. Returns an empty string if there were none, or else a failure reason."""
     outcome = ""
     while (scan_result := await client.scan(prefix, SCAN_LIMIT)).outcome is OperationOutcome.DONE and scan_result.found[
         0

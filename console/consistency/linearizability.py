@@ -1,9 +1,11 @@
 """Checks whether the history of one register is linearizable.
 
-A register whose values are unique is checked in n log n steps by zones (Gibbons and Korach, "Testing shared memories",
-SIAM J. Comput. 26, 1997, section 4). A write, the swaps that follow from it and the reads of their values form a chain
-that no other write can interrupt. There is an order if each chain agrees with the clock, and no two chains each have
-an operation that ended before one of the other began.
+If all written values are unique, the check takes O(n log n) time using zones (Gibbons and Korach, "Testing shared
+memories", SIAM J. Comput. 26, 1997, section 4). A write, the swaps that follow from it, and the reads of their values
+form a chain that no other write can interrupt. The history is linearizable if each chain is consistent with real time,
+and no two chains each have an operation that ended before an operation of the other began.
+
+If values repeat, the check falls back to the search in `search.py`.
 """
 
 from __future__ import annotations
@@ -24,7 +26,7 @@ _GET_BEGAN = attrgetter("began")
 
 
 class _Zone(NamedTuple):
-    """The times of a chain. It has begun to take effect by `first_end`, and goes on until `last_beginning` or later."""
+    """The time span of a chain. It starts to take effect by `first_end`, and lasts at least until `last_beginning`."""
 
     first_end: float
     last_beginning: float
@@ -86,7 +88,7 @@ def _blame_missing_write(reader: Operation, operations: list[Operation]) -> Viol
 
 
 class _Chains:
-    """The check of a register whose values are unique. A chain is named by its first value."""
+    """Checks a register whose written values are unique. A chain is identified by its first value."""
 
     def __init__(
         self, operations: list[Operation], writers: dict[Any, Operation], readers: dict[Any, list[Operation]]
@@ -95,16 +97,16 @@ class _Chains:
         self._writers = writers
         self._readers = readers
         self._heads: list[Any] = [None]
-        self._swaps: dict[Any, Operation] = {}  # by the value that each replaced
+        self._swaps: dict[Any, Operation] = {}  # keyed by the value that each swap replaced
         self._zones: list[_Zone] = []
 
     def find_violation(self) -> Violation | None:
         return self._link_swaps() or self._measure_zones() or self._compare_zones()
 
     def _link_swaps(self) -> Violation | None:
-        # An unknown write has happened if its value was seen, also by a swap that has happened. The rest is left out.
+        # An unknown write took effect if its value was observed, including by a proven swap. Others are ignored.
         proven_values = [value for value, writer in self._writers.items() if self._is_proven(value, writer)]
-        for value in proven_values:  # which grows
+        for value in proven_values:  # the list grows during iteration
             writer = self._writers[value]
             if writer.function != "cas":
                 self._heads.append(value)
@@ -128,7 +130,7 @@ class _Chains:
         return self._readers.get(swap.value[1], [])[:1] if swap.outcome is OperationOutcome.UNKNOWN else []
 
     def _list_steps(self, value: Any) -> Iterator[Sequence[Operation]]:
-        """Yield the operations of a chain in their only order; the reads of one value have none among them."""
+        """Yield a chain's steps in order. Reads of the same value form one step, since they are unordered."""
         if value is not None:
             yield (self._writers[value],)
         yield self._readers.get(value, ())
@@ -138,7 +140,7 @@ class _Chains:
             yield self._readers.get(value, ())
 
     def _measure_zones(self) -> Violation | None:
-        """Find the zone of each chain. Return a violation if a step of one ended before an earlier step began."""
+        """Compute each chain's zone. Return a violation if a step ended before an earlier step of its chain began."""
         unreached_swaps = dict(self._swaps)
         for head in self._heads:
             first_end = -inf if head is None else inf
@@ -157,17 +159,17 @@ class _Chains:
                     if operation.function == "cas" and operation.outcome is not OperationOutcome.NOT_DONE:
                         unreached_swaps.pop(operation.value[0], None)
             self._zones.append(_Zone(first_end, last_beginning, head))
-        for value, swap in unreached_swaps.items():  # swaps in a circle
+        for value, swap in unreached_swaps.items():  # the remaining swaps form a cycle
             return Violation(swap, (), [self._writers[value]], "that value can only result from this same swap")
         return None
 
     def _compare_zones(self) -> Violation | None:
-        """Return a violation if each of two chains has to come before the other."""
+        """Return a violation if two chains must each precede the other."""
         self._zones.sort(key=attrgetter("first_end"))
-        widest: list[_Zone] = []  # of the zones up to each index, the one with the latest beginning
+        widest: list[_Zone] = []  # running maximum of the zones by `last_beginning`
         for index, zone in enumerate(self._zones):
-            # These zones have an end before this one's last beginning, so their chains have to come first. Only the
-            # widest of them needs a look: if this chain has to come before any of them, it has to before that one.
+            # These zones have an end before this zone's last beginning, so their chains must come first. It is enough
+            # to check the widest: if this chain must precede any of them, it must precede that one.
             count = bisect_left(self._zones, zone.last_beginning, 0, index, key=attrgetter("first_end"))
             rival = widest[count - 1] if count else None
             if rival is not None and rival.last_beginning > zone.first_end:
@@ -180,7 +182,7 @@ class _Chains:
 
 
 def _blame_order(earlier_operation: Operation, later_operation: Operation, writers: dict[Any, Operation]) -> Violation:
-    """Return the violation within a chain: the later operation ended before the earlier one began."""
+    """Build the violation for a chain in which the later operation ended before the earlier one began."""
     saw, left = find_effect(earlier_operation)
     if saw is NO_VALUE or left == find_effect(later_operation).saw:
         return blame_source(later_operation, earlier_operation)
@@ -191,7 +193,7 @@ def _blame_order(earlier_operation: Operation, later_operation: Operation, write
 def _blame_overlap(
     older: list[Operation], older_end: float, newer: list[Operation], writers: dict[Any, Operation]
 ) -> Violation:
-    """Return the violation of two chains of which each has to precede the other."""
+    """Build the violation for two chains that must each precede the other."""
     replacing_write = min(newer, key=_find_end)
     stale = min((operation for operation in older if operation.began > replacing_write.ended), key=_GET_BEGAN)
     following_operation = min(

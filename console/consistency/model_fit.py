@@ -1,7 +1,7 @@
-"""Whether the values of a history are those of the model that it is held to.
+"""Detects histories that do not match the model they are checked against.
 
-Many of Jepsen's workloads call their operations `read`, `write` and `add`, and mean something else by them. Held to a
-register or a set they look violated, although no data contradict each other.
+Many Jepsen workloads use the names `read`, `write` and `add` with different semantics. Checking such a history as a
+register or a set would report false violations.
 """
 
 from __future__ import annotations
@@ -17,27 +17,27 @@ _STEP_NAMES = frozenset(colon + name for colon in ("", ":") for name in ("r", "w
 
 
 class FrozenMap(tuple[tuple[str, Any], ...]):
-    """A map that can be hashed: its items, sorted by key."""
+    """A hashable map, stored as its items sorted by key."""
 
     __slots__ = ()
 
 
 class Mismatch(NamedTuple):
-    """A sign that a history is of another workload."""
+    """Evidence that a history comes from a different workload."""
 
-    moment: float  # the event that shows it
+    moment: float  # the number of the offending event
     reason: str
 
 
 def is_pair(value: Any) -> bool:
-    """Return whether a value is a list of two."""
+    """Return whether a value is a two-element list, which is stored as a tuple."""
     return type(value) is tuple and len(value) == 2
 
 
 def describe_event_mismatch(
     function: str, invoke_value: Any, completion_value: Any, outcome: OperationOutcome
 ) -> str | None:
-    """Return why the values of an invocation and its completion are not those of one plain read or write."""
+    """Return why an invocation and its completion are not a plain read or write, or None if they are."""
     if _are_steps(invoke_value) or _are_steps(completion_value):
         return f"this {function} contains transaction steps"
     if invoke_value is None:
@@ -56,7 +56,7 @@ def describe_event_mismatch(
             if has_same_key or outcome is not OperationOutcome.DONE
             else "this read does not return its [key, value]"
         )
-    # Some tools copy the response of a read into its invocation.
+    # Some tools copy a read's result into its invocation.
     return (
         None
         if outcome is OperationOutcome.DONE and invoke_value == completion_value
@@ -71,7 +71,7 @@ def _are_steps(value: Any) -> bool:
 
 
 def find_shape_mismatch(operations: Sequence[Operation]) -> Mismatch | None:
-    """Return a sign that the reads give another kind of thing than was written. A few such reads are damage."""
+    """Return a mismatch if every read has a different shape than the writes. Isolated ones indicate corruption."""
     set_keys = {operation.key for operation in operations if operation.function == "add"}
     writes = [operation for operation in operations if operation.function != "read"]
     written_values = [operation.value[1] if operation.function == "cas" else operation.value for operation in writes]
@@ -111,7 +111,7 @@ def _describe_shape_mismatch(shape: str, *, has_writes: bool) -> str:
 
 
 def list_seen_values(operations: Sequence[Operation]) -> list[Any]:
-    """Return the values that these operations certainly saw in a register, each once, in the order of their ends."""
+    """Return the distinct register values that these operations definitely observed, in completion order."""
     certain = sorted(
         (operation for operation in operations if operation.outcome is not OperationOutcome.UNKNOWN),
         key=lambda each: each.ended,
@@ -121,7 +121,7 @@ def list_seen_values(operations: Sequence[Operation]) -> list[Any]:
 
 
 def was_there_before(value: Any, operations: Sequence[Operation]) -> bool:
-    """Return whether a value that no client ever tried to write was seen before any write had ended."""
+    """Return whether a value that no client tried to write was observed before any write had completed."""
     writes = [operation for operation in operations if operation.function != "read"]
     if any((operation.value[1] if operation.function == "cas" else operation.value) == value for operation in writes):
         return False

@@ -1,4 +1,4 @@
-"""The recorder's process: it reaches the stores, journals its keys, records, reads everything, and removes the keys."""
+"""The consistency check's subprocess: journals its keys, records a history, does final reads, and cleans up."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ _log = logging.getLogger("chaos-console.recorder")
 
 
 class CheckProcess:
-    """One check, from its start to the removal of its keys. `emit` receives its state every second."""
+    """Runs one check from startup to key removal, and calls `emit` with its state every second."""
 
     def __init__(
         self,
@@ -70,7 +70,7 @@ class CheckProcess:
         return (read_loop_time() - self._config.zero) * self._config.speed
 
     async def run(self, commands: asyncio.StreamReader) -> CheckState:
-        """Do what was ordered, and return the last state."""
+        """Run the check, or only the cleanup if `only_removes` is set, and return the final state."""
         helpers = [asyncio.create_task(self._follow_commands(commands)), asyncio.create_task(self._keep_reporting())]
         try:
             if not self._config.only_removes:
@@ -91,11 +91,11 @@ class CheckProcess:
         return replace(self._state, phase=CheckPhase.ENDED, ticks=(), is_cluster_gone=self._keys.cluster.is_gone)
 
     def stop(self) -> None:
-        """End the check in order."""
+        """Stop the check gracefully."""
         self._stop.set()
 
     async def _follow_commands(self, commands: asyncio.StreamReader) -> None:
-        """A line says whether reads are stale. The end of the input ends the check, as when the console dies."""
+        """Process commands, which toggle stale reads or request oracle results. End of input stops the check."""
         while line := await commands.readline():
             if line.strip() == CONCLUDE_LINE:
                 self._concludes = True
@@ -106,7 +106,7 @@ class CheckProcess:
         self._stop.set()
 
     async def _record_in_own_cluster(self) -> None:
-        """Record until the end, or until the cluster is replaced. The removal of the keys reports that."""
+        """Record until stopped or until the cluster is replaced. A replacement is reported during key removal."""
         try:
             async with self._keys.cluster.cancel_on_replacement():
                 await self._record()
@@ -114,7 +114,7 @@ class CheckProcess:
             self._report()
             self._recorder = None
             analysis = self._state.analysis
-            if analysis.verdict is not Verdict.VIOLATED:  # no response of another cluster is in the history
+            if analysis.verdict is not Verdict.VIOLATED:  # a violation was recorded in the original cluster
                 analysis = replace(analysis, verdict=Verdict.NOT_TESTED, reason="the cluster no longer exists")
             self._state = replace(self._state, analysis=analysis)
 
@@ -154,7 +154,7 @@ class CheckProcess:
             self._state = replace(self._state, analysis=replace(analysis, verdict=Verdict.NOT_TESTED, reason=reason))
         if self._concludes:
             results = await self._oracles.conclude()
-            await self._keys.cluster.refute()  # they read from PD without a proof
+            await self._keys.cluster.refute()  # the oracles do not verify the cluster ID
             self._state = replace(self._state, oracles=results)
 
     async def _run_until_stopped(self, recorder: Recorder) -> None:
@@ -174,7 +174,7 @@ class CheckProcess:
                 task.cancel()
         recorder.stop()
         with contextlib.suppress(asyncio.CancelledError):
-            await watching_task  # An oracle that has failed must not pass for one that found nothing.
+            await watching_task  # Propagate errors, so that a crashed oracle does not appear to have passed.
         try:
             await recording
         except ExceptionGroup as errors:
@@ -192,7 +192,7 @@ class CheckProcess:
     async def _note_faults(self, recorder: Recorder, coverage: FaultCoverage) -> None:
         served_parts = set(recorder.served)
         recorder.served.clear()
-        if served_parts:  # Through SQL the servers are TiDBs, which have asked the leaders.
+        if served_parts:  # With SQL, these are TiDB servers, so add the leader stores behind them.
             served_parts |= self._keys.list_sql_leaders()
         try:
             coverage.add_look(await self._journal.list_recent(), served_parts, self._keys.list_stores())

@@ -34,10 +34,10 @@ from .tick_lanes import draw_lanes
 from .workloads import WORKLOADS
 from .workloads.base import READ, Context, Key, KeyValueClient, Request, Response, TransactionClient, Workload
 
-CLIENT_GROUPS = 3  # each works on every third range
+CLIENT_GROUPS = 3  # each group uses every third range
 MAX_JITTER_S = 0.004
-MAX_OPERATIONS = 500_000  # per check, which keeps them all in memory
-EARLIER_KEY_WEIGHT = 10  # of reads of any key that a range has had, relative to `Workload.weights`
+MAX_OPERATIONS = 500_000  # per check, because all operations are kept in memory
+EARLIER_KEY_WEIGHT = 10  # weight of reading any past key of a range, relative to `Workload.weights`
 FORMER_LEADER_PERIOD_S = 1.0  # between reads from a former leader, per range
 
 
@@ -52,7 +52,7 @@ class HistorySink(Protocol):
 
 
 class _Step(NamedTuple):
-    """One choice of the generator."""
+    """An operation type that the generator can choose."""
 
     workload: Workload
     function: str
@@ -73,13 +73,16 @@ class _KeyRange(Struct, eq=False):
 
 
 class Recorder:
-    """The clients of the consistency check.
+    """Runs the clients of a consistency check and records their operations.
+
+    Run `record` until `stop` is called, then call `read_all` for the final reads. `evaluate` returns the verdict so
+    far, and `take_tick` the recent activity.
 
     Args:
-        now: The clock of all operations.
+        now: The clock used to timestamp operations.
         sinks: The workloads to run, each with the destination of its history.
         sql: Required for workloads that need transactions.
-        rate: Operations per second of all clients together.
+        rate: The total operations per second across all clients.
     """
 
     def __init__(
@@ -95,7 +98,7 @@ class Recorder:
     ) -> None:
         workloads = [WORKLOADS[model] for model in sinks]
         self.context = Context(client, sql, Random(run_id))
-        self._interval_s = CLIENTS / rate  # between two requests of a client
+        self._interval_s = CLIENTS / rate  # interval between a client's requests
         self._weight_by_step = _list_steps(workloads)
         self._now = now
         self._sinks = sinks
@@ -182,7 +185,7 @@ class Recorder:
             self._violation = analysis
 
     def take_tick(self) -> CheckTick:
-        """Return what happened since the last call."""
+        """Return a summary of the operations since the last call."""
         began, self._ticked_at = self._ticked_at, self._now()
         self._update_longest_gap()
         finished, self._tick_operations = self._tick_operations, []
@@ -297,7 +300,7 @@ class Recorder:
         is_done = operation.outcome is OperationOutcome.DONE
         if is_done:
             self.served.add(operation.node)
-        if is_done or not response.is_from_former_leader:  # a former leader is supposed to refuse
+        if is_done or not response.is_from_former_leader:  # a former leader is expected to reject reads
             self._tick_operations.append(operation)
         if response.result.code:
             self._error_codes[response.result.code] += 1

@@ -1,8 +1,8 @@
-"""The general check of one register, for histories in which values repeat.
+"""The general linearizability check for one register, used when written values repeat.
 
-It is the search of Wing and Gong with Lowe's memory of visited states, as in Porcupine: place an operation that may
-come next, and go back when stuck. Three shortcuts keep it small. A read that fits is placed at once. Of equal unknown
-writes only the oldest unused one is tried. A state is skipped if it was reached before with fewer unknown writes.
+This is the Wing and Gong backtracking search with Lowe's memoization, as in Porcupine. Three optimizations limit the
+search space: a read that matches is placed immediately, only the oldest unused one of several equal unknown writes is
+tried, and a state is skipped if it was already reached with a subset of its unknown writes.
 """
 
 from __future__ import annotations
@@ -13,26 +13,26 @@ from typing import Any, NamedTuple
 
 from console.model.consistency import Operation, OperationOutcome
 
-NO_VALUE: Any = object()  # in place of the value that a write sees, or that a read leaves
-STEPS_PER_STATE = 20  # a remembered state costs memory, so the budget limits that too
+NO_VALUE: Any = object()  # marks that an operation observed no value, or wrote none
+STEPS_PER_STATE = 20  # memoized states use memory, so they also count against the budget
 MAX_EVIDENCE = 8
 
 
 class Effect(NamedTuple):
-    """The two values by which an operation meets a register. Either may be `NO_VALUE`."""
+    """The value that an operation observed and the value that it wrote. Either may be `NO_VALUE`."""
 
     saw: Any
     left: Any  # if the operation took effect
 
 
 class _State(NamedTuple):
-    """A partial order of the operations, reduced to what decides how it can go on."""
+    """A partial linearization, reduced to the fields that determine how it can continue."""
 
-    first: int  # the index of the first unplaced operation, by its end
+    first: int  # the index of the first unplaced operation, in completion order
     placed: int  # bit n is set if the operation `first + n` is placed
-    value: Any  # of the register
+    value: Any  # the register's value
     used: int  # bit n is set if the unknown write n has taken effect
-    is_unseen: bool  # whether the last unknown write still waits for an operation that sees its value
+    is_unseen: bool  # whether the last unknown write has not been observed yet
 
     def has_placed(self, index: int) -> bool:
         return bool(self.placed >> (index - self.first) & 1)
@@ -41,29 +41,29 @@ class _State(NamedTuple):
 class _UnknownWrite(NamedTuple):
     """A write that may take effect at any time after it began, or never."""
 
-    bit: int  # of `_State.used`
+    bit: int  # its bit in `_State.used`
     began: float
 
 
 class OutOfBudgetError(Exception):
-    """The search has used all of its steps."""
+    """The search has exhausted its step budget."""
 
 
 class StepBudget:
-    """The steps that a search may still take."""
+    """The number of steps that a search has left."""
 
     def __init__(self, steps: int) -> None:
         self.steps = steps
 
     def spend(self, steps: int) -> None:
-        """Take steps from the budget. Raises OutOfBudgetError."""
+        """Deduct steps from the budget. Raises OutOfBudgetError."""
         self.steps -= steps
         if self.steps < 0:
             raise OutOfBudgetError
 
 
 def find_effect(operation: Operation) -> Effect:
-    """Return the value that an operation saw, and the one that it may have left."""
+    """Return the value that an operation observed, and the value that it may have written."""
     if operation.function == "read":
         saw = operation.value if operation.outcome is OperationOutcome.DONE else NO_VALUE
         return Effect(saw, NO_VALUE)
@@ -77,13 +77,13 @@ def find_effect(operation: Operation) -> Effect:
 
 
 def search_contradiction(operations: Sequence[Operation], budget: StepBudget) -> list[Operation]:
-    """Return operations that no order explains, with the one that does not fit first; none if there is an order.
+    """Return operations that cannot be linearized, with the culprit first, or an empty list if there are none.
 
     Raises OutOfBudgetError.
     """
     effects = [(operation, *find_effect(operation)) for operation in operations]
     seen_values = {saw for _, saw, _ in effects}
-    # An unknown write whose value nobody saw explains nothing, so it may as well never have happened.
+    # An unknown write whose value was never observed can be treated as not having happened.
     unknown = [
         operation
         for operation, _, new_value in effects
@@ -96,7 +96,7 @@ def search_contradiction(operations: Sequence[Operation], budget: StepBudget) ->
     ]
     certain.sort(key=attrgetter("ended"))
     unknown.sort(key=attrgetter("began"))
-    # Most violations remain if an unknown write may take effect many times, and that search has far fewer states.
+    # First let unknown writes take effect repeatedly. That search is much smaller and finds most violations.
     repeat_choices = [True, False] if unknown else [False]
     for can_repeat in repeat_choices:
         stuck = _Search(certain, unknown, can_repeat, budget).count_placed()
@@ -108,11 +108,11 @@ def search_contradiction(operations: Sequence[Operation], budget: StepBudget) ->
 def _shrink_history(
     certain: list[Operation], stuck_index: int, unknown_writes: list[Operation], can_repeat: bool, budget: StepBudget
 ) -> list[Operation]:
-    """Return the operations that contradict each other whether or not the other writes took effect in their time."""
+    """Minimize the evidence to operations that conflict whether or not the other writes took effect."""
     certain = [operation for operation in certain if operation.began <= certain[stuck_index].ended]
     needed_indexes = list(range(len(certain)))
     size = len(certain)
-    # Chunks of halving size are left out for as long as the rest still has no order, as in delta debugging.
+    # As in delta debugging, remove chunks of halving size for as long as the rest cannot be linearized.
     try:
         while size > 1:
             size = (size + 1) // 2
@@ -126,19 +126,19 @@ def _shrink_history(
                 else:
                     start += size
     except OutOfBudgetError:
-        pass  # the violation is proven; only its evidence stays longer than it has to be
+        pass  # the violation is already proven, and only the evidence is not minimal
     evidence = [certain[index] for index in needed_indexes[-MAX_EVIDENCE:]]
     return sorted(evidence, key=lambda each: (find_effect(each).saw is NO_VALUE, -each.began))
 
 
 class _Search:
-    """The search for a linearization of the operations of one key.
+    """Searches for a linearization of one key's operations.
 
     Args:
-        certain: The operations that have taken effect, sorted by their end.
-        unknown_writes: The writes that may have taken effect, sorted by their beginning.
+        certain: The operations that took effect, sorted by end time.
+        unknown_writes: The writes that may have taken effect, sorted by start time.
         can_repeat: Whether an unknown write may take effect more than once.
-        needed_indexes: The indexes of `certain` that have to take effect; by default all.
+        needed_indexes: The indexes in `certain` that must take effect. Defaults to all.
     """
 
     def __init__(
@@ -156,16 +156,16 @@ class _Search:
         self._needed_indexes = range(len(certain)) if needed_indexes is None else needed_indexes
         self._effects = [find_effect(operation) for operation in certain]
         self._unbegun = sorted(range(len(certain)), key=lambda index: -certain[index].began)
-        self._open_operations: list[list[int]] = []  # for each operation, those that are open at its end
+        self._open_operations: list[list[int]] = []  # for each operation, those in flight when it ends
         self._unknown_writes: dict[Effect, list[_UnknownWrite]] = {}
         for number, write in enumerate(unknown_writes):
             self._unknown_writes.setdefault(find_effect(write), []).append(_UnknownWrite(1 << number, write.began))
 
     def count_placed(self) -> int:
-        """Return how many operations, by their end, the best order explains."""
+        """Return the length of the longest prefix of `certain` that can be linearized."""
         visited_positions: dict[
             tuple[int, int, Any], tuple[int, ...]
-        ] = {}  # each `used` with which a position was reached
+        ] = {}  # the `used` masks with which each position was reached
         stack = [self._place_reads(0, 0, None, 0, is_unseen=False)]
         furthest = 0
         while stack and furthest < len(self._certain):
@@ -174,7 +174,7 @@ class _Search:
             position = (state.first, state.placed, state.value)
             earlier_visits = visited_positions.get(position, ())
             self._budget.spend(1 + len(earlier_visits))
-            # An earlier visit that had used only some of these unknown writes could do all that this one can.
+            # An earlier visit that used a subset of these unknown writes has already covered this state.
             is_covered = any(used_mask & state.used == used_mask for used_mask in earlier_visits)
             if furthest < len(self._certain) and not is_covered:
                 self._budget.spend(STEPS_PER_STATE + (state.used.bit_length() + state.placed.bit_length()) // 64)
@@ -187,7 +187,7 @@ class _Search:
         first, placed, value, used, is_unseen = state
         if first not in self._needed_indexes:
             yield self._place_reads(first, placed | 1, value, used, is_unseen=False)
-        # A plain write would hide an unknown write that nobody has seen, which then need not have been placed.
+        # Skip plain writes after an unobserved unknown write, since overwriting it would make it pointless.
         fitting_values = (value,) if is_unseen else (value, NO_VALUE)
         for index in self._open_operations[first]:
             saw, new_value = self._effects[index]
@@ -203,7 +203,7 @@ class _Search:
                     yield self._place_reads(first, placed, new_value, now_used, is_unseen=True)
 
     def _place_reads(self, first_index: int, placed_mask: int, value: Any, used_mask: int, is_unseen: bool) -> _State:
-        """Return this state with every open read placed that fits. A read changes nothing, so that loses no order."""
+        """Place all in-flight reads that match the current value. This is safe because reads have no effect."""
         while first_index < len(self._certain):
             if first_index == len(self._open_operations):
                 self._open_next()
@@ -223,7 +223,7 @@ class _Search:
         return _State(first_index, placed_mask, value, used_mask, is_unseen)
 
     def _open_next(self) -> None:
-        """Note which operations are open at the end of the next one. Only they can take effect before it."""
+        """Record the operations in flight when the next one ends. Only these can take effect before it."""
         first = len(self._open_operations)
         indexes = self._open_operations[-1][1:] if first else []
         while self._unbegun and self._certain[self._unbegun[-1]].began <= self._certain[first].ended:

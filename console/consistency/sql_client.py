@@ -1,7 +1,7 @@
-"""The SQL client of the consistency check and the built-in workload, which uses a database of its own.
+"""The SQL client of the consistency check and the built-in workload. Each run uses its own database.
 
-The check's writes are pessimistic transactions. One that failed before COMMIT was sent, or whose COMMIT reports a
-conflict, was not done. Any other failure of COMMIT leaves the outcome unknown.
+The check's writes are pessimistic transactions. A write has definitely failed if the error occurred before COMMIT was
+sent, or if COMMIT reports a conflict. Any other COMMIT failure leaves the outcome unknown.
 
 Only schema changes verify the cluster. Every other statement names the run's unique database, so it cannot write
 anywhere else. TiDB-only syntax is in `/*T! */` comments, which other MySQL servers ignore.
@@ -58,7 +58,10 @@ class SqlProfile(Struct, frozen=True):
 
 
 class SqlClient:
-    """Has the calls of `RawClient`. A failed request is never retried, and its result has the MySQL error code."""
+    """A SQL client with the same key-value interface as `RawClient`.
+
+    A failed request is never retried, and its result includes the MySQL error code.
+    """
 
     def __init__(
         self, lab: Lab, run_id: str, settings: SqlSettings, cluster: ClusterIdentity, profile: SqlProfile
@@ -71,11 +74,11 @@ class SqlClient:
         self.database = format_database(run_id)
         self._kv = f"{self.database}.kv"
         self._tables = [self._kv]
-        self._may_exist = True  # the database, unless its creation was refused
+        self._may_exist = True  # False if creating the database was denied
         self.sent = Counter[str]()  # by endpoint or TiDB server
 
     async def check_reach(self) -> None:
-        """Raise PlatformError unless the login succeeds, and leads to the cluster under test."""
+        """Raise PlatformError unless login succeeds and the endpoint belongs to the cluster under test."""
         result = await self.run(self._verify_cluster, admin_timeout_s=LOGIN_DEADLINE_S)
         if result.error:
             remedy = sql_errors.suggest_login_remedy(result.code)
@@ -114,7 +117,7 @@ class SqlClient:
             except SqlSetupError as error:
                 raise RemovalError(str(error)) from error
             self._cluster.raise_if_replaced()
-            # The code means that an earlier DROP, whose response was lost, came first.
+            # This code means that an earlier DROP succeeded but its response was lost.
             if not result.error or result.code == sql_errors.NO_DATABASE_TO_DROP_CODE:
                 return
             if read_loop_time() > deadline or result.code in sql_errors.DENIED_CODES:
@@ -129,7 +132,7 @@ class SqlClient:
         return await self.run(change, admin_timeout_s=SCHEMA_DEADLINE_S)
 
     async def map_leaders(self) -> dict[int, int]:
-        """Return the leading store of each region of the tables, in the order of their keys, as far as TiDB tells."""
+        """Map the tables' region IDs to their leader store IDs, in key order. Tables that fail are skipped."""
         leaders = {}
         for table in self._tables:
             result = await self.run(
@@ -145,7 +148,7 @@ class SqlClient:
         """Read a key.
 
         Args:
-            is_stale: As it was a second ago.
+            is_stale: Read the value as of one second ago.
         """
 
         async def read(session: SqlSession) -> tuple[Any, ...]:
@@ -189,18 +192,18 @@ class SqlClient:
         await session.execute(statement, key.decode(), value.decode())
 
     def list_stores(self, _key: bytes) -> list[int]:
-        """Return no store: TiDB chooses which one it asks."""
+        """Return an empty list, because TiDB chooses the store."""
         return []
 
     def find_former_leader(self, _key: bytes) -> int | None:
-        """Return None, for the same reason."""
+        """Return None, because TiDB chooses the store."""
         return None
 
     async def run(self, work: _Work, *, commits: bool = False, admin_timeout_s: float | None = None) -> RawResult:
-        """Send one request, as a transaction if it `commits`. Raises SqlSetupError.
+        """Run one request, in a transaction if `commits` is set. Raises SqlSetupError.
 
         Args:
-            admin_timeout_s: Makes it an administrative request, which leaves the measured connections alone.
+            admin_timeout_s: If set, use this timeout and a separate pool, so that measured connections are unaffected.
         """
         pool = self._pool if admin_timeout_s is None else self._admin_pool
         is_committing = False
@@ -228,7 +231,7 @@ class SqlClient:
     async def _report_failure(self, error: Exception, host: str, *, is_committing: bool) -> RawResult:
         code = sql_errors.classify_error(error)
         if code in sql_errors.MISSING_TABLE_CODES:
-            with contextlib.suppress(ClusterReplacedError):  # The identity then cancels the whole run.
+            with contextlib.suppress(ClusterReplacedError):  # `ClusterIdentity` then cancels the whole run.
                 await self._cluster.refute()
         is_unknown = is_committing and code not in sql_errors.CONFLICT_CODES
         outcome = OperationOutcome.UNKNOWN if is_unknown else OperationOutcome.NOT_DONE

@@ -9,7 +9,7 @@ import aiomysql
 from console.model.error_codes import OTHER_CODE, TIMEOUT_CODE
 from console.model.platform import PlatformError
 
-# TiDB's "Error Codes": deadlock, a changed row of SELECT FOR UPDATE, a commit that is safe to retry, write conflict.
+# From TiDB's "Error Codes": deadlock, row changed after SELECT FOR UPDATE, retryable commit, and write conflict.
 CONFLICT_CODES = ("1213", "8002", "8022", "9007")
 LOGIN_DENIED_CODES = ("1045", "1251", "1698")
 DENIED_CODES = (*LOGIN_DENIED_CODES, "1044", "1142", "1227", "8121")
@@ -23,7 +23,7 @@ _SEE_SETTINGS = "see [sql] in the config file"
 _REMEDY_BY_CODE = {
     TLS_REQUIRED_CODE: "TLS is required: set `tls = true` under [sql] in the config file",
     TLS_FAILED_CODE: "see `tls` and `ca` under [sql] in the config file",
-    # Without TLS, TiDB lacks the key exchange that this plugin needs, and closes the connection.
+    # Without TLS, TiDB cannot do the key exchange for caching_sha2_password, and closes the connection.
     CONNECTION_LOST_CODE: f"see the TiDB log; caching_sha2_password users require `tls = true`: {_SEE_SETTINGS}",
     **dict.fromkeys(
         LOGIN_DENIED_CODES, f"{_SEE_SETTINGS}; caching_sha2_password and REQUIRE SSL users require `tls = true`"

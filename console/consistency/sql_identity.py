@@ -1,7 +1,7 @@
 """Verifies that a SQL connection leads to the cluster under test.
 
-Addresses prove nothing, because proxies hide them and two clusters can use the same ones. However, each TiDB process
-draws a UUID at startup and registers it with its PD, and any SQL user can list those of the cluster.
+Addresses are not reliable, because proxies hide them and two clusters can use the same ones. Instead, this uses the
+UUID that each TiDB process generates at startup and registers with PD. Any SQL user can list these UUIDs.
 """
 
 from __future__ import annotations

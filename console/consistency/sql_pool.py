@@ -1,8 +1,7 @@
-"""A connection pool that knows no more about the cluster than an application's pool does.
+"""A SQL connection pool that behaves like an application's, with no knowledge of the cluster's health.
 
 It connects through the user's endpoint. Without one, it tries the TiDB servers in random order, like a driver with
-several hosts in its URL. It never asks the platform which of them are healthy, so a hung server holds its connections
-until their requests time out.
+several hosts in its URL. Connections to a hung server stay in use until their requests time out.
 """
 
 from __future__ import annotations
@@ -35,7 +34,7 @@ from .sql_errors import CANNOT_CONNECT_CODE, SqlSetupError
 MAX_LIFETIME_S = 10.0  # so that a server gets connections again soon after it returns
 MIN_LIFETIME_S = 8.0  # lifetimes vary, so that the connections do not all expire together
 CONNECT_TIMEOUT_S = 5.0  # per host, including the login
-LIST_PERIOD_S = 1.0  # between two address lookups on the platform
+LIST_PERIOD_S = 1.0  # how long the platform's instance list is cached
 USER_VARIABLE = "CHAOS_CONSOLE_SQL_USER"
 _SESSION_SETUP = (
     "SET innodb_lock_wait_timeout = 1",
@@ -67,7 +66,7 @@ class SqlSession:
 
 
 class SqlPool:
-    """Keeps `size` connections and uses them in turn. It grows if more are needed at the same time.
+    """Keeps `size` connections and uses them round-robin. The pool grows if more are needed concurrently.
 
     Example::
 
@@ -87,7 +86,7 @@ class SqlPool:
 
     @contextlib.contextmanager
     def borrow(self) -> Iterator[SqlSession]:
-        """Lend a session for a block. If the block fails or is canceled, its connection is never used again."""
+        """Borrow a session for a block. If the block fails or is canceled, the session's connection is closed."""
         session = self._idle.popleft() if self._idle else SqlSession()
         try:
             yield session
@@ -98,7 +97,7 @@ class SqlPool:
             self._idle.append(session)
 
     async def connect(self, session: SqlSession) -> None:
-        """Give the session a connection, unless it has one that is young enough. Raises the last host's error."""
+        """Connect the session, unless its connection has not expired yet. Raises the last host's error."""
         if session.connection is not None and read_loop_time() < session.expires_at:
             return
         await _retire(session)
@@ -164,14 +163,14 @@ def _read_login(settings: SqlSettings) -> dict[str, Any]:
         password = os.environ.get(SQL_PASSWORD_VARIABLE) or resolve_secret(settings.password)
     except MissingSecretError as error:
         raise SqlSetupError(f"sql.password: {error}; see [sql] in the config file") from error
-    # aiomysql encodes a password as Latin-1, so each byte of its UTF-8 is given as one character.
+    # aiomysql encodes passwords as Latin-1, so pass each UTF-8 byte as one character.
     as_sent = password.encode(errors="surrogateescape").decode("latin-1")
     register_secret(password, as_sent)
     return {"user": os.environ.get(USER_VARIABLE) or settings.user, "password": as_sent, "ssl": _build_tls(settings)}
 
 
 def _build_tls(settings: SqlSettings) -> ssl.SSLContext | None:
-    """Never check the host name, because ports are forwarded and TiDB signs its own certificate by default."""
+    """Build the TLS context. Host names are not verified, as ports are forwarded and TiDB self-signs by default."""
     if not (settings.tls or settings.ca):
         return None
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)

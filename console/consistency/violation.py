@@ -1,4 +1,4 @@
-"""A consistency violation, and the sentence that explains it."""
+"""The `Violation` type, and functions that describe a violation in one sentence."""
 
 from __future__ import annotations
 
@@ -12,33 +12,33 @@ from console.util.safe_output import clean_line
 
 from .search import find_effect
 
-MAX_SHOWN_LENGTH = 40  # of a value or a name in a message
+MAX_SHOWN_LENGTH = 40  # maximum length of a value or name in a message
 MomentWording = Callable[[Collection[float]], dict[float, str]]
 
 
 def word_seconds(moments: Collection[float]) -> dict[float, str]:
-    """Return `at 12.4 s` for each moment, with the fewest digits that tell them apart."""
+    """Format each time as in `at 12.4s`, using the fewest digits that keep them distinct."""
     digits = next((n for n in range(1, 9) if len({round(moment, n) for moment in moments}) == len(set(moments))), 9)
     return {moment: f"at {moment:.{digits}f}s" for moment in moments}
 
 
 class Violation(NamedTuple):
-    """An operation that does not fit, with all that the sentence about it needs."""
+    """An inconsistent operation, with the details needed to explain it."""
 
     culprit: Operation
-    conflicting: Sequence[Operation] = ()  # they had ended, and contradict the culprit
-    context: Sequence[Operation] = ()  # evidence that the sentence leaves out
-    objection: str = ""  # follows the conflicting operations, with `{}` for the beginning of the first context
-    act: str = ""  # replaces the usual words for what the culprit did
+    conflicting: Sequence[Operation] = ()  # completed operations that contradict the culprit
+    context: Sequence[Operation] = ()  # additional evidence that the sentence does not mention
+    objection: str = ""  # a final clause, in which `{}` is the start time of `context[0]`
+    act: str = ""  # overrides the default description of what the culprit did
 
     def list_evidence(self) -> tuple[Operation, ...]:
-        """Return each involved operation once, in the order in which they began."""
+        """Return the distinct operations involved, ordered by start time."""
         unique = {id(operation): operation for operation in (*self.context, *self.conflicting, self.culprit)}
         return tuple(sorted(unique.values(), key=lambda operation: operation.began))
 
 
 def blame_source(reader: Operation, source: Operation | None, verb: str = "wrote") -> Violation:
-    """Return the violation of an operation that saw a value whose write is missing, was refused or came later."""
+    """Build the violation for an operation that observed a value whose write is missing, failed, or came later."""
     if source is None:
         return Violation(reader, objection=f"no client {verb} it")
     if source is reader and reader.found:

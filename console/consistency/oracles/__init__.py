@@ -1,6 +1,6 @@
-"""The oracles that run beside a consistency check, one in each file (docs/consistency.md).
+"""Oracles: invariant checks that run alongside a consistency check, one per module (docs/consistency.md).
 
-A new one is a member of `Oracle` in `model/oracles.py`, a subclass of `Checker` that `composite_checker.py` lists, a
-line of help in `experiments/criteria.py`, and a planted bug in the simulator that `tests/consistency/test_oracles.py`
-lets it find.
+To add one, add a member to `Oracle` in `model/oracles.py`, list a new `Checker` subclass in `composite_checker.py`, and
+add its help text to `experiments/criteria.py`. Then add a bug to the simulator that the oracle detects in
+`tests/consistency/test_oracles.py`.
 """

@@ -1,4 +1,4 @@
-"""The interface of an oracle, and what each may use."""
+"""The `Checker` base class for oracles, and the clients that they use."""
 
 from __future__ import annotations
 
@@ -15,14 +15,18 @@ from console.tikv.timestamp_client import TimestampClient
 
 
 class OracleClients(Struct, frozen=True):
-    """The oracles' own connections. One that an oracle closes after a time-out must not carry a write of the check."""
+    """Separate clients for the oracles, so that closing a timed-out connection never aborts a write of the check."""
 
     raw: RawClient
     timestamps: TimestampClient
 
 
 class Checker(ABC):
-    """One oracle during one check. Whatever it writes has the check's prefix, and is removed with the check's keys."""
+    """Runs one oracle during one check.
+
+    `prepare` is called before any fault, `watch` runs during the recording, and `conclude` returns the result. Any keys
+    that an oracle writes must use the check's prefix, so that they are removed with the check's keys.
+    """
 
     oracle: ClassVar[Oracle]
 
@@ -32,11 +36,11 @@ class Checker(ABC):
         self._clients = clients
 
     async def prepare(self) -> None:  # noqa: B027 - not every oracle needs it
-        """Note the state before any fault. Raises PlatformError if nothing can be tested."""
+        """Record the baseline before any fault. Raises PlatformError if the oracle cannot run."""
 
     async def watch(self) -> None:  # noqa: B027 - not every oracle needs it
-        """Test the cluster while the check records. The call is cancelled after that."""
+        """Test the cluster during the recording. This is canceled when the recording ends."""
 
     @abstractmethod
     async def conclude(self) -> OracleResult:
-        """Return the result, once all faults are over. Raises PlatformError if nothing could be tested."""
+        """Return the result after all faults have ended. Raises PlatformError if nothing could be tested."""

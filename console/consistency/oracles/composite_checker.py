@@ -1,4 +1,4 @@
-"""The oracles of one check: they are prepared, run and concluded together."""
+"""Prepares, runs and concludes all oracles of one check together."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ from .replicas import ReplicaChecker
 from .settling import SettlingChecker
 from .timestamps import TimestampChecker
 
-# They conclude in this order: replicas are compared when the cluster has settled.
+# Oracles conclude in this order, so that replicas are compared after the cluster has settled.
 CHECKERS: tuple[type[Checker], ...] = (TimestampChecker, FollowerReadChecker, SettlingChecker, ReplicaChecker)
 MAX_MESSAGE_LENGTH = 400
 
 
 class CompositeChecker:
-    """The oracles that a configuration asks for. One that cannot test says why, and stops no other."""
+    """Runs the configured oracles. An oracle that cannot run reports the reason without affecting the others."""
 
     def __init__(self, config: CheckConfig, lab: Lab, clients: OracleClients) -> None:
         self._config = config
@@ -31,7 +31,7 @@ class CompositeChecker:
         self._obstacles: dict[Oracle, str] = {}
 
     async def prepare(self) -> None:
-        """Let each oracle note the state before the faults."""
+        """Record each oracle's baseline before any fault."""
         for checker in self._checkers:
             if checker.oracle.needs_raw_keys and self._config.through_sql:
                 self._obstacles[checker.oracle] = "requires RawKV, but this check uses TiDB"
@@ -42,11 +42,11 @@ class CompositeChecker:
                 self._obstacles[checker.oracle] = str(error)
 
     async def watch(self) -> None:
-        """Let the oracles test the cluster, until cancelled."""
+        """Run all oracles until canceled."""
         await asyncio.gather(*(checker.watch() for checker in self._checkers if checker.oracle not in self._obstacles))
 
     async def conclude(self) -> tuple[OracleResult, ...]:
-        """Return the result of each oracle. This may take as long as the cluster is given to settle."""
+        """Return each oracle's result. This may take up to the settle timeout."""
         results = [await self._conclude_one(checker) for checker in self._checkers]
         return tuple(OracleResult(r.oracle, r.violations, clean_line(r.message, MAX_MESSAGE_LENGTH)) for r in results)
 

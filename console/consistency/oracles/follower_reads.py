@@ -1,7 +1,7 @@
-"""The oracle for reads from followers: they show every write that was acknowledged before they began.
+"""The follower read oracle: a follower read must reflect every write that was acknowledged before it began.
 
-It asks for no more. A follower may show a write before its leader does (pingcap/tidb 43583), so these reads are kept
-out of the histories that have to be linearizable.
+Nothing stronger is required. A follower may expose a write before its leader does (pingcap/tidb 43583), so these reads
+are excluded from the linearizability check.
 """
 
 from __future__ import annotations
@@ -19,11 +19,11 @@ from console.util.formatting import pluralize
 
 from .checker import Checker, OracleClients
 
-PERIOD_S = 0.5  # between two writes to one range
+PERIOD_S = 0.5  # interval between writes to one range
 
 
 class FollowerReadChecker(Checker):
-    """Writes a new key again and again in each range, and at once asks every follower for it."""
+    """Repeatedly writes a new key in each range, and immediately reads it from every follower."""
 
     oracle = Oracle.FOLLOWER_READS
 

@@ -1,8 +1,8 @@
-"""The oracle for replicas: at the end, all voters of a region hold the same data.
+"""The replica oracle: at the end of a run, all voters of a region must hold the same data.
 
-Each replica gives its own checksum by a follower read, which waits until it has applied all committed writes. *Ballast*
-is written before the faults and never touched, because a snapshot may lose old rows while new ones arrive (tikv 17258).
-TiKV's own consistency check is not used: it skips raw data, and reports a mismatch by a panic.
+Each replica computes its checksum in a follower read, which waits until all committed writes are applied. *Ballast*
+keys are written before the faults and never modified, because a snapshot can lose old rows while new ones still arrive
+(tikv 17258). TiKV's built-in consistency check is not used, because it skips raw data and panics on a mismatch.
 """
 
 from __future__ import annotations
@@ -26,25 +26,25 @@ from console.util.formatting import join_words, pluralize
 
 from .checker import Checker, OracleClients
 
-BALLAST_KEYS = 50  # of each range
-BALLAST_BYTES = 200  # of each value
+BALLAST_KEYS = 50  # per range
+BALLAST_BYTES = 200  # per value
 WRITE_TIMEOUT_S = 30.0
 MAX_REGIONS = 1000
 COMPARE_TIMEOUT_S = 120.0  # for all regions
-MAX_READINGS = 8  # of one range
+MAX_READINGS = 8  # per range
 CONFIRMING_READINGS = 3
 
 
 class _Comparison(Struct):
-    """The outcome of one pass over all regions."""
+    """The result of comparing the replicas of all regions."""
 
     equal_count: int = 0
     differences: list[str] = field(default_factory=list)
-    left_out_count: int = 0  # regions that were written all the time, did not answer, or were not reached in time
+    left_out_count: int = 0  # regions that were constantly written, did not respond, or were not reached in time
 
 
 class ReplicaChecker(Checker):
-    """Compares the replicas of every region with each other, and those of the ballast with what was written."""
+    """Compares the replicas of every region with each other, and the ballast with its original checksum."""
 
     oracle = Oracle.REPLICAS
 
@@ -61,12 +61,12 @@ class ReplicaChecker(Checker):
             if checksums is None or len(set(checksums.values())) > 1:
                 raise PlatformError("ballast data differed between replicas before injection")
             self._ballast[prefix] = next(iter(checksums.values()))
-        # An older difference would otherwise be blamed on this run, and on every later one.
+        # A preexisting difference would otherwise be blamed on this run and all later ones.
         if differences := (await self._compare_regions()).differences:
             raise PlatformError(f"before any fault, {differences[0]}")
 
     async def _write_ballast(self, prefix: bytes) -> bool:
-        """Return whether all keys were written. A write may be repeated, since its value is always the same."""
+        """Write the ballast keys, and return whether that succeeded. The writes are idempotent, so they are retried."""
         deadline = read_loop_time() + WRITE_TIMEOUT_S
         for number in range(BALLAST_KEYS):
             key = prefix + b"%03d" % number
@@ -102,7 +102,7 @@ class ReplicaChecker(Checker):
         return differences
 
     async def _compare_regions(self) -> _Comparison:
-        """Raises PlatformError."""
+        """Compare the replica checksums of up to `MAX_REGIONS` regions. Raises PlatformError."""
         total = read_mapping(await pd_admin.request_pd(self._lab, "GET", "/regions/count")).get("count")
         region_page = read_mapping(
             await pd_admin.request_pd(self._lab, "GET", f"/regions/key?key=&limit={MAX_REGIONS}")
@@ -123,10 +123,10 @@ class ReplicaChecker(Checker):
         return comparison
 
     async def _read_agreed(self, start: bytes, end: bytes) -> dict[str, Checksum] | None:
-        """Return each store's checksum of a range, once that can be believed; None if it never can.
+        """Return each store's checksum of a range once the result is reliable, or None if it never is.
 
-        Equal checksums are believed at once. A write between two answers makes unequal ones, but it also changes the
-        next reading. So a difference is believed only if several readings in a row are exactly the same.
+        Equal checksums are accepted immediately. A concurrent write can make them differ, but it also changes the next
+        reading. A difference is therefore accepted only if `CONFIRMING_READINGS` consecutive readings are identical.
         """
         readings: list[dict[str, Checksum] | None] = []
         for _ in range(MAX_READINGS):
@@ -139,9 +139,9 @@ class ReplicaChecker(Checker):
         return None
 
     async def _read_checksums(self, start: bytes, end: bytes) -> dict[str, Checksum] | None:
-        """Ask all voters at the same moment; None unless all response, and one region holds the whole range."""
+        """Query all voters concurrently. Returns None unless all respond and one region holds the whole range."""
         client = self._clients.raw
-        region = await client.read_region(start or b"\0")  # PD's API has no address for the empty key.
+        region = await client.read_region(start or b"\0")  # PD's API cannot look up the empty key.
         if region is None or not _covers(region, end):
             return None
         results = await asyncio.gather(*(client.read_checksum(region, store, start, end) for store in region.peers))
@@ -151,12 +151,12 @@ class ReplicaChecker(Checker):
 
 
 def _covers(region: RegionRoute, end: bytes) -> bool:
-    """Return whether a region reaches as far as `end`. An empty end is that of all keys."""
+    """Return whether a region extends to `end`. An empty `end` is the end of the key space."""
     return not region.end or b"" < end <= region.end
 
 
 def _describe(checksums: dict[str, Checksum]) -> str:
-    """Return `tikv0 and tikv1 hold 50 keys with the checksum 1f0a…; tikv2 holds 49 …`."""
+    """Describe the checksums, as in `tikv0 and tikv1 hold 50 keys with the checksum 1f0a…; tikv2 holds 49 …`."""
     stores_by_checksum = defaultdict[Checksum, list[str]](list)
     for store, checksum in sorted(checksums.items()):
         stores_by_checksum[checksum].append(store)

@@ -1,4 +1,4 @@
-"""The oracle for the end of a run: the cluster settles, and is in no worse order than before the faults."""
+"""The settling oracle: after the faults, the cluster must return to a state that is no worse than before."""
 
 from __future__ import annotations
 
@@ -27,29 +27,29 @@ _PROBLEM_BY_CHECK = {
     "down-peer": "a down replica",
     "miss-peer": "too few replicas",
 }
-# PD moves a leader only if its source, less 5, still leads more than its target, plus 5 (`leaderTolerantSizeRatio`).
+# PD moves a leader only if the source's count minus 5 exceeds the target's plus 5 (`leaderTolerantSizeRatio`).
 LEADER_TOLERANCE = 10
-# TiKV advances its resolved timestamp every 20 s. One that is much older before the faults is switched off.
+# TiKV advances its resolved timestamp every 20s. If it is much older before the faults, the feature is disabled.
 MAX_RESOLVED_AGE_S = 60.0
 
 
 class ClusterSnapshot(Struct, frozen=True):
-    """What PD reports of its cluster at one moment."""
+    """The region health, leader counts and resolved timestamp that PD reports at one moment."""
 
     regions_by_check: dict[str, int]
     leaders_by_store: dict[str, int]
-    resolved: int  # the lowest resolved timestamp of all stores, up to which stale reads work; 0 if PD has none
+    resolved: int  # the minimum resolved timestamp of all stores, which bounds stale reads; 0 if unavailable
 
     @property
     def leader_gap(self) -> int:
-        """The difference between the most and the fewest leaders of a store."""
+        """The difference between the highest and lowest leader counts."""
         return max(self.leaders_by_store.values()) - min(self.leaders_by_store.values())
 
 
 class SettlingChecker(Checker):
-    """Waits until PD lists no more faulty regions than before, leaders are back and the resolved timestamp moves.
+    """Waits for unhealthy region counts and leader balance to recover, and for the resolved timestamp to advance.
 
-    The state before the faults is the measure, since learners or an uneven placement may be intended.
+    The pre-fault state is the baseline, because learners or uneven placement may be intentional.
     """
 
     oracle = Oracle.SETTLED
@@ -80,7 +80,7 @@ class SettlingChecker(Checker):
                 first = first or now
                 problems = self._list_problems(now)
                 is_stuck = self._follows_resolved and now.resolved <= first.resolved
-                # The oldest lock holds the timestamp, and the transactions of a TiDB may keep one for long.
+                # The oldest lock holds back the timestamp, and TiDB transactions can keep locks for a long time.
                 if is_stuck and not (is_late and self._config.through_sql):
                     problems.append("the resolved timestamp is stalled")
                 if not problems:
@@ -90,7 +90,7 @@ class SettlingChecker(Checker):
             await asyncio.sleep(POLL_S / self._config.speed)
 
     def _list_problems(self, now: ClusterSnapshot) -> list[str]:
-        """Return the replicas and leaders that have not settled."""
+        """Describe each way in which replicas or leaders have not settled."""
         problems = []
         for check, problem in _PROBLEM_BY_CHECK.items():
             count = now.regions_by_check[check]
@@ -115,7 +115,7 @@ class SettlingChecker(Checker):
         return f"replicas and leaders converged after {waited_s:.0f}s; the resolved timestamp {resolved_text}"
 
     async def _take_snapshot(self) -> ClusterSnapshot:
-        """Raises PlatformError."""
+        """Read the current state from PD. Raises PlatformError."""
         counts = {check: await self._count_regions(check) for check in _PROBLEM_BY_CHECK}
         stores = await self._lab.pd_queries.list_stores()
         leaders = {
@@ -132,7 +132,7 @@ class SettlingChecker(Checker):
         return ClusterSnapshot(counts, leaders, resolved_ts if isinstance(resolved_ts, int) else 0)
 
     async def _count_learners(self, stores: set[int]) -> int:
-        """Return the learners on these stores. PD's own count includes every region with a replica on TiFlash."""
+        """Count the learners on these stores. PD's own count includes every region with a TiFlash replica."""
         listed_stores = read_list(read_mapping(await pd_admin.request_pd(self._lab, "GET", "/stores")).get("stores"))
         rows = [
             (read_mapping(row.get("store")), read_mapping(row.get("status")))

@@ -1,6 +1,6 @@
-"""The oracle for PD's timestamps: each is greater than all that were received before it was asked for.
+"""The timestamp oracle: each TSO timestamp must be greater than all those received before it was requested.
 
-Every member is asked, since a former leader that goes on answering is the danger (tikv/pd 8836).
+Every PD member is queried, because the main risk is a former leader that keeps issuing timestamps (tikv/pd 8836).
 """
 
 from __future__ import annotations
@@ -19,19 +19,19 @@ from console.util.formatting import join_words, pluralize
 
 from .checker import Checker, OracleClients
 
-PERIOD_S = 0.1  # between two requests to a member that answers
-REFUSED_PERIOD_S = 1.0  # A follower writes each refusal to its log.
+PERIOD_S = 0.1  # request interval for a member that issues timestamps
+REFUSED_PERIOD_S = 1.0  # Slower, because a follower logs every rejected request.
 
 
 class _Response(NamedTuple):
-    """A timestamp, and the member that gave it."""
+    """A timestamp and the member that issued it."""
 
     timestamp: int
     member: str
 
 
 class TimestampChecker(Checker):
-    """Asks all members for timestamps at the same time, and holds each response against the earlier ones."""
+    """Requests timestamps from all members concurrently, and compares each with the highest earlier one."""
 
     oracle = Oracle.TIMESTAMPS
 
@@ -55,7 +55,7 @@ class TimestampChecker(Checker):
 
     async def _poll_timestamps(self, member: str) -> None:
         while True:
-            # Answers that arrive while this request is on its way are concurrent with it, and may be greater.
+            # Responses that arrive while this request is in flight are concurrent with it, and may be greater.
             earlier_timestamp = self._highest
             try:
                 timestamp = await self._clients.timestamps.fetch_timestamp(member, self._cluster_id)

@@ -52,7 +52,7 @@ class RollbackError(Exception):
 
 
 class Context(Struct):
-    """The clients and the sources of values that all requests of one check share."""
+    """The clients and value generators shared by all requests of one check."""
 
     key_value: KeyValueClient
     sql: TransactionClient | None
@@ -68,9 +68,9 @@ class Key(Struct, eq=False):
     stored: bytes  # its key in the database, or the prefix of its keys
     workload: Workload
     operations: list[Operation] = field(default_factory=list)
-    writes: int = 0  # started
+    writes: int = 0  # the number of writes started
     unknown_writes: int = 0
-    last_value: int | None = None  # the newest value that a client knows of
+    last_value: int | None = None  # the latest value observed or written by a client
 
 
 class Request(Struct, frozen=True):
@@ -87,29 +87,29 @@ class Response(Struct, frozen=True):
     """The result of a request."""
 
     result: RawResult
-    value: Any = None  # returned by a read
+    value: Any = None  # the value returned by a read
     found: tuple[Any, ...] = ()  # see `Operation.found`
     is_from_former_leader: bool = False  # such a read is expected to fail
 
 
 class CheckOptions(Struct, frozen=True):
-    """The options of the checker for one key."""
+    """The options for checking one key."""
 
     budget: StepBudget
     may_overdraw: bool = False
 
 
 class Workload(ABC):
-    """One kind of consistency test. It is stateless; all state is in `Key` and `Context`.
+    """Base class for consistency workloads. A workload is stateless, and keeps all state in `Key` and `Context`.
 
     Attributes:
-        model: Its name in `--model` and in the name of its history file.
-        promise: What it checks, for `--help`.
+        model: The name used in `--model` and in the history file name.
+        promise: The property that it checks, for `--help`.
         weights: The relative frequency of each function.
-        has_key_ranges: Whether it has keys in every key range. Otherwise all clients share one key, which is also read
+        has_key_ranges: Whether it has keys in every key range. Otherwise, all clients share one key, which is also read
             before the first write.
         needs_sql: Whether it needs transactions.
-        blind_writes: The functions whose effect only a later read can verify.
+        blind_writes: The functions whose effect can only be verified by a later read.
     """
 
     model: ClassVar[Model]
@@ -138,7 +138,7 @@ class Workload(ABC):
     # -- client -----------------------------------------------------------------------------------------------------
 
     def list_tables(self, database: str) -> dict[str, list[str]]:
-        """Return the statements that create its own SQL tables, by qualified table name."""
+        """Return the statements that create the workload's SQL tables, by qualified table name."""
         del database
         return {}
 
@@ -157,7 +157,7 @@ class Workload(ABC):
         return operations
 
     def describe_untested(self, histories: Sequence[list[Operation]]) -> str | None:
-        """Return why histories without a violation prove nothing, or None if they do."""
+        """Return the reason why violation-free histories are inconclusive, or None if they are conclusive."""
         del histories
         return None
 

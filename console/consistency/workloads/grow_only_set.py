@@ -1,4 +1,4 @@
-"""The set workload: a read contains every element whose add was acknowledged before, and none that was not added."""
+"""The set workload: a read must contain every element acknowledged before it began, and only added elements."""
 
 from __future__ import annotations
 
@@ -63,9 +63,9 @@ class _SetChecker:
 
     def __init__(self, operations: list[Operation]) -> None:
         self._operations = operations
-        self._add_by_element: dict[Any, Operation] = {}  # the first add that may have happened, else a refused one
-        self._add_counts = Counter[Any]()  # of the adds that may have happened
-        self._proof_by_element: dict[Any, Operation] = {}  # the first operation that showed the element in the set
+        self._add_by_element: dict[Any, Operation] = {}  # the first possibly successful add, or else a failed one
+        self._add_counts = Counter[Any]()  # counts the possibly successful adds
+        self._proof_by_element: dict[Any, Operation] = {}  # the first operation that proved its presence
         self._proven_elements: list[Any] = []
         self._proven_at: list[float] = []  # parallel to `_proven_elements`, ascending
 
@@ -132,7 +132,7 @@ class _SetChecker:
 
 
 def _count_unread_elements(operations: list[Operation]) -> int:
-    """Return how many acknowledged adds no read returned. Without a violation, no read began after them."""
+    """Count the acknowledged adds that no read returned. Without a violation, no read started after them."""
     successful = [operation for operation in operations if operation.outcome is OperationOutcome.DONE]
     unread = {operation.value for operation in successful if operation.function == "add"}
     for operation in reversed(successful):
