@@ -1,4 +1,4 @@
-"""The configuration of the load's process, its start, and what it will do in a cluster."""
+"""Configures, previews and starts the built-in workload's subprocess."""
 
 from __future__ import annotations
 
@@ -13,36 +13,36 @@ from console.model.consistency import DATABASE_PREFIX, KEY_PREFIX, CheckPreview
 from console.model.own_load import RECORD_BYTES, RECORDS, OwnLoadState, describe_workload
 from console.observe.instance_facts import InstanceFacts
 
-# A thread then waits 0.1 s between two requests. So the rate holds up to that latency, and all threads are stuck
-# within a fraction of a second after a range has stopped serving.
+# Each thread sends a request every 0.1s. The target rate therefore holds up to that latency, and all threads block
+# within a fraction of a second when a range stops serving.
 OPS_PER_THREAD = 10
 MAX_THREADS = 128
 
 
 class LoadConfig(CheckConfig, frozen=True):
-    """The configuration of a check, with what a load needs beyond it."""
+    """Extends `CheckConfig` with the settings of the built-in workload."""
 
     workload: str = "a"
-    rate: int = 0  # operations a second of all threads; 0: as fast as they go
+    rate: int = 0  # total operations per second; 0 is unlimited
     threads: int = 1
-    records: int = RECORDS  # how many of them it uses
-    is_second: bool = False  # it works on the records of a running load, and neither writes nor removes them
+    records: int = RECORDS  # the number of records to use
+    is_second: bool = False  # a second client, which uses a running workload's records without loading or removing them
 
 
 def count_threads(rate: int) -> int:
-    """Return the number of threads for a rate."""
+    """Return the number of threads needed for a rate, up to `MAX_THREADS`."""
     return min(math.ceil(rate / OPS_PER_THREAD), MAX_THREADS)
 
 
 def start_load_process(config: LoadConfig) -> ClientProcess[OwnLoadState]:
-    """Start the process of a load. Raises OSError."""
+    """Start the workload's subprocess. Raises OSError."""
     return ClientProcess("console.own_load.process", config, OwnLoadState)
 
 
 async def preview_load(
     lab: Lab, instances: Sequence[InstanceFacts], workload: str, rate: int, *, is_raw: bool, sql_address: str
 ) -> CheckPreview:
-    """Return what a load would do, and why it must not. Changes nothing."""
+    """Describe what the workload would do, including the reason if it is not allowed. Changes nothing."""
     consent = await request_consent(lab, instances, Writer.LOAD, is_raw=is_raw, sql_address=sql_address)
     if consent.through_sql:
         place = f"SQL rows in a new database {DATABASE_PREFIX}…, via {describe_sql_route(instances, sql_address)}"

@@ -1,4 +1,4 @@
-"""The load's process: it journals and writes its records, sends requests, obeys faults, and removes the records."""
+"""The built-in workload's subprocess: loads its records, sends requests, applies client faults, and cleans up."""
 
 from __future__ import annotations
 
@@ -34,12 +34,15 @@ _log = logging.getLogger("chaos-console.load")
 
 
 class OwnLoadProcess:
-    """One load, from its start to the removal of its records.
+    """Runs the built-in workload from startup to record removal.
+
+    `run` journals and loads the records, then sends requests until the command stream closes or `stop` is called. Other
+    processes inject client faults through `LoadFiles`.
 
     Args:
-        emit: receives its state every second.
-        client: replaces the client of the stores.
-        start_second: starts a second client. That is another process, so that its work is in no latency of this one.
+        emit: Called with the workload's state every second.
+        client: Overrides the default RawKV client.
+        start_second: Starts a second client. It runs in a separate process so that it does not skew this one's latency.
     """
 
     def __init__(
@@ -61,12 +64,12 @@ class OwnLoadProcess:
         self._files = LoadFiles(Path(config.database).parent, config.lab)
         self._process = identify_this_process()
         self._state = OwnLoadState(config.run, LoadPhase.STARTING, config.workload, config.rate, config.through_sql)
-        self._fault = ""  # the injection that is in force
+        self._fault = ""  # the ID of the active injection
         self._served_count = 0
         self._stop = asyncio.Event()
 
     async def run(self, commands: asyncio.StreamReader) -> OwnLoadState:
-        """Work until the commands end, as when the console dies. Returns the last state."""
+        """Run until the command stream closes, which includes a console crash, and return the final state."""
         listening_task = asyncio.create_task(commands.read())
         listening_task.add_done_callback(lambda _: self.stop())
         try:
@@ -82,11 +85,11 @@ class OwnLoadProcess:
         return replace(self._state, phase=LoadPhase.ENDED, tick=None, number=self._state.number + 1)
 
     def stop(self) -> None:
-        """End the load in order."""
+        """Stop the workload gracefully."""
         self._stop.set()
 
     async def _run_second(self) -> None:
-        allow_files_for(self._config.threads)  # Through SQL each thread has a connection.
+        allow_files_for(self._config.threads)  # With SQL, each thread has its own connection.
         self._report(LoadPhase.RUNNING)
         await self._run_until_stopped(self._traffic.run())
 
@@ -95,7 +98,7 @@ class OwnLoadProcess:
             self._report(LoadPhase.STARTING)
             await self._keys.claim()
             try:
-                with contextlib.suppress(ClusterReplacedError):  # The removal of the records reports it.
+                with contextlib.suppress(ClusterReplacedError):  # Reported during record removal.
                     async with self._keys.hold_lab(self.stop), self._keys.cluster.cancel_on_replacement():
                         await self._send_requests()
             finally:
@@ -114,7 +117,7 @@ class OwnLoadProcess:
         )
 
     async def _run_until_stopped(self, *works: Coroutine[Any, Any, object]) -> None:
-        """Run these until one of them ends, or the load is stopped."""
+        """Run the coroutines until one of them finishes or the workload is stopped."""
         tasks = [asyncio.create_task(work) for work in (*works, self._stop.wait())]
         try:
             done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
@@ -135,7 +138,7 @@ class OwnLoadProcess:
         await audit.append(self._db, "load", "load-ended", row)
 
     async def _keep_reporting(self) -> None:
-        """A load that is paused is silent, as a frozen client is."""
+        """Report the metrics every tick. Nothing is reported while paused, which mimics a frozen client."""
         while True:
             await asyncio.sleep(TICK_S / self._config.speed)
             if not self._traffic.is_paused and self._traffic.counted_s >= TICK_S / 2:
@@ -156,7 +159,7 @@ class OwnLoadProcess:
                     await self._add_client(fault)
             finally:
                 self._confirm_fault("")
-            await self._wait_for_revert(fault)  # A second client that has died is not started again.
+            await self._wait_for_revert(fault)  # Do not restart a second client that has died.
 
     async def _pause(self, fault: LoadFault) -> None:
         self._traffic.pause()
@@ -165,7 +168,7 @@ class OwnLoadProcess:
         self._traffic.resume()
 
     async def _add_client(self, fault: LoadFault) -> None:
-        """Run a second client until the revert. It has ended when this returns, so it cannot outlive the records."""
+        """Run a second client until the fault is reverted. It is killed on return, so it cannot outlive the records."""
         records = 1 if fault.kind == FaultWord.HOT_KEYS else self._config.records
         config = replace(self._config, is_second=True, threads=fault.threads, rate=fault.rate, records=records)
         second = self._start_second(config)
@@ -195,7 +198,7 @@ class OwnLoadProcess:
         self._emit(self._state)
 
     def _write_heartbeat(self) -> None:
-        with contextlib.suppress(OSError):  # On a full disk the load goes on, and a fault on it is refused.
+        with contextlib.suppress(OSError):  # On a full disk, keep running. Fault injection is refused then.
             self._files.write_heartbeat(Heartbeat(self._process, self._state, self._fault))
 
     def _note_error(self, text: str) -> None:

@@ -1,7 +1,8 @@
-"""The threads of a load, and their count of what was served.
+"""Generates the built-in workload's requests, and counts their throughput, errors and latency.
 
-They behave as those of a real client: each has one request at a time, and repeats it until it is served. So a range
-that does not serve soon holds them all, and the stall shows as a hole. Unlike go-ycsb they do not catch up afterwards.
+As in a real client, each thread has one request in flight and retries it until it succeeds. An unavailable range
+therefore soon blocks all threads, and the stall appears as a gap in throughput. Unlike go-ycsb, the threads do not
+catch up afterward.
 """
 
 from __future__ import annotations
@@ -21,24 +22,24 @@ from console.tikv.raw_client import RawResult
 
 from .config import LoadConfig
 
-ZIPF_EXPONENT = 0.99  # YCSB's
+ZIPF_EXPONENT = 0.99  # the YCSB default
 FIRST_RETRY_S = 0.002
-GIVE_UP_S = 20.0  # TiKV's Go client reports an error after so long (docs/facts/tikv.md).
+GIVE_UP_S = 20.0  # TiKV's Go client reports an error after this long (docs/facts/tikv.md).
 LOADING_THREADS = 8
 
 
 class RecordClient(Protocol):
-    """The calls of `RawClient` and `SqlClient` that a load makes."""
+    """The `RawClient` and `SqlClient` methods that the workload uses."""
 
     async def get(self, key: bytes, /) -> RawResult: ...
     async def put(self, key: bytes, value: bytes, /) -> RawResult: ...
 
 
 class Traffic:
-    """The requests of one client.
+    """Sends one client's requests and collects their metrics.
 
     Args:
-        now: The session's clock, which a simulation may speed up.
+        now: The session clock, which may run faster in a simulation.
     """
 
     def __init__(self, client: RecordClient, config: LoadConfig, now: Callable[[], float]) -> None:
@@ -46,7 +47,7 @@ class Traffic:
         self._config = config
         self._now = now
         self._random = Random(f"{config.run} {config.is_second}")
-        # The records go round the ranges, so that each has popular ones.
+        # Assign records to ranges round-robin, so that every range has popular ones.
         prefixes = [format_prefix(part, config.run, is_encoded=not config.through_sql) for part in range(config.parts)]
         self._keys = [prefixes[n % config.parts] + b"user%d" % n for n in range(config.records)]
         self._weights = list(accumulate(1 / rank**ZIPF_EXPONENT for rank in range(1, config.records + 1)))
@@ -61,27 +62,27 @@ class Traffic:
 
     @property
     def is_paused(self) -> bool:
-        """Whether it sends nothing."""
+        """Whether sending is paused."""
         return not self._may_send.is_set()
 
     @property
     def counted_s(self) -> float:
-        """The length of the present tick so far."""
+        """The elapsed seconds of the current tick."""
         return self._now() - self._counted_since
 
     def pause(self) -> None:
-        """Send no more requests."""
+        """Stop sending requests until `resume` is called."""
         self._may_send.clear()
 
     def resume(self) -> None:
-        """Go on. The time of the pause is in no tick and in no latency."""
+        """Resume sending requests. The pause is excluded from ticks and latencies."""
         if self.is_paused:
             self._resumed_at = self._now()
             self.take_tick()
             self._may_send.set()
 
     def take_tick(self) -> LoadTick:
-        """Return what was served since the last call."""
+        """Return the metrics since the last call, and reset them."""
         now = self._now()
         seconds = round(now - self._counted_since, 4)
         tick = LoadTick(seconds, self._count, self._errors, round(self._spent_s * 1e6), dict(self._error_codes))
@@ -93,7 +94,7 @@ class Traffic:
         return tick
 
     async def write_records(self) -> None:
-        """Write every record once. Raises PlatformError if one is not written in time."""
+        """Write every record once. Raises PlatformError if a write times out."""
         remaining_keys = list(self._keys)
 
         async def write_some() -> None:
@@ -108,7 +109,7 @@ class Traffic:
             raise errors.exceptions[0] from errors
 
     async def run(self) -> None:
-        """Send requests until cancelled."""
+        """Send requests until canceled."""
         async with asyncio.TaskGroup() as group:
             for thread in range(self._config.threads):
                 group.create_task(self._run_thread(thread))
@@ -123,14 +124,14 @@ class Traffic:
             await self._serve(key, is_read=self._random.random() < READ_SHARE_BY_WORKLOAD[config.workload])
             due += period_s
             late_s = self._now() - due
-            if period_s and late_s > period_s:  # The turns that it has missed are not made up for.
+            if period_s and late_s > period_s:  # Skip missed requests instead of catching up.
                 due += period_s * (late_s // period_s)
 
     async def _serve(self, key: bytes, *, is_read: bool, may_give_up: bool = False) -> None:
-        """Repeat one request until it is served.
+        """Retry one request until it succeeds.
 
-        Every SQL error counts, because an app would see it. TiKV's clients retry internally, so for RawKV only each
-        `GIVE_UP_S` of waiting does.
+        Every SQL error is counted, because an app would see it. TiKV clients retry internally, so for RawKV one error
+        is counted per `GIVE_UP_S` of waiting.
         """
         began = self._now()
         errors = 0
