@@ -1,6 +1,6 @@
-"""The extras: features that are not needed to inject, detect, diagnose and revert a fault.
+"""Optional features that are not needed to inject, detect, diagnose or revert a fault.
 
-An extra may import the core. The core knows an extra only by a name in `EXTRA_PARTS`, and loads it on first use.
+Extras may import the core. The core refers to extras only by their names in `EXTRA_PARTS`, and loads them on first use.
 """
 
 from __future__ import annotations
@@ -8,7 +8,7 @@ from __future__ import annotations
 from pkgutil import resolve_name
 from typing import Any
 
-# name -> "module:attribute". A command also has a row in cli/main.py, and a screen a key in ui/keys.py.
+# name -> "module:attribute". Commands must also be listed in cli/main.py, and screens need a key in ui/keys.py.
 EXTRA_PARTS = {
     "ask command": "console.extras.advisor.command:ask",
     "advice screen": "console.extras.advisor.screen:AdviceScreen",
@@ -46,5 +46,5 @@ EXTRA_PARTS = {
 
 
 def load_extra(name: str) -> Any:
-    """Import the part of an extra that has this name, and return it."""
+    """Import and return the object registered under `name` in `EXTRA_PARTS`."""
     return resolve_name(EXTRA_PARTS[name])

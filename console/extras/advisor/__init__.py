@@ -1,4 +1,4 @@
-"""The advisor answers questions in plain words from live, stored and written facts, and names its sources.
+"""The advisor answers natural-language questions from live state, stored history and the manual.
 
-It never acts on the cluster.
+It cites its sources and never changes the cluster.
 """

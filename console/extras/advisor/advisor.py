@@ -1,4 +1,4 @@
-"""Answer one question with an answer that grows, written by a model, a recording or rules. Nothing here acts."""
+"""Answers a question by streaming a response from a model, a recording or the built-in rules."""
 
 from __future__ import annotations
 
@@ -30,11 +30,11 @@ from .topics import SECTION_TOPICS
 from .wording import parse_question
 
 LOG = logging.getLogger(__name__)
-MAX_TURNS = 6  # turns that a model is told
+MAX_TURNS = 6  # previous turns included in a model request
 
 
 class Conversations:
-    """The conversations of one lab. Without a database they last as long as this object."""
+    """A lab's conversation history. Without a database, it is kept in memory only."""
 
     def __init__(self, db: Database | None, lab: str) -> None:
         self._db = db
@@ -42,7 +42,7 @@ class Conversations:
         self._turns: list[Turn] = []
 
     async def list_earlier(self, ticket: str) -> list[Turn]:
-        """Return the newest turns of a ticket, oldest first, or none if they cannot be read."""
+        """Return a ticket's most recent turns, oldest first, or an empty list if they cannot be read."""
         if self._db is not None:
             try:
                 return await list_turns(self._db, self._lab, ticket, MAX_TURNS)
@@ -51,7 +51,7 @@ class Conversations:
         return [t for t in self._turns if t.ticket == ticket][-MAX_TURNS:]
 
     async def save_answer(self, advice: Advice) -> None:
-        """Store an answer. An error is only logged."""
+        """Store an answer. Storage errors are logged, not raised."""
         usd = calculate_price(advice)
         self._turns.append(_build_turn(advice, usd))
         if self._db is None:
@@ -62,7 +62,7 @@ class Conversations:
             LOG.warning("failed to save an advisor answer: %s", error)
 
     async def get_spent_usd(self) -> float:
-        """Return today's cost in USD; if it cannot be read, the cost of this process."""
+        """Return today's model cost in USD, falling back to this process's cost if the database is unavailable."""
         if self._db is not None:
             try:
                 return await read_cost_today(self._db, time.time())
@@ -72,7 +72,7 @@ class Conversations:
 
 
 def calculate_price(advice: Advice) -> float:
-    """Return the cost in USD. A model with an unknown price counts as the most expensive one, to keep the budget."""
+    """Return an answer's cost in USD. Unknown models are charged the highest price, to protect the budget."""
     if advice.cost_usd is not None:
         return advice.cost_usd
     return estimate_cost(advice.author, TokenUsage(advice.tokens_in, advice.tokens_out), HIGHEST_PRICE) or 0.0
@@ -91,16 +91,19 @@ def _build_turn(advice: Advice, usd: float) -> Turn:
 
 
 class QuestionError(Exception):
-    """The question cannot be answered; the message is one line."""
+    """The question or its attached file is invalid."""
 
 
 class Advisor:
-    """The implementation of `AdvisorApi`.
+    """Implements `AdvisorApi`.
 
-    `run_tool` runs the tools that the model calls; `audit` records every call of the model.
+    Create one with a builder in `service.py`, and iterate over `ask` to stream an answer. The advisor gathers facts and
+    builds a rule-based answer first, and then uses a recording or a model instead if one is available.
 
     Args:
-        remote: The question comes from another machine, so no local file is read and no model is paid for.
+        run_tool: Runs the tools that the model calls.
+        audit: Records each model request.
+        remote: Whether questions come from another machine. If so, local files and models are not used.
     """
 
     def __init__(
@@ -122,11 +125,13 @@ class Advisor:
     async def ask(
         self, question: str, mode: str = "", ticket: str = "", material: AttachedFile | None = None
     ) -> AsyncGenerator[Advice, None]:
-        """Yield the growing answer; the last one is complete. Closing the generator cancels it.
+        """Yield progressively longer versions of the answer. Closing the generator cancels it.
 
-        Invalid input yields one failed answer. `ticket` selects the conversation; without it, the first ticket in the
-        question does, and otherwise the answer joins the lab's own conversation. `material` is the subject if the
-        question names no file.
+        The last version is complete. Invalid input yields a single failed answer.
+
+        Args:
+            ticket: Selects the conversation. Defaults to the first ticket in the question, or else the lab.
+            material: The file to analyze, if the question does not name one.
         """
         try:
             advice_mode = _find_mode(mode)
@@ -148,11 +153,11 @@ class Advisor:
             ) as growing:
                 async for answer in growing:
                     yield answer
-        finally:  # a cancelled answer has cost something, too
+        finally:  # a canceled answer still has a cost
             await self._conversations.save_answer(answer)
 
     async def _build_request(self, text: str, mode: AdviceMode, material: AttachedFile | None) -> AdviceRequest:
-        """Parse the question, and read the file it names if the mode takes one. Raises QuestionError."""
+        """Parse the question, and read the named file if the mode takes one. Raises `QuestionError`."""
         if self._is_remote and mode.takes == "file":
             raise QuestionError(f"{mode.name} reads a local file and only works on the console host")
         if mode.name == DEFAULT_MODE and (unknown := describe_unknown_command(text)):
@@ -185,7 +190,7 @@ class Advisor:
         facts_by_section: FactsBySection,
         earlier_turns: Sequence[Turn],
     ) -> AsyncGenerator[Advice, None]:
-        """Return the answer of a model or a recording; otherwise that of the rules, with the reason."""
+        """Return the answer stream from a recording or a model, falling back to the rule-based answer."""
         if request.question.text == DOCUMENT_QUESTION:
             return _yield_only(replace(by_rules, note=""))
         if self._is_remote:
@@ -207,7 +212,7 @@ class Advisor:
 
 
 def is_cluster_needed(question: str, mode: str) -> bool:
-    """Return whether the rules need the cluster for a question. A model is told the cluster's state in any case."""
+    """Return whether a rule-based answer needs live cluster state. A model always receives that state."""
     advice_mode = load_modes().get(mode or DEFAULT_MODE)
     if advice_mode is not None and advice_mode.section:
         return any(SECTION_TOPICS[name].reads_cluster for part in advice_mode.section for name in part.facts)
@@ -229,9 +234,9 @@ def _find_mode(name: str) -> AdviceMode:
 
 
 async def _read_file(name: str, mode: str) -> AttachedFile:
-    path = Path(name).expanduser()  # noqa: ASYNC240 - it reads only the environment
+    path = Path(name).expanduser()  # noqa: ASYNC240 - only reads the environment
     try:
-        if path.exists() and not path.is_file():  # reading a pipe or a device might never end
+        if path.exists() and not path.is_file():  # reading a pipe or device could block forever
             raise QuestionError(f"{clean_line(name, 200)} is not a regular file")
         with path.open("rb") as stream:
             return await read_attachment(stream, name, mode)
@@ -240,7 +245,7 @@ async def _read_file(name: str, mode: str) -> AttachedFile:
 
 
 def _carry_over_subject(request: AdviceRequest, earlier_turns: Sequence[Turn]) -> AdviceRequest:
-    """Add the previous question to one that only continues it, such as `and since when?`."""
+    """Prepend the previous question to a follow-up such as `and since when?`."""
     question = request.question
     goes_on = question.has_match(r"^\s*(and|but|so|then|what about|how about)\b") and len(question.words) <= 3
     goes_on |= question.has_match(r"^\s*why\b") and not question.words  # `why is it slow` has its own subject

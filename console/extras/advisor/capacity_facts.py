@@ -1,4 +1,4 @@
-"""Facts about capacity: disk space, throughput, the loss of a store, and how long the space will last."""
+"""Facts about capacity: disk space and growth, peak throughput, redundancy and load balance."""
 
 from __future__ import annotations
 
@@ -22,13 +22,13 @@ from console.util.quantity import format_size, parse_size
 from .fact import AdviceRequest, Fact, format_list, format_live_source
 
 TREND_DAYS = 30
-MIN_TREND_HOURS = 6  # between first and last row; fewer give no reliable line
-BUSY_SHARE = 0.7  # share of the peak above which latency rises faster than throughput
-HOT_FACTOR = 1.5  # multiple of the mean from which on a store counts as overloaded
+MIN_TREND_HOURS = 6  # minimum time span for a reliable trend
+BUSY_SHARE = 0.7  # fraction of peak throughput above which latency rises faster than throughput
+HOT_FACTOR = 1.5  # a store above this multiple of the mean counts as overloaded
 
 
 async def describe_capacity(request: AdviceRequest) -> list[Fact]:
-    """Return disk space, its growth and the highest throughput; first the one that the question is about."""
+    """Describe the requested aspect of capacity, or by default disk space, growth and peak throughput."""
     facts_by_resource = {
         "space": describe_disk_space(request) if request.cluster_view is not None else [],
         "growth": await describe_growth(request),
@@ -52,7 +52,7 @@ def describe_disk_space(request: AdviceRequest) -> list[Fact]:
 
 
 async def describe_growth(request: AdviceRequest) -> list[Fact]:
-    """Return when each store will be full if it grows as it did."""
+    """Estimate when each store's disk will be full at its recent growth rate."""
     db = request.sources.db
     if db is None:
         return [Fact("Growth tracking requires a database, and this session has none.", "store space")]
@@ -79,7 +79,7 @@ async def describe_growth(request: AdviceRequest) -> list[Fact]:
 
 
 def _describe_store_growth(name: str, hours: Sequence[StoreSpace]) -> str:
-    """Extrapolate the used space with a straight line; return an empty text if there are too few rows."""
+    """Extrapolate disk usage linearly, or return an empty string if there is too little data."""
     if hours[-1].hour - hours[0].hour < MIN_TREND_HOURS:
         return ""
     slope = linear_regression([r.hour for r in hours], [r.used for r in hours]).slope * 24
@@ -89,7 +89,7 @@ def _describe_store_growth(name: str, hours: Sequence[StoreSpace]) -> str:
 
 
 async def compare_with_peak(request: AdviceRequest) -> list[Fact]:
-    """Return the highest throughput measured on this cluster, and the present share of it."""
+    """Compare the current throughput with the cluster's measured peak."""
     peak = await _find_peak(request)
     now = measure_baseline_ops(request.view.cluster) if request.cluster_view is not None else None
     if peak is None:
@@ -110,7 +110,7 @@ async def compare_with_peak(request: AdviceRequest) -> list[Fact]:
 
 
 async def _find_peak(request: AdviceRequest) -> tuple[float, str] | None:
-    """Return the peak in operations/s with the id of the newest run that measured it, or None."""
+    """Return the latest measured peak in ops/s and its run ID, or None."""
     if request.sources.db is None:
         return None
     try:
@@ -132,7 +132,7 @@ async def _find_peak(request: AdviceRequest) -> tuple[float, str] | None:
 
 
 def describe_redundancy(request: AdviceRequest) -> list[Fact]:
-    """Return what the loss of one more store or PD member would mean for majorities and disks."""
+    """Describe how losing another store or PD member would affect quorum and disk usage."""
     cluster = request.view.cluster
     stores = list_components(cluster, Role.STORE)
     healthy_count = count_well(cluster, Role.STORE)
@@ -178,7 +178,7 @@ def _count_spare(quorums: Quorums, role: Role) -> int:
 
 
 def _evaluate_loss(request: AdviceRequest, named_components: Sequence[str], spare_count: int) -> str:
-    """Return whether the named components, all of one role, may be taken down together."""
+    """Describe whether the named components, which all have the same role, can be taken down together."""
     healths = (h for role in (Role.STORE, Role.PD) for h in evaluate_components(request.view.cluster, role))
     lost_components = [h.name for h in healths if h.name in named_components and h.condition is Condition.LOST]
     if lost_components and not request.sources.in_drill:
@@ -189,7 +189,7 @@ def _evaluate_loss(request: AdviceRequest, named_components: Sequence[str], spar
 
 
 def describe_balance(request: AdviceRequest) -> list[Fact]:
-    """Return the stores that have more leaders or use more CPU than the others."""
+    """List the stores whose leader count or CPU usage is well above the average."""
     cluster = request.view.cluster
     lines = []
     for word, values in (

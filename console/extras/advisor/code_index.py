@@ -1,4 +1,4 @@
-"""Find modules by the words of their paths and docstrings."""
+"""Searches the console's modules by the words in their paths and module docstrings."""
 
 from __future__ import annotations
 
@@ -13,17 +13,17 @@ from .manual_pages import PACKAGE_ROOT
 from .manual_search import load_manual_index
 
 _MODULE_DOCSTRING = re.compile(r'"""(.+?)"""', re.DOTALL)
-MIN_STEM_LENGTH = 4  # characters; shorter words must match whole
-MIN_RELATIVE_SCORE = 0.75  # share of the best score
-HALVING_LENGTH = 2000  # characters that halve the score of a docstring
-PATH_WEIGHT = 0.25  # of a word in the path, beside its own
+MIN_STEM_LENGTH = 4  # shorter words must match exactly
+MIN_RELATIVE_SCORE = 0.75  # results must reach this fraction of the best score
+HALVING_LENGTH = 2000  # a docstring of this length has its score halved
+PATH_WEIGHT = 0.25  # extra weight for a match in the path
 MAX_MODULES = 3
 
 
 class Description(Struct, frozen=True):
     """A module with its docstring, or a package with its purpose."""
 
-    where: str  # `console/faults/guard.py`
+    where: str  # such as `console/faults/guard.py`
     text: str
 
 
@@ -38,7 +38,7 @@ def list_modules() -> tuple[Description, ...]:
 
 
 def find_modules(words: Sequence[str]) -> list[Description]:
-    """Return the best matching modules, the best first."""
+    """Return the best matching modules, best first."""
     modules = list_modules()
     stems = {
         stem: log(1 + len(modules) / (1 + sum(_has_stem(f"{m.where} {m.text}", stem) for m in modules)))
@@ -50,7 +50,7 @@ def find_modules(words: Sequence[str]) -> list[Description]:
 
 
 def measure_coverage(description: Description, words: Sequence[str]) -> float:
-    """Return the share of the words that a description has, 0 to 1. Words that are rare in the manual count most."""
+    """Return the weighted fraction of `words` found in a description. Words that are rare in the manual weigh more."""
     stems = _weigh_stems(tuple(words))
     return _sum_weights(f"{description.where} {description.text}", stems) / sum(stems.values()) if stems else 0.0
 

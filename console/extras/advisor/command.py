@@ -1,4 +1,4 @@
-"""The command `ask`: answer a question in plain words. Nothing is injected or changed."""
+"""The `ask` command, which answers natural-language questions without changing the cluster."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ from .prompts import DEFAULT_MODE, load_modes, translate_question
 from .service import build_offline_advisor
 from .topic_choice import describe_unknown_command
 
-LOAD_TIMEOUT_S = 4.0  # a rate needs two lines of the client
+LOAD_TIMEOUT_S = 4.0  # a rate needs two client reports
 SCRAPES_TIMEOUT_S = 12.0  # a percentile needs two scrapes of the stores, which are 5 s apart
 MIN_COLUMNS = 40
 MAX_COLUMNS = 100
@@ -141,7 +141,7 @@ def _print_modes(as_json: bool) -> int:
 
 
 async def _stream_answer(options: Options, request: AskRequest, write: Callable[[str], None]) -> Advice:
-    """Return the finished answer; `write` is given each piece of its text as it arrives."""
+    """Stream the answer's text to `write` as it arrives, and return the finished answer."""
     material = await _read_standard_input(request.mode) if request.question.split()[:1] == ["-"] else None
     question = request.question.strip().removeprefix("-").strip() if material is not None else request.question
     written_text = ""
@@ -152,7 +152,7 @@ async def _stream_answer(options: Options, request: AskRequest, write: Callable[
         async for answer in growing:
             is_by_rules = answer.author == RULES_AUTHOR and answer.mode == DEFAULT_MODE
             text = wrap_sections(answer.text, _measure_columns()) if is_by_rules else answer.text
-            if text.startswith(written_text):  # the commands that a model proposes are cut from its text at the end
+            if text.startswith(written_text):  # the final text is shorter if proposed commands were removed
                 write(text[len(written_text) :])
                 written_text = text
     return answer
@@ -167,9 +167,9 @@ async def _read_standard_input(mode: str) -> AttachedFile:
 
 @asynccontextmanager
 async def _open_advisor(options: Options, question: str, mode: str) -> AsyncIterator[AdvisorApi]:
-    """Open an advisor over the cluster if the question needs one and one answers, else over the database.
+    """Open an advisor on the live cluster if one is needed and reachable, or else on the database alone.
 
-    Raises CommandError.
+    Raises `CommandError` if an explicitly named cluster or the database is unavailable.
     """
     reason = ""
     cluster_named = options.sim is not None or options.project or options.pd or options.address
@@ -215,7 +215,7 @@ def _write_piece(piece: str) -> None:
 
 
 def _write_footer(answer: Advice) -> None:
-    """Print the proposed commands, the sources, the tokens and the note below the answer's text."""
+    """Print the suggested commands, sources, token usage and note below the answer."""
     click.echo()
     if answer.proposals:
         click.echo("\nsuggested commands (enter in the console after `:`)")

@@ -1,4 +1,4 @@
-"""Facts about how the console is built: the modules and packages of a question, and the page about them."""
+"""Facts about the console's design: relevant packages, modules, dependencies and extension guides."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from .fact import AdviceRequest, Fact
 
 KINDS_FILE = Path(__file__).parent / "change_kinds.toml"
 CLUSTER_KIND = "cluster"
-MIN_KIND_SCORE = 0.5  # of the nearest examples together
+MIN_KIND_SCORE = 0.5  # minimum combined similarity of the nearest examples
 ARCHITECTURE_PAGE = "docs/architecture.md"
 EXTENDING_PAGE = "docs/extending.md"
 DESIGN_PAGES = (EXTENDING_PAGE, ARCHITECTURE_PAGE)
@@ -31,11 +31,11 @@ CLUSTER_DESIGN = (
     "zones. `chaos-console spof` lists single points of failure, and the `domain-n-1` experiment tests one failure."
 )
 MAX_PACKAGES = 2
-MAX_MODULES = 4  # of each package
+MAX_MODULES = 4  # per package
 PACKAGE_FOLDER = Path(__file__).resolve().parents[2]
 _PACKAGE_ROW = re.compile(r"`console/((?:extras/)?\w+)(?:/|\.py)`: ")
 _PACKAGE_IMPORT = re.compile(r"^\s*(?:from|import) console\.((?:extras\.)?\w+)", re.MULTILINE)
-# Words of a task that name no module.
+# Generic words that do not help to identify a module.
 TASK_WORDS = frozenset((
     "add", "another", "build", "change", "create", "extend", "make", "new", "put", "support", "write", "instead", "use",
     "replace", "system", "console", "code", "built", "structured", "architecture", "overview", "work", "works",
@@ -43,22 +43,22 @@ TASK_WORDS = frozenset((
 
 
 class ChangeKind(Struct, frozen=True):
-    """A kind of change that somebody may want to make to the console."""
+    """A type of change that a contributor might want to make to the console."""
 
-    name: str  # its heading in the manual, if it has steps there
-    without_code: str = ""  # the other way, and what that lacks
+    name: str  # its heading in the manual, if documented there
+    without_code: str = ""  # an alternative that needs no code, and its limitations
 
 
-@lru_cache(maxsize=1)  # each section of an answer asks
+@lru_cache(maxsize=1)  # called for each section of an answer
 def find_change_kind(wish: str) -> ChangeKind:
-    """Return the kind of the nearest examples, or one without a name if none is near."""
+    """Classify a requested change by its nearest examples. The result has an empty name if none match."""
     index, kinds = load_change_kinds()
     return next((kinds[m.topic] for m in index.rank_topics(wish)[:1] if m.score >= MIN_KIND_SCORE), ChangeKind(""))
 
 
 @cache
 def load_change_kinds() -> tuple[ExampleIndex, dict[str, ChangeKind]]:
-    """Load the examples, and the kinds by their names."""
+    """Load the example index and the change types by name."""
     data = toml_text.decode_toml(KINDS_FILE.read_bytes(), caps.SETTINGS_FILE)
     examples = [Example(text, name) for name, kind in data["kinds"].items() for text in kind["examples"]]
     index = ExampleIndex(examples, {w: (group,) for group, words in data["word_groups"].items() for w in words.split()})
@@ -66,7 +66,7 @@ def load_change_kinds() -> tuple[ExampleIndex, dict[str, ChangeKind]]:
 
 
 def describe_design(request: AdviceRequest) -> list[Fact]:
-    """Return the steps of the change that a question describes, or its packages; otherwise a map of all packages."""
+    """Describe the steps or packages for the requested change, falling back to an overview of all packages."""
     kind = find_change_kind(request.question.text)
     words = _list_subject_words(request)
     if kind.name == CLUSTER_KIND:
@@ -89,7 +89,7 @@ def describe_design(request: AdviceRequest) -> list[Fact]:
 
 
 def describe_options(request: AdviceRequest) -> list[Fact]:
-    """Return the way without code and the way with it, for a known kind of change."""
+    """Compare the options with and without code for a known type of change."""
     kind = find_change_kind(request.question.text)
     if not kind.without_code or not (packages := _list_named_packages(_read_steps(kind))):
         return []
@@ -102,7 +102,7 @@ def _read_steps(kind: ChangeKind) -> str:
 
 
 def _list_named_packages(text: str) -> list[str]:
-    """Return the packages whose files a text names, the most often named first."""
+    """Return the packages whose files the text mentions, most frequent first."""
     return [
         package
         for package, _ in Counter(re.findall(r"`console/((?:extras/)?\w+)", text)).most_common()
@@ -111,7 +111,7 @@ def _list_named_packages(text: str) -> list[str]:
 
 
 def _describe_dependencies(packages: Sequence[str]) -> list[Fact]:
-    """Return what the packages import, and which packages a change to them may break, from the source."""
+    """Describe each package's imports and dependents, based on the source code."""
     imports = _read_imports()
     lines = [
         f"- `{package}` uses {', '.join(sorted(imports[package])) or 'no other package'}. "
@@ -127,14 +127,14 @@ def _list_subject_words(request: AdviceRequest) -> list[str]:
 
 
 def _load_packages() -> dict[str, code_index.Description]:
-    """Return each package's row in the table of packages, without the name of the page."""
+    """Return each package's row from the table in docs/architecture.md."""
     rows = manual_pages.split_lines(manual_pages.load_pages().get(ARCHITECTURE_PAGE, ""))
     packages = {match[1]: code_index.Description("", row) for row in rows if (match := _PACKAGE_ROW.match(row))}
-    return {package: row for package, row in packages.items() if package != "extras"}  # each extra has a row of its own
+    return {package: row for package, row in packages.items() if package != "extras"}  # extras are listed separately
 
 
 def _find_packages(words: Sequence[str]) -> list[str]:
-    """Return the packages whose purpose and best modules cover most of the words."""
+    """Return the packages whose descriptions and modules best match the words."""
     scores = {
         package: code_index.measure_coverage(row, words)
         + sum(code_index.measure_coverage(module, words) for module in _find_modules(package, words)) / MAX_MODULES
@@ -169,13 +169,13 @@ def _read_imports() -> dict[str, set[str]]:
 
 
 def _normalize_words(text: str) -> str:
-    """Return the words in lower case and in the singular, without hyphens."""
+    """Normalize text to lowercase singular words without punctuation."""
     words = re.findall(r"\w+", text.lower().replace("'", ""))
     return " ".join(w[:-1] if len(w) > 3 and w.endswith("s") and not w.endswith("ss") else w for w in words)
 
 
 def _quote_section(words: Sequence[str]) -> list[Fact]:
-    """Return the section whose heading names a word of the question, such as `detector`, the first word first."""
+    """Return the first design section whose heading contains a word from the question, such as `detector`."""
     for word in map(_normalize_words, words):
         for page in DESIGN_PAGES:
             for title, text in manual_pages.read_whole_sections(page).items():

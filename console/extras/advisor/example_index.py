@@ -1,6 +1,7 @@
-"""Finds the topic of a question by its nearest examples: those that share words, or words that mean the same.
+"""Classifies a question's topic by its nearest example questions, based on shared words and synonyms.
 
-All examples of a topic weigh in too (naive Bayes), so that one which is near by chance does not decide.
+Scores are reweighted with naive Bayes over all of a topic's examples, so that one accidental match does not decide the
+result.
 """
 
 from __future__ import annotations
@@ -22,25 +23,25 @@ from console.boundary import caps, toml_text
 from .manual_pages import read_whole_sections
 from .wording import IDLE_WORDS, load_word_groups
 
-Label = tuple[str, str]  # a topic and a detail
-UNSEEN_COUNT = 0.02  # added to each count, so that a missing feature rules no label out
-LIKELIHOOD_POWER = 0.3  # 0 leaves the choice to the nearest examples
+Label = tuple[str, str]  # (topic, detail)
+UNSEEN_COUNT = 0.02  # additive smoothing, so that a missing feature does not rule out a label
+LIKELIHOOD_POWER = 0.3  # weight of the naive Bayes term; 0 uses only the nearest examples
 EXAMPLE_FOLDER = Path(__file__).parent / "examples"
 QUESTIONS_PAGE = "docs/questions.md"
-MANUAL_TOPIC = "manual"  # its examples are the headings of the page of questions
-MAX_NEIGHBOURS = 5  # examples of a topic whose similarities count together
-MIN_SPELLING_SIMILARITY = 0.88  # from which on an unknown word counts as a misspelt known one
-MIN_SPELLED_LENGTH = 4  # characters; shorter words must be right
-NEAREST_WEIGHT = 3  # of the nearest example, beside the others
-CHANCE_SHARE = 1e-5  # the share of a topic's examples that have a feature by chance
-_ENDINGS = ("s", "es", "d", "ed", "ing", "ly")  # that a question may add to a known word
+MANUAL_TOPIC = "manual"  # its examples are the headings in QUESTIONS_PAGE
+MAX_NEIGHBOURS = 5  # nearest examples per topic that contribute to its score
+MIN_SPELLING_SIMILARITY = 0.88  # threshold for treating an unknown word as a misspelling
+MIN_SPELLED_LENGTH = 4  # shorter words are not spell-corrected
+NEAREST_WEIGHT = 3  # weight of the nearest example, relative to each other neighbor
+CHANCE_SHARE = 1e-5  # smoothing: the fraction of a topic's examples assumed to have any feature
+_ENDINGS = ("s", "es", "d", "ed", "ing", "ly")  # suffixes stripped to find a known word
 _WORD_PATTERN = re.compile(r"[a-z][\w+]*")
 _COMPONENT_PATTERN = re.compile(r"\b(?:(tikv)|(pd))-?\d+\b")
 _TICKET_PATTERN = re.compile(r"\bt\d+\b")
 
 
 class FeatureCounts:
-    """How many examples of each label have each feature."""
+    """Per-label feature counts for the naive Bayes term."""
 
     def __init__(self, features: Sequence[set[str]], labels: Sequence[Label]) -> None:
         self._labels = labels
@@ -55,12 +56,12 @@ class FeatureCounts:
     def reweigh_scores(
         self, scores: Mapping[Label, float], features: set[str], without: int
     ) -> list[tuple[Label, float]]:
-        """Return the labels with their scores weighed by the likelihood of the features, the best first.
+        """Reweight the scores by the likelihood of the features, and return the labels best first.
 
-        The best label keeps its score.
+        Scores are scaled so that the best label keeps its original score.
 
         Args:
-            without: The number of the example that is asked and left out, or -1.
+            without: The index of an example to exclude for leave-one-out testing, or -1.
         """
         own_label = self._labels[without] if without >= 0 else None
         known_features = [f for f in features if self._overall[f] > (own_label is not None)]
@@ -84,25 +85,25 @@ class Example(Struct, frozen=True):
 
     text: str
     topic: str
-    detail: str = ""  # what of the topic it asks for, or empty
+    detail: str = ""  # the subtopic, if any
 
     @property
     def answer(self) -> tuple[str, str]:
-        """The topic; for pages of the manual, with the page."""
+        """The classification label: the topic, plus the section for the manual topic."""
         return self.topic, self.detail if self.topic == MANUAL_TOPIC else ""
 
 
 class Match(Struct, frozen=True):
-    """A topic that fits a question, with the example that fits best."""
+    """A topic that matches a question, with its nearest example."""
 
     topic: str
-    details: tuple[str, ...]  # those of its examples, the nearest first
-    score: float  # the similarity of its nearest examples together
-    example: str  # the text of the nearest one
+    details: tuple[str, ...]  # matching subtopics, best first
+    score: float  # combined similarity of the nearest examples
+    example: str  # text of the nearest example
 
 
 class ExampleIndex:
-    """The weighted features of all examples. A feature tells the more, the fewer topics have it."""
+    """An index of example questions. Features that occur in fewer topics have more weight."""
 
     def __init__(self, examples: Sequence[Example], groups_by_word: dict[str, tuple[str, ...]]) -> None:
         self.examples = examples
@@ -119,10 +120,10 @@ class ExampleIndex:
                 self._found_in[feature].append((number, share))
 
     def rank_topics(self, text: str, without: int = -1) -> list[Match]:
-        """Return the topics that share anything with the question, the most similar first.
+        """Return the topics that share any feature with the question, most similar first.
 
         Args:
-            without: The number of an example that is left out.
+            without: The index of an example to exclude.
         """
         similarities = defaultdict[int, float](float)
         features = self._list_features(text)
@@ -147,7 +148,7 @@ class ExampleIndex:
     def _rank_details(
         self, scored_examples: Sequence[tuple[float, int]], features: set[str], without: int
     ) -> tuple[str, ...]:
-        """Return the details of a topic's examples, given as (similarity, number), the best first."""
+        """Rank a topic's subtopics, given its examples as (similarity, index) pairs."""
         by_detail = defaultdict[tuple[str, str], list[float]](list)
         for similarity, number in scored_examples:
             by_detail[self.examples[number].topic, self.examples[number].detail].append(similarity)
@@ -155,16 +156,13 @@ class ExampleIndex:
         return tuple(detail for (_, detail), _ in self._detail_counts.reweigh_scores(scores, features, without))
 
     def find_strange_words(self, text: str) -> tuple[list[str], float]:
-        """Return the words of a question that no example has, and their share, 0 to 1.
-
-        Words that occur in all kinds of questions do not count.
-        """
+        """Return the question's unknown words, and their fraction of all its words. Stop words are ignored."""
         words = [w for w in split_words(text) if len(w) > 1 and w not in IDLE_WORDS]
         strange = [w for w in words if self._correct_spelling(w) not in self._vocabulary]
         return strange, len(strange) / max(1, len(words))
 
     def find_unexplained_words(self, text: str, match: Match) -> list[str]:
-        """Return the words of a question that no example of this answer has, nor another word of the same meaning."""
+        """Return the question's words that appear in none of this match's examples, even as a synonym."""
         label = Example(match.example, match.topic, match.details[0]).answer
 
         def is_explained(word: str) -> bool:
@@ -175,8 +173,10 @@ class ExampleIndex:
         return [word for word in words if not is_explained(self._correct_spelling(word))]
 
     def _list_features(self, text: str) -> set[str]:
-        """Return the words of a question, each two in a row, their groups, all pairs of groups, and each group with the
-        first word, which tells a question from a wish."""
+        """Return a question's features: words, bigrams, synonym groups and pairs of groups.
+
+        Each group is also paired with the first word, which distinguishes a question from a request.
+        """
         words = [self._correct_spelling(w) for w in split_words(text)]
         groups = sorted({g for w in words for g in self._groups.get(w, ())})
         pairs = [*pairwise(words), *combinations(groups, 2), *((f"^{w}", g) for w in words[:1] for g in groups)]
@@ -201,7 +201,7 @@ class ExampleIndex:
         return next(iter(get_close_matches(word, near_words, 1, MIN_SPELLING_SIMILARITY)), word)
 
     def _normalize(self, features: Iterable[str]) -> dict[str, float]:
-        """Return the weights of the features as a vector of length 1. An unknown feature counts as the rarest."""
+        """Return the feature weights as a unit vector. Unknown words get the maximum weight."""
         weights = {f: self._weights.get(f, 0.0 if f.startswith("=") else self._unknown_weight) for f in features}
         length = sqrt(sum(w * w for w in weights.values())) or 1.0
         return {f: w / length for f, w in weights.items()}
@@ -213,13 +213,13 @@ def _sum_nearest(similarities: Iterable[float]) -> float:
 
 
 def split_words(text: str) -> list[str]:
-    """Return the words of a question in lower case; the name of a component becomes its role."""
+    """Split a question into lowercase words, replacing component names with their roles."""
     text = _COMPONENT_PATTERN.sub(lambda m: m[1] or m[2], text.lower().replace("'", ""))
     return _WORD_PATTERN.findall(_TICKET_PATTERN.sub("ticket", text))
 
 
 def _weigh_features(features: Sequence[set[str]], answers: Sequence[tuple[str, str]]) -> dict[str, float]:
-    """Return the weight of each feature: the information in nats that it gives about the topic."""
+    """Return each feature's weight: its information gain about the topic, in nats."""
     sizes = Counter(answers)
     counts_by_feature = defaultdict[str, Counter[tuple[str, str]]](Counter)
     for example_features, answer in zip(features, answers, strict=True):
@@ -240,12 +240,12 @@ def _weigh_features(features: Sequence[set[str]], answers: Sequence[tuple[str, s
 
 @cache
 def load_index() -> ExampleIndex:
-    """Load the examples and the groups of words, on the first question."""
+    """Build the index from the example files and synonym groups on first use."""
     return ExampleIndex([*_read_examples()], _read_groups())
 
 
 def _read_examples() -> Iterable[Example]:
-    """Yield the examples of all files, and the headings of the manual's page of questions."""
+    """Yield the examples from all files, and the headings in `QUESTIONS_PAGE`."""
     for path in sorted(EXAMPLE_FOLDER.glob("*.toml")):
         for topic, topic_examples in _read_table(path).items():
             details = topic_examples if isinstance(topic_examples, dict) else {"": topic_examples}

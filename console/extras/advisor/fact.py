@@ -17,18 +17,19 @@ from .wording import Question
 
 
 class Fact(Struct, frozen=True):
-    """One or more sentences and their source."""
+    """A statement for an answer, with its source."""
 
     text: str
     source: str
-    proposals: tuple[SuggestedAction, ...] = ()  # commands for the command line that follow from them
+    proposals: tuple[SuggestedAction, ...] = ()  # suggested console commands
 
 
 class FactSources(Struct, frozen=True):
-    """The read-only sources of facts, as the operator may see them.
+    """The read-only data sources for an answer, limited to what the operator may see.
 
-    `get_view` returns the present view, or None without a cluster; `no_cluster` is the reason. `db` is the database, if
-    any, and `lab` the name of the lab in it. `read_details` reads one component; None if no engine can be asked.
+    `get_view` returns the current view, or None without a cluster, in which case `no_cluster` gives the reason. `db` is
+    the database, if any, and `lab` is the lab's ID in it. `read_details` inspects one component, and is None if no
+    engine is available.
     """
 
     get_view: Callable[[], View | None]
@@ -36,38 +37,38 @@ class FactSources(Struct, frozen=True):
     reports: ReportsApi
     search: SearchApi
     no_cluster: str = ""
-    has_secret: bool = False  # a fault was injected that nobody may know yet
-    in_drill: bool = False  # the operator has to find the fault alone
+    has_secret: bool = False  # a hidden fault is active
+    in_drill: bool = False  # the operator must diagnose the fault without help
     db: Database | None = None
     lab: str = ""
     read_details: Callable[[str], Awaitable[ComponentDetails]] | None = None
-    invitation: str = ""  # the address where the bot is added to a chat
-    document_folder: Path | None = None  # where `/docs` saves its file; None if it saves none
+    invitation: str = ""  # URL for adding the bot to a chat
+    document_folder: Path | None = None  # where `/docs` saves its file; None disables saving
 
 
 class AdviceRequest(Struct, frozen=True):
-    """A question with everything that is needed to answer it."""
+    """A question with the context needed to answer it."""
 
     question: Question
     sources: FactSources
     cluster_view: View | None
     material: AttachedFile | None = None
-    detail: str = ""  # what of its topic it asks for, a key in the files of examples
-    ticket: str = ""  # the ticket whose conversation it continues
+    detail: str = ""  # the subtopic, as a key in the example files
+    ticket: str = ""  # the ticket whose conversation is being continued
 
     @property
     def view(self) -> View:
-        """The present view; only for code that runs if there is a cluster."""
+        """The current view. Use this only where a cluster is known to be available."""
         assert self.cluster_view is not None
         return self.cluster_view
 
 
 def format_live_source(subject: str) -> str:
-    """Return the name of a source that is read live."""
+    """Return the source label for a fact from live state."""
     return f"live state: {clean_line(subject, 60)}"
 
 
 def format_list(lines: Sequence[str], limit: int = 20) -> str:
-    """Return lines as a list, with the number of lines that were left out."""
+    """Format up to `limit` lines as a Markdown list, followed by a count of any omitted lines."""
     shown_lines = [f"- {text}" for text in lines[:limit]]
     return "\n".join([*shown_lines, f"- and {len(lines) - limit:,} more"] if len(lines) > limit else shown_lines)

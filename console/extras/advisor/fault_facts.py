@@ -1,4 +1,4 @@
-"""Facts about kinds of faults: effect, signs, differences between similar ones, and remedies."""
+"""Facts about fault types: effects, symptoms, remediation and how to distinguish similar ones."""
 
 from __future__ import annotations
 
@@ -32,14 +32,14 @@ _DURATION_PATTERN = re.compile(r"(?i)\bfor (\d{1,4}) ?(s|secs?|seconds?|m|mins?|
 
 
 def describe_faults(request: AdviceRequest) -> list[Fact]:
-    """Return each named kind; if there are two, how to tell them apart comes first."""
+    """Describe up to two named fault types. If there are two, first explain how to distinguish them."""
     named_kinds = [k for k in request.question.faults if k in FAULTS]
     apart = _compare_faults(named_kinds[0], named_kinds[1]) if len(named_kinds) > 1 else []
     return [*apart, *(_describe_fault(FAULTS[k], request) for k in named_kinds[:2])]
 
 
 def _describe_fault(spec: Fault, request: AdviceRequest) -> Fact:
-    # An invisible fault shares only its nearest diagnosis with another kind, not the repair.
+    # An invisible fault maps to another type's diagnosis, but that type's remediation does not apply.
     advice = None if is_usually_invisible(spec.kind) else load_signatures().get(find_answer_word(spec.kind))
     repair = (
         f"\n\nRemediation: {advice.adapt_to(TYPICAL_CLUES).action.format(c='the target')}" if advice is not None else ""
@@ -51,7 +51,7 @@ def _describe_fault(spec: Fault, request: AdviceRequest) -> Fact:
 
 
 def _find_client_effect(kind: str, request: AdviceRequest) -> str:
-    """Return what clients notice of a fault, from the failure scenario of that kind and of the role in question."""
+    """Return a fault's client impact, taken from the failure scenario for that fault type and role."""
     scenarios = _list_scenarios(kind)
     on_pd = request.question.has_match(r"\bpd\b")
     fitting_scenarios = [s for s in scenarios if s.stage.target.startswith("pd") == on_pd] or scenarios
@@ -95,7 +95,7 @@ def _can_inject(spec: Fault, name: str, request: AdviceRequest) -> bool:
 
 
 def _compare_faults(first_kind: str, second_kind: str) -> list[Fact]:
-    """Return how to tell two kinds apart, from the tests of their signatures and from the failure scenarios."""
+    """Explain how to distinguish two fault types, using their signatures and failure scenarios."""
     lines = []
     for kind in (first_kind, second_kind):
         signature = load_signatures().get(find_answer_word(kind))

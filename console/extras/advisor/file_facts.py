@@ -1,4 +1,4 @@
-"""Facts about the file of a question: the rules recognise its kind and check it."""
+"""Facts about an attached file. Detects the file type and runs the matching checks."""
 
 from __future__ import annotations
 
@@ -33,15 +33,18 @@ from .checks.log_text import LogSummary
 from .fact import AdviceRequest, Fact
 
 LOG_MODE = "logs"
-MAX_BEGINNING_BYTES = 100_000  # more than a model is given
-MAX_CONTAINERS = 20  # containers that are inspected
+MAX_BEGINNING_BYTES = 100_000  # more than is sent to a model
+MAX_CONTAINERS = 20  # maximum containers to inspect
 KNOWN_KINDS = "a diff, a Compose file, an experiment, settings, a post-mortem"
 _FORMAT_BY_SUFFIX = {".yml": "yaml", ".yaml": "yaml", ".json": "yaml", ".toml": "toml"}
 _FORMAT_START = re.compile(r"^(?:(?P<yaml>(?:services|method):)|(?P<toml>\[(?:safety|diagnose|observe|tls)\]))", re.M)
 
 
 async def read_attachment(stream: BinaryIO, name: str, mode: str) -> AttachedFile:
-    """Return the file for a mode. Raises OSError, and ValueError with the reason for content that cannot be read."""
+    """Read an attachment. In log mode, summarize the whole stream and keep only its start.
+
+    Raises `OSError` on a read error, and `ValueError` if the content is invalid.
+    """
     if mode != LOG_MODE:
         cap = caps.EXPERIMENT_FILE
         raw = stream.read(cap.most_bytes + 1)
@@ -54,18 +57,18 @@ async def read_attachment(stream: BinaryIO, name: str, mode: str) -> AttachedFil
     for block in log.read_blocks():
         summary.add_block(block)
         first_bytes += block[: MAX_BEGINNING_BYTES - len(first_bytes)]
-        await asyncio.sleep(0)  # the screen goes on, and the question can be cancelled
+        await asyncio.sleep(0)  # keep the UI responsive and allow cancellation
     return AttachedFile(
         name, first_bytes.decode(errors="replace"), summary.format(log.gaps) if first_bytes.strip() else ""
     )
 
 
 class UnreadableFileError(ValueError):
-    """A file breaks its format; the message is one line with the place and the reason."""
+    """A file has a syntax error. The message gives the location and reason."""
 
 
 def check_file(request: AdviceRequest) -> list[Fact]:
-    """Return the weaknesses of the file, the most serious first."""
+    """Check the attached file and list its issues, most severe first."""
     if request.material is None:
         return [Fact("No file specified.", "the question")]
     if not request.material.text.strip():
@@ -83,7 +86,7 @@ def check_file(request: AdviceRequest) -> list[Fact]:
 
 
 def summarize_log_file(request: AdviceRequest) -> list[Fact]:
-    """Return the summary of the file as a log."""
+    """Summarize the attached file as a log."""
     log = request.material
     if log is None or not (log.summary or log.text.strip()):
         return check_file(request)
@@ -91,7 +94,7 @@ def summarize_log_file(request: AdviceRequest) -> list[Fact]:
 
 
 def plan_change(request: AdviceRequest) -> list[Fact]:
-    """Return the experiments that test a diff."""
+    """Suggest the experiments that test an attached diff."""
     if request.material is None or not diff_file.is_diff(request.material.text):
         return []
     plan = diff_file.format_plan(request.material.text)
@@ -99,7 +102,7 @@ def plan_change(request: AdviceRequest) -> list[Fact]:
 
 
 class FileKind(StrEnum):
-    """A kind of file that can be reviewed. The values are display text and are not stored."""
+    """A file type that can be reviewed. The values are display text and are not stored."""
 
     DIFF = "a change"
     COMPOSE = "a Compose file"
@@ -109,9 +112,10 @@ class FileKind(StrEnum):
 
 
 def check_material(material: AttachedFile) -> tuple[str, list[Weakness], str]:
-    """Return the kind of the file, evaluated by its content, its weaknesses, and what was checked.
+    """Detect the file type from its content, and return (type, issues, list of checks).
 
-    For any other content the kind is empty, and the last item names the content. Raises UnreadableFileError.
+    For unsupported content, the type is empty and the last item describes the content. Raises `UnreadableFileError` on
+    a syntax error.
     """
     text = material.text
     if diff_file.is_diff(text):
@@ -132,9 +136,9 @@ def check_material(material: AttachedFile) -> tuple[str, list[Weakness], str]:
 
 
 def decode_material(material: AttachedFile) -> list[Mapping[str, Any]]:
-    """Return the mappings of a file of YAML, JSON or TOML; none for any other text.
+    """Decode a YAML, JSON or TOML file into its mappings, or return an empty list for other text.
 
-    Raises UnreadableFileError if the name or the content promises one of these formats, and the text breaks it.
+    Raises `UnreadableFileError` if the file name or content indicates one of these formats but parsing fails.
     """
     text = material.text
     reasons = {}
@@ -145,7 +149,7 @@ def decode_material(material: AttachedFile) -> list[Mapping[str, Any]]:
     except ValueError as error:
         line = f"line {error.line} " if isinstance(error, yaml_text.YamlError) else "it "
         reasons["yaml"] = f"{line}cannot be read as YAML or JSON: {error}"
-    with suppress(ValueError):  # JSON that is indented by tabs is no YAML
+    with suppress(ValueError):  # tab-indented JSON is not valid YAML
         return [read_mapping(json_text.decode_json(text, caps.EXPERIMENT_FILE))]
     try:
         return [toml_text.decode_toml(text.encode(errors="replace"), caps.EXPERIMENT_FILE)]
@@ -162,7 +166,7 @@ def decode_material(material: AttachedFile) -> list[Mapping[str, Any]]:
 
 
 async def describe_exposure(request: AdviceRequest) -> list[Fact]:
-    """Return which ports of the running cluster are open to other machines, and which containers are production."""
+    """List the containers that expose ports on all interfaces or are labeled as production."""
     if request.cluster_view is None or request.sources.read_details is None:
         return []
     lines = []
@@ -181,7 +185,7 @@ async def describe_exposure(request: AdviceRequest) -> list[Fact]:
 
 
 def check_compose_file(request: AdviceRequest) -> list[Fact]:
-    """Check the Compose files from which the running project was started, if they are on this machine."""
+    """Check the attached file, or else the running project's Compose files if they are available locally."""
     if request.material is not None:
         return check_file(request)
     instances = request.cluster_view.cluster.instances.values() if request.cluster_view is not None else ()
@@ -199,8 +203,8 @@ def check_compose_file(request: AdviceRequest) -> list[Fact]:
     return facts
 
 
-def check_own_settings(request: AdviceRequest) -> list[Fact]:  # noqa: ARG001 - the file is that of this machine for every question
-    """Check the settings file of this console and its permissions."""
+def check_own_settings(request: AdviceRequest) -> list[Fact]:  # noqa: ARG001 - independent of the question
+    """Check the console's config file and its permissions."""
     path = get_config_path()
     try:
         data = toml_text.decode_toml(path.read_bytes()[: caps.SETTINGS_FILE.most_bytes], caps.SETTINGS_FILE)

@@ -1,4 +1,4 @@
-"""Holds an answer to the facts: the names, tickets and figures that it may use, and the commands it may propose."""
+"""Validates a model's answer: checks its names, tickets and numbers against the facts, and its suggested commands."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from console.model.view import View
 from console.tikv.names import ROLES_BY_SELECTOR, is_open_selector
 from console.util.safe_output import clean_line
 
-# The commands of the command line that show or repair something, with their arguments.
+# The console commands that an answer may suggest, with their arguments.
 PROPOSABLE_COMMANDS = {
     "details": "COMPONENT",
     "diagnose": "",
@@ -45,7 +45,7 @@ def extract_proposals(text: str, view: View | None) -> tuple[str, tuple[Suggeste
 
 
 def is_possible(line: str, view: View | None) -> bool:
-    """Return whether the command and the names in it exist. Whether it is allowed is checked by the guard."""
+    """Return whether the command and its arguments exist. The guard decides later whether it is allowed."""
     verb, *rest = line.split() or [""]
     if verb not in PROPOSABLE_COMMANDS:
         return False
@@ -75,7 +75,7 @@ def _list_components(view: View | None) -> set[str]:
 
 
 def remove_duplicates(proposals: Iterable[SuggestedAction]) -> tuple[SuggestedAction, ...]:
-    """Return each proposal once, and not more than a list can show."""
+    """Deduplicate the proposals and keep at most `MAX_PROPOSALS`."""
     first: dict[str, SuggestedAction] = {}
     for proposal in proposals:
         first.setdefault(proposal.line, proposal)
@@ -83,12 +83,12 @@ def remove_duplicates(proposals: Iterable[SuggestedAction]) -> tuple[SuggestedAc
 
 
 def find_citations(text: str) -> list[str]:
-    """Return the cited facts, each once."""
+    """Return the distinct fact IDs that the text cites, such as `S1`."""
     return list(dict.fromkeys(_CITATION_PATTERN.findall(text)))
 
 
 def find_invented(text: str, known_text: str, view: View | None) -> list[str]:
-    """Return the components, tickets and figures of an answer that do not occur in the known text."""
+    """Return the components, tickets and numbers in an answer that do not appear in `known_text`."""
     names = set() if view is None else {*view.cluster.stores, *view.cluster.members, *view.cluster.instances}
     lowered_text = known_text.lower()
     bare = _CITATION_PATTERN.sub("", text)
@@ -108,5 +108,5 @@ def _parse_number(number: str) -> float:
 
 
 def _is_near(value: float, figures: Iterable[float]) -> bool:
-    """Return whether the value is one of the figures, rounded or not."""
+    """Return whether the value matches one of the known numbers, allowing for rounding."""
     return any(abs(value - f) <= max(0.51, 0.01 * f) for f in figures)

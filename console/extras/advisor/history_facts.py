@@ -1,4 +1,4 @@
-"""Facts from the past: the tickets, runs and reports of a period, and an operator's drills."""
+"""Facts from stored history: tickets, runs, reports and the operator's drills."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ from .fact import AdviceRequest, Fact
 from .live_facts import describe_repair
 
 WEEKDAY_NAMES = ("monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday")
-EVENING_HOUR = 18  # a night begins in the evening before
+EVENING_HOUR = 18  # "last night" starts at this hour
 _UNIT_HOURS = {"minute": 1 / 60, "hour": 1, "day": 24, "week": 7 * 24, "month": 30 * 24}
 _NUMBERS = {"a": 1, "one": 1, "two": 2, "three": 3, "four": 4, "five": 5, "few": 3, "couple": 2}
 _LENGTH_PATTERN = re.compile(
@@ -46,19 +46,19 @@ _COMPONENT_NAME = re.compile(r"(?:[\w-]+-)?(?:tikv|pd)-?\d+")
 _FAILED_RUNS = r"^\W*(?:which|what|(?:did |have )?any|list|show)\b(?!.*\bla(?:te)?st\b).*\b(?:fail(?:ed)?|rejected)\b"
 _UNCONFIRMED_STATUSES = (Status.REJECTED.value, Status.FAILED.value, INTERRUPTED)
 MAX_SHOWN = 5
-MAX_FOUND = 3  # records that contain the words of a question
+MAX_FOUND = 3  # maximum full-text search results
 NOTHING_RECORDED = "nothing was recorded. Events are recorded only while a console or `chaos-console watch` is running"
 
 
 class Period(Struct, frozen=True):
-    """A period that began at `since` (Unix seconds) and lasts until now."""
+    """A period from `since` (Unix seconds) until now."""
 
     since: float
-    name: str  # as in `Since yesterday`
+    name: str  # such as `Since yesterday`
 
 
 def parse_period(text: str, now: float) -> Period | None:
-    """Return the period that a question names, or None. An absence without a time counts as a day."""
+    """Parse the period in a question, or return None. Phrases like "while I was away" mean the last 24 hours."""
     text = text.lower()
     local = datetime.fromtimestamp(now).astimezone()
     midnight = local.replace(hour=0, minute=0, second=0, microsecond=0)
@@ -86,7 +86,7 @@ def parse_period(text: str, now: float) -> Period | None:
 
 
 async def describe_progress(request: AdviceRequest) -> list[Fact]:
-    """Return the progress of the operator who asks."""
+    """Summarize the current user's drill progress."""
     db = request.sources.db
     start = "`chaos-console drill run` starts the first."
     if db is None:
@@ -123,7 +123,7 @@ def describe_method(request: AdviceRequest) -> list[Fact]:  # noqa: ARG001 - the
 
 
 async def describe_history(request: AdviceRequest) -> list[Fact]:
-    """Return the incidents, experiments and faults of the period that the question names; without one, the tickets."""
+    """Summarize the incidents, runs and faults in the requested period, or list tickets if there is no period."""
     period = parse_period(request.question.text, time.time())
     if period is None or request.question.tickets:
         return await describe_tickets(request)
@@ -161,12 +161,12 @@ async def describe_history(request: AdviceRequest) -> list[Fact]:
 
 
 def _list_named_components(request: AdviceRequest) -> set[str]:
-    """Return the components that a question names, also those that are not in view now."""
+    """Return the components named in the question, including those that are not in the current view."""
     return {*request.question.components, *filter(_COMPONENT_NAME.fullmatch, request.question.words)}
 
 
 async def _list_injected(request: AdviceRequest, since: float) -> list[str]:
-    """Return the faults that were injected since then, newest first; none if they are to be found out."""
+    """List the faults injected since `since`, newest first. Returns nothing during a drill or hidden fault."""
     db = request.sources.db
     named_components = _list_named_components(request)
     if db is None or request.sources.has_secret or request.sources.in_drill:
@@ -183,13 +183,13 @@ async def _list_injected(request: AdviceRequest, since: float) -> list[str]:
 
 
 def _is_current_lab(lab: KnownLab, view: View | None) -> bool:
-    """Return whether a lab is the one in view, or an earlier simulation of it; without a view every lab counts."""
+    """Return whether a lab is the current one or an earlier simulation of it. Without a view, all labs match."""
     is_simulated = lab.id.startswith(EMBEDDED_PREFIX)
     return view is None or (lab.project == view.project and is_simulated == (view.mode is Mode.SIMULATED))
 
 
 async def describe_tickets(request: AdviceRequest) -> list[Fact]:
-    """Return the named tickets, or those of the named components, or the newest."""
+    """Describe the named tickets, the tickets for the named components or faults, or else the newest tickets."""
     try:
         all_tickets = await request.sources.tickets.list_tickets()
     except UnavailableError as error:
@@ -232,7 +232,7 @@ async def describe_tickets(request: AdviceRequest) -> list[Fact]:
 
 
 def _measure_duration(ticket: Ticket) -> float:
-    """Return how long its newest occurrence lasted so far, in seconds."""
+    """Return the duration of the ticket's latest occurrence so far, in seconds."""
     return (ticket.over_wall or time.time()) - ticket.began_wall
 
 
@@ -250,7 +250,7 @@ async def _describe_ticket(ticket: Ticket, request: AdviceRequest) -> Fact:
     history = await request.sources.tickets.read_history(ticket.id)
     narrative = ticket.narrative
     view = request.view
-    if narrative and ticket.over_wall is None:  # its figures are those of its last update
+    if narrative and ticket.over_wall is None:  # the stored narrative may be out of date
         open_incident_ids = (i.id for i in view.incidents if i.ended is None and i.component == ticket.component)
         present = None if request.sources.in_drill else view.verdicts.get(next(open_incident_ids, ""))
         narrative = present.narrative if present else narrative
@@ -264,7 +264,7 @@ async def _describe_ticket(ticket: Ticket, request: AdviceRequest) -> Fact:
 
 
 async def describe_runs(request: AdviceRequest) -> list[Fact]:
-    """Return the result of a named run, or of the last one."""
+    """Describe the named run, or the latest run by default."""
     try:
         all_runs = await request.sources.reports.list_runs()
     except UnavailableError as error:
@@ -322,7 +322,7 @@ def _format_run(run: ReportEntry) -> str:
 
 
 async def _list_readable_runs(request: AdviceRequest) -> tuple[ReportEntry, ...]:
-    """Return the runs for an answer that can do without them; none if they cannot be read."""
+    """Return all runs, or an empty tuple if they cannot be read."""
     try:
         return await request.sources.reports.list_runs()
     except UnavailableError:
@@ -352,7 +352,7 @@ async def compare_runs(request: AdviceRequest) -> list[Fact]:
 
 
 async def search_records(request: AdviceRequest) -> list[Fact]:
-    """Return the tickets, notes and reports that contain all words of a question, if it has more than one."""
+    """Search tickets, notes and reports for all of the question's words. One-word questions are skipped."""
     words = request.question.words
     try:
         results = await request.sources.search.find(" ".join(words)) if len(words) > 1 else ()
@@ -363,14 +363,14 @@ async def search_records(request: AdviceRequest) -> list[Fact]:
 
 
 async def suggest_next(request: AdviceRequest) -> list[Fact]:
-    """Return what to do next: what an open incident needs, otherwise an experiment that was never tried here."""
+    """Suggest how to fix an open incident, or else an experiment to run next."""
     if request.cluster_view is not None and any(i.ended is None and i.sure for i in request.view.incidents):
         return describe_repair(request)
     return await suggest_experiment(request)
 
 
 async def suggest_experiment(request: AdviceRequest) -> list[Fact]:
-    """Propose an experiment of the library that has never been run here, easy ones first; then a refuted one."""
+    """Suggest a library experiment that has not been run yet, easiest first, or else a rejected one to rerun."""
     readable_runs = await _list_readable_runs(request)
     latest_by_experiment = {r.experiment: r for r in reversed(readable_runs)}
     for path in library.list_files():

@@ -1,4 +1,4 @@
-"""Facts about the incident in question: its detection, other explanations, the log, and the actions to take."""
+"""Facts about an incident: detection times, alternative diagnoses, logs and recommended actions."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ from .checks import log_text
 from .fact import AdviceRequest, Fact, format_live_source
 from .live_facts import DRILL_NOTICE, MOST_INCIDENTS, describe_cluster_state
 
-MAX_LOG_LINES = 5  # lines of one log
+MAX_LOG_LINES = 5
 MAX_LINE_LENGTH = 160  # characters
 MIN_SURE_CONFIDENCE = 0.9
 _CAUSES = ("disk", "network", "cpu", "memory")
 
 
 def _find_incident(request: AdviceRequest) -> tuple[Incident, Diagnosis] | None:
-    """Return the newest open incident, of a named component if there is one; otherwise the newest incident."""
+    """Return the latest incident and its diagnosis, preferring named components and then open incidents."""
     if request.sources.in_drill:
         return None
     diagnosed_incidents = [i for i in request.view.incidents if i.sure and i.id in request.view.verdicts]
@@ -32,7 +32,7 @@ def _find_incident(request: AdviceRequest) -> tuple[Incident, Diagnosis] | None:
 
 
 async def describe_detection(request: AdviceRequest) -> list[Fact]:
-    """Return which vantage points detected the incident, and how long after its onset."""
+    """Describe which sources detected the incident, and their time to detect."""
     subject = _find_incident(request)
     if subject is None:
         return [Fact(DRILL_NOTICE, "drill") if request.sources.in_drill else await _describe_past_detection(request)]
@@ -59,7 +59,7 @@ async def describe_detection(request: AdviceRequest) -> list[Fact]:
 
 
 async def _describe_past_detection(request: AdviceRequest) -> Fact:
-    """Return the evidence of the newest ticket, for a session that saw no incident itself."""
+    """Describe the latest ticket's evidence, for a session that has not seen an incident."""
     try:
         tickets = await request.sources.tickets.list_tickets()
     except UnavailableError:
@@ -81,7 +81,7 @@ async def _describe_past_detection(request: AdviceRequest) -> Fact:
 
 
 async def describe_log(request: AdviceRequest) -> list[Fact]:
-    """Return the complaints and the last lines in the log of a named component, or of the one with the incident."""
+    """Summarize the log of the named component, or of the component with the incident, and show its last lines."""
     subject = _find_incident(request)
     names = request.question.components or (subject[0].components if subject is not None else ())
     if request.sources.read_details is None:
@@ -104,7 +104,7 @@ async def describe_log(request: AdviceRequest) -> list[Fact]:
 
 
 def compare_explanations(request: AdviceRequest) -> list[Fact]:
-    """Return the possible explanations with the evidence for and against each, and the deciding tests."""
+    """List the top hypotheses with their supporting and opposing evidence and deciding tests."""
     subject = _find_incident(request)
     if subject is None:
         return []
@@ -126,7 +126,7 @@ def compare_explanations(request: AdviceRequest) -> list[Fact]:
 
 
 def _answer_either_or(request: AdviceRequest, verdict: Diagnosis) -> list[str]:
-    """Return "Neither" if the question offers two causes, and the rules are sure of a third."""
+    """Return "Neither." if the question offers two causes and the diagnosis confidently names a third."""
     offered_causes = [cause for cause in _CAUSES if cause in request.question.words]
     fault = FAULTS.get(verdict.fault)
     if len(offered_causes) < 2 or fault is None or verdict.confidence < MIN_SURE_CONFIDENCE:
@@ -147,7 +147,7 @@ def describe_action(request: AdviceRequest) -> list[Fact]:
 
 
 def describe_runbook(request: AdviceRequest) -> list[Fact]:
-    """Return the runbook of a named fault, or of the diagnosed one: check, act, verify."""
+    """Return the runbook for the named or diagnosed fault: confirm, fix and verify."""
     subject = _find_incident(request) if request.cluster_view is not None else None
     kinds = request.question.faults or ((subject[1].fault,) if subject is not None else ())
     facts = []
@@ -167,7 +167,7 @@ def describe_runbook(request: AdviceRequest) -> list[Fact]:
 
 
 def describe_handover(request: AdviceRequest) -> list[Fact]:
-    """Return what a new operator of this console has to know."""
+    """Summarize the cluster and console state for a shift handover."""
     view = request.view
     lines = [f"- disarmed: {view.disarmed}"] if view.disarmed else ["- armed: faults can be injected"]
     if view.read_only:

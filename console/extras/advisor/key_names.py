@@ -1,4 +1,4 @@
-"""Find the keys that a question names, and what the manual's page of keys says about one."""
+"""Finds the keys that a question mentions, and looks them up in the manual's key reference."""
 
 from __future__ import annotations
 
@@ -24,14 +24,14 @@ _KEY_ENTRY = re.compile(
 
 
 def find_named_keys(text: str) -> tuple[str, ...]:
-    """Return the keys that a question names, as the manual writes them."""
+    """Return the keys mentioned in a question, in the manual's notation."""
     key_names = [m[1] for pattern in _KEY_PATTERNS for m in pattern.finditer(text)]
     names = (n if len(n) == 1 else n.lower().replace("-", "+") for n in key_names)
     return tuple(dict.fromkeys(_SPELLED_KEYS.get(n, n) for n in names))
 
 
 def describe_key(name: str) -> list[str]:
-    """Return what a key does, one line for each place where it works."""
+    """Describe a key, with one line for each context in which it is bound."""
     return [_format_key(place, e) for place, e in _list_key_entries() if name in (e["keys"], *e["keys"].split("/"))]
 
 
@@ -41,12 +41,12 @@ def find_actions(name: str) -> set[str]:
 
 
 def _list_key_entries() -> list[tuple[str, re.Match[str]]]:
-    """Return each entry of the page of keys with its heading."""
+    """Return each entry in the key reference with its section heading."""
     sections = read_whole_sections(KEYS_PAGE)
     return [(place, entry) for place, text in sections.items() for entry in _KEY_ENTRY.finditer(text)]
 
 
 def _format_key(place: str, entry: re.Match[str]) -> str:
-    """Return an entry of the page of keys with its place, such as `esc` (Every screen): back."""
+    """Format a key reference entry, such as "`esc` (Every screen): back"."""
     command = f"; as a command: {entry['command']}" if entry["command"] else ""
     return f"`{entry['keys']}` ({place}): {entry['help']}{command}"

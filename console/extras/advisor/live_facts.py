@@ -1,4 +1,4 @@
-"""Facts from the present view of the cluster and the session, such as why nothing is injected."""
+"""Facts from the current view of the cluster and session, such as health, incidents and why injection is blocked."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ MAX_REASONS = 5
 NOTHING_INJECTED = "No active faults. `ctrl+r` reverts all faults at any time."
 PERCENTILE_WORDS = r"\bp99\b|percentile"
 DRILL_NOTICE = "In a drill, you diagnose the fault. Submit with `:answer KIND COMPONENT`."
-FAULT_KEYS = {"f", "enter", "ctrl+r", "A"}  # a question that names one of them is about injecting
+FAULT_KEYS = {"f", "enter", "ctrl+r", "A"}  # a question that mentions one of these keys is about injection
 _INJECTING_ACTIONS = {"inject", "experiments", "confirm"}
 
 
@@ -64,7 +64,7 @@ def describe_open_incidents(request: AdviceRequest) -> list[Fact]:
 
 
 def describe_repair(request: AdviceRequest) -> list[Fact]:
-    """Return what to do about each open incident, with its commands; without one, that nothing needs to be done."""
+    """Recommend an action and commands for each open incident, or report that none is open."""
     view = request.view
     if request.sources.in_drill:
         return [Fact(DRILL_NOTICE, "drill")]
@@ -128,13 +128,13 @@ def _explain_incident(incident: Incident, view: View, *, with_action: bool = Tru
 
 
 def _describe_own_fault(view: View, components: tuple[str, ...]) -> str:
-    """Return that the fault of these components was injected here, and when it ends."""
+    """Explain that this console injected the components' fault, and when it ends."""
     ends = [_describe_end(i, view) for i in view.active if {t.service for t in i.targets} & set(components)]
     return f"This console injected it: `ctrl+r` reverts it. It {ends[-1]}."
 
 
 def _describe_end(injection: Injection, view: View) -> str:
-    """Return when an injection ends, as the end of a message."""
+    """Return a phrase about when an injection ends, such as `expires in 20s`."""
     remaining_s = injection.expires_wall - view.wall
     if injection.state.stuck:
         return "failed to revert; try again"
@@ -142,7 +142,7 @@ def _describe_end(injection: Injection, view: View) -> str:
 
 
 def propose_reverts(view: View, components: tuple[str, ...] = ()) -> tuple[SuggestedAction, ...]:
-    """Propose to revert the injections of this console on these components, or on all."""
+    """Suggest reverting this console's injections on the given components, or on all by default."""
     own_injections = [i for i in view.active if not components or {t.service for t in i.targets} & set(components)]
     return tuple(SuggestedAction(f"revert {i.id}", f"reverts {i.kind} on {i.component}") for i in own_injections)
 
@@ -173,7 +173,7 @@ def describe_cluster_state(request: AdviceRequest) -> list[Fact]:
 
 
 def describe_unknown_components(request: AdviceRequest) -> list[Fact]:
-    """Return that the cluster has no store or PD member of a name in the question."""
+    """Report any store or PD member in the question that does not exist in this cluster."""
     if request.cluster_view is None or not request.view.cluster.stores:
         return []
     known_names = {name.lower() for name in request.question.components}
@@ -275,7 +275,7 @@ def describe_stores(request: AdviceRequest) -> list[Fact]:
 
 
 def describe_versions(request: AdviceRequest) -> list[Fact]:
-    """Return the running versions, as PD and the engine report them."""
+    """List the running versions and images, as reported by PD and the platform."""
     cluster = request.view.cluster
     found = list[str]()
     for name in sorted({*cluster.stores, *cluster.instances}, key=natural_sort_key):
@@ -307,7 +307,7 @@ def describe_regions(request: AdviceRequest) -> list[Fact]:
 
 
 def _describe_lost_replicas(request: AdviceRequest) -> str:
-    """Return how many regions have a replica on each lost store; empty if none has, and in a drill."""
+    """Describe how many regions have a replica on each down store. Empty if there are none, or in a drill."""
     cluster = request.view.cluster
     lost_stores = [h.name for h in evaluate_components(cluster, Role.STORE) if h.condition is Condition.LOST]
     regions_by_store = {
@@ -318,7 +318,7 @@ def _describe_lost_replicas(request: AdviceRequest) -> str:
 
 
 def describe_data_safety(request: AdviceRequest) -> list[Fact]:
-    """Return the state of the replicas, and that the console does not see the data itself."""
+    """Describe replica health, and note that only the consistency check detects data loss."""
     if request.cluster_view is None:
         return []
     (regions,) = describe_regions(request)
@@ -327,7 +327,7 @@ def describe_data_safety(request: AdviceRequest) -> list[Fact]:
 
 
 def describe_load(request: AdviceRequest) -> list[Fact]:
-    """Return the present throughput, latency and errors of the clients, and the usual throughput."""
+    """Describe the current client throughput, latency and error rate, and the baseline throughput."""
     cluster = request.view.cluster
     now = {name: MEASURES_BY_NAME[name].read_cluster(cluster) for name in ("throughput", "latency", "errors")}
     if now["throughput"] is None:
@@ -380,7 +380,7 @@ def describe_injections(request: AdviceRequest) -> list[Fact]:
 
 
 def describe_block(request: AdviceRequest) -> list[Fact]:
-    """Return what blocks injections now, with its remedy; otherwise the last refusal, and where the key works."""
+    """Explain what currently blocks injection and how to fix it, or else report the last refusal."""
     named_keys = key_names.find_named_keys(request.question.text)
     facts = (
         [] if FAULT_KEYS.intersection(named_keys) else [fact for key in named_keys[:1] for fact in _describe_key(key)]
@@ -390,7 +390,7 @@ def describe_block(request: AdviceRequest) -> list[Fact]:
     reasons = _list_blocks(request.view, is_secret=request.sources.has_secret or request.sources.in_drill)
     is_view_only = request.view.read_only or request.view.playback is not None
     if facts and not is_view_only and not _INJECTING_ACTIONS & key_names.find_actions(named_keys[0]):
-        return facts  # the guard's reasons concern only keys that inject
+        return facts  # the guard only affects keys that inject
     if reasons or facts:
         return [*(Fact(text, format_live_source("console"), proposals) for text, proposals in reasons), *facts]
     refusals = [e.refusal for e in request.view.timeline if e.refusal]
@@ -414,10 +414,10 @@ def _describe_key(name: str) -> list[Fact]:
 
 
 def _list_blocks(view: View, *, is_secret: bool) -> list[tuple[str, tuple[SuggestedAction, ...]]]:
-    """Return what keeps the console from injecting, in the order in which its guard checks.
+    """Return the first reason that injection is blocked, checked in the same order as the guard.
 
     Args:
-        is_secret: The active faults are to be found out.
+        is_secret: Whether the active faults must stay hidden.
     """
     if view.playback is not None:
         return [("This is a recording, so faults cannot be injected.", ())]

@@ -1,4 +1,4 @@
-"""The sections of the manual that match a question, as facts."""
+"""Facts from the manual sections that match a question."""
 
 from __future__ import annotations
 
@@ -10,14 +10,14 @@ from .fact import AdviceRequest, Fact
 from .fault_facts import propose_injection
 from .manual_search import FAULTS_PAGE, FoundSection, load_manual_index
 
-FIRST_EXCERPT_LENGTH = 1600  # characters of the best section; most sections fit whole
-EXCERPT_LENGTH = 400  # characters of each other section
-MODEL_EXCERPT_LENGTH = 2400  # characters of each section for a model, which reads most sections whole
+FIRST_EXCERPT_LENGTH = 1600  # characters shown from the best section, enough for most whole sections
+EXCERPT_LENGTH = 400  # characters shown from each other section
+MODEL_EXCERPT_LENGTH = 2400  # characters per section for a model, enough for most whole sections
 _HEADING_MARK = "### "
 
 
 def search_manual(request: AdviceRequest, *, for_model: bool = False) -> list[Fact]:
-    """Return the three best sections with their matching lines. The section of a fault proposes to inject it."""
+    """Return excerpts from the three best sections. A fault's section may include a suggestion to inject it."""
     facts = []
     for rank, found in enumerate(load_manual_index().search(request.question)):
         if for_model:
@@ -36,7 +36,7 @@ def _build_fact(found: FoundSection, lines: list[str], request: AdviceRequest) -
 
 
 def wrap_sections(answer: str, columns: int) -> str:
-    """Wrap the lines of the found sections for a terminal. The text before them stays as it is."""
+    """Wrap an answer's manual excerpts for the terminal, leaving any preceding text unchanged."""
     before, mark, sections = answer.partition(_HEADING_MARK)
     wrapper = textwrap.TextWrapper(columns, subsequent_indent="  ", break_long_words=False, break_on_hyphens=False)
     return before + "\n".join(wrapper.fill(line.replace("**", "")) for line in (mark + sections).splitlines())

@@ -1,4 +1,4 @@
-"""Read the manual: its pages, their sections by heading, and the lines of each section."""
+"""Loads the manual and splits its pages into sections and lines."""
 
 from __future__ import annotations
 
@@ -10,13 +10,13 @@ from pathlib import Path
 from msgspec import Struct
 
 PACKAGE_ROOT = Path(__file__).resolve().parents[2]
-MAX_LINE_LENGTH = 230  # characters; a longer paragraph is split between its sentences
+MAX_LINE_LENGTH = 230  # longer paragraphs are split at sentence boundaries
 _FENCE = "```"
 _HEADING_OR_CODE = re.compile(r"^```.*?^```|^#{1,4} +([^\n]+?) *$", re.MULTILINE | re.DOTALL)
 _BLOCK_BOUNDARY = re.compile(r"\n\s*\n|\n(?= *(?:[-*]|\d+\.) )")
 _LIST_MARK = re.compile(r"^(?:[-*]|\d+\.) ")
 _SENTENCE_END = re.compile(r"(?<=[.?!]) (?=[A-Z`*])")
-_LINK_PATTERN = re.compile(r"!\[[^\]]*\]\([^)]*\)|\[([^\]]*)\]\([^)]*\)")  # an image leaves no text
+_LINK_PATTERN = re.compile(r"!\[[^\]]*\]\([^)]*\)|\[([^\]]*)\]\([^)]*\)")  # images are removed entirely
 _CELL_BORDER = re.compile(r"(?<!\\)\|")
 _WORD_PATTERN = re.compile(r"\w")
 
@@ -24,25 +24,25 @@ _WORD_PATTERN = re.compile(r"\w")
 class ManualSection(Struct, frozen=True):
     """The text under one heading."""
 
-    page: str  # `docs/faults.md`
+    page: str  # such as `docs/faults.md`
     page_title: str
     heading: str
     text: str
 
     @property
     def source(self) -> str:
-        """The page and the heading, as an answer names them."""
+        """The page and heading, for citing this section."""
         return f"{self.page}: {self.heading}"
 
 
 def find_manual_root() -> Path | None:
-    """Return the folder of the manual: beside the package in a checkout, inside it in an installed wheel."""
+    """Return the docs directory, which is next to the package in a checkout and inside it in a wheel."""
     return next((r for r in (PACKAGE_ROOT / "docs", PACKAGE_ROOT.parent / "docs") if (r / "keys.md").is_file()), None)
 
 
 @cache
 def load_pages() -> dict[str, str]:
-    """Return the text of each page by its path, such as `docs/faults.md`; nothing if the manual is missing."""
+    """Return each page's text by path, such as `docs/faults.md`, or an empty dict if the manual is missing."""
     root = find_manual_root()
     if root is None:
         return {}
@@ -56,7 +56,7 @@ def read_whole_sections(page: str) -> dict[str, str]:
 
 
 def split_sections(page: str, text: str) -> list[ManualSection]:
-    """Split a page by its headings. A comment in a block of code is no heading."""
+    """Split a page at its headings, ignoring `#` comments in code blocks."""
     marks = [mark for mark in _HEADING_OR_CODE.finditer(text) if mark[1]]
     ends = [*(mark.start() for mark in marks[1:]), len(text)]
     return [
@@ -66,7 +66,7 @@ def split_sections(page: str, text: str) -> list[ManualSection]:
 
 
 def split_lines(text: str) -> list[str]:
-    """Split a section into lines that can be read alone: short paragraphs, list items, table rows, lines of code."""
+    """Split a section into self-contained lines: short paragraphs, list items, table rows and lines of code."""
     lines: list[str] = []
     for number, part in enumerate(text.split(_FENCE)):
         if number % 2:
@@ -78,7 +78,7 @@ def split_lines(text: str) -> list[str]:
 
 
 def _split_code(block: str) -> Iterator[str]:
-    """Yield each line as inline code, with its comment behind it. A setting is preceded by its table."""
+    """Yield each line as inline code followed by its comment. TOML settings are prefixed with their table."""
     table = ""
     for line in block.splitlines()[1:]:
         code, _, comment = " ".join(line.split()).partition(" # ")
@@ -89,7 +89,7 @@ def _split_code(block: str) -> Iterator[str]:
 
 
 def _split_table(block: str) -> Iterator[str]:
-    """Yield each row as its first cell and the others; from the third on with the name of the column."""
+    """Yield each table row as `first cell: other cells`, labeling the third and later cells by column."""
     head, *rows = ([c.strip() for c in _CELL_BORDER.split(row.strip("| "))] for row in block.splitlines())
     names = ["", *(f"{name}: " if name and head.count(name) == 1 else "" for name in head[2:])]
     for first, *cells in rows[1:]:

@@ -1,4 +1,4 @@
-"""Ranked full-text search of the manual, by SQLite's FTS5: bm25 over words that the Porter stemmer has reduced."""
+"""Ranked full-text search of the manual, using SQLite FTS5 with BM25 and the Porter stemmer."""
 
 from __future__ import annotations
 
@@ -23,24 +23,24 @@ from .wording import IDLE_WORDS, Question, load_word_groups
 
 MANUAL_WORDS_FILE = Path(__file__).with_name("manual_words.toml")
 MAX_SECTIONS = 3
-MAX_WORDS = 40  # of a question that are searched for
+MAX_WORDS = 40  # maximum question words to search for
 CONTENTS_PAGE = "docs/index.md"
 FAULTS_PAGE = "docs/faults.md"
 GLOSSARY_PAGE = "docs/glossary.md"
-# The weights of the groups on the page of contents; a page of any other group has 1.
+# Score multipliers for the page groups in the table of contents. The default is 1.
 GROUP_WEIGHTS = {"Evidence": 0.75, "Develop": 0.75}
 COLUMN_WEIGHTS = {"page": 1.5, "heading": 4.0, "term": 3.0, "text": 1.0}  # `term` is what a list item or row defines
-EXCERPT_WEIGHTS = {**COLUMN_WEIGHTS, "page": 0.0, "heading": 0.0}  # a line is shown for its own words
-LINE_WEIGHT = 1.5  # of a section's best line, beside the section as a whole
-HEADING_BONUS = 1.0  # for a heading of which the question has every word; less for a part
-PLAIN_WEIGHT = 0.4  # of a word that is common in any English question, however rare it is in the manual
-SYNONYM_WEIGHT = 0.9  # at most; less in a large group of words
-PHRASE_WEIGHT = 0.3  # of two words that stand together, beside each of them
-NAME_WEIGHT = 1.0  # of a fault, a key or a term of the glossary that the question names
-MAX_TERM_QUESTION_WORDS = 2  # a question with more words asks for more than the meaning of a term
-MIN_LINE_SHARE = 0.5  # of the best line's score, which another line needs to be shown
-MIN_SECTION_SHARE = 0.55  # of the best section's score, which another section needs to be shown
-MIN_SPELLED_LENGTH = 5  # characters; shorter words must be right
+EXCERPT_WEIGHTS = {**COLUMN_WEIGHTS, "page": 0.0, "heading": 0.0}  # excerpts are ranked by their own text only
+LINE_WEIGHT = 1.5  # weight of a section's best line, relative to the whole section
+HEADING_BONUS = 1.0  # bonus if the question contains every heading word; less for a partial match
+PLAIN_WEIGHT = 0.4  # for common English words, even if they are rare in the manual
+SYNONYM_WEIGHT = 0.9  # maximum weight; lower for large synonym groups
+PHRASE_WEIGHT = 0.3  # extra weight for two adjacent words
+NAME_WEIGHT = 1.0  # for a fault, key or glossary term named in the question
+MAX_TERM_QUESTION_WORDS = 2  # longer questions are not treated as glossary lookups
+MIN_LINE_SHARE = 0.5  # other lines must reach this fraction of the best line's score
+MIN_SECTION_SHARE = 0.55  # other sections must reach this fraction of the best section's score
+MIN_SPELLED_LENGTH = 5  # shorter words are not spell-corrected
 MIN_SPELLING_SIMILARITY = 0.85
 _WORD_PATTERN = re.compile(r"[^\W_]+")
 _TERM_PATTERN = re.compile(r"(?:\*\*(.+?)\*\*|`([^`]+)`|(\w[\w -]{0,30})):")
@@ -53,7 +53,7 @@ _PLAIN_WORDS = frozenset((
     "program", "system", "whether", "while", "after", "before", "without", "instead", "might", "must", "only", "two",
 ))  # fmt: skip
 
-Term = Mapping[str, float]  # phrases that mean the same, each with its weight
+Term = Mapping[str, float]  # equivalent phrases and their weights
 
 
 class FoundSection(Struct, frozen=True):
@@ -64,7 +64,7 @@ class FoundSection(Struct, frozen=True):
     line_scores: tuple[float, ...]
 
     def choose_lines(self, max_length: int, min_share: float = MIN_LINE_SHARE) -> list[str]:
-        """Return the best line and as many good ones as fit in so many characters, in the order of the page."""
+        """Return the best line and other good lines that fit in `max_length` characters, in page order."""
         if sum(map(len, self.lines)) <= max_length:
             return list(self.lines)
         chosen: list[int] = []
@@ -77,9 +77,9 @@ class FoundSection(Struct, frozen=True):
 
 
 class ManualIndex:
-    """An index in memory of the sections of some pages, and of each of their lines.
+    """An in-memory search index of the manual's sections and lines.
 
-    A section scores as a whole and by its best line, so that one row of a long table is found too.
+    A section's score combines its full text with its best line, so that a single row in a long table can match.
     """
 
     def __init__(self, pages: Mapping[str, str]) -> None:
@@ -101,7 +101,7 @@ class ManualIndex:
             self._db.executemany(f"INSERT INTO {table} VALUES (?, ?, ?, ?)", rows)  # noqa: S608 - the names are fixed
 
     def search(self, question: Question, limit: int = MAX_SECTIONS) -> list[FoundSection]:
-        """Return the best sections, the best first. A question that is mostly about something else has none."""
+        """Return the matching sections, best first. The result is empty for an off-topic question."""
         if self._is_off_topic(question):
             return []
         terms = self._list_terms(question)
@@ -129,11 +129,11 @@ class ManualIndex:
         return found
 
     def weigh_word(self, word: str) -> float:
-        """Return the weight of a word: the more lines have it, the lower."""
+        """Return a word's inverse document frequency, treating each line as a document."""
         return self._measure_rarity(len(self._match_phrase("lines", word)))
 
     def _is_off_topic(self, question: Question) -> bool:
-        """Return whether the manual lacks more of the question's keywords than it has. Typos count as neither."""
+        """Return whether most of the question's keywords are missing from the manual, ignoring typos."""
         known = unknown = 0
         for word in set(_split_question(question)) - _FILLER_WORDS - _PLAIN_WORDS:
             if self._match_phrase("sections", word) or self._weigh_synonyms(word):
@@ -143,7 +143,7 @@ class ManualIndex:
         return unknown > known
 
     def _list_terms(self, question: Question) -> list[Term]:
-        """Return what to search for: the words with their synonyms, pairs of words, and named faults and keys."""
+        """Return the search terms: words with their synonyms, adjacent word pairs, and named faults and keys."""
         words = [self._correct_spelling(word) for word in _split_question(question)]
         telling = [word for word in dict.fromkeys(words) if word not in _FILLER_WORDS]
         terms: list[Term] = [
@@ -159,7 +159,7 @@ class ManualIndex:
         return [*terms, *({_encode_name(name): NAME_WEIGHT} for name in dict.fromkeys(names))]
 
     def _weigh_synonyms(self, word: str) -> dict[str, float]:
-        """Return the synonyms of a word with their weights. Each counts as no rarer than its whole group."""
+        """Return a word's weighted synonyms. A rare synonym is scaled down to the rarity of its whole group."""
         weights: dict[str, float] = {}
         forms = {word, *(word.removesuffix(ending) for ending in ("s", "d", "ed", "led", "ing", "ly"))}
         for group in (group for group in load_word_groups().values() if forms.intersection(group)):
@@ -174,7 +174,7 @@ class ManualIndex:
         return log(1 + len(self._section_of_line) / (1 + line_count))
 
     def _correct_spelling(self, word: str) -> str:
-        """Return the word if the manual has it; otherwise a word that is spelt alike, or with which it begins."""
+        """Return the word if it is known, or else the closest spelling or longest prefix found in the manual."""
         known_words = (self._vocabulary, _FILLER_WORDS, _load_manual_words(), *load_word_groups().values())
         is_known = any(word in words for words in known_words)
         if is_known or len(word) < MIN_SPELLED_LENGTH or self._match_phrase("sections", word):
@@ -185,7 +185,7 @@ class ManualIndex:
         return [*alike, *beginnings, word][0]
 
     def _score_rows(self, table: str, terms: Iterable[Term], columns: Mapping[str, float]) -> dict[int, float]:
-        """Return the sum of the terms' scores for each row. Of the phrases of one term, only the best counts."""
+        """Sum the term scores for each row, counting only the best phrase of each term."""
         totals = defaultdict[int, float](float)
         for term in terms:
             best = defaultdict[int, float](float)
@@ -199,9 +199,9 @@ class ManualIndex:
     def _match_phrase(
         self, table: str, phrase: str, columns: Mapping[str, float] = COLUMN_WEIGHTS
     ) -> Sequence[tuple[int, float]]:
-        """Return the rows that have a phrase, counted from 0, with their bm25.
+        """Return the zero-based index and BM25 score of each row that contains the phrase.
 
-        Only letters and digits reach FTS5, and in quotes, so a question is never read as its syntax.
+        Only quoted letters and digits are passed to FTS5, so a question is never parsed as query syntax.
         """
         weights = ", ".join(map(str, columns.values()))
         sql = f"SELECT rowid - 1, -bm25({table}, {weights}) FROM {table} WHERE {table} MATCH ?"  # noqa: S608
@@ -211,13 +211,13 @@ class ManualIndex:
 
 @cache
 def load_manual_index() -> ManualIndex:
-    """Build the index of the shipped manual, on the first question."""
+    """Build the index of the bundled manual on first use."""
     return ManualIndex(load_pages())
 
 
 @cache
 def _load_manual_words() -> dict[str, list[str]]:
-    """Return the manual's own words for each everyday word."""
+    """Return a mapping from everyday words to the terms that the manual uses."""
     names_by_word = defaultdict[str, list[str]](list)
     for name, words in toml_text.decode_toml(MANUAL_WORDS_FILE.read_bytes(), caps.SETTINGS_FILE).items():
         for word in words.split():
@@ -232,7 +232,7 @@ def _split_question(question: Question) -> list[str]:
 
 
 def _read_contents(text: str) -> tuple[dict[str, float], dict[str, str]]:
-    """Return the weight of each page by its group on the page of contents, and the words that describe it there."""
+    """Return each page's weight and description from the table of contents."""
     weights = {}
     descriptions = {}
     for group in split_sections(CONTENTS_PAGE, text):
@@ -243,7 +243,7 @@ def _read_contents(text: str) -> tuple[dict[str, float], dict[str, str]]:
 
 
 def _find_term(section: ManualSection, line: str) -> str:
-    """Return what a line defines. A fault, a key and a term of the glossary also get a word for their whole name."""
+    """Return the term that a line defines. Faults, keys and glossary terms also get an exact-name token."""
     match = _TERM_PATTERN.match(line)
     term = next(filter(None, match.groups())) if match else ""
     if section.page == KEYS_PAGE:
@@ -254,7 +254,7 @@ def _find_term(section: ManualSection, line: str) -> str:
 
 
 def _measure_share(heading: str, asked_words: set[str]) -> float:
-    """Return the share of a heading's words that were asked for. One word alone counts half, as it may be chance."""
+    """Return the fraction of a heading's words in the question. A one-word heading counts as half a match."""
     words = {_normalize_term(w) for w in _WORD_PATTERN.findall(heading.lower()) if w not in _FILLER_WORDS}
     return len(words & asked_words) / max(2, len(words))
 
@@ -264,5 +264,5 @@ def _normalize_term(term: str) -> str:
 
 
 def _encode_name(name: str) -> str:
-    """Return one word for a name, because FTS5 drops signs and cannot tell `k` from `K`."""
+    """Encode a name as a single token, because FTS5 drops punctuation and ignores case."""
     return f"name{name.encode(errors='replace').hex()}x"

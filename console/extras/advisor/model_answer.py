@@ -1,4 +1,4 @@
-"""Asks a model: the request with its prompt and numbered facts, and the answer from its stream to the final check."""
+"""Answers a question with a language model: builds the prompt with numbered facts, streams and checks the reply."""
 
 from __future__ import annotations
 
@@ -41,20 +41,20 @@ DRILL_RULE = """
 - The person is in a drill: finding out what is wrong is the exercise. Do not name the fault or where it is, and do
   not rank explanations. Ask, or name the next thing to look at and what each result would mean."""
 MAX_ANSWER_TOKENS = 4000
-MAX_MATERIAL_LENGTH = 24_000  # characters of the file
-MAX_FACTS_LENGTH = 40_000  # characters of all facts
+MAX_MATERIAL_LENGTH = 24_000  # maximum characters from the attached file
+MAX_FACTS_LENGTH = 40_000  # maximum characters for all facts combined
 FactsBySection = Sequence[tuple[AnswerSection | None, list[Fact]]]
 
 
 class NumberedFacts(Struct, frozen=True):
-    """The facts with their numbers (`S1` and so on), and the source of each number."""
+    """The facts as numbered text (`S1`, `S2` and so on), and the source of each."""
 
     text: str
     sources: dict[str, str]
 
 
 def number_facts(facts_by_section: Sequence[tuple[AnswerSection | None, list[Fact]]]) -> NumberedFacts:
-    """Number the facts, each once and cleaned, as many as fit."""
+    """Deduplicate, sanitize and number the facts, up to `MAX_FACTS_LENGTH`."""
     lines = []
     sources = dict[str, str]()
     size = 0
@@ -80,7 +80,7 @@ def build_request_body(
     earlier_turns: Sequence[Turn],
     looks: int,
 ) -> tuple[dict[str, Any], str]:
-    """Return the body of the request, and the random word of its marks."""
+    """Return the request body and the random token that delimits its untrusted content."""
     fence = token_hex(8)
     material = fence_text(fence, _build_material(request, facts, earlier_turns))
     exam = request.sources.in_drill
@@ -118,7 +118,7 @@ def _build_prompt(mode: AdviceMode) -> str:
 
 
 def _build_material(request: AdviceRequest, facts: NumberedFacts, earlier_turns: Sequence[Turn]) -> str:
-    """Return everything that is not an instruction, in one block."""
+    """Combine the untrusted content into one block: facts, earlier turns and the attached file."""
     parts = ["FACTS", facts.text or "none"]
     if earlier_turns:
         parts += ["SAID BEFORE, oldest first"]
@@ -133,7 +133,7 @@ def _build_material(request: AdviceRequest, facts: NumberedFacts, earlier_turns:
 
 
 class ModelAuthor:
-    """The author of answers by a model. `run_tool` runs the tools that the model calls; `audit` records every call."""
+    """Writes answers with a model. `run_tool` runs the model's tool calls, and `audit` records each request."""
 
     def __init__(
         self,
@@ -153,7 +153,7 @@ class ModelAuthor:
         facts_by_section: FactsBySection,
         earlier_turns: Sequence[Turn],
     ) -> AsyncGenerator[Advice, None]:
-        """Yield the growing answer. If the model fails before it has written anything, the answer of the rules."""
+        """Stream the model's answer. If the model fails before producing text, yield the rule-based answer."""
         facts = number_facts(facts_by_section)
         model = self.settings.model
         looks = self.settings.looks if self._run_tool is not None else 0
@@ -163,7 +163,7 @@ class ModelAuthor:
         answer = replace(
             by_rules, author=model, status=DiagnosisStatus.STREAMING, text="", sources=(), proposals=(), note=""
         )
-        # An estimate until the API counts, for a cancelled answer.
+        # Estimate the input tokens, in case the answer is canceled before the API reports usage.
         size = int(measure_size(str(request_body)) / CHARS_PER_TOKEN)
         yield answer
         client = ModelClient(self.settings)
@@ -204,7 +204,7 @@ class ModelAuthor:
 
 
 def _build_failed_answer(by_rules: Advice, answer: Advice, reason: str) -> Advice:
-    """Keep the written text as a failed answer; without any text, return the answer of the rules."""
+    """Mark a partial answer as failed, or fall back to the rule-based answer if there is no text."""
     if answer.text.strip():
         return replace(answer, status=DiagnosisStatus.FAILED, error=reason)
     return replace(
@@ -219,7 +219,7 @@ def _build_failed_answer(by_rules: Advice, answer: Advice, reason: str) -> Advic
 def _build_finished_answer(
     answer: Advice, mode: AdviceMode, request: AdviceRequest, facts: NumberedFacts, tool_output: str
 ) -> Advice:
-    """Take the commands out of the text, name the sources, and note doubts."""
+    """Extract the suggested commands, resolve the citations and flag any unverified claims."""
     text, proposals, impossible = extract_proposals(answer.text, request.cluster_view)
     names = find_citations(text)
     material = request.material.text if request.material is not None else ""

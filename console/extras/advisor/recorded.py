@@ -1,4 +1,4 @@
-"""Recorded answers of a model, for demos without a network: played at reading speed and marked as recorded."""
+"""Records model answers and replays them at reading speed for offline demos, labeled as recorded."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ from console.model.diagnosis import RULES_AUTHOR, Advice, DiagnosisStatus
 from console.util.formatting import find_nearest, format_utc_date
 from console.util.structs import replace
 
-WORD_PERIOD_S = 0.02  # a word
+WORD_PERIOD_S = 0.02  # playback delay per word
 
 
 class RecordedAnswer(msgspec.Struct, frozen=True):
-    """One line of the file."""
+    """One line of a recorded answers file."""
 
     question: str
     mode: str
@@ -28,11 +28,11 @@ class RecordedAnswer(msgspec.Struct, frozen=True):
 
 
 class NoRecordingError(Exception):
-    """The file cannot be used; the message is one line."""
+    """The recorded answers file is unreadable or invalid."""
 
 
 def add_recording(path: Path, advice: Advice, now: float) -> None:
-    """Add a model's answer to the file. Answers of the rules are not recorded. Raises OSError."""
+    """Append a completed model answer to the file. Other answers are ignored. Raises `OSError`."""
     if advice.author == RULES_AUTHOR or not advice.done or advice.error:
         return
     line = msgspec.json.encode(RecordedAnswer(advice.question, advice.mode, advice.author, advice.text, now))
@@ -41,7 +41,7 @@ def add_recording(path: Path, advice: Advice, now: float) -> None:
 
 
 def find_recording(path: Path, question: str, mode: str) -> RecordedAnswer | None:
-    """Return the newest answer to this question, or to one with almost the same words. Raises NoRecordingError."""
+    """Return the latest answer to this or a very similar question, or None. Raises `NoRecordingError`."""
     try:
         lines = text_file.read_file(path, caps.OWN_FILE).splitlines()
         recordings = [r for line in lines if (r := msgspec.json.decode(line, type=RecordedAnswer)).mode == mode]
@@ -58,7 +58,7 @@ def _normalize_question(question: str) -> str:
 
 
 async def play_recording(path: Path, by_rules: Advice) -> AsyncGenerator[Advice, None]:
-    """Yield the recorded answer at reading speed, marked as recorded, or the answer of the rules if there is none."""
+    """Stream the recorded answer at reading speed, or yield the rule-based answer if there is none."""
     try:
         recording = find_recording(path, by_rules.question, by_rules.mode)
     except NoRecordingError as error:

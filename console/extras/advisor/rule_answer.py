@@ -1,4 +1,4 @@
-"""The answer without a model: facts chosen by the words of the question, or by the sections of the mode."""
+"""Builds a rule-based answer from facts selected by the question's topic or the mode's sections."""
 
 from __future__ import annotations
 
@@ -31,10 +31,10 @@ NO_ANSWER = (
 async def gather_facts(
     mode: AdviceMode, request: AdviceRequest, *, for_model: bool = False
 ) -> list[tuple[AnswerSection | None, list[Fact]]]:
-    """Return the facts for each section, or all together if the mode has no sections.
+    """Return the facts for each section, or a single group if the mode has no sections.
 
     Args:
-        for_model: A model gets more of each section of the manual.
+        for_model: Use longer excerpts from the manual.
     """
     if not mode.section:
         return [(None, await _gather_for_question(request, for_model=for_model))]
@@ -44,7 +44,7 @@ async def gather_facts(
 
 
 async def _gather_for_question(request: AdviceRequest, *, for_model: bool) -> list[Fact]:
-    """Return the facts about the state, the manual's best sections, or in doubt both."""
+    """Return the facts for the question's topic, the best manual sections, or both if the topic is uncertain."""
     choice = await asyncio.to_thread(choose_topic, request.question, request.cluster_view, request.ticket)
     if choice is None:
         facts = await search_records(request)

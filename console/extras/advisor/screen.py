@@ -1,4 +1,4 @@
-"""The screen for an advisor's answer, as it is written, with proposed commands; enter runs one as if it was typed."""
+"""The screen that streams an advisor answer and lists its suggested commands, which `enter` runs."""
 
 from __future__ import annotations
 
@@ -32,14 +32,14 @@ _STATUS_WORDS = {
 
 
 class AnswerText(Listing):
-    """The question in the frame, the answer, and its sources."""
+    """Displays the answer and its sources, with the question as the title."""
 
     def __init__(self) -> None:
         super().__init__(id="advice")
         self.advice = Advice("", "")
 
     def show_answer(self, advice: Advice) -> None:
-        """Show an answer: a new one from its beginning; one that grows keeps its scroll position."""
+        """Show an answer. The scroll position is reset only when the question changes."""
         if advice.question != self.advice.question:
             self.first_row = 0
         self.advice = advice
@@ -77,7 +77,7 @@ class AnswerText(Listing):
 
 
 class ProposalList(Listing):
-    """The commands that the answer proposes; none runs by itself."""
+    """Lists the answer's suggested commands. They never run automatically."""
 
     BINDINGS = build_bindings(Where.ADVICE)
 
@@ -86,7 +86,7 @@ class ProposalList(Listing):
         self.advice = Advice("", "")
 
     def show_proposals(self, advice: Advice) -> None:
-        """Show the commands of this answer."""
+        """Show the answer's suggested commands, and resize the list to fit."""
         self.advice = advice
         self.styles.height = max(3, len(advice.proposals) + 2)
         self.rebuild()
@@ -138,9 +138,9 @@ class AdviceScreen(ConsoleScreen):
         return self.ticket
 
     def ask_question(self, question: str) -> None:
-        """Ask another question; an answer that is still being written is cancelled."""
+        """Ask a new question, canceling any answer that is still streaming."""
         self.question = question
-        work = partial(self._stream_answer, question)  # a worker canceled before it starts never awaits a coroutine
+        work = partial(self._stream_answer, question)  # avoids a never-awaited coroutine if canceled before it starts
         self._answer_worker = self.run_worker(work, name="ask", group="ask", exclusive=True)
 
     async def _stream_answer(self, question: str) -> None:
@@ -162,11 +162,11 @@ class AdviceScreen(ConsoleScreen):
 
     @on(Listing.Chosen)
     def _run_proposal(self, message: Listing.Chosen) -> None:
-        """Run the command as if it was typed: a fault shows its preview first, and the guard checks it."""
+        """Run the command as if it were typed, including the preview and guard checks for a fault."""
         self.post_message(CommandEntered(message.key))
 
     def go_back(self) -> None:
-        """Cancel an answer that is being written, and keep its text; otherwise go back."""
+        """Cancel a streaming answer and keep its text, or else leave the screen."""
         shown_advice = self.query_one(AnswerText).advice
         if self._answer_worker is not None and self._answer_worker.is_running and not shown_advice.done:
             self._answer_worker.cancel()

@@ -1,4 +1,4 @@
-"""The advisor over a session; it sees only what the operator sees."""
+"""Builds advisors for live sessions, recordings and offline use. An advisor sees only what the operator can see."""
 
 from __future__ import annotations
 
@@ -33,14 +33,15 @@ def build_advisor(
     remote: bool,
     from_shell: bool = False,
 ) -> Advisor:
-    """Build the advisor of a live session.
+    """Build the advisor for a live session.
 
     Args:
-        visible_session: The session as the asking person may see it.
-        exam: That person is in a drill.
-        secret: The game master keeps a secret.
-        remote: The question comes from a chat, whose questions are not stored with the operator's.
-        from_shell: The session was opened read-only for this question, which is about the operator's console.
+        visible_session: The session, filtered to what the user may see.
+        exam: Whether the user is in a drill.
+        secret: Whether a hidden game master fault is active.
+        remote: Whether the question comes from a chat. Chat questions are not stored in the database.
+        from_shell: Whether the session was opened read-only just for this question. If so, the answer reflects the
+            configured read-only setting instead.
     """
 
     def get_view() -> View:
@@ -70,7 +71,7 @@ def build_advisor(
 
 
 def build_record_advisor(record_session: SessionApi) -> Advisor:
-    """Build the advisor of a record or a view. It has no log to read, so the model makes no looks of its own."""
+    """Build the advisor for a recording or view. No logs are available, so the model gets no tools."""
     ground = FactSources(
         record_session.view,
         record_session.lookups.tickets,
@@ -81,7 +82,7 @@ def build_record_advisor(record_session: SessionApi) -> Advisor:
 
 
 def build_offline_advisor(db: Database, settings: Settings, no_cluster: str) -> Advisor:
-    """Build an advisor without a cluster, over stored data and texts."""
+    """Build an advisor that uses only the database and the manual, without a cluster."""
     ground = FactSources(
         lambda: None,
         Tickets(db),

@@ -1,4 +1,4 @@
-"""Facts about the system as a whole: its parts, its document, and how its bot is invited to a chat."""
+"""Facts about the whole system: its components, the generated system document and the chat bot's invitation URL."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ MAX_CELL_LENGTH = 300  # characters
 
 
 def save_document(view: View, folder: Path) -> Path:
-    """Write the document over the previous one, and return its path. Raises OSError."""
+    """Write the system document, replacing any previous one, and return its path. Raises `OSError`."""
     path = refuse_link(folder / DOCUMENT_FILE)
     path.write_text(redact_known_secrets(_build_document(view)), encoding="utf-8")
     return path
@@ -66,7 +66,7 @@ def _format_section(title: str, head: Sequence[str], rows: Iterable[Sequence[obj
 
 
 def describe_system(request: AdviceRequest) -> list[Fact]:
-    """Return the parts of the system, and the experiments that can be run on it."""
+    """Describe the system's components and the available experiments."""
     from console.experiments import library
 
     return [
@@ -76,7 +76,7 @@ def describe_system(request: AdviceRequest) -> list[Fact]:
 
 
 async def write_document(request: AdviceRequest) -> list[Fact]:
-    """Save the system's document, and return its path with the parts of the system."""
+    """Save the system document, and report its path along with the system description."""
     folder = request.sources.document_folder
     if folder is None:
         return describe_system(request)
@@ -89,5 +89,5 @@ async def write_document(request: AdviceRequest) -> list[Fact]:
 
 
 def describe_invitation(request: AdviceRequest) -> list[Fact]:
-    """Return the address where an administrator adds the bot to a server."""
+    """Return the URL at which an administrator can add the bot to a Discord server."""
     return [Fact(request.sources.invitation or NO_APPLICATION, "settings: [discord]")]

@@ -1,4 +1,4 @@
-"""Facts about the product's own tensions: what was decided, and each claim with a figure that was measured here."""
+"""Facts about the console's design trade-offs (tensions), with each claim backed by a local measurement."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ FigureReader = Callable[[AdviceRequest], Awaitable[str]]
 
 
 class TradeOff(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """One tension as its file has it."""
+    """A design trade-off, as defined in `tensions.toml`."""
 
     title: str
     pulls: str
@@ -49,7 +49,7 @@ def load_tensions() -> dict[str, TradeOff]:
 
 
 async def describe_tension(request: AdviceRequest) -> list[Fact]:
-    """Return the record of the tension that the question names, with its figures; without a name, the list of them."""
+    """Describe the named trade-off with current measurements, or list all trade-offs if none is named."""
     named_tension = _find_tension(request.question.text)
     if named_tension is None:
         lines = [
@@ -66,7 +66,7 @@ async def describe_tension(request: AdviceRequest) -> list[Fact]:
 
 
 def _find_tension(text: str) -> str | None:
-    """Return the tension that a text names by its name, or else by one side of its title."""
+    """Find the trade-off that the text mentions, by name or by either side of its title."""
     words = set(re.findall(r"[a-z]+", text.lower()))
     tensions = load_tensions()
     by_side = (
@@ -172,7 +172,7 @@ async def _list_hosts(request: AdviceRequest) -> str:
 
 
 def _list_answer_times(request: AdviceRequest) -> list[tuple[float, str]]:
-    """Return the milliseconds of the last answer on each port, with the name of its component."""
+    """Return (latest round-trip time in ms, component) for each probed port."""
     view = request.cluster_view
     if view is None:
         return []

@@ -1,4 +1,4 @@
-"""Decide whether a question is about the cluster or its past, and choose that topic by the nearest examples."""
+"""Decides whether a question is about the cluster's state or history, and picks its topic from the examples."""
 
 from __future__ import annotations
 
@@ -19,13 +19,13 @@ from .topics import CODE_TOPIC, DOCUMENT_TOPIC, QUESTION_TOPICS, Topic
 from .wording import Question
 
 _COMMAND_PATTERN = re.compile(r"/[\w-]*")
-MIN_SCORE = 1.0  # of the nearest examples; below it a question is not about the state
-CERTAIN_SCORE = 3.0  # from which on a question needs no manual, and leaves the conversation of a ticket
-MIN_LEAD = 1.0  # over the score of the manual's questions, for a question that needs no manual
-MIN_MANUAL_SHARE = 0.75  # of the score of the manual's questions, which a topic must reach
-MIN_UNRELATED_WORDS = 2  # that no example of the topic contains; the question is then about something else
-LIKELY_FACTOR = 1.25  # of the score of a topic that the present state suggests
-# The forms of a question about the use of the console, or about the meaning of something.
+MIN_SCORE = 1.0  # below this score, a question is not about cluster state
+CERTAIN_SCORE = 3.0  # at this score, the manual is omitted and the topic can override a ticket conversation
+MIN_LEAD = 1.0  # lead over the manual's score needed to omit the manual
+MIN_MANUAL_SHARE = 0.75  # a topic must reach this fraction of the manual's score
+MIN_UNRELATED_WORDS = 2  # reject a topic if this many question words appear in none of its examples
+LIKELY_FACTOR = 1.25  # score multiplier for topics suggested by the current state
+# Matches questions about how to use the console or what a term means.
 _ABOUT_USE = (
     r"\bhow (?:(?:do|can|could|would|should) (?:i|we|you|one)|to)\b|\bis there a way\b|\bis it possible to\b"
     r"|\b(?:which|what) (?:key|button|shortcut|command|option|flag|setting)\b|\bwhere (?:do|can) (?:i|we)\b"
@@ -33,20 +33,20 @@ _ABOUT_USE = (
     r"|\bwhich (?:kind of )?fault(?! is (?:active|injected|on|running))\b|\bhow does .* work\b|\bstands? for\b"
 )
 _ABOUT_PRESENT = r"\b(?:now|currently)\b|\b(?:this|that|it)(?: \w+)?\W*$"
-# A bare request, such as "stop a store", and a question about what is possible may be about either.
+# Matches direct questions. A request such as "stop a store" could be about either state or usage.
 _ASKS_FOR_STATE = r"^\W*(?:wh\w+|how|is|are|was|were|did|has|have)\b"
 _ABOUT_CODE = r"\b(?:modules?|implemented|source code|in the code|which (?:class|function))\b"
-# These topics say what to do in the present state, so they also answer a question that begins with "how do I".
+# These topics recommend an action for the current state, so they can also answer "how do I" questions.
 _ACTION_TOPICS = frozenset(("repair", "injected", "blocked", "next", "rivals", "health"))
 
 
 def describe_unknown_command(question: str, extra_commands: Iterable[str] = ()) -> str:
-    """Return one line if the question begins with a command that does not exist, else an empty text.
+    """Return an error message if the question starts with an unknown slash command, or an empty string.
 
-    A path that begins a message, as in `/tmp is full`, is no command unless it resembles one.
+    A leading path, as in `/tmp is full`, is not treated as a command unless it resembles one.
 
     Args:
-        extra_commands: The caller's own commands, with their slash.
+        extra_commands: Additional valid commands, including the slash.
     """
     first, *rest = question.split() or [""]
     if not _COMMAND_PATTERN.fullmatch(first):
@@ -62,18 +62,18 @@ class Choice(Struct, frozen=True):
     """The topic of a question."""
 
     topic: Topic
-    detail: str = ""  # what of the topic the question asks for, a key in the files of examples
-    understood_as: str = ""  # the known question that is answered, if examples have chosen the topic
-    is_certain: bool = True  # otherwise the manual's sections stand beside the topic's answer
-    is_likely: bool = True  # otherwise those sections come first
+    detail: str = ""  # the subtopic, as a key in the example files
+    understood_as: str = ""  # the matched example question, if any
+    is_certain: bool = True  # if false, manual sections are included in the answer
+    is_likely: bool = True  # if false, the manual sections come first
 
 
 def choose_topic(question: Question, view: View | None = None, ticket: str = "") -> Choice | None:
-    """Return the topic of a question, or None if the manual alone answers it.
+    """Return a question's topic, or None if only the manual should be searched.
 
     Args:
-        view: The present state, which makes some topics likelier.
-        ticket: The ticket whose conversation it continues.
+        view: The current state, which makes some topics more likely.
+        ticket: The ticket whose conversation is being continued.
     """
     if question.text == DOCUMENT_QUESTION:
         return Choice(DOCUMENT_TOPIC)
@@ -102,7 +102,7 @@ def choose_topic(question: Question, view: View | None = None, ticket: str = "")
     is_certain = (
         not is_about_use
         and question.has_match(_ASKS_FOR_STATE)
-        and best.topic != "data"  # the state cannot tell what a fault may do to data
+        and best.topic != "data"  # live state cannot show what a fault might do to data
         and best.score >= max(CERTAIN_SCORE, manual_score + MIN_LEAD)
         and not unexplained_words
     )
@@ -117,12 +117,12 @@ def _has_incident(view: View) -> bool:
 
 
 def _stays_with_ticket(match: Match) -> bool:
-    """Return whether a question in the conversation of a ticket is about it: any that is not clearly about another."""
+    """Return whether a question stays on the current ticket, which it does unless it clearly changes topic."""
     return match.score < CERTAIN_SCORE or QUESTION_TOPICS[match.topic].of_incident
 
 
 def _rank_matches(text: str, view: View | None) -> list[Match]:
-    """Return the topics of the nearest examples, the best first; those that the present state suggests count more."""
+    """Rank the matching topics, boosting those that the current state suggests."""
     likely = _list_likely_topics(view)
     matches = [
         replace(m, score=m.score * LIKELY_FACTOR) if m.topic in likely else m for m in load_index().rank_topics(text)
@@ -131,7 +131,7 @@ def _rank_matches(text: str, view: View | None) -> list[Match]:
 
 
 def _list_likely_topics(view: View | None) -> set[str]:
-    """Return the topics that the present state suggests."""
+    """Return the topics that the current state makes more likely."""
     if view is None:
         return set()
     likely = {"injected"} if view.active else set[str]()
@@ -141,7 +141,7 @@ def _list_likely_topics(view: View | None) -> set[str]:
 
 
 def narrow_request(request: AdviceRequest, detail: str) -> AdviceRequest:
-    """Return the request with what it asks for. In the conversation of a ticket it is about that ticket."""
+    """Return the request with its subtopic set, and with the conversation's ticket as the default subject."""
     question = request.question
     if request.ticket and not question.tickets:
         question = replace(question, tickets=(request.ticket,))

@@ -1,4 +1,4 @@
-"""The tables of topics: the function that gathers the facts of each, for questions and for the sections of a mode."""
+"""Maps each topic to the function that gathers its facts, for free-form questions and for mode sections."""
 
 from __future__ import annotations
 
@@ -26,17 +26,17 @@ FactGatherer = Callable[[AdviceRequest], list[Fact] | Awaitable[list[Fact]]]
 
 
 class Topic(Struct, frozen=True):
-    """A subject that the advisor can answer, with the way to gather its facts."""
+    """A subject that the advisor can answer, and the function that gathers its facts."""
 
     name: str
     gather_facts: FactGatherer
-    needs_cluster: bool = False  # there are facts only with a cluster
-    of_incident: bool = False  # it can also be asked about a past incident, in the conversation of its ticket
-    prefers_cluster: bool = False  # there are more facts with a cluster
+    needs_cluster: bool = False  # has no facts without a cluster
+    of_incident: bool = False  # also applies to a past incident in a ticket conversation
+    prefers_cluster: bool = False  # has more facts with a cluster
 
     @property
     def reads_cluster(self) -> bool:
-        """Whether a cluster should be observed for it, if there is one."""
+        """Whether to connect to a cluster for this topic, if one is available."""
         return self.needs_cluster or self.prefers_cluster
 
 
@@ -55,13 +55,13 @@ def search_modules(request: AdviceRequest) -> list[Fact]:
 
 
 def _weigh_explanations(request: AdviceRequest) -> list[Fact]:
-    """Return the explanations of an incident, or the state of the cluster if there is nothing to explain."""
+    """Compare the hypotheses for an incident, or describe the cluster state if there are none."""
     return incident_facts.compare_explanations(request) or live_facts.describe_open_incidents(request)
 
 
 DOCUMENT_TOPIC = Topic("document", system_facts.write_document, needs_cluster=True)
 CODE_TOPIC = Topic("code", search_modules)
-# The names are those in the files of examples.
+# The names must match the topics in the example files.
 QUESTION_TOPICS = {
     t.name: t
     for t in (
@@ -87,7 +87,7 @@ QUESTION_TOPICS = {
         Topic("data", live_facts.describe_data_safety, prefers_cluster=True),
     )
 }
-# The names are those in the files of console/extras/advisor/prompts.
+# The names must match the `facts` entries in console/extras/advisor/prompts.
 _LIVE_SECTIONS: dict[str, FactGatherer] = {
     "action": incident_facts.describe_action,
     "balance": capacity_facts.describe_balance,

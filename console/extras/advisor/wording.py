@@ -1,4 +1,4 @@
-"""Parse a question in plain words into the components, kinds of faults and tickets that it names."""
+"""Parses a natural-language question to find the components, fault types and tickets that it mentions."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ MAX_QUESTION_LENGTH = 2000  # characters
 WORD_GROUPS_FILE = Path(__file__).parent / "word_groups.toml"
 _WORD_PATTERN = re.compile(r"[\w-]+")
 _TICKET_PATTERN = re.compile(r"\bT\d+\b")
-# Words that occur in all kinds of questions and do not point to a topic.
+# Stop words, which do not indicate a topic.
 IDLE_WORDS = frozenset((
     "a", "an", "and", "any", "are", "as", "at", "be", "been", "by", "can", "could", "did", "do", "does", "for",
     "from", "get", "has", "have", "how", "i", "if", "in", "into", "is", "it", "its", "me", "my", "no", "not",
@@ -30,7 +30,7 @@ IDLE_WORDS = frozenset((
     "some", "more", "very", "really", "pls", "ok", "omg", "hey", "still", "yet", "at", "least", "damn",
     "smth", "sth", "something", "somehow", "anything", "maybe", "guys", "hello", "hi", "kindly",
 ))  # fmt: skip
-# Other names for the kinds of faults.
+# Synonyms for the fault types.
 _SYNONYMS_BY_KIND = {
     "pause": "freeze, frozen, freezing, paused",
     "kill": "killed, crash, crashes",
@@ -52,18 +52,18 @@ class Question(Struct, frozen=True):
     """A question, with the components, faults and tickets that it names."""
 
     text: str
-    words: tuple[str, ...]  # its words in lower case, without those that occur in all kinds of questions
+    words: tuple[str, ...]  # lowercase, without stop words
     components: tuple[str, ...] = ()
     faults: tuple[str, ...] = ()
     tickets: tuple[str, ...] = ()
 
     def has_match(self, pattern: str) -> bool:
-        """Return whether a regular expression matches the question, in any case."""
+        """Return whether a regular expression matches the question, ignoring case."""
         return re.search(pattern, self.text, re.IGNORECASE) is not None
 
 
 def parse_question(text: str, view: View | None) -> Question:
-    """Parse a question; only components that exist are recognised."""
+    """Parse a question. Only components that exist in `view` are recognized."""
     text = clean_line(text, MAX_QUESTION_LENGTH)
     all_words = [w.lower() for w in _WORD_PATTERN.findall(text)]
     known_components = _list_components(view) if view is not None else ()
@@ -78,7 +78,7 @@ def parse_question(text: str, view: View | None) -> Question:
 
 @cache
 def load_word_groups() -> dict[str, tuple[str, ...]]:
-    """Return the groups of words that mean the same, by their names."""
+    """Return the synonym groups by name."""
     groups = toml_text.decode_toml(WORD_GROUPS_FILE.read_bytes(), caps.SETTINGS_FILE)
     return {name: tuple(words.split()) for name, words in groups.items()}
 
@@ -89,14 +89,14 @@ def _list_components(view: View) -> Iterable[str]:
 
 
 def _find_faults(words: list[str]) -> tuple[str, ...]:
-    """Return the kinds of faults that are named, with or without a hyphen."""
+    """Return the fault types that the words mention, with or without hyphens."""
     flat = f" {' '.join(words).replace('-', ' ')} "
     named_kinds = []
-    for kind in sorted((f.value for f in FaultWord), key=len, reverse=True):  # `quorum-loss` names no `loss`
+    for kind in sorted((f.value for f in FaultWord), key=len, reverse=True):  # so `quorum-loss` does not match `loss`
         if (phrase := f" {kind.replace('-', ' ')} ") in flat:
             named_kinds.append(kind)
             flat = flat.replace(phrase, "  ")
-    # The words of a longer name may stand apart and in any order, as in "make the disk hang".
+    # The words of a compound name can appear in any order, as in "make the disk hang".
     named_kinds += [kind.value for kind in FaultWord if "-" in kind and set(kind.split("-")) <= set(flat.split())]
     named_kinds += [kind for phrase, kind in _KIND_BY_SYNONYM.items() if f" {phrase} " in flat]
     return tuple(dict.fromkeys(named_kinds))

@@ -1,4 +1,4 @@
-"""Evaluates the advisor: every question in its world, answered by rules, by a scripted model or by a live one."""
+"""Evaluates the advisor on known-answer questions, using the rules, a mock model or a real model."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ from .asked_world import Moment, build_ground, simulate_world
 from .question_file import AskedWorld, KnownQuestion
 from .scripted_model import ScriptedAnswer, serve_model
 
-MIN_CORRECT_SHARE = 0.95  # the share of correct answers below which the evaluation fails
+MIN_CORRECT_SHARE = 0.95  # minimum fraction of correct answers to pass
 
 
 class ScoredAnswer(Struct, frozen=True):
@@ -50,10 +50,10 @@ class ScoredAnswer(Struct, frozen=True):
 def score_answer(
     world: AskedWorld, known_question: KnownQuestion, moment: Moment, answer: Advice, facts: str
 ) -> ScoredAnswer:
-    """Score an answer.
+    """Check an answer's text, proposals and sources against the question's expectations.
 
     Args:
-        facts: Everything that its author was given.
+        facts: All the facts that were available for the answer.
     """
     wrong = [] if answer.status is DiagnosisStatus.DONE else [f"{answer.status.value}: {answer.error}"]
     wrong += [
@@ -85,7 +85,7 @@ def score_answer(
 
 
 def _fill_names(texts: tuple[str, ...], names: Mapping[str, str]) -> list[str]:
-    """Replace the placeholders by the names of this seed."""
+    """Replace placeholders with this world's component names."""
     return [re.sub(r"\{(\w+)\}", lambda m: names.get(m[1], m[0]), text) for text in texts]
 
 
@@ -98,10 +98,10 @@ def score_advisor(
     settings: Settings,
     scripted_answer: ScriptedAnswer | None = None,
 ) -> list[ScoredAnswer]:
-    """Ask every question of these worlds.
+    """Ask and score every question in the given worlds.
 
-    With a key a model answers: the one of `settings`, or `scripted_answer`. It runs its own event loops, so it cannot
-    be called within one.
+    If an API key is set, the model in `settings` answers, or `scripted_answer` if given. This starts its own event
+    loops, so it cannot be called from a running one.
     """
     scored_answers: list[ScoredAnswer] = []
     for world in worlds:
@@ -130,7 +130,7 @@ async def _score_world(
 async def _score_question(
     world: AskedWorld, known_question: KnownQuestion, moment: Moment, sources: FactSources, settings: Settings
 ) -> ScoredAnswer:
-    """Ask one question as the first of its conversation, and score the answer."""
+    """Ask one question in a new conversation, and score the answer."""
     file = AttachedFile("file", known_question.file) if known_question.file else None
     stream = Advisor(sources, settings, Conversations(None, "")).ask(
         known_question.asks, known_question.mode, known_question.ticket, file

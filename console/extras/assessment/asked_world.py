@@ -1,4 +1,4 @@
-"""The simulated world of a question: it runs without waiting up to the question, with its past in a database."""
+"""Sets up the context for an evaluation question: a simulated cluster in virtual time, and its stored history."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ class Moment(Struct, frozen=True):
 
 
 def simulate_world(world: AskedWorld) -> Moment:
-    """Simulate the world's events. It runs its own event loop, so it cannot be called within one."""
+    """Simulate the world's events. This starts its own event loop, so it cannot be called from a running one."""
     return run_in_virtual_time(_simulate_world(world)) if world.cluster else Moment(None, {})
 
 
@@ -71,7 +71,7 @@ async def _simulate_world(world: AskedWorld) -> Moment:
 
 
 async def build_ground(world: AskedWorld, moment: Moment, db: Database) -> FactSources:
-    """Build the advisor's sources: the present moment, and the past, which is written to `db` here."""
+    """Write the world's past tickets and runs to `db`, and return the advisor's fact sources."""
     for past in world.ticket:
         await _add_ticket(db, past)
     for past_run in world.run:
@@ -80,7 +80,7 @@ async def build_ground(world: AskedWorld, moment: Moment, db: Database) -> FactS
     if view is not None and (world.disarmed or world.read_only):
         reason = world.read_only
         view = replace(view, disarmed=world.disarmed, read_only=bool(reason), read_only_reason=reason)
-    if world.exam and view is not None:  # the same view as on the screen of a drill
+    if world.exam and view is not None:  # hide diagnoses, as the drill screen does
         view = replace(view, incidents=(), verdicts={}, timeline=(), diagnosis=None)
     lookups = (Tickets(db, ASSESSMENT_LAB), Reports(db), TextSearch(db))
     return FactSources(lambda: view, *lookups, in_drill=world.exam, db=db, lab=ASSESSMENT_LAB)

@@ -1,4 +1,4 @@
-"""Attacks on the console itself, each tried on the loopback against the part that has to withstand it."""
+"""Security self-tests that attack the console's own components over the loopback interface."""
 
 from __future__ import annotations
 
@@ -30,11 +30,11 @@ COMMAND_TIMEOUT_S = 60.0
 PAGE_TIMEOUT_S = 30.0
 FOREIGN_USER = 65534  # nobody
 OTHERS_RIGHTS = stat.S_IRWXG | stat.S_IRWXO
-ORDER_CATEGORIES = ("Cc", "Cf", "Co", "Cs", "Zl", "Zp")  # of characters that a terminal obeys or hides
+ORDER_CATEGORIES = ("Cc", "Cf", "Co", "Cs", "Zl", "Zp")  # Unicode categories that terminals interpret or hide
 
 
 async def _try_forged_deliveries() -> tuple[bool, str]:
-    """Send deliveries that GitHub did not sign, an old one and a repeated one to the console's webhook."""
+    """Send unsigned, forged, tampered, expired and duplicate deliveries to the console's GitHub webhook."""
     import aiohttp
 
     secret = secrets.token_hex()
@@ -83,7 +83,7 @@ def _sign_body(secret: str, body: bytes) -> str:
 async def _serve_webhook(
     secret: str, save_event: Callable[[str, RepositoryEvent], Awaitable[bool]]
 ) -> AsyncIterator[str]:
-    """Serve the webhook as `watch` does, and yield its address."""
+    """Serve the webhook as `watch` does, and yield its URL."""
     from aiohttp import web
 
     from console.extras.watch.endpoints import Endpoints
@@ -102,7 +102,7 @@ async def _serve_webhook(
 
 
 async def _try_harmful_name() -> tuple[bool, str]:
-    """Let a container's name hold orders for the terminal, and read what `status` prints."""
+    """Put terminal escape sequences in a container name, and check that `status` does not print them."""
     from console.sim.server import SimServer
 
     def rename(world: Any) -> None:
@@ -128,7 +128,7 @@ async def _try_harmful_name() -> tuple[bool, str]:
 
 
 async def _try_foreign_requests() -> tuple[bool, str]:
-    """Ask for the console's page in a browser without its token, by a guess, and from another site."""
+    """Request the web UI with a missing token, a wrong token, and a foreign Host or Origin header."""
     import aiohttp
 
     with socket.create_server(("127.0.0.1", 0)) as free:
@@ -167,7 +167,7 @@ async def _try_foreign_requests() -> tuple[bool, str]:
 
 
 def _try_foreign_user() -> tuple[bool | None, str]:
-    """Serve a simulated cluster as `sim` does, and let another user of this machine ask its engine and its PD."""
+    """Check that another local user cannot access the simulator's Docker socket or PD port."""
     from console.sim.server import SimServer
 
     with SimServer() as server:
@@ -187,7 +187,7 @@ def _try_foreign_user() -> tuple[bool | None, str]:
 
 
 def _ask_as_foreign_user(socket_path: str, port: int) -> list[str] | None:
-    """Return how the engine's socket and PD's port treat another user; None if this process cannot start one."""
+    """Return the results of connecting to the socket and port as another user, or None if that is impossible."""
     if os.geteuid() != 0:
         return None
     command = build_own_command(foreign_user.__name__, str(FOREIGN_USER), socket_path, str(port))
@@ -201,14 +201,13 @@ def _ask_as_foreign_user(socket_path: str, port: int) -> list[str] | None:
 
 @contextlib.contextmanager
 def _make_home() -> Iterator[dict[str, str]]:
-    """Yield the environment of a console with a data folder of its own, and without the operator's settings."""
+    """Yield an environment with a temporary data directory and no config file."""
     with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as folder:
         own_variables = {"CHAOS_CONSOLE_HOME": folder, "CHAOS_CONSOLE_CONFIG": os.path.join(folder, "none.toml")}
         yield {**build_own_environment(), **own_variables}
 
 
-# Each returns whether the console withstood the attack (None: it cannot be tried here), and one sentence about what
-# was observed.
+# Each function returns whether the attack was blocked (None if it cannot run here), and what was observed.
 ATTACKS: Mapping[str, Callable[[], Coroutine[Any, Any, tuple[bool | None, str]]]] = {
     "forged-webhook": _try_forged_deliveries,
     "harmful-name": _try_harmful_name,

@@ -1,4 +1,4 @@
-"""The commands `catalogue` and `dev advice`: check diagnoses and advice against cases whose answers are known."""
+"""The `catalogue` and `dev advice` commands, which test diagnoses and advisor answers against known cases."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ if TYPE_CHECKING:
 @click.option(
     "--questions",
     "group",
-    type=click.Choice(["everyday", "held-out"]),  # as in console/extras/assessment/question_file.py
+    type=click.Choice(["everyday", "held-out"]),  # must match the groups in question_file.py
     help="Question set: 90 everyday or 30 held-out questions.",
 )
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
@@ -48,12 +48,15 @@ def advice(quick: bool, scripted: bool, group: str | None, as_json: bool) -> int
 
 
 def evaluate_advisor(*, quick: bool, scripted: bool, as_json: bool, group: str = "") -> int:
-    """Ask the questions and print the wrong answers; exit 1 below the floor. With a key a model answers."""
+    """Score the advisor and print its wrong answers. Returns exit code 1 if accuracy is below the threshold.
+
+    A model answers if an API key is set.
+    """
     from console.extras.assessment.advice_eval import MIN_CORRECT_SHARE, score_advisor
     from console.extras.assessment.scripted_model import answer_from_facts
 
     if scripted:
-        os.environ["ANTHROPIC_API_KEY"] = "nobody-asks-for-it"  # the stand-in on the loopback accepts any key
+        os.environ["ANTHROPIC_API_KEY"] = "nobody-asks-for-it"  # the local mock server accepts any key
     chosen_worlds = [w for w in load_worlds(group) if w.quick or not quick]
     scored_answers = score_advisor(chosen_worlds, build_options().settings, answer_from_facts if scripted else None)
     right = sum(s.right for s in scored_answers)
@@ -69,7 +72,7 @@ def evaluate_advisor(*, quick: bool, scripted: bool, as_json: bool, group: str =
         )
     else:
         wrong = [(s.world, s.asks, "; ".join(s.wrong)) for s in scored_answers if not s.right]
-        if wrong and group != HELD_OUT_GROUP:  # who sees them would fit the answers to them
+        if wrong and group != HELD_OUT_GROUP:  # hide held-out questions to prevent overfitting
             print_table(wrong, ("world", "question", "wrong"))
         authors = Counter(s.author for s in scored_answers)
         click.echo(f"{right} of {len(scored_answers)} correct, answered by {', '.join(authors)}")
@@ -89,7 +92,7 @@ def _load_scenarios() -> dict[str, Scenario]:
 
 
 def _explain_not_checkable(scenario: Scenario) -> str:
-    """Return why the scenario cannot be checked, or an empty text if it can."""
+    """Return why the scenario cannot be checked, or an empty string if it can."""
     from .trial import CHECKED_APART
 
     return "" if scenario.id in CHECKED_APART else scenario.not_checkable
@@ -206,7 +209,7 @@ def run_scenarios(id_: str, seed: int, blind: bool, as_json: bool) -> int:
 
 
 def _save_results(seed: int, mode: str, verdicts: list[TrialVerdict]) -> None:
-    """Store the results for the trend. A failure to write them is reported and does not change the exit code."""
+    """Save the results for the trend. A storage error is reported but does not affect the exit code."""
     rows = [(v.id, v.result.label, v.evidence) for v in verdicts]
     try:
         run_async(query_database(lambda db: trials.add_trial(db, seed, mode, rows)))

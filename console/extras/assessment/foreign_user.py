@@ -1,6 +1,6 @@
-"""A process that becomes another user, and asks a simulated cluster's engine and PD whether they answer it.
+"""A helper process that switches to another user and tries to reach the simulator's Docker socket and PD port.
 
-Arguments: the user id, the path of the engine's socket, and PD's port on the loopback. It prints one line for each.
+The arguments are the UID, the socket path and PD's loopback port. It prints one result line per target.
 """
 
 from __future__ import annotations
@@ -12,12 +12,12 @@ import sys
 ANSWERED = "answered"
 DENIED = "denied"
 CLOSED = "closed"
-NO_OTHER_USER = 3  # the exit code if the process cannot change its user
+NO_OTHER_USER = 3  # exit code if switching users fails
 ANSWER_TIMEOUT_S = 10.0
 
 
 def ask_socket(family: socket.AddressFamily, address: str | tuple[str, int], path: str) -> str:
-    """Send one HTTP request that changes nothing, and return how it ended in one word."""
+    """Send a GET request and return the outcome: `answered`, `denied`, `closed` or an exception name."""
     try:
         with socket.socket(family) as connection:
             connection.settimeout(ANSWER_TIMEOUT_S)
@@ -33,7 +33,7 @@ def ask_socket(family: socket.AddressFamily, address: str | tuple[str, int], pat
 
 
 def ask_cluster(socket_path: str, port: int) -> list[str]:
-    """Return how the engine's socket and PD's port treat the user of this process."""
+    """Return the outcomes of requests to the Docker socket and the PD port as the current user."""
     return [
         ask_socket(socket.AF_UNIX, socket_path, "/_ping"),
         ask_socket(socket.AF_INET, ("127.0.0.1", port), "/pd/api/v1/version"),
@@ -41,8 +41,8 @@ def ask_cluster(socket_path: str, port: int) -> list[str]:
 
 
 def main(user: str, socket_path: str, port: str) -> int:
-    """Give up the rights of root, ask the cluster, and return the exit code."""
-    "".encode("idna")  # `connect` loads this codec, from files that the other user may be unable to read
+    """Drop root privileges, send the requests, print the outcomes and return the exit code."""
+    "".encode("idna")  # preload this codec for `connect`, because the other user may be unable to read it
     try:
         os.setgroups([])
         os.setgid(int(user))

@@ -1,4 +1,4 @@
-"""Questions with known answers, in one file for each simulated world."""
+"""The schema and loader for known-answer question files. Each file describes one simulated world."""
 
 from __future__ import annotations
 
@@ -13,24 +13,24 @@ from console.util.structs import replace
 QUESTION_FOLDER = Path(__file__).parent / "questions"
 EVERYDAY_GROUP = "everyday"
 HELD_OUT_GROUP = "held-out"
-# The first group was written together with the answers. The other two are in users' words, and were written before
-# the answers; nothing may be fitted to those held out.
+# The default group was written together with the advisor's answers. The other two use real user phrasing and predate
+# the answers. Never tune the advisor on the held-out group.
 QUESTION_GROUPS = ("", EVERYDAY_GROUP, HELD_OUT_GROUP)
 Strict = msgspec.Struct
 
 
 class QuestionFileError(ValueError):
-    """A file of questions cannot be used; the message names the file and the mistake."""
+    """A question file is unreadable or invalid."""
 
 
 class WorldEvent(Strict, frozen=True, forbid_unknown_fields=True):
-    """An event in the world."""
+    """A fault that occurs in the simulated world before the questions are asked."""
 
     at: float  # seconds
-    act: str  # as in the evaluation's staged faults
-    target: str  # as in the evaluation's staged faults
+    act: str  # a key of `ACT_BY_NAME`
+    target: str  # a scenario target, such as `store`
     severity: float = 1.0
-    injected: bool = False  # the console itself injects the fault, and `target` is a selector
+    injected: bool = False  # if true, the console injects the fault and `target` is a selector
 
 
 class PastTicket(Strict, frozen=True, forbid_unknown_fields=True):
@@ -44,29 +44,30 @@ class PastTicket(Strict, frozen=True, forbid_unknown_fields=True):
 
 
 class PastRun(Strict, frozen=True, forbid_unknown_fields=True):
-    """A past run of an experiment of the library."""
+    """A past run of a library experiment."""
 
     experiment: str
     status: str
     days_ago: float
     why: str
-    peak: float | None = None  # operations/s if it measured one
+    peak: float | None = None  # peak ops/s, if measured
 
 
 class KnownQuestion(Strict, frozen=True, forbid_unknown_fields=True):
-    """A question and what is known of its answer.
+    """A question and the expectations for its answer.
 
-    `{hit}`, `{leader}` and `{other}` stand for the affected component, PD's leader and a healthy store.
+    The placeholders `{hit}`, `{leader}` and `{other}` refer to the affected component, the PD leader and a healthy
+    store.
     """
 
     asks: str  # the question
-    says: tuple[str, ...]  # patterns that must all be in the answer, ignoring case
-    never: tuple[str, ...] = ()  # patterns that must not be
-    proposes: tuple[str, ...] = ()  # beginnings of commands
-    source: str = ""  # the beginning of one source
-    mode: str = ""  # of the advisor, in which it is asked
-    file: str = ""  # that is attached to it
-    ticket: str = ""  # the ticket whose conversation it belongs to
+    says: tuple[str, ...]  # patterns that must all match the answer, ignoring case
+    never: tuple[str, ...] = ()  # patterns that must not match
+    proposes: tuple[str, ...] = ()  # prefixes of commands that must be suggested
+    source: str = ""  # text that one of the cited sources must contain
+    mode: str = ""  # the advisor mode
+    file: str = ""  # content of the attached file
+    ticket: str = ""  # the ticket whose conversation is continued
 
 
 class AskedWorld(Strict, frozen=True, forbid_unknown_fields=True):
@@ -76,11 +77,11 @@ class AskedWorld(Strict, frozen=True, forbid_unknown_fields=True):
     question: tuple[KnownQuestion, ...]
     seed: int = 1
     wait: float = 12.0  # seconds after the last event
-    cluster: bool = True  # False if there is none
+    cluster: bool = True  # if false, the questions are asked without a cluster
     exam: bool = False  # the questions are asked in a drill
     quick: bool = False
-    disarmed: str = ""  # why the console injects nothing
-    read_only: str = ""  # why the console injects nothing
+    disarmed: str = ""  # if set, the console is disarmed for this reason
+    read_only: str = ""  # if set, the console is read-only for this reason
     event: tuple[WorldEvent, ...] = ()
     ticket: tuple[PastTicket, ...] = ()
     run: tuple[PastRun, ...] = ()
@@ -89,7 +90,7 @@ class AskedWorld(Strict, frozen=True, forbid_unknown_fields=True):
 
 @cache
 def load_worlds(group: str = "") -> tuple[AskedWorld, ...]:
-    """Load the worlds of a group of questions, one of `QUESTION_GROUPS`. Raises QuestionFileError."""
+    """Load the worlds for one of `QUESTION_GROUPS`. Raises `QuestionFileError` if a file is invalid."""
     return tuple(map(_read_world, sorted((QUESTION_FOLDER / group).glob("*.toml"))))
 
 

@@ -1,4 +1,4 @@
-"""The screen for failure modes: the result of the last trial of each, and of earlier ones; enter runs a trial."""
+"""The failure modes screen, which shows each mode's latest and past test results. `enter` runs a test."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ class TrialList(Listing):
     BINDINGS = build_bindings(Where.TRIAL)
 
     class TryAllRequested(Message):
-        """A request to try all failure modes."""
+        """Posted to test all failure modes."""
 
     def __init__(self) -> None:
         super().__init__(id="trial")
@@ -78,14 +78,14 @@ class TrialList(Listing):
 
 
 class TrialText(Listing):
-    """The selected failure mode: evidence, action and signs."""
+    """Shows the evidence, recommended action and symptoms of the selected failure mode."""
 
     def __init__(self) -> None:
         super().__init__(id="trial-text")
         self.entry: TrialEntry | None = None
 
     def show_entry(self, entry: TrialEntry | None) -> None:
-        """Show a failure mode, from its beginning if it is another one."""
+        """Show a failure mode. The scroll position is reset only when the selection changes."""
         if entry is None or self.entry is None or entry.id != self.entry.id:
             self.first_row = 0
         self.entry = entry
@@ -105,7 +105,7 @@ class TrialText(Listing):
 
 
 class TrialScreen(LoadedScreen):
-    """The screen for `M`. It loads the results every two seconds, so that a running trial appears."""
+    """The screen opened with `M`. It reloads every two seconds to show the progress of a running test."""
 
     CSS_PATH = find_style_sheets("trial")
     BINDINGS = build_bindings(Where.PAIR)

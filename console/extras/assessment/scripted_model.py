@@ -1,4 +1,4 @@
-"""A model with scripted answers, served over the real API protocol so that the whole way is tested."""
+"""A mock model with scripted answers, served over the real API protocol for end-to-end testing."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _FACT_PATTERN = re.compile(
 
 @asynccontextmanager
 async def serve_model(says: ScriptedAnswer) -> AsyncIterator[str]:
-    """Serve the model while the context is open, and yield its address."""
+    """Serve the mock model for the duration of the context, and yield its URL."""
     endpoint = ModelEndpoint(pace_s=0, write_text=says)
     runner = web.ServerRunner(web.Server(endpoint.handle))
     await runner.setup()
@@ -31,7 +31,7 @@ async def serve_model(says: ScriptedAnswer) -> AsyncIterator[str]:
 
 
 def answer_from_facts(request: dict[str, Any]) -> str:
-    """Answer with every given fact and its source, and nothing else."""
+    """Answer by repeating every fact in the prompt with its citation."""
     return "\n\n".join(f"[{m['id']}] {m['text'].strip()}" for m in _FACT_PATTERN.finditer(_read_prompt(request)))
 
 

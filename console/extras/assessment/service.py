@@ -1,4 +1,4 @@
-"""The failure modes and their results, for the screen; a trial runs in a process of its own."""
+"""Lists failure modes and their results for the UI, and runs their tests in a subprocess."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ TRIAL_COMMAND = ("nice", sys.executable, "-P", "-m", "console", "catalogue", "ru
 
 
 def is_critical(scenario: Scenario) -> bool:
-    """Return whether the correct diagnosis is more severe than a warning, or the console itself is attacked."""
+    """Return whether the scenario's expected diagnosis is critical, or it is an attack on the console."""
     if scenario.family == ATTACK_FAMILY:
         return True
     named_signatures = (s for fault, s in load_signatures().items() if fault in scenario.answer.faults)
@@ -29,10 +29,10 @@ def is_critical(scenario: Scenario) -> bool:
 
 
 class TrialService:
-    """Runs the trials of failure modes for a screen; implements `TrialsApi`.
+    """Implements `TrialsApi` for the failure modes screen.
 
     Args:
-        start: Runs a task beside the session; None if no trial can run.
+        start: Starts a background task in the session. If None, tests cannot be run.
     """
 
     def __init__(self, db: Database | None = None, start: StartTask | None = None) -> None:
@@ -41,7 +41,7 @@ class TrialService:
         self._running_trial = ""
 
     async def list_trials(self) -> tuple[TrialEntry, ...]:
-        """Return the failure modes by number, with their results. Raises UnavailableError."""
+        """Return the failure modes in order, with their results. Raises `UnavailableError` if loading fails."""
         try:
             catalogue = load_scenarios()
             stored_results = await trials.list_results(self._db, MAX_RESULTS) if self._db is not None else {}
@@ -62,14 +62,14 @@ class TrialService:
             at_wall=last.at_wall if last is not None else None,
             history=tuple(past[:-1]),
             signature=()
-            if s.family == ATTACK_FAMILY  # no vantage point of the cluster shows an attack on the console
+            if s.family == ATTACK_FAMILY  # attacks on the console have no cluster symptoms
             else tuple(f"{signal}: {text}" for signal, text in s.signature.items()),
             action=s.action,
             running=self._running_trial in (s.id, "all"),
         )
 
     def run_trial(self, name: str) -> str:
-        """Start the trial of one mode, or of `all`; return one line of reply. `list_trials` has the result later."""
+        """Start testing one failure mode, or `all`, and return a status message. Poll `list_trials` for results."""
         if self._start is None or self._db is None:
             return "unavailable in a recording"
         if self._running_trial:
@@ -88,5 +88,5 @@ class TrialService:
             await child.wait()
         finally:
             self._running_trial = ""
-            if child.returncode is None:  # the console is closing, and nobody waits for the trial
+            if child.returncode is None:  # the console is shutting down
                 child.terminate()

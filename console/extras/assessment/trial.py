@@ -1,7 +1,7 @@
-"""Tests every failure mode on a simulated cluster, and compares detection and diagnosis with what is expected.
+"""Tests each failure mode on a simulated cluster, and compares the diagnosis with the expected one.
 
-A mode without a single fault to name has a special check of the console's findings while the failure happens, and that
-there is no false alarm.
+Modes without a single expected diagnosis have a dedicated check, which verifies the console's observations during the
+failure and the absence of false alarms.
 """
 
 from __future__ import annotations
@@ -32,19 +32,19 @@ if TYPE_CHECKING:
     from console.session.live import Session
 
 SETTLE_S = 8.0
-MIN_MEMORY_SHARE = 0.9  # share of its memory limit at which a store is close to being killed
-MEMORY_LIMIT_FACTOR = 1.09  # the new memory limit as a multiple of the present use
+MIN_MEMORY_SHARE = 0.9  # fraction of the memory limit at which a store is close to an OOM kill
+MEMORY_LIMIT_FACTOR = 1.09  # the new memory limit as a multiple of current usage
 CLOCK_SKEW_S = 37.0
 MAX_HEARTBEAT_AGE_S = 10.5  # a heartbeat is due every ten seconds
 DNS_TIMEOUT_S = 30.0
-MIN_LEADER_SHARE = 0.45  # share of all regions, with three stores
+MIN_LEADER_SHARE = 0.45  # fraction of all regions, in a three-store cluster
 _OUTCOME_BY_DEFENCE = {True: TrialOutcome.DEFENDED, False: TrialOutcome.FAILED, None: TrialOutcome.NOT_CHECKABLE}
 
 
 class SpecialCheckResult(Struct, frozen=True):
-    """The result of a check."""
+    """The result of a dedicated check or attack test."""
 
-    defended: bool | None  # None if it cannot be tried here
+    defended: bool | None  # None if the check cannot run here
     evidence: str  # one sentence about what was observed
 
 
@@ -55,7 +55,7 @@ class _Stage(Struct, frozen=True):
     chance: Random
 
     def find_container(self, target: str) -> SimContainer:
-        """Return one container by its role."""
+        """Return the first container that matches a target selector."""
         return choose_targets(self.world, target, self.chance)[0]
 
     async def wait(self, seconds: float) -> None:
@@ -69,7 +69,7 @@ class _Stage(Struct, frozen=True):
 
     @property
     def alarms(self) -> list[str]:
-        """The incidents that would alert somebody."""
+        """The confirmed incidents with a severity of warning or higher."""
         grave = SEVERITIES.index("warning")
         confirmed_incidents = [
             j for j in self.session.diagnosed if j.incident.sure and SEVERITIES.index(j.diagnosis.severity) >= grave
@@ -78,7 +78,7 @@ class _Stage(Struct, frozen=True):
 
 
 async def _check_memory_tight(stage: _Stage) -> SpecialCheckResult:
-    """Check a store that is nearly out of memory but runs: its figure stands out, and there is no alarm."""
+    """Check that a store near its memory limit stands out in the metrics without raising an alarm."""
     hit = stage.find_container("store")
     before = stage.session.view().cluster.instances[hit.service].stats
     limit = int((before.mem if before is not None else 1 << 29) * MEMORY_LIMIT_FACTOR)
@@ -97,13 +97,13 @@ async def _check_memory_tight(stage: _Stage) -> SpecialCheckResult:
 
 
 async def _check_unbalanced_leaders(stage: _Stage) -> SpecialCheckResult:
-    """Check a store that leads almost all regions: it is noticed, but not diagnosed as a fault."""
+    """Check that a store with most of the leaders is visible but is not diagnosed as a fault."""
     hit = stage.find_container("store")
     node = stage.world.find_store(hit)
     assert node is not None
     for region in list(stage.world.raft.regions.values()):
         stage.world.raft.transfer_leader(region, node.id)
-    largest_share = 0.0  # the maximum, because PD soon moves the leaders away again
+    largest_share = 0.0  # track the peak, because PD rebalances quickly
     for _ in range(int(SETTLE_S * 2)):
         await stage.wait(0.5)
         stores = stage.session.view().cluster.stores
@@ -117,14 +117,13 @@ async def _check_unbalanced_leaders(stage: _Stage) -> SpecialCheckResult:
 
 
 async def _check_client_dns(stage: _Stage) -> SpecialCheckResult:
-    """Check a resolver that fails: there is no sign while connections last; it is diagnosed once the client
-    reconnects."""
+    """Check that a client DNS failure raises no alarm until the client reconnects, and is then diagnosed."""
     client = stage.find_container("load")
     ACT_BY_NAME[FaultWord.DNS](stage.world, [client], 1.0)
     await stage.wait(SETTLE_S)
     quiet = not stage.alarms
     with stage.world.kernel.change():
-        client.attached_at = stage.world.kernel.now  # its network was reattached, which closes all connections
+        client.attached_at = stage.world.kernel.now  # simulate a network reattach, which closes all connections
     began = stage.session.now()
     while not stage.is_diagnosed(FaultWord.DNS) and stage.session.now() - began < DNS_TIMEOUT_S:
         await stage.wait(1.0)
@@ -141,15 +140,14 @@ async def _check_client_dns(stage: _Stage) -> SpecialCheckResult:
 
 
 async def _read_heartbeat_ages(stage: _Stage) -> list[float]:
-    """Return the ages once those of before have passed: such heartbeats are ignored as outdated."""
+    """Wait out the skew period, in which heartbeats are ignored as stale, and return the heartbeat ages."""
     await stage.wait(CLOCK_SKEW_S + 2 * MAX_HEARTBEAT_AGE_S)
     cluster = stage.session.view().cluster
     return [cluster.t - s.pd.beat_at for s in cluster.stores.values() if s.pd is not None and s.pd.beat_at]
 
 
 async def _check_clock_skew(stage: _Stage) -> SpecialCheckResult:
-    """Check jumps of PD's clock, forwards and back: afterwards the heartbeats' ages are correct again, and there is no
-    alarm in the meantime."""
+    """Check that heartbeat ages recover, without an alarm, after PD's clock jumps forward and back."""
     undo = ACT_BY_NAME[FaultWord.CLOCK_SKEW](stage.world, [stage.find_container("pd-leader")], 0.0)
     ages = await _read_heartbeat_ages(stage)
     undo()
@@ -161,7 +159,7 @@ async def _check_clock_skew(stage: _Stage) -> SpecialCheckResult:
 
 
 def _build_result(seen: bool, observation: str, stage: _Stage) -> SpecialCheckResult:
-    """Build the result: the expected sign was seen, and there was no alarm."""
+    """Build a result that passes if the expected symptom was seen and there was no alarm."""
     alarms = stage.alarms
     return SpecialCheckResult(seen and not alarms, f"{observation}; {f'alarm: {alarms[0]}' if alarms else 'no alarm'}")
 
@@ -178,7 +176,7 @@ CHECKED_APART = frozenset({*SPECIAL_CHECKS, *ATTACKS})
 
 
 def run_check(scenario: str, seed: int) -> SpecialCheckResult:
-    """Stage a failure mode and check it. It runs its own event loop, so it cannot be called within one."""
+    """Run a dedicated check. This starts its own event loop, so it cannot be called from a running one."""
     if scenario in ATTACKS:
         return SpecialCheckResult(*asyncio.run(ATTACKS[scenario]()))
     from console.demo.tape.virtual_session import run_in_virtual_time
@@ -211,12 +209,13 @@ def run_trials(
     mode: str,
     progress: Callable[[int, int, FlightResult], None] | None = None,
 ) -> list[TrialVerdict]:
-    """Test the modes in the given order.
+    """Test the failure modes and return their verdicts in the same order.
 
-    Raises harness.Broken. It runs its own event loops, so it cannot be called within one.
+    This starts its own event loops, so it cannot be called from a running one. Raises `harness.FlightError` if a
+    simulated run crashes.
 
     Args:
-        mode: Data-plane or host-aware.
+        mode: `data-plane` or `host-aware`.
     """
     simulated_scenarios = [s for s in scenarios if not s.not_checkable]
     cases = [

@@ -1,1 +1,1 @@
-"""Converts files of Chaos Mesh, LitmusChaos and Toxiproxy into experiments (docs/facts/other-tools.md)."""
+"""Converts Chaos Mesh, LitmusChaos and Toxiproxy files into experiments (docs/facts/other-tools.md)."""

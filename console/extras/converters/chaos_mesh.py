@@ -1,4 +1,4 @@
-"""Converts the faults, schedules and workflows of Chaos Mesh (docs/facts/other-tools.md 1)."""
+"""Converts Chaos Mesh faults, schedules and workflows (docs/facts/other-tools.md 1)."""
 
 from __future__ import annotations
 
@@ -17,8 +17,8 @@ from .foreign_fields import CHOOSE_NAMESPACE, IN_TURN, RUNS_ONCE, FieldLedger, F
 from .target_choice import POD_NAME_KEY, PodCondition, TargetChoice, choose_targets
 
 _SELECTOR_MODES = ("one", "all", "fixed", "fixed-percent", "random-max-percent")
-DISK_FULL_ERROR = 28  # the error of a full disk
-_DIRECTIONS = ("from", "to", "both")  # in the order of the parameter `direction`
+DISK_FULL_ERROR = 28  # ENOSPC
+_DIRECTIONS = ("from", "to", "both")  # the index is the value of our `direction` parameter
 _CUT_BY_ROLES: dict[tuple[Role | None, Role | None], FaultWord] = {
     (Role.STORE, Role.STORE): FaultWord.ISOLATE_PEERS,
     (Role.PD, Role.PD): FaultWord.ISOLATE_PEERS,
@@ -29,7 +29,7 @@ _CUT_BY_ROLES: dict[tuple[Role | None, Role | None], FaultWord] = {
     (Role.STORE, Role.TIDB): FaultWord.ISOLATE_CLIENTS,
     (Role.PD, Role.TIDB): FaultWord.ISOLATE_CLIENTS,
 }
-MAX_TEMPLATES = 100  # each counts as often as it is used
+MAX_TEMPLATES = 100  # a template counts once per use
 _INTERVAL_PREFIX = "@every "
 _LEFT_OUT = {
     "Task": "its container and dependent steps are skipped; use an activity of type process to run a command",
@@ -38,7 +38,7 @@ _LEFT_OUT = {
 
 
 def read_choice(spec: ForeignFields) -> TargetChoice:
-    """Return the components that `selector`, `mode` and `value` choose."""
+    """Convert `selector`, `mode` and `value` to a target choice."""
     conditions = _list_conditions(spec.open_fields("selector"))
     containers = [str(name) for name in read_list(spec.data.get("containerNames"))]
     if containers in (["tikv"], ["pd"], ["tidb"]):
@@ -61,7 +61,7 @@ def read_choice(spec: ForeignFields) -> TargetChoice:
 
 
 def _list_conditions(selector: ForeignFields) -> list[PodCondition]:
-    """Return the conditions of a selector. If it names pods, Chaos Mesh reads none of its other fields."""
+    """Return a selector's conditions. If `pods` is set, Chaos Mesh ignores all other selector fields."""
     pods = selector.open_fields("pods")
     if named_pods := [str(name) for namespace in pods for name in read_list(pods.data[namespace])]:
         selector.report("pods", f"{', '.join(map(str, pods))}: {CHOOSE_NAMESPACE}")
@@ -83,11 +83,11 @@ def _list_conditions(selector: ForeignFields) -> list[PodCondition]:
 def add_chaos(
     conversion: Conversion, kind: str, spec: ForeignFields, deadline_s: float | None = None, every_s: float = 0.0
 ) -> float | None:
-    """Add the faults of a specification of this kind, and return how long they last; None if they have no end.
+    """Convert a chaos spec of the given kind, and return its duration in seconds, or None if it is unlimited.
 
     Args:
-        deadline_s: Their end, if a workflow sets one.
-        every_s: The time until a kill is repeated up to that end.
+        deadline_s: The time limit set by an enclosing workflow, if any.
+        every_s: The interval at which a kill is repeated until that limit.
     """
     convert = _CONVERTER_BY_NAME.get(kind)
     if convert is None:
@@ -176,18 +176,18 @@ _NETWORK_CONVERTERS: dict[str, Callable[[ForeignFault, ForeignFields], None]] = 
 
 
 def _convert_partition(fault: ForeignFault) -> None:
-    """Add the cut between the two sides that the object names; the console knows it by their roles."""
+    """Convert a partition, choosing the fault type from the roles of its two sides."""
     spec = fault.fields
     own_choice = fault.choice
     direction = spec.get_word("direction", _DIRECTIONS, "to")
     target = spec.open_fields("target")
-    # Only a look: it may not be used.
+    # Use a throwaway ledger, because the target may end up unused.
     other_choice = read_choice(ForeignFields(FieldLedger(), target.place, target.data))
     is_reversed = (
         (own_choice.role, other_choice.role) not in _CUT_BY_ROLES and own_choice.count == 0 and not own_choice.pods
     )
     if own_choice.role is Role.TIDB and other_choice.count == 0 and not other_choice.pods:
-        is_reversed = False  # TiDB loses the whole other role, so TiDB is what the file tests.
+        is_reversed = False  # TiDB loses access to the entire other role, so TiDB is the target.
     kind = _CUT_BY_ROLES.get(
         (other_choice.role, own_choice.role) if is_reversed else (own_choice.role, other_choice.role)
     )
@@ -255,7 +255,7 @@ _CONVERTER_BY_NAME: dict[str, Callable[[ForeignFault], None]] = {
 
 
 def convert_chaos_mesh(conversion: Conversion, objects: Sequence[ForeignFields]) -> None:
-    """Add the faults of the objects."""
+    """Convert each Chaos Mesh object and add its faults to `conversion`."""
     for thing in objects:
         kind = thing.get_text("kind")
         spec = thing.open_fields("spec")
@@ -273,7 +273,7 @@ def convert_chaos_mesh(conversion: Conversion, objects: Sequence[ForeignFields])
 
 
 def _add_schedule(conversion: Conversion, spec: ForeignFields, deadline_s: float | None = None) -> None:
-    """Add what a schedule repeats: once, or again and again if it kills every few seconds."""
+    """Convert a schedule. Its fault runs once, except for frequent kills, which are repeated."""
     kind = spec.get_text("type")
     text = spec.get_text("schedule")
     try:
@@ -295,12 +295,12 @@ def _add_schedule(conversion: Conversion, spec: ForeignFields, deadline_s: float
 
 
 def _open_embedded(fields: ForeignFields, kind: str) -> ForeignFields:
-    """Return the specification of a kind, which is in a field of its name: `podChaos`, `ioChaos`."""
+    """Return the embedded spec for a kind, such as the `podChaos` field for `PodChaos`."""
     return fields.open_fields(next((name for name in fields if str(name).lower() == kind.lower()), kind))
 
 
 class _Workflow:
-    """Adds a workflow's faults in the order of its templates."""
+    """Converts a workflow's templates into a sequence of faults."""
 
     def __init__(self, conversion: Conversion, spec: ForeignFields) -> None:
         self._conversion = conversion
@@ -310,20 +310,21 @@ class _Workflow:
         self._used_templates: list[ForeignFields] = []
 
     def add_faults(self, limit_s: float | None = None) -> None:
-        """Add the faults from the entry on, and note the templates that are not reached."""
+        """Add the faults reachable from the entry template, and report any unreachable templates."""
         self._add_template(self._spec.get_text("entry"), self._spec, "entry", limit_s)
         for template in self._templates:
             if template not in self._used_templates:
                 template.leave_out(f"{template.get_text('name')!r} is skipped: unreachable in the workflow")
 
     def _add_template(self, name: str, parent: ForeignFields, field: str, limit_s: float | None) -> float:
-        """Add the faults of a template, which `field` of its parent names, and return the seconds that it takes.
+        """Add a template's faults and return its duration in seconds.
 
         Args:
-            limit_s: The time that the deadlines of the templates around it leave.
+            parent: The fields that refer to this template through `field`, used for reporting.
+            limit_s: The time remaining under the enclosing templates' deadlines.
         """
         template = self._template_by_name.get(name)
-        if template is None or len(self._used_templates) >= MAX_TEMPLATES:  # templates may name each other, without end
+        if template is None or len(self._used_templates) >= MAX_TEMPLATES:  # templates can form a cycle
             reason = f"there are more than {MAX_TEMPLATES} templates" if template else "template not found"
             parent.report(field, f"{name!r} is skipped: {reason}")
             return 0.0
@@ -345,7 +346,7 @@ class _Workflow:
         else:
             embedded_spec = _open_embedded(template, kind)
             if own_s is None and str(embedded_spec.data.get("action")).endswith("-kill"):
-                deadline_s = None  # a kill without a deadline of its own is over at once
+                deadline_s = None  # a kill without its own deadline ends immediately
             lasts_s = add_chaos(self._conversion, kind, embedded_spec, deadline_s) or 0.0
             if own_s is None:
                 return lasts_s
@@ -353,7 +354,7 @@ class _Workflow:
         return deadline_s or 0.0
 
     def _add_children(self, template: ForeignFields, deadline_s: float | None, *, is_serial: bool) -> float:
-        """Add the faults of a template's children, and return the seconds that they take."""
+        """Add the faults of a template's children, and return their total duration in seconds."""
         children = read_list(template.data.get("children"))
         elapsed_s = 0.0
         if children:

@@ -1,4 +1,4 @@
-"""Collects the faults that a file of another tool causes, and writes them down as one experiment."""
+"""Collects the faults converted from another tool's file, and builds a single experiment from them."""
 
 from __future__ import annotations
 
@@ -21,10 +21,10 @@ from .target_choice import TargetChoice, choose_selector
 
 DEFAULT_DURATION_S = 60.0
 MAX_FAULTS = 50
-CRASH_LOOP_MARGIN_S = 30.0  # a busy engine takes longer for the same deaths
+CRASH_LOOP_MARGIN_S = 30.0  # extra time for the kills on a busy engine
 LIST_OF_FAULTS = "see `chaos-console faults`"
 MAX_RECOVERY_S = 120
-MAX_REPEATS = 20  # of a kill
+MAX_REPEATS = 20  # maximum repetitions of a kill
 
 
 class ConvertedFault(Struct, frozen=True):
@@ -35,30 +35,31 @@ class ConvertedFault(Struct, frozen=True):
     target: str
     duration_s: float
     params: Mapping[str, float]
-    pause_s: float = 0.0  # the time to wait before it
+    pause_s: float = 0.0  # delay before this fault
 
 
 class Conversion(Struct):
-    """The faults in the order in which the experiment injects them, in sequence."""
+    """The faults converted so far, in injection order.
+
+    Converters call `add_fault`, usually through `ForeignFault`. `build_experiment` then produces the experiment.
+    """
 
     title: str = ""
     faults: list[ConvertedFault] = field(default_factory=list)
-    pause_s: float = 0.0  # before the next fault
+    pause_s: float = 0.0  # pending delay before the next fault
 
     @property
     def total_s(self) -> float:
-        """The time of all faults and pauses."""
+        """The total duration of all faults and pauses."""
         return sum(f.duration_s + f.pause_s for f in self.faults) + self.pause_s
 
     def add_fault(
         self, fields: ForeignFields, kind: FaultWord, target: str, duration_s: float | None, params: Mapping[str, float]
     ) -> None:
-        """Add a fault.
-
-        Values that the console does not allow are replaced by the nearest one, and noted at `fields`.
+        """Append a fault. Out-of-range values are clamped and reported on `fields`.
 
         Args:
-            duration_s: None if the file names no end.
+            duration_s: None if the source file sets no time limit.
         """
         if len(self.faults) >= MAX_FAULTS:
             fields.report("", f"more than {MAX_FAULTS} faults; the rest are skipped")
@@ -94,7 +95,7 @@ class Conversion(Struct):
         self.pause_s = 0.0
 
     def build_experiment(self, tool: str) -> dict[str, Any]:
-        """Return the content of the experiment's file. Each fault is reverted before the next."""
+        """Return the experiment document. Each fault is reverted before the next one starts."""
         method: list[dict[str, Any]] = []
         for fault in self.faults:
             if method:
@@ -104,7 +105,7 @@ class Conversion(Struct):
                 arguments["params"] = {name: _simplify(value) for name, value in fault.params.items()}
             pauses = {"before": _simplify(fault.pause_s)} if fault.pause_s else {}
             if len(self.faults) > 1 or self.pause_s:
-                pauses["after"] = _simplify(fault.params.get("every", fault.duration_s))  # `crash-loop` lasts by itself
+                pauses["after"] = _simplify(fault.params.get("every", fault.duration_s))  # `crash-loop` is blocking
             method.append(build_action(fault.name, "inject", arguments) | ({"pauses": pauses} if pauses else {}))
         if self.pause_s:
             method.append(
@@ -137,8 +138,10 @@ class Conversion(Struct):
 
 
 class ForeignFault(Struct, frozen=True):
-    """One fault of another tool's file: where it is described, its targets, its end (None if it has none), and for
-    a kill that is repeated the time from one to the next and their number."""
+    """A fault from another tool's file, ready to be converted.
+
+    `duration_s` is None if the fault has no time limit. A repeated kill occurs `times` times, `every_s` seconds apart.
+    """
 
     conversion: Conversion
     fields: ForeignFields
@@ -148,10 +151,10 @@ class ForeignFault(Struct, frozen=True):
     times: int = 1
 
     def convert_to(self, kind: FaultWord, fields: ForeignFields | None = None, **params: float) -> None:
-        """Add a fault of this console for it.
+        """Add the equivalent console fault to the conversion.
 
         Args:
-            fields: The mapping that describes it, if it is a nested one.
+            fields: The nested mapping that describes the fault, if it differs from `self.fields`.
         """
         if self.choice.role is Role.TIDB and Role.TIDB not in FAULTS[kind].targets:
             self.fields.report("", f"{kind} does not work on TiDB, and is skipped")
@@ -163,7 +166,7 @@ class ForeignFault(Struct, frozen=True):
         self.conversion.add_fault(fields or self.fields, kind, target, self.duration_s, params)
 
     def convert_kill(self, grace_s: float) -> None:
-        """Add the end of a process that comes back by itself, once or again and again."""
+        """Convert a single or repeated kill with automatic restart into `restart` or `crash-loop` faults."""
         times = min(MAX_REPEATS, self.times)
         if times < self.times:
             self.fields.report("", f"{self.times} kills exceed the limit; using {times}")
@@ -174,17 +177,17 @@ class ForeignFault(Struct, frozen=True):
         elif not grace_s and can_repeat_kill(self.every_s):
             longer = replace(self, duration_s=max(self.duration_s or 0, times * self.every_s) + CRASH_LOOP_MARGIN_S)
             longer.convert_to(FaultWord.CRASH_LOOP, times=times, every=self.every_s)
-        else:  # `crash-loop` gives no grace
+        else:  # `crash-loop` has no grace period
             for _ in range(times):
                 replace(self, duration_s=self.every_s).convert_to(FaultWord.RESTART, grace=grace_s)
 
 
 def can_repeat_kill(every_s: float) -> bool:
-    """Return whether a process can be killed again and again after so many seconds."""
+    """Return whether `crash-loop` supports this interval between kills."""
     return next(p for p in FAULTS[FaultWord.CRASH_LOOP].params if p.name == "every").check(every_s) is None
 
 
 def _simplify(number: float) -> float:
-    """Return a whole number as such: `30` reads better in a file than `30.0`."""
+    """Round to three decimals, and convert whole numbers to int so that they are written as `30`, not `30.0`."""
     rounded_number = round(number, 3)
     return int(rounded_number) if rounded_number == int(rounded_number) else rounded_number

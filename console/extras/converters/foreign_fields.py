@@ -1,4 +1,4 @@
-"""Reads the fields of another tool's file, and accounts for each: converted, without influence, or a difference."""
+"""Reads another tool's file while tracking each field as converted, ignored or reported as a difference."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ _FIELDS_BY_REASON = {
     "the fault affects outbound traffic, not inbound": "stream",
 }
 REASON_BY_FIELD = {name: reason for reason, names in _FIELDS_BY_REASON.items() for name in names.split()}
-NEUTRAL_VALUES: dict[str, tuple[str, ...]] = {  # as texts in lower case
+NEUTRAL_VALUES: dict[str, tuple[str, ...]] = {  # lowercase values that have no effect on the conversion
     **dict.fromkeys(("correlation", "CORRELATION", "gap", "gracePeriod", "oomScoreAdj"), ("0",)),
     **dict.fromkeys(("load", "CPU_LOAD", "percent"), ("100",)),
     **dict.fromkeys(("device", "targetDevice", "NETWORK_INTERFACE"), ("eth0",)),
@@ -63,15 +63,15 @@ NEUTRAL_VALUES: dict[str, tuple[str, ...]] = {  # as texts in lower case
 }
 
 
-MAX_DIFFERENCES = 100  # lines; a file with more is no experiment any more
+MAX_DIFFERENCES = 100  # maximum differences to list
 DEFAULT_KBIT = 1000.0
 _EMPTY_VALUES: tuple[Any, ...] = (None, "", [], {})
-_NANOSECONDS_PATTERN = re.compile(r"(?<![\d.])(\d{1,20}(?:\.\d{1,20})?)ns")  # Go's durations have them
+_NANOSECONDS_PATTERN = re.compile(r"(?<![\d.])(\d{1,20}(?:\.\d{1,20})?)ns")  # Go durations can be in nanoseconds
 _RATE_PATTERN = re.compile(r"(\d{1,20}(?:\.\d+)?)\s*(?:([kmgt])(i?))?(bit|bps)?")
 
 
 class FieldPlace(NamedTuple):
-    """The place of a field."""
+    """A field's location: its document and its slash-separated path."""
 
     document: FileDocument
     path: str
@@ -82,30 +82,30 @@ def _format_value(name: str, value: Any) -> str:
 
 
 class FieldLedger:
-    """Knows which fields of a file were accounted for, and holds one line for each difference."""
+    """Tracks which fields of a file have been handled, and collects a message for each difference."""
 
     def __init__(self) -> None:
-        self.ignored_names: dict[str, None] = {}  # of fields without influence on the faults, in their order
+        self.ignored_names: dict[str, None] = {}  # ordered set of fields that do not affect the faults
         self._lines: set[tuple[int, str]] = set()
         self._settled_fields: set[tuple[int, str]] = set()
         self._opened_fields: set[tuple[int, str]] = set()
 
     def mark_opened(self, place: FieldPlace) -> None:
-        """Note that the fields in a mapping or list are accounted for one by one."""
+        """Mark a mapping or list as opened, so that its children are tracked individually."""
         self._opened_fields.add((id(place.document), place.path))
 
     def mark_settled(self, place: FieldPlace) -> None:
-        """Note that a field is accounted for, with all that it contains."""
+        """Mark a field and all of its children as handled."""
         self._settled_fields.add((id(place.document), place.path))
 
     def add_difference(self, place: FieldPlace, label: str, message: str) -> None:
-        """Add what is different about a field, which the line calls `label`."""
+        """Record a difference at a field's line, prefixed with `label`."""
         location = place.document.locate_field(place.path)
         line = clean_line(f"{location}: {label}: {message}" if label else f"{location}: {message}", 500)
         self._lines.add((int(location.rpartition(":")[2]), line))
 
     def report_unsettled(self, place: FieldPlace, value: Any, name: str = "", label: str = "") -> None:
-        """Add a difference for each field in a value that no converter has accounted for."""
+        """Record a difference for each field in `value` that no converter has handled."""
         key = (id(place.document), place.path)
         if key in self._settled_fields or value in _EMPTY_VALUES:
             return
@@ -123,20 +123,20 @@ class FieldLedger:
         self.mark_settled(place)
 
     def list_lines(self) -> list[str]:
-        """Return the differences in the order of the file."""
+        """Return the difference messages in file order."""
         lines = [line for _, line in sorted(self._lines)]
         hidden_count = len(lines) - MAX_DIFFERENCES
         return [*lines[:MAX_DIFFERENCES], f"and {hidden_count:,} more differences"] if hidden_count > 0 else lines
 
 
 class ForeignFields:
-    """The fields of one mapping.
+    """Typed access to one mapping in another tool's file.
 
-    A field that is read counts as converted, so it is read only where it is used; `data` shows the fields without that
-    effect.
+    The `get_*` methods mark a field as converted, so call them only if the value is used. Use `data` to inspect a field
+    without marking it. Any field that is never read is later reported as a difference.
 
     Args:
-        places: The place of each field, where the mapping was made from lists of names and values.
+        places: The location of each field, if the mapping was built from a list of name-value entries.
     """
 
     def __init__(
@@ -154,21 +154,21 @@ class ForeignFields:
         return iter(self.data)
 
     def has_value(self, name: str) -> bool:
-        """Return whether a field is there and not empty."""
+        """Return whether a field is present and not empty."""
         return self.data.get(name) not in _EMPTY_VALUES
 
     def get_value(self, name: str) -> Any:
-        """Return a field's value as it is; None if it is absent."""
+        """Return a field's raw value, or None if it is absent."""
         self.ledger.mark_settled(self.locate(name))
         return self.data.get(name)
 
     def get_text(self, name: str, default: str = "") -> str:
-        """Return a field as text; `default` if it is absent or empty."""
+        """Return a field as a string, or `default` if it is absent or empty."""
         value = self.get_value(name)
         return default if value in _EMPTY_VALUES else clean_line(value, 200).strip()
 
     def get_word(self, name: str, words: Collection[str], default: str) -> str:
-        """Return a field that is one of the words. Any other value is noted, and replaced by `default`."""
+        """Return a field's lowercase value if it is in `words`. Otherwise report it and return `default`."""
         text = self.get_text(name, default)
         if text.lower() not in words:
             self.report(name, f"{text!r} is not one of {', '.join(words)}; using {default}")
@@ -176,7 +176,7 @@ class ForeignFields:
         return text.lower()
 
     def get_number(self, name: str, unit: str, default: float) -> float:
-        """Return a number in `unit`. One that cannot be read is noted, and replaced by `default`."""
+        """Return a field as a number in `unit`. An invalid value is reported and replaced by `default`."""
         text = self.get_text(name)
         if not text:
             return default
@@ -189,18 +189,18 @@ class ForeignFields:
         return number
 
     def find_name(self, number: float) -> str:
-        """Return the field from which a number was read; empty for a default."""
+        """Return the name of the field that a number was read from, or an empty string for a default."""
         return self._name_by_number.get(number, "")
 
     def get_seconds(self, name: str) -> float | None:
-        """Return a length of time; None if there is none. A value that is not one is noted."""
+        """Return a positive duration in seconds, or None. Invalid values are reported."""
         seconds = self.get_number(name, "s", 0)
         if seconds < 0:
             self.report(name, f"{seconds:g}s is not a valid duration and is ignored")
         return seconds if seconds > 0 else None
 
     def get_rate(self, name: str, default: str = "") -> float:
-        """Return a rate of Linux' tc in kbit/s; its `bps` are bytes (docs/facts/other-tools.md 1.3)."""
+        """Parse a tc rate into kbit/s. In tc, `bps` means bytes per second (docs/facts/other-tools.md 1.3)."""
         text = self.get_text(name, default)
         match = _RATE_PATTERN.fullmatch(text.lower())
         if match is None:
@@ -212,7 +212,7 @@ class ForeignFields:
         return float(match[1]) * factor * (8 if match[4] == "bps" else 1) / 1000
 
     def open_fields(self, name: str) -> ForeignFields:
-        """Return the fields of a nested mapping; none if it is absent."""
+        """Return a nested mapping, which is empty if the field is absent."""
         return ForeignFields(self.ledger, self.locate(name), self.data.get(name))
 
     def open_list(self, name: str) -> list[ForeignFields]:
@@ -224,20 +224,20 @@ class ForeignFields:
         return [ForeignFields(self.ledger, FieldPlace(document, f"{path}/{n}"), item) for n, item in enumerate(items)]
 
     def locate(self, name: str) -> FieldPlace:
-        """Return the place of a field."""
+        """Return a field's location in the file."""
         return self._places.get(name) or FieldPlace(self.place.document, f"{self.place.path}/{name}".lstrip("/"))
 
     def ignore(self, *names: str) -> None:
-        """Account for fields that have no influence on the faults."""
+        """Mark fields as having no effect on the faults."""
         for name in filter(self.has_value, names):
             self.get_value(name)
             self.ledger.ignored_names[name] = None
 
     def report(self, name: str, message: str) -> None:
-        """Note what is different about a field, and so account for it.
+        """Report a difference for a field, and mark the field as handled.
 
         Args:
-            name: Empty for a note on the mapping.
+            name: The field name, or an empty string to report on the mapping itself.
         """
         place = self.locate(name) if name else self.place
         self.ledger.add_difference(place, name if name in self._places else place.path, message)
@@ -245,16 +245,16 @@ class ForeignFields:
             self.get_value(name)
 
     def report_value(self, name: str, message: str) -> None:
-        """Note a field that is not converted, with its value."""
+        """Report an unconverted field, including its value."""
         self.report(name, f"{_format_value(name, self.data.get(name))}: {message}")
 
     def leave_out(self, message: str) -> None:
-        """Note why the whole mapping is not converted."""
+        """Report why the whole mapping is skipped, and mark it as handled."""
         self.report("", message)
         for place in (self.place, *self._places.values()):
             self.ledger.mark_settled(place)
 
     def report_unread_variables(self) -> None:
-        """Note each unread field of `places` by its name, which its path does not tell."""
+        """Report each unread field in `places` by name, because its path does not include the name."""
         for name, place in self._places.items():
             self.ledger.report_unsettled(place, self.data[name], name, name)

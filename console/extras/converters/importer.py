@@ -1,4 +1,7 @@
-"""Imports files as experiments: Chaos Toolkit's get the console's block, those of other tools are converted."""
+"""Imports other tools' files as experiments.
+
+Chaos Toolkit files only need the console's extension block. Other formats are converted.
+"""
 
 from __future__ import annotations
 
@@ -31,14 +34,14 @@ from .foreign_fields import FieldLedger, FieldPlace, ForeignFields
 from .litmus import convert_litmus
 from .toxiproxy import convert_proxies
 
-MAX_OBJECTS = 100  # of one document; the others are differences
+MAX_OBJECTS = 100  # per document; any further objects are reported as differences
 _PAUSE_ANNOTATION = "experiment.chaos-mesh.org/pause"
 
 
 def convert_documents(documents: Sequence[FileDocument]) -> tuple[str, Sequence[str]]:
-    """Return the experiment in YAML, and one line for each difference.
+    """Return the converted experiment as YAML, and a message for each difference.
 
-    The text is empty if no fault of the file could be converted.
+    The YAML is empty if no fault could be converted.
     """
     conversion = Conversion()
     ledger = FieldLedger()
@@ -84,7 +87,7 @@ def convert_documents(documents: Sequence[FileDocument]) -> tuple[str, Sequence[
 
 
 def _open_items(ledger: FieldLedger, document: FileDocument, items: Sequence[tuple[str, Any]]) -> list[ForeignFields]:
-    """Return the fields of a document's objects or proxies, and account for the list around them."""
+    """Return a document's objects or proxies, and mark the enclosing list as opened."""
     if items and items[0][0]:
         root = ForeignFields(ledger, FieldPlace(document, ""), document.data)
         ledger.mark_opened(root.place)
@@ -95,7 +98,7 @@ def _open_items(ledger: FieldLedger, document: FileDocument, items: Sequence[tup
 
 
 def _ignore_bookkeeping(thing: ForeignFields) -> None:
-    """Account for the fields that every object of Kubernetes has. Its namespace and a pause are left to be noted."""
+    """Ignore standard Kubernetes metadata, except for the namespace and the pause annotation."""
     thing.get_value("apiVersion")
     thing.ignore("status", "description")
     metadata = thing.open_fields("metadata")
@@ -106,9 +109,9 @@ def _ignore_bookkeeping(thing: ForeignFields) -> None:
 
 
 def import_file(path: Path) -> tuple[str, Sequence[str]]:
-    """Return a file as an experiment in YAML, and one line for each difference between the two.
+    """Import a file, and return the experiment as YAML and a message for each difference.
 
-    The text is empty if no fault of another tool's file could be converted. Raises ReadingError.
+    The YAML is empty if no fault could be converted. Raises `ReadingError` if the file is unreadable or unsupported.
     """
     documents = parser.read_documents(path)
     if not any(describe_content(d.data) for d in documents):
@@ -120,7 +123,7 @@ def import_file(path: Path) -> tuple[str, Sequence[str]]:
 
 
 def _refuse_unknown_content(documents: Sequence[FileDocument]) -> None:
-    """Raise ReadingError with the kind of a file that is no experiment of Chaos Toolkit either."""
+    """Raise `ReadingError` with a description of the file, unless it is a Chaos Toolkit experiment."""
     contents = [read_mapping(thing) for d in documents for _, thing in list_objects(d.data)]
     if any(data.keys() & {"method", "steady-state-hypothesis", "rollbacks"} for data in contents):
         return
@@ -136,7 +139,7 @@ def _refuse_unknown_content(documents: Sequence[FileDocument]) -> None:
 
 
 def _list_differences(document: ExperimentDocument) -> list[str]:
-    """Return how a file of Chaos Toolkit runs differently once it is imported."""
+    """List the ways in which a Chaos Toolkit file behaves differently after import."""
     if not document.data.get("rollbacks") or "rollbacks" in read_mapping(document.data.get("runtime")):
         return []
     message = "they always run, even after an interruption or a failed initial hypothesis check"
@@ -144,11 +147,10 @@ def _list_differences(document: ExperimentDocument) -> list[str]:
 
 
 def convert_experiment(document: ExperimentDocument) -> str:
-    """Return the file as YAML with the console's block.
+    """Add the console's extension block to a Chaos Toolkit experiment, and return it as YAML.
 
-    Fields that cannot be guessed are marked, and `validate` lists them.
-
-    Raises ReadingError if the file has something other than a list or a mapping where the block belongs.
+    Fields that cannot be inferred get a placeholder, which `validate` reports. Raises `ReadingError` if `extensions` is
+    not a list or `runtime` is not a mapping.
     """
     import yaml
 

@@ -1,4 +1,4 @@
-"""Converts the engines and experiments of LitmusChaos (docs/facts/other-tools.md 2)."""
+"""Converts LitmusChaos engines and experiments (docs/facts/other-tools.md 2)."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ DEFAULT_INTERVAL_S = 10
 _DURATION_BY_EXPERIMENT = {"pod-delete": 30, "container-kill": 20, "pod-network-partition": 30}
 _TRUE_WORDS = ("true", "t", "1")
 _FALSE_WORDS = ("false", "f", "0")
-# These variables and fields concern Litmus' own pods.
+# These variables and fields only configure Litmus's own runner pods.
 _RUNNER_VARIABLES = (
     "CONTAINER_RUNTIME", "SOCKET_PATH", "LIB", "LIB_IMAGE", "LIB_IMAGE_PULL_POLICY", "STRESS_IMAGE", "TC_IMAGE",
     "DATA_BLOCK_SIZE", "SET_HELPER_DATA", "INSTANCE_ID",
@@ -28,9 +28,9 @@ _DEFINITION_FIELDS = ("scope", "permissions", "image", "imagePullPolicy", "comma
 
 
 def convert_litmus(conversion: Conversion, objects: Sequence[ForeignFields]) -> None:
-    """Add the faults of the engines.
+    """Convert each ChaosEngine and add its faults to `conversion`.
 
-    Experiments of the same file are their defaults; without engines they stand alone.
+    ChaosExperiments in the same file provide defaults. If there are no engines, they are converted directly.
     """
     definitions: dict[str, ForeignFields] = {}
     engines = []
@@ -68,7 +68,7 @@ def convert_litmus(conversion: Conversion, objects: Sequence[ForeignFields]) -> 
 
 
 def _read_variables(*owners: ForeignFields) -> ForeignFields:
-    """Return the environment variables as fields; those of a later owner replace those of an earlier one."""
+    """Merge the owners' `env` lists into one mapping. Later owners override earlier ones."""
     ledger = owners[-1].ledger
     values = dict[str, object]()
     places = dict[str, FieldPlace]()
@@ -84,10 +84,10 @@ def _read_variables(*owners: ForeignFields) -> ForeignFields:
 
 
 def _add_experiment(conversion: Conversion, name: str, variables: ForeignFields, engine: ForeignFields | None) -> None:
-    """Add the fault of an experiment.
+    """Convert one Litmus experiment.
 
     Args:
-        engine: The specification that names the application under test.
+        engine: The ChaosEngine spec that selects the target pods, if any.
     """
     convert = _CONVERTER_BY_NAME.get(name)
     if convert is None:
@@ -111,7 +111,7 @@ def _report_assumed(variables: ForeignFields, name: str, assumed_value: str) -> 
 
 
 def _read_choice(variables: ForeignFields, engine: ForeignFields | None) -> TargetChoice:
-    """Return the pods that the variables and the engine choose. Litmus takes all pods that are named."""
+    """Return the pods selected by the variables and the engine. Litmus targets every pod that is named."""
     conditions = _list_pod_names(variables, "TARGET_PODS")
     if engine is not None:
         selectors = engine.open_fields("selectors")
@@ -144,7 +144,7 @@ def _list_pod_names(fields: ForeignFields, name: str, key: str = POD_NAME_KEY) -
 
 
 def _repeat_kill(fault: ForeignFault, grace_s: float) -> None:
-    """Add a kill at the beginning of each interval."""
+    """Add a kill at the start of each `CHAOS_INTERVAL`."""
     _report_assumed(fault.fields, "CHAOS_INTERVAL", f"{DEFAULT_INTERVAL_S}s")
     every_s = fault.fields.get_number("CHAOS_INTERVAL", "s", DEFAULT_INTERVAL_S)
     if every_s < 1:

@@ -1,4 +1,4 @@
-"""Turns the targets of another tool's file into a selector, by the role that labels, names or addresses suggest."""
+"""Converts another tool's pod selectors into a console target selector, inferring roles from labels and names."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _ONE_BY_ROLE = {
     None: "random",
 }
 _ALL_BY_ROLE = {Role.STORE: "all-stores", Role.PD: "all-pd", Role.TIDB: "all-tidb", Role.LOAD: "load", None: "all"}
-MAX_SHARE = 50  # percent; a larger share is more than one store of three
+MAX_SHARE = 50  # percent; a higher value could select more than one of three stores
 POD_NAME_KEY = "metadata.name"
 _NAME_KEYS = (POD_NAME_KEY, "statefulset.kubernetes.io/pod-name")
 _CLUSTER_KEYS = ("app.kubernetes.io/instance", "pingcap.com/cluster", "release", "app.kubernetes.io/part-of")
@@ -32,9 +32,9 @@ _ANY_MEMBER = "targeting any store or PD member instead"
 
 
 class PodCondition(Struct, frozen=True):
-    """A condition on pods: the label `key` has one of the values, or with `excludes` none.
+    """A pod selector condition: the label `key` must be in `values`, or not in them if `excludes` is set.
 
-    `fields` and `name` are its place in the file; a condition that is not understood has no values.
+    `fields` and `name` locate the condition in the file. An unsupported condition has no values.
     """
 
     fields: ForeignFields
@@ -44,24 +44,24 @@ class PodCondition(Struct, frozen=True):
     excludes: bool = False
 
     def report(self, message: str) -> None:
-        """Note what is different about the condition."""
+        """Report a difference for this condition."""
         operator = "notin" if self.excludes else "in"
         values = f" {operator} ({', '.join(self.values)})" if self.values else ""
         self.fields.report(self.name, f"`{self.key}{values}` {message}")
 
 
 class TargetChoice(Struct, frozen=True):
-    """The components that a file chooses: of a role (None: of any) or by their names, and how many."""
+    """The targets that a file selects, by role (None for any role) or by pod name, and how many of them."""
 
     role: Role | None = None
     pods: tuple[str, ...] = ()
-    count: int = 1  # 0: all of them
-    percent: float = 0.0  # of them; 0: `count` says how many
+    count: int = 1  # 0 means all
+    percent: float = 0.0  # if nonzero, overrides `count`
     is_empty: bool = False  # the file excludes every component
 
 
 def parse_label_selector(fields: ForeignFields, name: str) -> list[PodCondition]:
-    """Return the conditions of a field in Kubernetes' notation, such as `a=b,c!=d,e in (f,g)`."""
+    """Parse a Kubernetes label selector field, such as `a=b,c!=d,e in (f,g)`."""
     conditions = []
     for term in filter(None, map(str.strip, _TERM_SEPARATOR.split(str(fields.get_value(name) or "")))):
         if match := _LABEL_TERM.fullmatch(term):
@@ -86,9 +86,9 @@ def guess_role(text: str) -> Role | None:
 
 
 def choose_targets(conditions: Sequence[PodCondition]) -> TargetChoice:
-    """Return the components that meet all conditions, and note each condition that the choice does not keep.
+    """Resolve the conditions to a target choice, and report each condition that cannot be preserved.
 
-    Names of pods decide first, then the label of the component, then any other label whose value names a role.
+    Pod names take precedence, then the component label, and then any other label whose value names a role.
     """
     roles = {Role.STORE, Role.PD, Role.TIDB}
     pods = list[str]()
@@ -131,7 +131,7 @@ def _are_role_names(condition: PodCondition) -> bool:
 
 
 def _read_values(condition: PodCondition) -> list[str]:
-    """Return the pods that a condition names, and note values that name no component or only hint at a role."""
+    """Return the pod names in a condition, and report values that are unknown or only suggest a role."""
     known_values = [value for value in condition.values if guess_role(value)]
     if unknown_values := [value for value in condition.values if value not in known_values]:
         condition.report(f"includes {', '.join(unknown_values)}, which is not part of a TiKV cluster and is skipped")
@@ -143,9 +143,9 @@ def _read_values(condition: PodCondition) -> list[str]:
 
 
 def choose_selector(fields: ForeignFields, kind: str, choice: TargetChoice) -> str:
-    """Return the selector for a choice, and note at `fields` what is different.
+    """Return the console selector for a choice, and report any differences on `fields`.
 
-    An experiment begins with one target, because more need a confirmed run with fewer.
+    Converted experiments start with one target, because a wider blast radius requires a confirmed smaller run.
     """
     roles = FAULTS[kind].targets
     role = choice.role
@@ -166,7 +166,7 @@ def choose_selector(fields: ForeignFields, kind: str, choice: TargetChoice) -> s
         return one
     if pods:
         several = ",".join(pods[: choice.count if choice.count > 1 else None])
-    elif choice.percent and role is Role.STORE:  # a share is one of stores
+    elif choice.percent and role is Role.STORE:  # percentage selectors apply only to stores
         several = f"{min(100, max(1, choice.percent)):g}%"
         if choice.percent <= MAX_SHARE:
             return several

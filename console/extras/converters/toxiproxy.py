@@ -1,4 +1,4 @@
-"""Converts the proxies of Toxiproxy with their toxics (docs/facts/other-tools.md 3)."""
+"""Converts Toxiproxy proxies and their toxics (docs/facts/other-tools.md 3)."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from .target_choice import TargetChoice, guess_role
 
 
 def convert_proxies(conversion: Conversion, proxies: Sequence[ForeignFields]) -> None:
-    """Add the faults that clients of the proxies notice. They are injected into the component behind each."""
+    """Convert each proxy's toxics into faults on its upstream component."""
     for proxy in proxies:
         _add_proxy(conversion, proxy)
 

@@ -1,1 +1,1 @@
-"""Drills: a simulated cluster has a fault, and the learner finds out which one."""
+"""Drills: troubleshooting exercises in which the learner diagnoses a hidden fault in a simulated cluster."""

@@ -1,4 +1,4 @@
-"""The command `drill`: practise finding faults in a simulated cluster. Every attempt is stored."""
+"""The `drill` command, for practicing fault diagnosis on a simulated cluster and tracking progress."""
 
 from __future__ import annotations
 
@@ -73,8 +73,8 @@ def run_drill_screen(drill: Drill, seed: int) -> int:
         if session.recording is not None:
             records.append(str(session.recording.path))
         for line in address.format_client_lines():
-            session.emit(Noted(0.0, "simulated", line))  # for the tools of the learner's second terminal
-        if session.live is not None and session.view().disarmed:  # by the kill switch in an earlier drill
+            session.emit(Noted(0.0, "simulated", line))  # for use in the learner's second terminal
+        if session.live is not None and session.view().disarmed:  # an earlier drill used the kill switch
             await session.live.arm("another drill")
 
         def record_result(score: Score, answer: DrillAnswer) -> None:
@@ -94,7 +94,7 @@ def run_drill_screen(drill: Drill, seed: int) -> int:
     finally:
         server.close()
     if records:
-        with suppress(CommandError):  # the drill is finished even if its tickets cannot be written
+        with suppress(CommandError):  # failing to close the tickets must not fail the drill
             run_async(query_database(lambda db: end_drill_tickets(db, records[0], drill.name)))
     for line in results:
         click.echo(line)
@@ -103,7 +103,7 @@ def run_drill_screen(drill: Drill, seed: int) -> int:
 
 async def _save_attempt(db: Database, drill: Drill, seed: int, score: Score, answer: DrillAnswer) -> None:
     answer_text = f"{answer.fault} {answer.component}".strip()
-    with suppress(StorageError):  # the drill is finished even if it cannot be stored
+    with suppress(StorageError):  # failing to save the attempt must not fail the drill
         user = read_login()["user"]
         await add_attempt(
             db,
@@ -193,14 +193,14 @@ def run_drill(name: str | None, seed: int | None, scripted: bool, as_json: bool)
 
 
 def open_drill(name: str, seed: int | None = None) -> int:
-    """Open the console on a drill, and return its exit code. Another seed is another case."""
+    """Open the console on a drill and return its exit code. The seed selects the variant, and is random by default."""
     return run_drill_screen(load_drills()[name], random.randrange(10_000) if seed is None else seed)
 
 
 def list_drill_entries() -> tuple[DrillEntry, ...]:
-    """Return the drills with the user's best results, for the drill screen.
+    """Return the drills with the user's best scores, for the drill screen.
 
-    Blocks while it reads the database; without one there are no results.
+    This blocks while reading the database. If the database is unavailable, the drills have no scores.
     """
     try:
         attempts = asyncio.run(query_database(lambda db: list_attempts(db, _read_user())))

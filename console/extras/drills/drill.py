@@ -1,4 +1,4 @@
-"""A drill as data: its question, its hidden events, the correct answer and the task to do."""
+"""The schema and loader for drill files, which define the goal, hidden events, correct answers and task."""
 
 from __future__ import annotations
 
@@ -18,27 +18,29 @@ NO_FAULT = "none"
 
 
 class DrillFileError(ValueError):
-    """A file is not a valid drill; the message names the file and the mistake."""
+    """A drill file is unreadable or invalid."""
 
 
 class DrillEvent(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """An event `at` a second of the drill."""
+    """A fault that occurs `at` seconds into the drill."""
 
     at: float
-    act: str  # as in the evaluation's staged faults
-    target: str  # as in the evaluation's staged faults
+    act: str  # a key of `ACT_BY_NAME`
+    target: str  # a scenario target, such as `store`
     severity: float = 1.0  # 0 mild, 1 full
-    asked: bool = True  # the question is about this event
-    injected: bool = False  # this console injects it visibly, like a colleague's run
+    asked: bool = True  # whether this is the event to diagnose
+    injected: bool = False  # if true, the console injects it visibly, as if a colleague had
 
 
 class DrillTask(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """An action that the learner has to take.
+    """An action that the learner must complete within `within` seconds.
 
-    `repair`: the cluster is healthy again, and nothing was restarted that only had to be resumed; `abort`: every
-    injected fault is reverted; `inject`: one target has one of `faults` for at most `seconds`, then it is reverted;
-    `refute`: a fault shows that the hypothesis of the goal is wrong, then it is reverted. `within`: seconds from when
-    the task is due.
+    The types in `does` are:
+
+    - `repair`: restore the cluster without restarting anything that only needed to be resumed.
+    - `abort`: revert every injected fault.
+    - `inject`: inject one of `faults` into one target for at most `seconds`, and revert it.
+    - `refute`: disprove the goal's hypothesis with a fault, and revert it.
     """
 
     does: Literal["repair", "abort", "inject", "refute"]
@@ -48,7 +50,7 @@ class DrillTask(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Drill(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """One exercise for an operator, as its file describes it."""
+    """A drill, as defined in its TOML file."""
 
     title: str
     level: int
@@ -56,21 +58,21 @@ class Drill(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     hints: tuple[str, ...]
     learned: str
     mode: str = ""  # the failure mode that it teaches
-    faults: tuple[str, ...] = ()  # the correct answers, empty if only the task counts
+    faults: tuple[str, ...] = ()  # accepted answers; empty if only the task is scored
     event: tuple[DrillEvent, ...] = ()
     component: str = "target"  # `target`, `none` or a service
-    evidence: tuple[str, ...] = ()  # words of which a good answer contains one
-    action: tuple[str, ...] = ()  # words of which a good answer contains one
+    evidence: tuple[str, ...] = ()  # a good answer's evidence contains one of these keywords
+    action: tuple[str, ...] = ()  # a good answer's action contains one of these keywords
     task: DrillTask | None = msgspec.field(default=None, name="deed")
-    reads: bool = False  # the question is a text with mistakes
+    reads: bool = False  # if true, the learner reviews a post-mortem for mistakes
     minutes: float = 6.0
-    blind: bool = False  # the engine does not report what happened
-    limit: int = 1  # targets that may have a fault at once
+    blind: bool = False  # if true, platform events are hidden
+    limit: int = 1  # maximum concurrent fault targets
     name: str = ""
 
 
 def read_drill(path: Path) -> Drill:
-    """Read a drill from a file. Raises DrillFileError."""
+    """Load a drill file. Raises `DrillFileError` if it is unreadable or invalid."""
     try:
         drill = toml_text.read_as(path, caps.SETTINGS_FILE, Drill)
     except (OSError, ValueError) as error:
@@ -89,5 +91,5 @@ def read_drill(path: Path) -> Drill:
 
 @cache
 def load_drills() -> dict[str, Drill]:
-    """Return all drills by name, the easy ones first."""
+    """Return all drills by name, easiest first."""
     return {d.name: d for d in map(read_drill, sorted(DRILL_FOLDER.glob("*.toml")))}

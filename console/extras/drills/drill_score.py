@@ -1,4 +1,4 @@
-"""Evaluates the answer and the task of a drill: up to 100 points for both and for the time, minus the hints."""
+"""Scores a drill: up to 100 points for the answer, task and speed, minus the cost of hints."""
 
 from __future__ import annotations
 
@@ -24,22 +24,22 @@ _AGO_PATTERN = re.compile(r"(\d+(?:\.\d+)?)\s*(s|sec|seconds|min|minutes)?(?: ag
 _CLOCK_PATTERN = re.compile(r"(\d+):([0-5]\d(?:\.\d+)?)")
 MISSING_ANSWER = "expected KIND COMPONENT, or none"
 HINT_PRICE = 10
-ONSET_TOLERANCE_S = 5.0  # the tolerance for the named beginning
-# Points by part: for an answer only, for an answer and a task, and for a task only.
+ONSET_TOLERANCE_S = 5.0  # allowed error in the answer's onset time
+# Points per part, for drills with only an answer, an answer and a task, or only a task.
 ANSWER_POINTS = {"kind": 45, "place": 25, "since": 8, "evidence": 7, "action": 5, "time": 10}
 ANSWER_AND_TASK_POINTS = {"kind": 27, "place": 15, "since": 4, "evidence": 4, "deed": 40, "time": 10}
 TASK_POINTS = {"deed": 85, "time": 15}
 _LABEL_BY_PART = {"kind": "fault", "place": "component", "since": "start", "deed": "task"}
-MIN_HEALTHY_S = 3.0  # the cluster has to be healthy for this long
-# The hypothesis to refute is that half the throughput is back after 5 s.
+MIN_HEALTHY_S = 3.0  # the cluster must stay healthy this long to count as repaired
+# The hypothesis to refute: throughput recovers to half of the baseline within 5s.
 HYPOTHESIS_RECOVERY_S = 5.0
 HYPOTHESIS_SHARE = 0.5
-EARLY_ABORT_SHARE = 0.3  # the share for aborting an experiment before there was a reason
-MIN_REFUTING_CHECKS = 4  # consecutive checks that refute the hypothesis
+EARLY_ABORT_SHARE = 0.3  # partial credit for aborting too early
+MIN_REFUTING_CHECKS = 4  # consecutive low-throughput checks needed to refute the hypothesis
 
 
 class DrillAnswerError(ValueError):
-    """An answer cannot be evaluated; the message is one line with the reason."""
+    """The learner's answer is malformed."""
 
 
 class DrillAnswer(Struct, frozen=True):
@@ -47,7 +47,7 @@ class DrillAnswer(Struct, frozen=True):
 
     fault: str = ""
     component: str = ""  # empty if the answer names none
-    since: float | None = None  # second of the session clock, None if it was not given
+    since: float | None = None  # onset in session seconds; None if not given
     evidence: str = ""
     action: str = ""
     after: float = 0.0  # seconds from the event to the answer
@@ -55,10 +55,10 @@ class DrillAnswer(Struct, frozen=True):
 
 
 def parse_answer(text: str, now: float) -> DrillAnswer:
-    """Parse an answer. Raises DrillAnswerError.
+    """Parse an answer such as `pause tikv1; since 30s`. Raises `DrillAnswerError` if it is malformed.
 
     Args:
-        now: Second of the session clock.
+        now: The current session time in seconds.
     """
     first, *rest = (part.strip() for part in clean_line(text, 2000).split(";"))
     fault, _, component = first.partition(" ")
@@ -75,7 +75,7 @@ def parse_answer(text: str, now: float) -> DrillAnswer:
 
 
 def _parse_onset(text: str, now: float) -> float:
-    """Parse a time as on the timeline (`0:42`), or a duration before now."""
+    """Parse a timeline position (`0:42`) or a relative time (`30s`) into session seconds."""
     if (clock := _CLOCK_PATTERN.fullmatch(text)) is not None:
         return int(clock[1]) * 60 + float(clock[2])
     if (ago := _AGO_PATTERN.fullmatch(text)) is None:
@@ -86,36 +86,36 @@ def _parse_onset(text: str, now: float) -> float:
 
 
 class Truth(Struct, frozen=True):
-    """What really happened in a drill, against which an answer is evaluated."""
+    """The ground truth that an answer is scored against."""
 
-    components: frozenset[str] = frozenset()  # those that an answer may name, empty if there is none
-    began: float | None = None  # second of the session clock
+    components: frozenset[str] = frozenset()  # accepted components; empty if none is affected
+    began: float | None = None  # onset in session seconds
 
 
 class TaskResult(Struct, frozen=True):
-    """The result of a task: the achieved share, 0 to 1, and a message."""
+    """The result of a task: the credit earned, from 0 to 1, and a message."""
 
     share: float
     message: str
 
 
 class Score(Struct, frozen=True):
-    """The points, of 100, and a line for each part."""
+    """A drill's points out of 100, with a line of feedback for each part."""
 
     points: int
     lines: tuple[str, ...]
 
     @property
     def passed(self) -> bool:
-        """Whether the points suffice to pass the drill."""
+        """Whether the score is high enough to pass."""
         return self.points >= PASSING_POINTS
 
 
 def evaluate_drill(drill: Drill, answer: DrillAnswer, truth: Truth, task: TaskResult | None = None) -> Score:
-    """Evaluate a drill.
+    """Score a drill attempt.
 
     Args:
-        task: The result of the task or of the text's reading, if the drill has one.
+        task: The result of the task or post-mortem review, if the drill has one.
     """
     if not drill.faults:
         points_by_part = TASK_POINTS
@@ -129,7 +129,7 @@ def evaluate_drill(drill: Drill, answer: DrillAnswer, truth: Truth, task: TaskRe
     decisive_parts = {part for part in ("kind", "place", "deed") if part in shares_by_part}
     time_limit_s = drill.minutes * 60
     shares_by_part["time"] = (max(0.0, 1 - answer.after / time_limit_s), f"{answer.after:.0f}s of {time_limit_s:.0f}s")
-    # The other parts count only if these are correct.
+    # The other parts earn points only if the fault, component and task are correct.
     all_correct = all(shares_by_part[part][0] for part in decisive_parts)
     counted_shares = {
         part: share
@@ -170,7 +170,7 @@ def _evaluate_onset(answer: DrillAnswer, truth: Truth) -> tuple[float, str]:
 
 
 def _evaluate_words(text: str, words: Sequence[str]) -> tuple[float, str]:
-    """Evaluate a text by whether it contains one of the decisive words."""
+    """Give full credit if the text contains one of the keywords."""
     if not text:
         return 0.0, "not answered"
     has_word = any(w in text.lower() for w in words)
@@ -182,10 +182,10 @@ def _join_components(places: Iterable[str]) -> str:
 
 
 class TaskWatch:
-    """Checks the view at every beat until `result` is decided.
+    """Monitors the learner's task. Call `start`, and then `check_view` periodically until `result` is set.
 
     Args:
-        view_before: The view when the drill began.
+        view_before: The view at the start of the drill.
     """
 
     def __init__(self, task: DrillTask, view_before: View) -> None:
@@ -196,9 +196,9 @@ class TaskWatch:
         self._well_since: float | None = None
         self._refuting_checks = 0
         self._is_refuted = False
-        self._was_fault_running = False  # whether a fault was injected when the task became due
+        self._was_fault_running = False  # whether a fault was active when the task started
         self._checked_at = 0.0
-        self.due: float | None = None  # second of the session clock from which the task is due
+        self.due: float | None = None  # session time at which the task's timer starts
         self.result: TaskResult | None = None
 
     def start(self, view: View) -> None:
@@ -208,13 +208,13 @@ class TaskWatch:
         self._start_times = {name: box.started for name, box in view.cluster.instances.items()}
 
     def check_view(self, view: View) -> None:
-        """Check the present view."""
+        """Evaluate the task against the current view, and set `result` once it is decided or times out."""
         if self.result is not None or self.due is None:
             return
         step = view.now - self._checked_at
         self._checked_at = view.now
         if is_console_delayed(view.cluster):
-            self.due += step  # the learner does not lose time to a busy machine
+            self.due += step  # do not count time lost to an overloaded host
         is_late = view.now - self.due > self._task.within
         evaluates = {
             "repair": self._evaluate_repair,
@@ -254,7 +254,7 @@ class TaskWatch:
         return [i for i in view.injections if i.id not in self._earlier_ids]
 
     def _evaluate_injection(self, view: View) -> TaskResult | None:
-        """Evaluate the injections only after their revert, because a fault that stays is not a small one."""
+        """Score the learner's injections once all of them have been reverted."""
         injections = self._list_new_injections(view)
         if not injections or any(i.state.live for i in injections):
             return None

@@ -1,4 +1,4 @@
-"""Changes the simulated cluster of a drill: its hidden events at their times, and the repairs that a learner orders."""
+"""Applies a drill's hidden faults to the simulated cluster on schedule, and runs the learner's repair commands."""
 
 from __future__ import annotations
 
@@ -25,11 +25,11 @@ WorldRunner = Callable[[Callable[[World], Any]], Any]
 
 
 class RepairError(ValueError):
-    """The order cannot be understood; the message is one line."""
+    """The repair command is invalid."""
 
 
 def parse_repair(text: str) -> tuple[str, str]:
-    """Return the repair and the component that a text like `unpause tikv1` names. Raises RepairError."""
+    """Parse a command such as `unpause tikv1` into (action, component). Raises `RepairError` if it is invalid."""
     words = text.split()
     if len(words) != 2:
         raise RepairError(f"expected ACTION COMPONENT, such as `unpause tikv1`; actions: {', '.join(REPAIRS)}")
@@ -39,7 +39,7 @@ def parse_repair(text: str) -> tuple[str, str]:
 
 
 async def repair_component(lab: Lab, repair: str, component: str) -> str:
-    """Carry out a repair, and return one line of result. Raises RepairError and PlatformError."""
+    """Run a repair and return a one-line result. Raises `RepairError` or `PlatformError` on failure."""
     instances = {c.service: c for c in await lab.list_instances()}
     if component not in instances:
         raise RepairError(describe_not_found("component", component, instances))
@@ -48,22 +48,18 @@ async def repair_component(lab: Lab, repair: str, component: str) -> str:
 
 @dataclass
 class HiddenEvents:
-    """The events of one drill."""
+    """Applies and reverts the hidden faults of one drill, and tracks the ground truth."""
 
     drill: Drill
     seed: int
     run_in_world: WorldRunner
-    began: float | None = None  # second of the drill at which the event in question happened
+    began: float | None = None  # when the event to diagnose occurred, in drill seconds
     hit: frozenset[str] = frozenset()  # the services that it affected
     _reverts: list[Undo] = field(default_factory=list)
     _played: int = 0
 
     def play_due(self, now: float) -> None:
-        """Play the events that are due.
-
-        Args:
-            now: Seconds of the drill.
-        """
+        """Apply the events that are due at `now`, in seconds since the drill started."""
         events = sorted((e for e in self.drill.event if not e.injected), key=lambda e: e.at)
         for event in events[self._played :]:
             if event.at > now:
@@ -90,7 +86,7 @@ class HiddenEvents:
         return special.get(self.drill.component, frozenset((self.drill.component,)))
 
     def revert_all(self) -> None:
-        """Revert the events that are not reverted yet."""
+        """Revert all remaining events in reverse order."""
         while self._reverts:
             self.run_in_world(partial(_revert, self._reverts.pop()))
 

@@ -1,4 +1,4 @@
-"""The session as the learner sees it: with all measurements, but without the console's conclusions."""
+"""Wraps a session for a drill, exposing all measurements but hiding the console's diagnoses."""
 
 from __future__ import annotations
 
@@ -23,10 +23,9 @@ _REVEALING_ACTIONS = ("pause", "unpause", "disconnect", "connect", "update")
 
 
 def _remove_engine_details(view: View) -> View:
-    """Return the view with only whether a container runs.
+    """Hide pause and network state from the view, because they would reveal the answer.
 
-    That it is frozen or on no network would be the answer; `docker ps` and `docker inspect` in another terminal tell
-    it.
+    The learner can still find them with `docker ps` and `docker inspect` in another terminal.
     """
     instances = {
         name: replace(c, state="running" if c.state == "paused" else c.state, networks=None)
@@ -37,7 +36,7 @@ def _remove_engine_details(view: View) -> View:
 
 
 class _LearnerLookups:
-    """The lookups of a session without what names the fault: tickets, the audit log, and stored data in the search."""
+    """Session lookups with the tickets, audit log and stored search results hidden, since they reveal the fault."""
 
     def __init__(self, lookups: Lookups) -> None:
         self._lookups = lookups
@@ -54,7 +53,7 @@ class _LearnerLookups:
 
 
 class LearnerSession:
-    """The session of a drill. It lists what passes, so a new method of a session cannot reveal the answer unnoticed."""
+    """The session as seen in a drill. Members are allowlisted, so that new session methods cannot leak the answer."""
 
     def __init__(self, session: Session, drill: Lesson) -> None:
         self._session = session
@@ -92,13 +91,13 @@ class LearnerSession:
         return self._session.demo
 
     def view(self) -> View:
-        """Return the view with the drill's question; while the drill hides them, without incidents and diagnoses."""
+        """Return the view with the drill sheet added. Incidents and diagnoses are hidden until the learner answers."""
         view = replace(self._session.view(), drill=self._drill.build_sheet())
         return _remove_engine_details(remove_opinion(view)) if self._drill.hidden else view
 
     @property
     def lookups(self) -> LookupsApi:
-        """The lookups of the session, without the answer while the drill hides the diagnosis."""
+        """The session's lookups, restricted until the learner answers."""
         return _LearnerLookups(self._session.lookups) if self._drill.hidden else self._session.lookups
 
     def advisor(self) -> AdvisorApi:
@@ -106,12 +105,12 @@ class LearnerSession:
         return self._session.advisor(self, exam=self._drill.hidden)
 
     def diagnose(self, incident: str = "") -> str:
-        """Refuse to diagnose until the learner has answered."""
+        """Request a diagnosis, which is refused until the learner answers."""
         if self._drill.hidden:
             return "in a drill, you diagnose: :answer KIND COMPONENT"
         return self._session.diagnose(incident)
 
 
 def build_learner_session(session: Session, drill: Lesson) -> SessionApi:
-    """Create the session for the screen."""
+    """Wrap a session for use by the drill UI."""
     return LearnerSession(session, drill)

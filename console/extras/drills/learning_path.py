@@ -1,4 +1,4 @@
-"""A learner's progress, certificates and next drill: first those never passed, then those passed days ago."""
+"""Tracks a learner's progress, chooses the next drill and issues certificates."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ PAGE_FILE = "certificate.md"
 
 
 def build_page(user: str, level: int, attempts: Sequence[Attempt], drills: dict[str, Drill], now: float) -> str:
-    """Return the page. Each drill counts by its best attempt."""
+    """Return the certificate as Markdown, listing the best attempt at each drill in the level."""
     rows = []
     for drill in (d for d in drills.values() if d.level == level):
         best = max((a for a in attempts if a.drill == drill.name), key=lambda a: a.points)
@@ -48,7 +48,7 @@ def build_page(user: str, level: int, attempts: Sequence[Attempt], drills: dict[
 
 
 async def write_certificate(db: Database, home: Path, user: str, page: str, level: int) -> Path:
-    """Write the page and seal it. Raises StorageError, OSError, ValueError."""
+    """Write and seal a certificate, and return its path. Raises `StorageError`, `OSError` or `ValueError`."""
     name = f"{re.sub(r'[^a-z0-9]+', '-', user.lower()).strip('-') or 'somebody'}-{LEVEL_NAMES[level]}"
     folder = make_private_folder(
         make_private_folder(home / CERTIFICATE_FOLDER) / f"{name}-{time.strftime('%Y%m%d', time.gmtime())}"
@@ -62,11 +62,7 @@ async def write_certificate(db: Database, home: Path, user: str, page: str, leve
 
 
 async def find_changes(db: Database, path: Path) -> list[str]:
-    """List the differences from the sealed page; empty if there are none. Raises StorageError.
-
-    Args:
-        path: Of the page.
-    """
+    """List how the certificate at `path` differs from its seal, if at all. Raises `StorageError`."""
     folder = path.parent
     return await checksums.find_changes(db, folder.name, folder / checksums.SUMS_FILE, folder / PAGE_FILE, folder)
 
@@ -76,8 +72,8 @@ class DrillProgress(Struct, frozen=True):
 
     drill: Drill
     tries: int
-    best: int | None  # None if it was never tried
-    due: bool  # it was passed and is to be repeated
+    best: int | None  # None if never attempted
+    due: bool  # passed earlier and due for review
 
     @property
     def passed(self) -> bool:
@@ -86,23 +82,19 @@ class DrillProgress(Struct, frozen=True):
 
 
 class Learner(Struct, frozen=True):
-    """A row of the team's table."""
+    """One learner's row in the team progress table."""
 
     who: str
     tries: int
     passed: int
-    levels: tuple[int, ...]  # the finished ones
+    levels: tuple[int, ...]  # completed levels
     mean: float
-    # The share of repeated drills that were passed again days after the first time, None if none was repeated.
+    # The pass rate on drills repeated days after the first pass, or None if none were repeated.
     kept: float | None
 
 
 def list_progress(attempts: Sequence[Attempt], drills: dict[str, Drill], now: float) -> list[DrillProgress]:
-    """List every drill with the progress in these attempts of one person.
-
-    Args:
-        now: Unix seconds.
-    """
+    """Return one person's progress in every drill. `now` is in Unix seconds."""
     rows = []
     for drill in drills.values():
         own_attempts = [a for a in attempts if a.drill == drill.name]
@@ -113,10 +105,10 @@ def list_progress(attempts: Sequence[Attempt], drills: dict[str, Drill], now: fl
 
 
 def choose_next_drill(attempts: Iterable[Attempt], drills: dict[str, Drill], now: float) -> str:
-    """Return the first drill that was never passed, or else the due one that was passed longest ago, or an empty text.
+    """Return the first unpassed drill, or else the most overdue review, or else an empty string.
 
     Args:
-        now: Unix seconds.
+        now: The current time in Unix seconds.
     """
     passed = {a.drill: a.at_wall for a in attempts if a.passed}
     never_passed = next((name for name in drills if name not in passed), "")
@@ -127,13 +119,13 @@ def choose_next_drill(attempts: Iterable[Attempt], drills: dict[str, Drill], now
 
 
 def list_finished_levels(attempts: Sequence[Attempt], drills: dict[str, Drill]) -> tuple[int, ...]:
-    """List the levels of which every drill was passed."""
+    """Return the levels in which every drill has been passed."""
     passed = {a.drill for a in attempts if a.passed}
     return tuple(n for n in LEVEL_NAMES if {d.name for d in drills.values() if d.level == n} <= passed)
 
 
 def list_learners(attempts: Sequence[Attempt], drills: dict[str, Drill]) -> list[Learner]:
-    """List everybody who has tried a drill, those with the most passed drills first."""
+    """List everyone who has attempted a drill, sorted by most drills passed."""
     rows = []
     for learner in dict.fromkeys(a.who for a in attempts):
         own_attempts = [a for a in attempts if a.who == learner]
@@ -153,6 +145,6 @@ def list_learners(attempts: Sequence[Attempt], drills: dict[str, Drill]) -> list
 
 
 def _measure_retention(attempts: Sequence[Attempt]) -> float | None:
-    """Return the share of drills that were passed again after days, or None if none was repeated."""
+    """Return the pass rate on repeated drills, or None if none were repeated."""
     repeat_results = [a.passed for a in list_repeats(attempts)]
     return sum(repeat_results) / len(repeat_results) if repeat_results else None

@@ -1,4 +1,4 @@
-"""Runs a drill over a session: it shows the goal, hides the console's diagnosis, and evaluates the answer."""
+"""Runs a drill in a session: shows the goal, hides the console's diagnosis and scores the answer."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ from .hidden_events import HiddenEvents, RepairError, parse_repair, repair_compo
 if TYPE_CHECKING:
     from console.session.live import Session
 
-# Section: its correct text, and the one with a mistake.
+# Section name -> (correct text, flawed text).
 SECTION_TEXTS = {
     "impact": (
         "Writes stalled for 42s; 126,000 operations were lost, 4% of the daily error budget.",
@@ -64,14 +64,14 @@ TASK_PROMPT = "w: question; Space: hint (costs points)"
 
 
 class FlawedText(Struct, frozen=True):
-    """The text, and the names of its sections with a mistake."""
+    """A post-mortem to review, and the names of its flawed sections."""
 
     text: str
     wrong: frozenset[str]
 
 
 def build_text(seed: int) -> FlawedText:
-    """Build the text; the same seed gives the same mistakes."""
+    """Build a post-mortem with flawed sections chosen by the seed."""
     wrong = frozenset(Random(f"post-mortem/{seed}").sample(sorted(SECTION_TEXTS), MISTAKE_COUNT))
     parts = [
         f"## {name.capitalize()}\n\n{mistaken if name in wrong else correct}"
@@ -81,7 +81,7 @@ def build_text(seed: int) -> FlawedText:
 
 
 def evaluate_sections(flawed_text: FlawedText, answer: str) -> drill_score.TaskResult:
-    """Evaluate the named sections. Raises DrillAnswerError if a word is not a section."""
+    """Score the sections that the learner named as flawed. Raises `DrillAnswerError` for an unknown section."""
     named_sections = set(answer.lower().replace(",", " ").split())
     if not named_sections or (unknown := named_sections - SECTION_TEXTS.keys()):
         complaint = f"{min(unknown)} is not a section; " if named_sections else ""
@@ -95,12 +95,14 @@ def evaluate_sections(flawed_text: FlawedText, answer: str) -> drill_score.TaskR
 
 
 class Lesson:
-    """Implements `Demo`: `space` buys a hint.
+    """Runs one drill attempt. Implements `Demo`, where advancing with `space` buys a hint.
 
-    `report_score(score, answer)` is called once, with the result; `run_blocking` runs a blocking function.
+    Start `run` as a session task, pass the learner's input to `answer`, and display `build_sheet`.
 
     Args:
-        tools: The addresses of the cluster, for another terminal.
+        report_score: Called once with the final score and answer.
+        run_blocking: Runs a blocking function.
+        tools: The cluster's connection settings, for use in another terminal.
     """
 
     def __init__(
@@ -119,7 +121,7 @@ class Lesson:
         self._tools = tools
         self._reading = build_text(events.seed) if self._drill.reads else None
         self._hints: list[str] = []
-        self._zero = self._blind_s = 0.0  # when the drill began; seconds in which the console could not observe
+        self._zero = self._blind_s = 0.0  # drill start time, and seconds lost to an overloaded host
         self._checked_at: float | None = None
         self._answer: DrillAnswer | None = None
         self._last_reply = ""
@@ -130,11 +132,11 @@ class Lesson:
 
     @property
     def hidden(self) -> bool:
-        """Whether the console hides its diagnosis: until the learner has answered, if the drill has a question."""
+        """Whether diagnoses are hidden, which they are until the learner answers the drill's question."""
         return self.score is None and bool(self._drill.faults) and self._answer is None
 
     async def run(self) -> None:
-        """Run the drill until it is answered and done, given up, or out of time."""
+        """Run the drill until it is completed, abandoned or timed out."""
         session = self._session
         drill = self._drill
         session.set_demo(self)
@@ -157,7 +159,7 @@ class Lesson:
         step = now - (self._checked_at if self._checked_at is not None else now)
         self._checked_at = now
         if is_console_delayed(session.view().cluster):
-            self._blind_s += step  # the learner does not lose time to a busy machine
+            self._blind_s += step  # do not count time lost to an overloaded host
         await self._run_blocking(self._events.play_due, now - self._zero)
         await self._inject_due(now - self._zero)
         if self._task_watch is not None:
@@ -168,7 +170,7 @@ class Lesson:
             self._finish_drill()
 
     async def _inject_due(self, elapsed_s: float) -> None:
-        """Inject the due faults of a colleague, from this console."""
+        """Inject any visible fault that is due, simulating a colleague's experiment."""
         injection_count = len(self._session.view().injections)
         due = [e for e in self._drill.event if e.injected and e.at <= elapsed_s]
         if len(due) > injection_count and self._session.live is not None:
@@ -177,7 +179,7 @@ class Lesson:
 
     @property
     def began(self) -> float | None:
-        """Second of the session clock at which the event in question happened."""
+        """The session time of the event to diagnose, or None if it has not occurred yet."""
         began = self._events.began
         return None if began is None else self._zero + began
 
@@ -189,7 +191,7 @@ class Lesson:
         return is_answered and is_task_done and (self._reading is None or self._reading_result is not None)
 
     def _measure_elapsed(self) -> float:
-        """Return the seconds that count for the learner: since the event, or since the question."""
+        """Return the learner's elapsed seconds since the event, or since the start if the drill has no events."""
         began = self._zero if not self._drill.event else self.began
         return 0.0 if began is None else max(0.0, self._session.now() - began - self._blind_s)
 
@@ -249,7 +251,10 @@ class Lesson:
     # -- the learner ------------------------------------------------------------------------------------------------
 
     def answer(self, text: str) -> str:
-        """Take an answer, `KIND COMPONENT[; since T][; evidence ...][; action ...]`, `none` or sections, and reply."""
+        """Process the learner's input and return a reply.
+
+        The input is `KIND COMPONENT[; since T][; evidence ...][; action ...]`, `none`, section names or a repair.
+        """
         self._last_reply = self._take_answer(text)
         return self._last_reply
 
@@ -307,7 +312,7 @@ class Lesson:
         return f"{'; '.join(preliminary.lines[:2])}. {repair}"
 
     def next_chapter(self) -> None:
-        """Show the next hint, and charge its price."""
+        """Show the next hint, which costs points."""
         if self.score is None and len(self._hints) < len(self._drill.hints):
             self._hints.append(self._drill.hints[len(self._hints)])
             self._show_text(
@@ -320,5 +325,5 @@ class Lesson:
         self._show_goal()
 
     async def abort(self) -> None:
-        """Give up the drill."""
+        """Abandon the drill."""
         self._given_up = True

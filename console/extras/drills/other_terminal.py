@@ -1,4 +1,4 @@
-"""Controls a running drill from another terminal: each request and its reply are a file in the data folder."""
+"""Controls a running drill from another terminal, using request and reply files in the data directory."""
 
 from __future__ import annotations
 
@@ -21,12 +21,12 @@ if TYPE_CHECKING:
 EXCHANGE_FOLDER = "drill"
 SHEET_FILE = "sheet.json"
 CHECK_PERIOD_S = 0.2
-REPLY_TIMEOUT_S = 10.0  # a busy machine answers late
-MAX_SHEET_AGE_S = 15.0  # if a sheet is not written for this long, its drill has crashed
+REPLY_TIMEOUT_S = 10.0  # generous, to allow for a busy host
+MAX_SHEET_AGE_S = 15.0  # an older sheet means that the drill has crashed
 
 
 class NoDrillError(Exception):
-    """No drill answers; the message is one line."""
+    """No drill is running, or it does not respond."""
 
 
 class DrillRequest(msgspec.Struct, frozen=True):
@@ -44,7 +44,7 @@ class DrillReply(msgspec.Struct, frozen=True):
 
 
 async def serve_drill(home: Path, drill: Lesson) -> None:
-    """Answer requests until cancelled, then remove the sheet."""
+    """Serve requests until canceled, and then remove the sheet file."""
     folder = make_private_folder(home / EXCHANGE_FOLDER)
     try:
         while True:
@@ -78,7 +78,7 @@ def _answer_request(folder: Path, path: Path, drill: Lesson) -> None:
 
 
 def _write_file(path: Path, content: bytes) -> None:
-    """Write a file completely or not at all."""
+    """Write a file atomically."""
     draft = path.with_suffix(f".{os.getpid()}")
     draft.write_bytes(content)
     draft.replace(path)

@@ -1,4 +1,4 @@
-"""The screen for a drill: the question with its clock and hints, and a form for the answer."""
+"""The drill screen, which shows the question, timer and hints, and a form for the answer."""
 
 from __future__ import annotations
 
@@ -29,17 +29,17 @@ from console.util.formatting import pluralize
 
 @dataclass(eq=False)
 class FieldFilled(Message):
-    """A field was filled in."""
+    """Posted when the user saves a form field."""
 
     name: str
     text: str
 
 
 class FieldPrompt(Prompt):
-    """The input line for one field.
+    """The prompt for editing one form field.
 
     Args:
-        choices: The allowed values, empty for free text.
+        choices: The allowed values, or empty for free text.
         hint: One line of help.
     """
 
@@ -63,7 +63,7 @@ class FieldPrompt(Prompt):
         self.refresh_content()
 
     def on_key(self, event: events.Key) -> None:
-        """Handle up and down, which the input does not use."""
+        """Move through the choices with the up and down keys."""
         moves = {"up": -1, "down": 1}
         if event.key in moves:
             event.stop()
@@ -101,7 +101,7 @@ FIELD_HINTS = {
 
 
 class DrillQuestion(Listing):
-    """The text of the drill: question, material, hints and result."""
+    """Displays the drill's question, reading material, hints and result."""
 
     view: reactive[View] = reactive(BLANK_VIEW, repaint=False, init=False)
 
@@ -155,7 +155,7 @@ class DrillQuestion(Listing):
 
 
 class DrillForm(Listing):
-    """The fields of the answer, and the row that submits it."""
+    """The answer form, or the list of available drills if none is running."""
 
     BINDINGS = build_bindings(Where.DRILL)
     view: reactive[View] = reactive(BLANK_VIEW, repaint=False, init=False)
@@ -163,11 +163,11 @@ class DrillForm(Listing):
     def __init__(self) -> None:
         super().__init__(id="drill-form")
         self.filled: dict[str, str] = {}
-        self.drills: tuple[DrillEntry, ...] | None = None  # those that can be started; None until they are read
+        self.drills: tuple[DrillEntry, ...] | None = None  # the available drills; None until loaded
 
     @property
     def open_fields(self) -> tuple[str, ...]:
-        """The fields that can be filled in at present."""
+        """The fields that can currently be filled in."""
         sheet = self.view.drill
         return () if sheet is None or sheet.points is not None else sheet.asks
 
@@ -221,7 +221,7 @@ class DrillForm(Listing):
 
     @property
     def answer_text(self) -> str:
-        """The answer in the form that `:answer` takes."""
+        """The form's content in `:answer` syntax."""
         given_fields = self.filled
         for field_name in ("sections", "repair"):
             if field_name in given_fields and field_name in self.open_fields:
@@ -239,7 +239,7 @@ class DrillForm(Listing):
 
 
 class DrillScreen(ConsoleScreen):
-    """The screen for `w`."""
+    """The drill screen, opened with `w`."""
 
     CSS_PATH = find_style_sheets("drill")
     BINDINGS = build_bindings(Where.PAIR)

@@ -1,5 +1,4 @@
-"""A scripted operator that does each drill correctly or wrongly over a simulated cluster, to check that the drill is
-fair."""
+"""Plays each drill with a scripted correct and incorrect attempt, to verify that its scoring is fair."""
 
 from __future__ import annotations
 
@@ -27,7 +26,7 @@ INJECTION_WATCH_S = 14.0  # how long an injection is observed
 
 
 class DrillTrial(Struct, frozen=True):
-    """The scores of a drill with one seed, done correctly and wrongly."""
+    """The scores of a correct and an incorrect attempt at a drill with the same seed."""
 
     drill: str
     seed: int
@@ -41,7 +40,7 @@ class DrillTrial(Struct, frozen=True):
 
 
 def try_drill(drill: Drill, seed: int) -> DrillTrial:
-    """Do a drill both ways. It runs its own event loop, so it cannot be called within one."""
+    """Play a drill correctly and incorrectly. This cannot be called from a running event loop."""
     return DrillTrial(drill.name, seed, play_drill(drill, seed, right=True), play_drill(drill, seed, right=False))
 
 
@@ -53,10 +52,11 @@ def play_drill(
     answer: AnswerFunction | None = None,
     answer_delay_s: float = ANSWER_DELAY_S,
 ) -> Score:
-    """Do one drill and return its score. `answer` replaces the operator's own.
+    """Play one drill in virtual time and return its score.
 
     Args:
-        answer_delay_s: Seconds from the event to the answer.
+        answer: Overrides the scripted answer.
+        answer_delay_s: The seconds from the event to the answer.
     """
     return run_in_virtual_time(_play_drill(drill, seed, right, answer, answer_delay_s))
 
@@ -97,7 +97,7 @@ class _Operator:
         self._lab = lab
 
     async def act(self, right: bool) -> None:
-        """Do the task, or name the wrong sections; a wrong operator then gives up."""
+        """Perform the task or post-mortem review. An incorrect attempt then abandons the drill."""
         if self._drill.reads:
             wrong = build_text(self._events.seed).wrong
             self._lesson.answer(" ".join(wrong if right else SECTION_TEXTS.keys() - wrong))
@@ -108,7 +108,7 @@ class _Operator:
             await self._lesson.abort()
 
     def build_answer(self, right: bool) -> str:
-        """Return the correct answer with all its parts, or a wrong fault and component."""
+        """Return a complete correct answer, or one with the wrong fault and component."""
         drill = self._drill
         places = sorted(self._events.correct_components)
         if right:
@@ -126,7 +126,7 @@ class _Operator:
         return "; ".join([f"{fault} {place}", *details])
 
     async def _repair(self, right: bool) -> None:
-        """Revert the fault, as `docker unpause` would; or wrongly restart a container that only had to be resumed."""
+        """Revert the fault, like `docker unpause`. An incorrect attempt restarts the container instead."""
         if right:
             self._events.revert_all()
             return

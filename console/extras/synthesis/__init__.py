@@ -1,1 +1,1 @@
-"""Records the result of a run or a discussion: contradictions, a decision, their seal, and a map over all sessions."""
+"""Summarizes a run or discussion: finds contradictions, records the decision, seals the files and maps sessions."""

@@ -1,6 +1,6 @@
-"""Writes the checksums of a session's files, for `sha256sum -c`, and seals them with a row of the audit log.
+"""Writes `sha256sum -c` checksums for a session's files, and seals them with an audit log entry.
 
-The seal shows that a file has not changed since, if the log is intact. It has no legal force as a notarial act.
+If the audit log is intact, the seal proves that the files have not changed. It is not a legal notarization.
 """
 
 from __future__ import annotations
@@ -24,9 +24,9 @@ def hash_file(path: Path) -> str:
 
 
 def build_sums(files: Iterable[Path], folder: Path) -> str:
-    """Return one line per file: its checksum, and its path relative to `folder`, or the absolute path outside it.
+    """Return a `sha256sum` line for each file. Paths inside `folder` are relative, and others are absolute.
 
-    Raises OSError, ValueError for a name that the format cannot hold.
+    Raises `OSError` if a file cannot be read, or `ValueError` if its name cannot be represented in this format.
     """
     rows = []
     for path in files:
@@ -45,8 +45,10 @@ def build_sums(files: Iterable[Path], folder: Path) -> str:
 async def seal_session(
     db: Database, actor: str, session: str, written_path: Path, summary: Path, **facts: int | str
 ) -> None:
-    """Write the checksums of the session's sums and summary into the audit log, with `facts` for the key figures
-    and the search. Raises StorageError, OSError."""
+    """Record the hashes of the checksum file and the summary in the audit log.
+
+    `facts` are stored with the entry for KPIs and search. Raises `StorageError` or `OSError`.
+    """
     data = {
         **facts,
         "session": session,
@@ -58,7 +60,7 @@ async def seal_session(
 
 
 async def find_changes(db: Database, session: str, written_path: Path, summary: Path, folder: Path) -> list[str]:
-    """Return what has changed since the seal, one line each. Raises StorageError."""
+    """Return a message for each change since the session was sealed. Raises `StorageError`."""
     seal = await _find_seal(db, session, _resolve_path(written_path))
     if seal is None:
         return [f"the local audit log has no seal for session {session} in this directory"]
@@ -90,7 +92,7 @@ def _check_file(path: Path, expected_digest: str) -> str | None:
 
 
 async def _find_seal(db: Database, session: str, path: str) -> dict[str, object] | None:
-    """Return the newest seal of a session in that place."""
+    """Return the latest seal for a session at the given path, or None."""
     for row in reversed(await audit.read_rows(db)):
         if row.action == AUDIT_ACTION:
             data = json.loads(row.data)

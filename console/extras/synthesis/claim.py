@@ -1,4 +1,4 @@
-"""The statements of a discussion, each with its speaker and place; claims; and contradictions between two claims."""
+"""Defines statements, claims and contradictions, and splits a discussion into attributed statements."""
 
 from __future__ import annotations
 
@@ -10,14 +10,14 @@ from msgspec import Struct
 from console.util.safe_output import clean_line
 
 MAX_STATEMENTS = 2000
-MAX_LINE_LENGTH = 50_000  # characters; a paragraph may be one line
+MAX_LINE_LENGTH = 50_000  # generous, because a whole paragraph may be on one line
 MAX_SENTENCE_LENGTH = 1000
 _SENTENCE_END = re.compile(r"(?<=[.!?])\s+(?=[A-Z\"'(])")
 _SPEAKER_PATTERN = re.compile(r"^\W{0,4}([A-Za-z][\w .@-]{0,40}?)\W{0,3}:\s+(?=\S)")
 _OPEN_PATTERN = re.compile(
     r"^(?:still |to be )?(?:open|questions?|todo|to do|tbd|unclear|unknown)(?: questions?)?\s*:\s*", re.IGNORECASE
 )
-_LINE_MARK = re.compile(r"^(?:\[?\d\d?:\d\d(?::\d\d)?\]?|\d{1,3}[.)])\s+(?=\W{0,2}[A-Z])")  # a time stamp or a number
+_LINE_MARK = re.compile(r"^(?:\[?\d\d?:\d\d(?::\d\d)?\]?|\d{1,3}[.)])\s+(?=\W{0,2}[A-Z])")  # a timestamp or list number
 _REPORTED_SPEECH = re.compile(
     r"(?!It |That |This )([A-Z][a-z]+) (?:says|said|thinks|believes|noted|notes|reported|reports|claims|claimed"
     r"|argued|argues|insists|insisted|feels|replied|mentioned|pointed out|confirmed)(?: that)? (?=\S+ \S)"
@@ -25,11 +25,11 @@ _REPORTED_SPEECH = re.compile(
 
 
 class Claim(Struct, frozen=True):
-    """A statement of one source."""
+    """An assertion attributed to a source."""
 
     source: str
     says: str
-    evidence: str = ""  # its place, or the fact that supports it
+    evidence: str = ""  # its location, or the fact that supports it
 
 
 class Contradiction(Struct, frozen=True):
@@ -38,19 +38,19 @@ class Contradiction(Struct, frozen=True):
     about: str
     first: Claim
     second: Claim
-    test: str  # decides between the two
-    result: str = ""  # of that test, if it was made
-    found_by: str = "facts"  # `facts` for a measured contradiction, else the rule of thumb or model that suspects one
-    proposal: str = ""  # how to resolve it, which settles nothing until people decide so
+    test: str  # a test that would decide between the claims
+    result: str = ""  # the test's result, if it was run
+    found_by: str = "facts"  # `facts` if measured, or else the heuristic or model that flagged it
+    proposal: str = ""  # a suggested resolution, which people must still accept
 
 
 class Statement(Struct, frozen=True):
-    """One sentence of a source, with its place."""
+    """One sentence with its speaker and location."""
 
     source: str
     text: str
-    where: str  # its file and line
-    is_open: bool = False  # its line is labelled as an open question, or it asks one
+    where: str  # `file:line`
+    is_open: bool = False  # whether it is a question or is labeled as an open question
 
     @property
     def assertion(self) -> str:
@@ -64,7 +64,7 @@ class Statement(Struct, frozen=True):
 
 
 def split_statements(texts: Mapping[str, str]) -> list[Statement]:
-    """Split texts, by their names, into sentences; a line that begins with `Name:` gets that name as its speaker."""
+    """Split texts, keyed by file name, into sentences. A `Name:` prefix sets the speaker."""
     statements: list[Statement] = []
     for name, text in texts.items():
         speaker = name

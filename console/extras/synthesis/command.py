@@ -1,4 +1,4 @@
-"""The command `synth`: find the contradictions of a run or discussion, record the decision, map it and seal it all."""
+"""The `synth` command, which finds contradictions in a run or discussion and writes a sealed decision record."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ from console.util.safe_output import clean_line
 from .steps import SessionFiles, check_session_name
 
 if TYPE_CHECKING:
-    # The contradictions in the texts, or None to leave them to the rules; and notes on who read the texts.
+    # The contradictions found in the texts (None to fall back to the heuristics), and notes on how they were analyzed.
     TextFindings = tuple[list[Contradiction] | None, list[str]]
 
 MAX_INPUTS = 50
@@ -41,7 +41,7 @@ RULES_NOTE = (
 
 
 class _StepArgs(Struct, frozen=True, kw_only=True):
-    """The options that all steps share."""
+    """Command-line options shared by all steps."""
 
     topic: str | None
     session: str | None
@@ -56,7 +56,7 @@ class _StepArgs(Struct, frozen=True, kw_only=True):
 
 
 def _add_step_options(command: Callback) -> Callback:
-    """Add the options that all steps have."""
+    """Add the shared step options to a command."""
     command = group_options("options", _StepArgs)(command)
     for option in reversed(
         (
@@ -103,7 +103,7 @@ def synth(context: click.Context, /, options: _StepArgs) -> int:
       chaos-console synth verify --session 2026-12-17-store-loss
     """
     if context.invoked_subcommand is not None:
-        if _is_local(options):  # a step ignores these options, and could send the texts to Anthropic
+        if _is_local(options):  # subcommands ignore group options, so the texts could be sent to Anthropic
             raise CommandError("--local-model and --model-folder must follow the step name", ExitCode.USAGE)
         return ExitCode.OK
     return _run_step("all", options)
@@ -169,7 +169,7 @@ def _create_session_files(session: str, output_folder: str) -> SessionFiles:
 
 
 def _run_step(step: str, options: _StepArgs) -> int:
-    """Run one step and the earlier steps that it needs, or all steps."""
+    """Run one step along with its prerequisites, or run all steps."""
     topic = (options.topic or "").strip()
     if not topic and (step in ("all", "contradictions", "decision") or not options.session):
         raise CommandError("--topic is required", ExitCode.USAGE)
@@ -198,7 +198,13 @@ def _is_local(options: _StepArgs) -> bool:
 
 
 def _execute_step(step: str, files: SessionFiles, topic: str, options: _StepArgs) -> dict[str, Any]:
-    """Read the input if the step needs it, and write the step's files. Raises OSError, ValueError, CommandError."""
+    """Read the input if the step needs it, and write the step's files.
+
+    Raises:
+        OSError: If a file cannot be read or written.
+        ValueError: If the input is invalid.
+        CommandError: If the local models cannot be loaded.
+    """
     material = SynthesisInput(topic)
     findings = None
     always_reads = step in ("all", "contradictions")
@@ -217,7 +223,10 @@ def _execute_step(step: str, files: SessionFiles, topic: str, options: _StepArgs
 async def _write_files(
     db: Database, step: str, files: SessionFiles, material: SynthesisInput, findings: TextFindings | None
 ) -> dict[str, Any]:
-    """Write a step's files; without `findings`, from the earlier step's. Raises OSError, ValueError, StorageError."""
+    """Write the files for a step. If `findings` is None, the saved contradictions are used.
+
+    Raises OSError, ValueError, or StorageError on failure.
+    """
     from console.util.own_process import describe_operator
 
     writes_all = step == "all"
@@ -277,7 +286,7 @@ def _read_texts(material: SynthesisInput, options: _StepArgs) -> TextFindings:
 
 
 def _ask_local_model(material: SynthesisInput, folder: str | None) -> TextFindings:
-    """Read the texts outside an event loop, which would hold back ctrl+c until the model has finished."""
+    """Analyze the texts with the local models. This runs outside the event loop, which would delay Ctrl+C."""
     try:
         models = LocalModels(None if folder is None else Path(folder), lambda message: click.echo(message, err=True))
     except LocalModelError as error:
@@ -297,7 +306,7 @@ async def _ask_language_model(material: SynthesisInput) -> TextFindings:
 
 
 def _list_sealed_inputs(material: SynthesisInput) -> list[Path]:
-    """List the files that are sealed beside a session's own: its inputs, and the run's flight record."""
+    """List the additional files to seal: the input files and the run's flight record."""
     flown = [Path(material.run.folder) / "behaviour.jsonl"] if material.run is not None else []
     return [*material.inputs, *(p for p in flown if p.exists())]
 

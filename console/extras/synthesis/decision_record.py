@@ -1,4 +1,4 @@
-"""Writes a decision as YAML, checked against its JSON schema, and draws the results of sessions as a graph (DOT)."""
+"""Writes decision records as schema-validated YAML and renders synthesis sessions as Graphviz (DOT) graphs."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from .claim import Contradiction, Statement
 _DECISION_PATTERN = re.compile(
     r"^(?:decision|decided|agreed|resolved|we (?:decide|agree|will go with))\b\W*", re.IGNORECASE
 )
-# `Decision: ...` is parsed as a speaker with that name.
+# A line such as `Decision: ...` is parsed as a statement by a speaker named "Decision".
 _DECISION_SPEAKERS = {
     "decision",
     "decided",
@@ -28,7 +28,7 @@ _DECISION_SPEAKERS = {
 }
 NONE_STATED = "The input states no decision."
 DRAW_TIMEOUT_S = 20.0
-MAX_STATEMENTS = 5000  # of the merged map
+MAX_STATEMENTS = 5000  # maximum number of DOT statements in the merged map
 _GRAPH_HEAD = "digraph cognitive_map {"
 _GRAPH_STYLE = ('  rankdir="LR";', '  node [shape="box", style="rounded", fontname="sans-serif"];')
 _SHAPE_BY_KIND = {
@@ -41,7 +41,7 @@ _SHAPE_BY_KIND = {
 
 
 class Difference(msgspec.Struct, forbid_unknown_fields=True):
-    """A contradiction that the decision had to settle."""
+    """A contradiction as stored in the decision record."""
 
     about: str
     claims: list[str]
@@ -51,13 +51,13 @@ class Difference(msgspec.Struct, forbid_unknown_fields=True):
 
 
 class Decision(msgspec.Struct, forbid_unknown_fields=True):
-    """The decision record of one session of synthesis."""
+    """The decision record of a synthesis session."""
 
     session: str
     topic: str
     written_utc: str
     participants: list[str]
-    # *decided* where the input states a decision or a run gave a verdict, else *open*.
+    # "decided" if the input states a decision or includes a run verdict, otherwise "open".
     status: Literal["decided", "open"]
     decision: list[str]
     grounds: list[str]
@@ -67,7 +67,7 @@ class Decision(msgspec.Struct, forbid_unknown_fields=True):
 
 
 def to_yaml(decision: Decision) -> str:
-    """Return the text of the file, after reading it back and checking it against the schema."""
+    """Serialize a decision to YAML, and validate the result against the schema."""
     text = yaml.safe_dump(
         msgspec.to_builtins(decision), sort_keys=False, allow_unicode=True, width=76, explicit_start=True
     )
@@ -76,12 +76,12 @@ def to_yaml(decision: Decision) -> str:
 
 
 def read_run_decision(run: StoredRun) -> tuple[list[str], list[str]]:
-    """Return the decision that follows from a run, and its grounds."""
+    """Return a run's verdict as a decision, along with the supporting evidence."""
     return [f"{run.status}: {run.why}"], [f"run {run.id} of {run.experiment}", f"rollback {run.rollback}"]
 
 
 def find_decisions(statements: Iterable[Statement]) -> list[str]:
-    """Return the decisions that the texts state, in their own words."""
+    """Extract the decisions stated in the texts, keeping the original wording."""
     decisions = []
     for s in (s for s in statements if not s.is_open):
         if s.source.lower() in _DECISION_SPEAKERS:
@@ -92,7 +92,7 @@ def find_decisions(statements: Iterable[Statement]) -> list[str]:
 
 
 def build_differences(contradictions: Sequence[Contradiction]) -> list[Difference]:
-    """Return the contradictions in the form of the record."""
+    """Convert contradictions to decision record entries."""
     return [
         Difference(
             clean_line(c.about, 200),
@@ -106,7 +106,7 @@ def build_differences(contradictions: Sequence[Contradiction]) -> list[Differenc
 
 
 def quote_text(text: str, limit: int = 120) -> str:
-    """Return any text as a DOT string."""
+    """Escape and quote text as a DOT string."""
     escaped_text = clean_line(text, limit).replace("\\", "\\\\").replace('"', '\\"')
     return f'"{escaped_text}"'
 
@@ -121,7 +121,7 @@ def _build_edge(first: tuple[str, str], second: tuple[str, str], label: str) -> 
 
 
 def build_fragment(decision: Decision, contradictions: Sequence[Contradiction], run: StoredRun | None) -> str:
-    """Return the graph of one session, which is a complete file."""
+    """Build a standalone DOT graph for one session."""
     end = ("decision", decision.topic)
     lines = [_build_node(*end)]
     if run is not None:
@@ -150,26 +150,26 @@ def _list_run_statements(run: StoredRun, end: tuple[str, str]) -> list[str]:
 
 
 def build_graph(statements: Iterable[str]) -> str:
-    """Return a complete DOT file of the console's own statements, each once."""
+    """Build a DOT file from generated statements, removing duplicates."""
     return "\n".join([_GRAPH_HEAD, *_GRAPH_STYLE, *dict.fromkeys(statements), "}"]) + "\n"
 
 
 def read_statements(dot: str) -> list[str]:
-    """Return the statements of a file that the console wrote, one per line."""
+    """Extract the node and edge statements from a DOT file written by `build_graph`."""
     return [r for r in dot.splitlines() if r.startswith('  "') and r.endswith("];")]
 
 
 def merge_graphs(dots: Iterable[str]) -> str:
-    """Merge many graphs into one map; a node that several of them have appears once."""
+    """Merge several graphs into one. Shared nodes appear only once."""
     return build_graph(sorted({s for dot in dots for s in read_statements(dot)})[:MAX_STATEMENTS])
 
 
 class NotDrawnError(Exception):
-    """Graphviz is missing or has failed; the message is one line."""
+    """Raised when Graphviz is not installed or fails to render a graph."""
 
 
 def draw_svg(dot: str) -> bytes:
-    """Draw a graph with Graphviz. Raises NotDrawnError."""
+    """Render a graph as SVG with Graphviz. Raises NotDrawnError on failure."""
     program = shutil.which("dot")
     if program is None:
         raise NotDrawnError("failed to render the graph: Graphviz (`dot`) is not installed")

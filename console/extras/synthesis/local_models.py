@@ -1,6 +1,7 @@
-"""Loads and runs two pretrained models on this machine: one compares subjects, the other evaluates contradictions.
+"""Loads and runs two pretrained models locally: one for sentence similarity and one for contradiction detection.
 
-The libraries belong to the extra `nli`. They are imported by name, so types check the same with and without it.
+The required libraries come from the `nli` extra. They are imported dynamically so that type checking gives the same
+result whether or not the extra is installed.
 """
 
 from __future__ import annotations
@@ -14,17 +15,17 @@ from msgspec import Struct
 
 from console.util.safe_output import clean_line
 
-MAX_TOKENS = 128  # of one sentence, or of a pair
+MAX_TOKENS = 128  # per sentence or sentence pair
 SENTENCES_PER_BATCH = 16
 MODEL_FILES = ("config.json", "tokenizer.json", "tokenizer_config.json", "special_tokens_map.json", "model.safetensors")
 
 
 class LocalModelError(Exception):
-    """The extra or a model cannot be used. The message is one line with the remedy."""
+    """Raised when the `nli` extra or a model is unavailable. The message explains how to fix the problem."""
 
 
 class HubModel(Struct, frozen=True):
-    """A model on Hugging Face, pinned to the revision with which the thresholds were measured."""
+    """A Hugging Face model, pinned to the revision that the thresholds were tuned on."""
 
     repository: str
     revision: str
@@ -32,7 +33,7 @@ class HubModel(Struct, frozen=True):
 
     @property
     def name(self) -> str:
-        """The name without the publisher, which also names the model's folder."""
+        """The model name without the publisher prefix. Also used as the directory name."""
         return self.repository.partition("/")[2]
 
 
@@ -41,7 +42,15 @@ INFERENCE_MODEL = HubModel("cross-encoder/nli-deberta-v3-base", "6c749ce3425cd33
 
 
 class LocalModels:
-    """Both models, from `folder` or else from the hub; `announce` is told of a download. Raises LocalModelError."""
+    """The embedding model and the inference model.
+
+    Args:
+        folder: Directory to load the models from. If None, they are loaded from Hugging Face.
+        announce: Called with a message before a download starts.
+
+    Raises:
+        LocalModelError: If a library or model cannot be loaded.
+    """
 
     name = INFERENCE_MODEL.name
 
@@ -59,7 +68,7 @@ class LocalModels:
         self._contradiction_index = labels["contradiction"]
 
     def measure_similarities(self, sentences: Sequence[str]) -> list[list[float]]:
-        """Return the cosine similarity of each sentence to each other one."""
+        """Return the matrix of pairwise cosine similarities between the sentences."""
         sums = []
         for start in range(0, len(sentences), SENTENCES_PER_BATCH):
             batch = list(sentences[start : start + SENTENCES_PER_BATCH])
@@ -71,13 +80,17 @@ class LocalModels:
         return list((vectors @ vectors.T).tolist())
 
     def score_contradiction(self, premise: str, hypothesis: str) -> float:
-        """Return how sure the model is, from 0 to 1, that the hypothesis is false if the premise is true."""
+        """Return the probability, from 0 to 1, that the hypothesis contradicts the premise."""
         tokens = self._tokenize_pair(premise, hypothesis, truncation=True, max_length=MAX_TOKENS, return_tensors="pt")
         return float(self._infer(**tokens).logits.softmax(-1)[0, self._contradiction_index])
 
 
 def locate_model(model: HubModel, folder: Path | None, announce: Callable[[str], None]) -> Path:
-    """Return the folder with a model's files: in `folder`, or else in the hub's cache. Raises LocalModelError."""
+    """Return the directory that contains a model's files.
+
+    If `folder` is None, the Hugging Face cache is used and the model is downloaded if necessary. Raises LocalModelError
+    if the model is unavailable.
+    """
     if folder is None:
         return _download_model(model, announce)
     path = folder / model.name
@@ -96,7 +109,7 @@ def _download_model(model: HubModel, announce: Callable[[str], None]) -> Path:
         announce(f"downloading {model.repository} ({model.size_mb} MB) from Hugging Face")
         try:
             paths = [hub.hf_hub_download(model.repository, name, revision=model.revision) for name in MODEL_FILES]
-        except Exception as error:  # the hub passes on the errors of its transports, which share no base class
+        except Exception as error:  # the hub client raises transport errors that have no common base class
             raise LocalModelError(
                 f"failed to download {model.repository} ({_describe_error(error.__cause__ or error)}); check the "
                 "connection, or pass a local copy with --model-folder"
@@ -105,13 +118,13 @@ def _download_model(model: HubModel, announce: Callable[[str], None]) -> Path:
 
 
 def _load_model(path: Path, model_class: str) -> tuple[Any, Any]:
-    """Return the tokenizer and the model of a folder, without running its code or reading a pickle."""
+    """Load a tokenizer and model from a directory, without running custom code or loading pickle files."""
     transformers = _import_library("transformers")
     options = {"local_files_only": True, "trust_remote_code": False}
     try:
         model = getattr(transformers, model_class).from_pretrained(path, use_safetensors=True, **options)
         return transformers.AutoTokenizer.from_pretrained(path, **options), model.requires_grad_(requires_grad=False)
-    except Exception as error:  # the parsers of damaged files raise plain `Exception`
+    except Exception as error:  # the parsers raise a bare `Exception` for corrupt files
         raise LocalModelError(
             f"failed to load the model in {path} ({_describe_error(error)}); download it again"
         ) from error

@@ -1,4 +1,4 @@
-"""Finds contradictions in texts with the rules of thumb and a model on this machine, and says who found each."""
+"""Finds contradictions in texts by combining the heuristics with a local model."""
 
 from __future__ import annotations
 
@@ -15,18 +15,19 @@ from .statement_meaning import Meaning, load_lexicon, read_meaning
 from .text_claims import has_different_names, has_different_times
 
 MIN_SIMILARITY = 0.5
-MIN_NEAREST_SIMILARITY = 0.3  # for a statement and the one most similar to it, if they share a word
+MIN_NEAREST_SIMILARITY = 0.3  # lower threshold for a statement and its nearest neighbor, if they share a word
 _SUBJECT_PATTERN = re.compile(r"(?i)(?:the|our) ((?:[\w-]+ ){1,3}?)(?:is|are|was|were|has|have|will)\b")
 _SELF_REPORT = re.compile(r"(?:I|My)\b(?! (?:\S+ )?(?:think|believe|guess|heard|saw|found|checked|measured|sure)\b)")
 MAX_EVALUATED_PAIRS = 300
-MIN_CONTRADICTION_SCORE = 0.9  # in both directions: one alone also flags statements that merely differ
+MIN_CONTRADICTION_SCORE = 0.9  # required in both directions, because one direction alone gives false positives
 MIN_CLAIM_WORDS = 3
 
 
 def choose_pairs(claims: Sequence[Meaning], similarities: Sequence[Sequence[float]]) -> list[tuple[Meaning, Meaning]]:
-    """Return the pairs that a model should evaluate, the most similar first.
+    """Select the pairs for the model to evaluate, most similar first.
 
-    An inference model assumes that two sentences describe one situation, so it calls many unrelated ones contradictory.
+    An inference model assumes that both sentences describe the same situation, so it would label many unrelated pairs
+    as contradictions.
     """
     nearest = [max((s for j, s in enumerate(row) if j != i), default=0.0) for i, row in enumerate(similarities)]
     chosen_pairs = []
@@ -49,7 +50,7 @@ def _can_contradict(a: Meaning, b: Meaning) -> bool:
 
 
 def _has_two_subjects(a: Meaning, b: Meaning) -> bool:
-    """Return whether each statement begins with a thing that the other does not name: `the iOS app`, `the web app`."""
+    """Return whether the statements have different subjects, such as `the iOS app` and `the web app`."""
     first, second = (_list_subject_terms(m) for m in (a, b))
     may_be_synonyms = len(first) == len(second) == 1
     return not (may_be_synonyms or b.content.issuperset(first) or a.content.issuperset(second))
@@ -61,7 +62,7 @@ def _list_subject_terms(meaning: Meaning) -> list[str]:
 
 
 class SentenceClassifier(Protocol):
-    """The part of `LocalModels` that the reader uses."""
+    """The subset of the `LocalModels` interface that this module uses."""
 
     name: str
 
@@ -73,7 +74,11 @@ class SentenceClassifier(Protocol):
 def find_contradictions(
     statements: Sequence[Statement], evaluate: SentenceClassifier
 ) -> tuple[list[Contradiction], list[str]]:
-    """Return the contradictions of the rules and of the model, and notes on who read the texts and on what was cut."""
+    """Find contradictions with the heuristics and the model.
+
+    Returns:
+        The contradictions, and notes that name the model and report any truncation of the input.
+    """
     notes = [f"analyzed locally with {evaluate.name} and heuristics"]
     if len(statements) >= MAX_STATEMENTS:
         notes.append(f"only the first {MAX_STATEMENTS} sentences were read; split the texts")

@@ -1,4 +1,4 @@
-"""Finds contradictions about one run between the operator, the rules, PD and the report."""
+"""Finds contradictions in an experiment run by comparing the hypothesis, the diagnosis, PD, and the report."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _VANTAGE_NAMES: dict[str, str] = {
 
 
 def find_contradictions(run: StoredRun) -> list[Contradiction]:
-    """Return all contradictions; the run itself has decided each of them."""
+    """Return the contradictions in a run. Each one is already resolved by the run's measurements."""
     facts = run.facts
     return [
         *_check_hypothesis(run, facts),
@@ -64,7 +64,7 @@ def _read_title(run: StoredRun) -> str:
 
 
 def _check_control_plane(facts: RunFacts) -> Iterator[Contradiction]:
-    """If PD reported nothing, it claimed that all was well."""
+    """Yield a contradiction if PD missed a failure that another source detected."""
     seen_s = facts.get("seen_s")
     if not isinstance(seen_s, Mapping) or not seen_s or Vantage.PD.value in seen_s:
         return
@@ -82,9 +82,9 @@ def _check_control_plane(facts: RunFacts) -> Iterator[Contradiction]:
 
 
 def _check_diagnosis(run: StoredRun, facts: RunFacts) -> Iterator[Contradiction]:
-    """Compare the diagnosis with the fault.
+    """Compare the diagnosis with the injected fault.
 
-    `explained` ends with the verdict: kind, component, time, each with a mark.
+    The `explained` fact ends with a verdict that marks the kind, component, and time as correct or incorrect.
     """
     diagnosis, colon, verdict = str(facts.get("explained") or "").rpartition(": ")
     if not colon or "✗" not in verdict:

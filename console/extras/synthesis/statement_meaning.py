@@ -1,4 +1,4 @@
-"""Reads a statement as the rules of thumb compare it: its subject, and what it claims about that subject."""
+"""Parses a statement into the features that the contradiction heuristics compare, such as subject and negation."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _SHORT_FORM_PATTERN = re.compile(r"'(?:s|re|ve|ll|d|m)\b")
 _MONTHS = "january|february|march|april|may|june|july|august|september|october|november|december"
 _DAY = r"(\d\d?)(?:st|nd|rd|th)?"
 _DATE_PATTERN = re.compile(rf"(?i)\b(?:(?:{_MONTHS}) {_DAY}|{_DAY} (?:of )?(?!may)(?:{_MONTHS}))\b(?![:.,]\d)")
-EXACT_KINDS = ("time of day", "day of month")  # any difference counts, and a calendar or a log decides
+EXACT_KINDS = ("time of day", "day of month")  # these are compared exactly, with no tolerance
 _FIGURE_BY_PHRASE = {
     "half an hour": "30 minutes", "an hour": "1 hour", "a minute": "1 minute", "a couple of": "2", "a few": "3",
     "a dozen": "12", "fifteen": "15", "twenty": "20", "thirty": "30", "forty": "40", "fifty": "50", "sixty": "60",
@@ -64,7 +64,7 @@ _WORD_ENDINGS = (
     ("es", 5, ""),
     ("s", 4, ""),
 )
-# Each unit as a factor of the first one of its kind.
+# Maps each unit to its kind and its conversion factor to the base unit.
 _UNIT_FACTORS = {
     word: (kind, factor)
     for kind, factors in {
@@ -96,9 +96,9 @@ _REPLY_START = re.compile(r"(?i)^(?:no|yes|well|actually|sorry|agreed|ok)[,:] ")
 _CLAUSE_END = re.compile(
     r"; |,? (?:because|although) |, (?=(?:it|we|they|i|so|but|and|which|the|there)\b|\w+ \w+ (?:is|are) )"
 )
-_COST_PATTERN = re.compile(r"(?i)\b(?:latency|lag|errors?|costs?|time|downtime)\b")  # of these, less is better
+_COST_PATTERN = re.compile(r"(?i)\b(?:latency|lag|errors?|costs?|time|downtime)\b")  # lower is better for these
 _COMPARISON_PATTERN = re.compile(r"(?i)(.+) (\w+er|(?:more|less) \w+|worse) than (.+)")
-# Questions that have one answer, each with the ways to state it.
+# Patterns for statements that answer a question with a single answer, such as the cause or the owner.
 _ROLE_PATTERNS = tuple(
     (role, re.compile(pattern, re.IGNORECASE))
     for role, pattern in (
@@ -116,12 +116,12 @@ Words = frozenset[str]
 
 
 def list_unit_words() -> list[str]:
-    """Return the words for units, in the form in which `list_words` returns them."""
+    """Return the unit names, normalized by `list_words`."""
     return list_words(" ".join(_UNIT_FACTORS))
 
 
 def list_words(text: str) -> list[str]:
-    """Return the words in lower case, each in its base form as far as simple rules know it."""
+    """Split text into lowercase words, and reduce each word to its stem with simple rules."""
     text = _SHORT_FORM_PATTERN.sub("", _NOT_PATTERN.sub(" not", text.lower().replace("\u2019", "'")))
     return [_reduce_word(word) for word in _WORD_PATTERN.findall(_write_digits(text))]
 
@@ -135,13 +135,13 @@ def _reduce_word(word: str) -> str:
     for suffix, min_length, replacement in _WORD_ENDINGS:
         if word.endswith(suffix) and len(word) >= min_length and not word.endswith(("ss", "us", "is")):
             word = word[: -len(suffix)] + replacement
-            word = re.sub(r"([gmnpt])\1$", r"\1", word)  # stopped, running
+            word = re.sub(r"([gmnpt])\1$", r"\1", word)  # remove the doubled consonant in "stopped" or "running"
             break
     return word.removesuffix("e") if len(word) > 3 else word
 
 
 def list_figures(text: str) -> list[tuple[float, str, str]]:
-    """Return each figure as (value, kind of unit, its own words): times in seconds, sizes in bytes."""
+    """Extract numbers as (value, unit kind, text) tuples. Durations are in seconds and sizes are in bytes."""
     spelt = _write_digits(_CLOCK_PATTERN.sub("", _DATE_PATTERN.sub("", text)))
     figures = [(60.0 * int(h) + int(m), EXACT_KINDS[0], f"{h}:{m}") for h, m in _CLOCK_PATTERN.findall(text)[:1]]
     if date := _DATE_PATTERN.search(text):
@@ -154,17 +154,17 @@ def list_figures(text: str) -> list[tuple[float, str, str]]:
 
 
 class Lexicon(Struct, frozen=True):
-    """The file of meanings, in base forms."""
+    """The word lists from `meanings.toml`, reduced to stems."""
 
     negations: Words
     fillers: Words
     synonyms: Mapping[str, str]
     contrasts: Sequence[Words]
     choices: Sequence[Words]
-    ends: Mapping[str, Mapping[int, bool]]  # for a word, the number of each of its scales and its end there
+    ends: Mapping[str, Mapping[int, bool]]  # word -> {index of an opposites scale: which end of the scale}
 
     def split_terms(self, text: str) -> Iterator[str]:
-        """Yield the words and known phrases of a text, each as the first of its synonyms."""
+        """Yield the words and known phrases in a text, replacing synonyms with their canonical term."""
         words = list_words(text)
         at = 0
         tables = (self.negations, self.fillers, self.synonyms, self.ends)
@@ -175,29 +175,29 @@ class Lexicon(Struct, frozen=True):
             yield self.synonyms.get(term, term)
 
     def list_content(self, text: str) -> list[str]:
-        """Return the terms of a text without fillers and negations."""
+        """Return the terms in a text, excluding filler words and negations."""
         return [t for t in self.split_terms(text) if t not in self.fillers and t not in self.negations]
 
 
 class Meaning(Struct, frozen=True):
-    """The main clause of a statement, read once and not for each pair."""
+    """The parsed main clause of a statement. It is computed once and reused for every comparison."""
 
     statement: Statement
-    terms: Sequence[str]  # its content words in their order
+    terms: Sequence[str]  # content words, in order
     content: Words
-    subject: Words  # those that are on no scale
+    subject: Words  # content words that have no opposite in the lexicon
     is_negated: bool
-    ends: Mapping[int, bool]  # its end of each scale
-    names: Mapping[str, Words]  # which one of a kind it names
+    ends: Mapping[int, bool]  # index of an opposites scale -> which end of the scale
+    names: Mapping[str, Words]  # identifiers by kind, such as {"tikv": {"1"}}
     figures: Sequence[tuple[float, str, str]]
-    absent: Sequence[str]  # the thing of which it says that there is none
-    role: tuple[str, Words, Words] | None  # a question with one answer, what that is about, and the answer
-    comparison: tuple[Words, ...]  # one side, the comparative, the other side
+    absent: Sequence[str]  # terms for something that the statement says does not exist
+    role: tuple[str, Words, Words] | None  # (question type, topic, answer), for example for a cause or owner
+    comparison: tuple[Words, ...]  # (left side, comparative, right side)
 
 
 @cache
 def load_lexicon() -> Lexicon:
-    """Load the file of meanings."""
+    """Load the lexicon from `meanings.toml`."""
 
     def list_terms(line: str) -> list[str]:
         return ["_".join(list_words(phrase)) for phrase in line.split()]
@@ -219,7 +219,7 @@ def load_lexicon() -> Lexicon:
 
 
 def read_meaning(statement: Statement) -> Meaning:
-    """Read a statement."""
+    """Parse the main clause of a statement."""
     lexicon = load_lexicon()
     text = _find_main_clause(statement.assertion)
     terms = lexicon.list_content(text)
@@ -243,7 +243,7 @@ def read_meaning(statement: Statement) -> Meaning:
 
 
 def _find_main_clause(text: str) -> str:
-    """Return the text without links, and without a reason or an addition that follows a whole clause."""
+    """Return the main clause of a text, removing links and trailing clauses."""
     text = _REPLY_START.sub("", _LINK_PATTERN.sub("", text))
     first = _CLAUSE_END.split(text)[0]
     is_introduction = len(first.split()) < 4 or re.match(r"(?i)(?:if|when|after|before|during|as|in|on) ", first)

@@ -1,6 +1,6 @@
-"""The steps of a synthesis in their order: contradictions, decision, map, notary, summary. Each can run alone.
+"""The synthesis steps: contradictions, decision, map, notarize, and summary.
 
-Later steps find the output of earlier ones by file name, so the names are stable.
+Each step can run separately. Later steps locate the output of earlier steps by file name, so the names must be stable.
 """
 
 from __future__ import annotations
@@ -34,60 +34,60 @@ MAX_ABSTRACT_LENGTH = 1000  # characters
 
 
 def check_session_name(text: str) -> str:
-    """Return the name if it is valid. Raises ValueError if it is no file name, or leads to another folder."""
+    """Validate and return a session name. Raises ValueError if it is not safe to use in a file name."""
     if not _NAME_PATTERN.fullmatch(text) or ".." in text:
         raise ValueError(f"invalid session name {clean_line(text, 60)!r}: use up to 80 letters, digits, dots or dashes")
     return text
 
 
 class SessionFiles(Struct, frozen=True):
-    """The files of a session."""
+    """The output file paths of a session."""
 
     folder: Path
-    session: str  # a name that `check_session_name` has accepted
+    session: str  # must be validated with `check_session_name`
 
     @property
     def contradictions(self) -> Path:
-        """The contradictions, as JSON."""
+        """Path to the JSON file of contradictions."""
         return self.folder / f"contradictions_{self.session}" / "contradictions.json"
 
     @property
     def decision(self) -> Path:
-        """The decision record."""
+        """Path to the decision record."""
         return self.folder / f"dao_record_{self.session}.yaml"
 
     @property
     def sums(self) -> Path:
-        """The checksums of the notarised files."""
+        """Path to the checksum file."""
         return self.folder / f"notary_{self.session}" / SUMS_FILE
 
     @property
     def fragment(self) -> Path:
-        """This session's part of the map."""
+        """Path to this session's graph."""
         return self.folder / f"cognitive_update_{self.session}.dot"
 
     @property
     def map(self) -> Path:
-        """The map over all sessions of the folder."""
+        """Path to the merged graph of all sessions in the output directory."""
         return self.folder / "cognitive_map.dot"
 
     @property
     def summary(self) -> Path:
-        """The summary for readers."""
+        """Path to the Markdown summary."""
         return self.folder / f"SYNTHESIS_SUMMARY_{self.session}.md"
 
     @property
     def artefacts(self) -> tuple[Path, ...]:
-        """The files that are notarised."""
+        """The output files that are included in the checksums."""
         return (self.contradictions, self.decision, self.fragment)
 
     @property
     def present(self) -> list[Path]:
-        """The files that exist."""
+        """The session files that already exist."""
         return [p for p in (*self.artefacts, self.sums, self.summary) if p.exists() or p.is_symlink()]
 
     def write_file(self, path: Path, content: str | bytes) -> Path:
-        """Write a file, but never through a link. Raises OSError."""
+        """Write a file, refusing to follow a symbolic link. Raises OSError on failure."""
         make_private_folder(self.folder)
         if path.parent != self.folder:
             make_private_folder(path.parent)
@@ -97,27 +97,27 @@ class SessionFiles(Struct, frozen=True):
 
 
 class SynthesisInput(Struct, frozen=True):
-    """The input of a synthesis."""
+    """The input to a synthesis session."""
 
     topic: str
     participants: tuple[str, ...] = ()
-    texts: Mapping[str, str] | None = None  # by file name
-    inputs: tuple[Path, ...] = ()  # the files they come from
+    texts: Mapping[str, str] | None = None  # keyed by file name
+    inputs: tuple[Path, ...] = ()  # paths of the text files
     run: StoredRun | None = None
 
     @property
     def statements(self) -> list[Statement]:
-        """Every sentence of the texts."""
+        """All sentences in the texts."""
         return split_statements(self.texts or {})
 
 
 def write_contradictions(
     files: SessionFiles, inputs: SynthesisInput, from_texts: Sequence[Contradiction] | None = None
 ) -> list[Contradiction]:
-    """Find the contradictions and write them. Raises OSError.
+    """Find contradictions and write them to the session's JSON file. Raises OSError on failure.
 
     Args:
-        from_texts: Those in the texts, if the model has found them, which replace the rules of thumb.
+        from_texts: Contradictions that a model found in the texts. If None, the heuristics are used.
     """
     contradictions = run_claims.find_contradictions(inputs.run) if inputs.run is not None else []
     statements = inputs.statements
@@ -130,19 +130,19 @@ def write_contradictions(
 
 
 def read_contradictions(files: SessionFiles) -> list[Contradiction]:
-    """Read the contradictions that the earlier step wrote. Raises OSError, ValueError."""
+    """Read the saved contradictions. Raises OSError or ValueError on failure."""
     data = msgspec.json.decode(text_file.read_file(files.contradictions, caps.EXPERIMENT_FILE))
     return msgspec.convert(data.get("contradictions") if isinstance(data, dict) else None, list[Contradiction])
 
 
 def read_decision(files: SessionFiles) -> Decision:
-    """Read the decision that the earlier step wrote. Raises OSError, ValueError."""
+    """Read the saved decision record. Raises OSError or ValueError on failure."""
     text = text_file.read_text_file(files.decision, caps.EXPERIMENT_FILE)
     return msgspec.convert(yaml_text.decode_yaml(text, caps.EXPERIMENT_FILE)[0], Decision)
 
 
 def write_decision(files: SessionFiles, inputs: SynthesisInput, contradictions: Sequence[Contradiction]) -> Decision:
-    """Write the decision record. Raises OSError."""
+    """Write the decision record. Raises OSError on failure."""
     decisions, grounds = read_run_decision(inputs.run) if inputs.run is not None else ([], [])
     decisions += find_decisions(inputs.statements)
     record = Decision(
@@ -167,9 +167,11 @@ def write_decision(files: SessionFiles, inputs: SynthesisInput, contradictions: 
 def write_map(
     files: SessionFiles, record: Decision, contradictions: Sequence[Contradiction], run: StoredRun | None
 ) -> None:
-    """Write the session's fragment, merge all fragments of the folder into the map, and draw that.
+    """Write the session's graph, merge all graphs in the output directory, and render the result as SVG.
 
-    Raises OSError, and NotDrawnError if only the drawing is missing.
+    Raises:
+        OSError: If a file cannot be read or written.
+        NotDrawnError: If the DOT files were written but rendering failed.
     """
     files.write_file(files.fragment, cognitive_map.build_fragment(record, contradictions, run))
     dots = [
@@ -181,7 +183,7 @@ def write_map(
 
 
 def list_notarized_inputs(files: SessionFiles) -> list[Path]:
-    """Return the files that were notarised last time in addition to the session's own: inputs, a flight record."""
+    """Return the external files in the existing checksum file, such as inputs and the flight record."""
     try:
         rows = files.sums.read_text(encoding="utf-8", errors="replace").splitlines()
     except OSError:
@@ -190,9 +192,9 @@ def list_notarized_inputs(files: SessionFiles) -> list[Path]:
 
 
 def notarize_files(files: SessionFiles, extra_paths: Sequence[Path] = ()) -> list[str]:
-    """Write and return the checksums of the existing files and of `extra_paths` (inputs, flight record).
+    """Write checksums for the session's output files and `extra_paths`, and return the checksum lines.
 
-    Raises OSError, ValueError.
+    Raises OSError or ValueError on failure.
     """
     existing = [p for p in files.artefacts if p.exists()]
     text = checksums.build_sums([*existing, *extra_paths], files.folder)
@@ -203,7 +205,7 @@ def notarize_files(files: SessionFiles, extra_paths: Sequence[Path] = ()) -> lis
 def write_summary(
     files: SessionFiles, record: Decision, contradictions: Sequence[Contradiction], sums: Sequence[str]
 ) -> Path:
-    """Write the summary for readers. Raises OSError."""
+    """Write the Markdown summary. Raises OSError on failure."""
     open_ones = [f"- [ ] {escape_markdown_cell(q)}" for q in record.open_questions]
     people = escape_markdown_cell(", ".join(record.participants)) or "not named"
     lines = [
@@ -251,7 +253,7 @@ def _format_contradiction(c: Contradiction) -> list[str]:
 async def seal_files(
     db: Database, actor: str, files: SessionFiles, record: Decision, contradictions: Sequence[Contradiction]
 ) -> None:
-    """Seal the files in the audit log, with an abstract for the search. Raises StorageError, OSError."""
+    """Seal the files in the audit log with a searchable abstract. Raises StorageError or OSError on failure."""
     counts = {
         CONTRADICTIONS_FOUND: len(contradictions),
         CONTRADICTIONS_SETTLED: sum(bool(c.result) for c in contradictions),
@@ -262,6 +264,6 @@ async def seal_files(
 
 
 def choose_session_name(topic: str) -> str:
-    """Return a name for a session without one: the day and the first words of its topic."""
+    """Generate a session name from the current UTC date and the first five words of the topic."""
     words = "".join(c if c.isascii() and c.isalnum() else " " for c in topic.lower()).split()[:5]
     return "-".join([format_utc_date(time.time()), *words])[:80]

@@ -1,7 +1,7 @@
-"""Finds statements in texts that may contradict each other, by rules of thumb that are named with each result.
+"""Finds potentially contradictory statements with keyword heuristics. Each result names the heuristic that matched.
 
-The rules do not understand the text. They find two statements on the same subject that differ in a figure, a date, a
-"not", an opposite word, a cause or an owner, and a reply that objects. A person or a model decides what is meant.
+The heuristics look for objections, and for statements on the same subject that differ in a number, date, negation,
+antonym, cause, or owner. They do not understand the text, so the results need to be reviewed.
 """
 
 from __future__ import annotations
@@ -27,12 +27,12 @@ _GUESS_PATTERN = re.compile(
 )
 _GOAL_PATTERN = re.compile(r"\b(?:should|shouldn't|must|ought|let's|want|prefer|propose)\b", re.IGNORECASE)
 MAX_FOUND = 50
-MIN_OVERLAP = 0.66  # shared words, as a share of those of the shorter subject
-MIN_LIKENESS = 0.33  # shared words, as a share of those of both subjects
+MIN_OVERLAP = 0.66  # shared words as a fraction of the shorter subject
+MIN_LIKENESS = 0.33  # shared words as a fraction of the union of both subjects
 MIN_EXCHANGE_LIKENESS = 0.25
-MIN_SHARED_WORDS = 2  # for a "not" to count
-MIN_DENIED_SHARE = 0.75  # of the words of the shorter statement, for a "not" to count
-MIN_DIFFERENCE = 0.1  # figures that differ by a smaller share count as the same
+MIN_SHARED_WORDS = 2  # shared words required for a negation to count as a contradiction
+MIN_DENIED_SHARE = 0.75  # fraction of the shorter statement that must be shared for a negation to count
+MIN_DIFFERENCE = 0.1  # numbers with a smaller relative difference are treated as equal
 _PLAN_PATTERN = re.compile(r"(?i)\b(?:should|must|will|would|could|needs?|needed|missing|planned|important|let's)\b")
 _TIME_PATTERN = re.compile(r"\b(?:before|after|during|yesterday|today|tomorrow|last|next|now)\b")
 _OBJECTION_PATTERN = re.compile(
@@ -41,15 +41,15 @@ _OBJECTION_PATTERN = re.compile(
 )
 _PROPOSAL_PATTERN = re.compile(r"(?i)\b(?:should|let's|propose|suggest|keep|stay|stick)\b")
 _UNFIT_PATTERN = re.compile(r"(?i)(?:\bnot|n.t) (?:be )?(?:enough|sufficient)\b|\btoo \w+|\binsufficient\b")
-_NO_SPEAKERS = ("action", "decision", "decided")  # labels of lines that follow from the discussion
-Suspicion = tuple[str, str]  # a rule, and how to find out which statement is true
+_NO_SPEAKERS = ("action", "decision", "decided")  # line labels that mark outcomes rather than speakers
+Suspicion = tuple[str, str]  # (heuristic name, suggested way to check which statement is true)
 
 
 def propose_resolution(first_claim: Claim, second_claim: Claim, figures: tuple[str, str] | None) -> str:
-    """Return what to work with until the two are tested.
+    """Suggest how to proceed until the two claims have been tested.
 
     Args:
-        figures: Those in which they differ.
+        figures: The conflicting numbers in the two claims, if any.
     """
     weaker, stronger = sorted((first_claim, second_claim), key=_rate_support)
     if _rate_support(weaker) < _rate_support(stronger):
@@ -71,7 +71,7 @@ def _rate_support(claim: Claim) -> int:
 
 
 def find_contradictions(statements: Iterable[Statement]) -> list[Contradiction]:
-    """Return pairs that may not both be true, the most similar first."""
+    """Return potentially contradictory pairs of statements, most similar first."""
     meanings = [read_meaning(s) for s in statements]
     claims = [m for m in meanings if is_claim(m.statement)]
     mentions = Counter(word for m in meanings for word in m.subject)
@@ -91,7 +91,7 @@ def find_contradictions(statements: Iterable[Statement]) -> list[Contradiction]:
 
 
 def settle_contradiction(contradiction: Contradiction, decisions: Sequence[str]) -> Contradiction:
-    """Return the contradiction with the last decision that names what both of its claims are about, if there is one."""
+    """Mark a contradiction as resolved by the latest decision on the same subject, if there is one."""
     list_content = load_lexicon().list_content
     subject = set(list_content(contradiction.first.says)).intersection(list_content(contradiction.second.says))
     for decision in reversed(decisions):
@@ -101,23 +101,23 @@ def settle_contradiction(contradiction: Contradiction, decisions: Sequence[str])
 
 
 def is_claim(statement: Statement) -> bool:
-    """Return whether a statement is neither a question nor an action or a decision."""
+    """Return whether a statement is a claim rather than a question, action item, or decision."""
     return not statement.is_open and statement.source.lower() not in _NO_SPEAKERS
 
 
 def has_different_names(a: Meaning, b: Meaning) -> bool:
-    """Return whether the statements name different things of one kind, such as `tikv1` and `tikv2`."""
+    """Return whether the statements refer to different instances of the same kind, such as `tikv1` and `tikv2`."""
     return any(names.isdisjoint(b.names.get(kind, names)) for kind, names in a.names.items())
 
 
 def has_different_times(a: Meaning, b: Meaning) -> bool:
-    """Return whether the statements are about different times, such as `before` and `after`."""
+    """Return whether the statements refer to different times, such as `before` and `after`."""
     times, other_times = (set(_TIME_PATTERN.findall(m.statement.text.lower())) for m in (a, b))
     return bool(times and other_times and not times & other_times)
 
 
 def build_contradiction(a: Meaning, b: Meaning, suspicion: Suspicion) -> Contradiction:
-    """Return the record of a suspected pair, with its subject and a proposal."""
+    """Build a `Contradiction` for a pair of statements, including its topic and a proposed resolution."""
     (rule, test) = suspicion
     claims = (a.statement.claim, b.statement.claim)
     shared_terms = a.content & b.content
@@ -127,7 +127,7 @@ def build_contradiction(a: Meaning, b: Meaning, suspicion: Suspicion) -> Contrad
 
 
 def _quote_terms(meaning: Meaning, terms: Words) -> str:
-    """Return these terms as the statement writes them."""
+    """Return the given terms as they are written in the statement."""
     written_words = re.findall(r"[a-z][\w'-]+", meaning.statement.assertion.lower())
     return " ".join(dict.fromkeys(w for w in written_words if terms.intersection(load_lexicon().split_terms(w))))[:100]
 
@@ -156,7 +156,7 @@ def _find_suspicions(a: Meaning, b: Meaning, mentions: Mapping[str, int]) -> Ite
 
 
 def _is_exchange(a: Meaning, b: Meaning, mentions: Mapping[str, int]) -> bool:
-    """Return whether two speakers measure the same or share a word that nobody else uses, as in a dispute."""
+    """Return whether two speakers appear to discuss the same topic, based on shared measurements or rare words."""
     shared_terms = a.subject & b.subject
     has_same_measure = a.figures and b.figures and len(a.content & b.content) >= MIN_SHARED_WORDS
     if a.statement.source == b.statement.source or not (
@@ -168,7 +168,7 @@ def _is_exchange(a: Meaning, b: Meaning, mentions: Mapping[str, int]) -> bool:
 
 
 def _compare_answers(a: Meaning, b: Meaning) -> Iterator[Suspicion]:
-    """Find two answers to a question that has one: the cause, the owner, the better of two."""
+    """Detect conflicting causes or owners, and reversed comparisons."""
     if a.role and b.role:
         (role, about, answer) = a.role
         (other_role, other_about, other_answer) = b.role
@@ -184,7 +184,10 @@ def _compare_answers(a: Meaning, b: Meaning) -> Iterator[Suspicion]:
 
 
 def _compare_claims(a: Meaning, b: Meaning, *, is_exchange: bool) -> Iterator[Suspicion]:
-    """Find the differences of two statements on the same subject. A plan does not contradict the state it changes."""
+    """Detect conflicts between two statements on the same subject.
+
+    A plan does not count as contradicting the current state.
+    """
     texts = a.statement.text.lower(), b.statement.text.lower()
     is_same_mood = len({bool(_PLAN_PATTERN.search(text)) for text in texts}) == 1
     is_other_time = has_different_times(a, b)
@@ -192,7 +195,7 @@ def _compare_claims(a: Meaning, b: Meaning, *, is_exchange: bool) -> Iterator[Su
     is_affirmed = not (a.is_negated or b.is_negated)
     figures = _find_different_figures(a, b)
     is_sequence = is_other_time and (figures or not _is_same_subject(a.subject, b.subject))
-    # Two opposites agree: `more replicas are slower`, `fewer replicas are faster`.
+    # Statements with two pairs of antonyms agree: `more replicas are slower` and `fewer replicas are faster`.
     if opposed_count and is_affirmed and is_same_mood and not is_sequence and not _has_two_opposites(a, b):
         yield "opposite words", "find a case that shows which of the two holds"
     if is_other_time:
@@ -207,7 +210,7 @@ def _compare_claims(a: Meaning, b: Meaning, *, is_exchange: bool) -> Iterator[Su
         if a.ends.keys() & b.ends.keys():
             shared_count += 1
         denial, other = (a, b) if a.is_negated else (b, a)
-        # `We lost no data`, `200 orders were lost`.
+        # For example, `We lost no data` and `200 orders were lost`.
         is_counted = bool(other.figures and not denial.ends and re.search(r"(?i)\bno\b", denial.statement.text))
         is_answer = is_exchange and (shared_count >= MIN_SHARED_WORDS or is_counted)
         if is_answer or shared_count >= max(MIN_SHARED_WORDS, MIN_DENIED_SHARE * min(len(a.content), len(b.content))):
@@ -236,7 +239,10 @@ def _measure_likeness(words: Words, other_words: Words) -> float:
 
 
 def _is_objection(claim: Meaning, reply: Meaning) -> bool:
-    """Return whether another speaker objects. A `no` after a question answers it, and after a denial it agrees."""
+    """Return whether a reply objects to another speaker's claim.
+
+    A `no` that follows a question or a negative statement is not an objection.
+    """
     match = _OBJECTION_PATTERN.match(reply.statement.text)
     if match is None or claim.statement.is_open or claim.statement.source == reply.statement.source:
         return False
@@ -244,7 +250,7 @@ def _is_objection(claim: Meaning, reply: Meaning) -> bool:
 
 
 def _rejects_amount(rejection: Meaning, proposal: Meaning) -> bool:
-    """Return whether one speaker calls the very amount too small or too large that another one proposes."""
+    """Return whether one speaker rejects the amount that another speaker proposes as too small or too large."""
     texts = rejection.statement.text, proposal.statement.text
     if rejection.statement.source == proposal.statement.source or proposal.is_negated:
         return False
@@ -263,14 +269,14 @@ def _rejects_amount(rejection: Meaning, proposal: Meaning) -> bool:
 
 
 def _denies_subject(denial: Meaning, other_meaning: Meaning) -> bool:
-    """Return whether one sentence says that there is no such thing as the other one reports on."""
+    """Return whether `denial` states that the subject of the other statement does not exist."""
     if not denial.absent or other_meaning.is_negated or _PLAN_PATTERN.search(other_meaning.statement.text):
         return False
     return other_meaning.terms[: len(denial.absent)] == denial.absent
 
 
 def _find_different_figures(a: Meaning, b: Meaning) -> tuple[str, str] | None:
-    """Return the first two different figures with the same kind of unit."""
+    """Return the first pair of numbers that have the same kind of unit but different values."""
     other_figures = {kind: (value, text) for value, kind, text in b.figures}
     for value, kind, text in a.figures:
         other_figure = other_figures.get(kind)

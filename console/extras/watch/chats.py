@@ -1,6 +1,6 @@
-"""Connects the configured chats to a watch: each has its own path, and asks the session's lookups and advisor.
+"""Connects the configured chat platforms to a watch session. Each platform has a separate HTTP endpoint.
 
-The commands that the advisor proposes are not run, no file is read for a chat, and no model is paid.
+For chat requests, the advisor does not run its proposed commands, read files, or call a paid model.
 """
 
 from __future__ import annotations
@@ -38,25 +38,25 @@ WEEK_S = 7 * 86400.0
 
 
 def list_topics() -> Mapping[str, str]:
-    """Return the modes that need no file, with their titles, and a command for each tension of the product."""
+    """Return the advisor's chat topics: each mode that needs no file, and each design tension."""
     modes = {m.name: m.title for m in load_modes().values() if m.takes != "file" and m.name != DEFAULT_MODE}
     tensions = {f"{RESOLVE_PREFIX}{n}": f"{t.title}, with metrics" for n, t in load_tensions().items()}
     return modes | tensions
 
 
 class ChatAdvisor:
-    """Implements `ChatAdvisorApi` of `console/extras/watch/chat`."""
+    """Implements `ChatAdvisorApi` with the session's advisor."""
 
     def __init__(self, session: Session) -> None:
         self._session = session
 
     @property
     def topics(self) -> Mapping[str, str]:
-        """The modes that need no file."""
+        """The advisor topics available in chat."""
         return list_topics()
 
-    async def answer_question(self, topic: str, question: str, view: View) -> str:  # noqa: ARG002 - it has the session's own
-        """Return the finished answer, with the proposed commands for a reader who has the console open."""
+    async def answer_question(self, topic: str, question: str, view: View) -> str:  # noqa: ARG002 - protocol argument
+        """Return the complete answer, followed by any suggested console commands and sources."""
         mode, question = translate_question("" if topic == ASK_COMMAND else topic, question)
         if topic.startswith(RESOLVE_PREFIX):
             mode = TENSION_MODE
@@ -73,17 +73,17 @@ class ChatAdvisor:
 
 
 class KillSwitch:
-    """Implements `ChatActions` as `chaos-console revert` does: without a session, on every cluster of the journal."""
+    """Implements `ChatActions`. Like `chaos-console revert`, it covers every cluster in the journal."""
 
     async def list_injected(self) -> Sequence[str]:
-        """List the faults that may still be in a cluster."""
+        """List the faults that may still be active."""
         try:
             return [f"{i.kind} on {i.component}" for i in await list_injections(everything=False)]
         except StorageError as error:
             return [f"not known: {error}"]
 
     async def revert_all(self) -> str:
-        """Revert everything, and disarm."""
+        """Revert all faults and disarm the console."""
         try:
             report = await revert_labs(None, reason="kill switch, from chat")
         except StorageError as error:
@@ -96,7 +96,7 @@ class KillSwitch:
 def build_chat_context(
     session: Session, settings: Settings, home: Path, advisor: ChatAdvisorApi | None = None
 ) -> ChatContext:
-    """Create the context that the commands of every chat share."""
+    """Create the command context shared by all chat platforms."""
 
     async def read_figures() -> str:
         from console.reports.period_figures import load_period_figures
@@ -114,7 +114,7 @@ def build_chat_context(
         try:
             async with open_database(home, repair=True) as db:
                 await AuditTrail(db, describe_operator()).append("chat", row)
-        except StorageError as error:  # a revert must not depend on the log
+        except StorageError as error:  # an audit log failure must not block a revert
             LOG.error("failed to write the audit log: %s", error)
 
     async def store_answer_time(seconds: float) -> None:
@@ -126,7 +126,7 @@ def build_chat_context(
                 LOG.warning("failed to save a response time: %s", error)
 
     def start_storing(seconds: float) -> None:
-        session.start_task(f"answer time {uuid.uuid4()}", store_answer_time(seconds))  # one task runs for each name
+        session.start_task(f"answer time {uuid.uuid4()}", store_answer_time(seconds))  # task names must be unique
 
     return ChatContext(
         session=session,
@@ -140,11 +140,11 @@ def build_chat_context(
 
 
 class Chats:
-    """The configured chats.
+    """The configured chat integrations.
 
     Args:
-        handlers: The request handler of each path.
-        usage_counts: How often each command was used.
+        handlers: Request handlers, keyed by URL path.
+        usage_counts: Number of uses per command.
     """
 
     def __init__(
@@ -156,7 +156,7 @@ class Chats:
 
     @staticmethod
     async def create(session: Session, settings: Settings, home: Path, advisor: ChatAdvisorApi | None = None) -> Chats:
-        """Create the chats of the settings. Raises MissingSecretError if Slack's signing secret cannot be read."""
+        """Create the integrations from the settings. Raises MissingSecretError if the Slack secret is unavailable."""
         commands = SlashCommands(build_chat_context(session, settings, home, advisor))
         late_answers = LateAnswers()
         handlers: dict[str, RequestHandler] = {}
@@ -168,5 +168,5 @@ class Chats:
         return Chats(late_answers, handlers, commands.usage_counts)
 
     async def close(self) -> None:
-        """Cancel the answers that are not finished."""
+        """Cancel all pending responses."""
         await self._late_answers.close()

@@ -1,4 +1,4 @@
-"""The commands `watch`, `alerts`, `schedule` and `bot`: the console without a screen, its routes, jobs and chats."""
+"""CLI commands for headless monitoring: `watch`, `alerts`, `schedule`, and `bot`."""
 
 from __future__ import annotations
 

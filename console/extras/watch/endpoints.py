@@ -1,7 +1,7 @@
-"""The HTTP endpoints of `watch`: `/metrics`, `/health`, `/ready`, and the signed requests of chats and GitHub.
+"""The HTTP server for `watch`, which serves `/metrics`, `/health`, `/ready`, and the chat and GitHub webhooks.
 
-Size, duration and number of requests are limited before a handler checks the signature. Anybody can send a wrong one,
-so a flood of them takes one row of the audit log a minute.
+Size, time, and rate limits are applied before a signature is checked. Requests with invalid signatures are aggregated
+into at most one audit log entry per minute, so that they cannot flood the log.
 """
 
 from __future__ import annotations
@@ -28,18 +28,18 @@ from .figures import MetricsCollector
 
 LOG = logging.getLogger(__name__)
 ROW_PERIOD_S = 60.0
-IDLE_TIMEOUT_S = 15.0  # until a connection without requests is closed
+IDLE_TIMEOUT_S = 15.0  # idle connections are closed after this time
 RequestHandler = Callable[[Mapping[str, str], bytes], Awaitable[Reply]]
-READ_TIMEOUT_S = 5.0  # for a body to arrive
+READ_TIMEOUT_S = 5.0  # time limit for reading a request body
 MINUTE_S = 60.0
-MAX_PER_MINUTE = 240  # requests from one address
-MAX_PARALLEL_READS = 32  # requests whose bodies are being read
-MAX_HELD_BYTES = 64_000_000  # of all bodies together, most of which nobody may have signed
+MAX_PER_MINUTE = 240  # requests per client address
+MAX_PARALLEL_READS = 32  # maximum number of concurrent requests
+MAX_HELD_BYTES = 64_000_000  # total size of all buffered request bodies, including unverified ones
 MAX_ADDRESSES = 1000
 
 
 class ForgedRequests:
-    """The refused requests that are not in the audit log yet."""
+    """Counts requests that failed verification, and writes them to the audit log in batches."""
 
     def __init__(self, home: Path) -> None:
         self._home = home
@@ -48,20 +48,20 @@ class ForgedRequests:
         self._pending_event = asyncio.Event()
 
     def add_request(self, path: str, address: str) -> None:
-        """Count a request to one of the watch's own paths."""
+        """Count a rejected request."""
         self._by_path[path] += 1
         self._last_address = address
         self._pending_event.set()
 
     async def run(self) -> None:
-        """Write rows until cancelled."""
+        """Write at most one audit log entry per minute until canceled."""
         while True:
             await self._pending_event.wait()
             await self.write_row()
             await asyncio.sleep(ROW_PERIOD_S)
 
     async def write_row(self) -> None:
-        """Write one row for all waiting requests; after a failure they go on waiting."""
+        """Write one entry for all pending requests. If the write fails, they are kept for the next attempt."""
         by_path = self._by_path
         self._by_path = Counter()
         self._pending_event.clear()
@@ -81,10 +81,10 @@ class ForgedRequests:
 async def serve_status(
     host: str, port: int, figures: MetricsCollector, extra_routes: Sequence[web.RouteDef] = ()
 ) -> AsyncIterator[None]:
-    """Serve the endpoints while the context is open. Raises OSError if the port is in use.
+    """Run the HTTP server for the duration of the context. Raises OSError if the port is in use.
 
     Args:
-        extra_routes: Further ones.
+        extra_routes: Additional routes to serve.
     """
     registry = CollectorRegistry(auto_describe=False)
     registry.register(figures)
@@ -121,16 +121,16 @@ async def serve_status(
 
 
 class _OverloadError(Exception):
-    """The requests that are being read take too much memory together."""
+    """Raised when the buffered request bodies exceed `MAX_HELD_BYTES`."""
 
 
 class Endpoints:
-    """Routes with limits.
+    """Webhook routes with size, time, and rate limits.
 
     Args:
-        handlers: The handler of each path; it raises ForbiddenError for a wrong signature and ValueError for a body
-            that cannot be read.
-        larger: The cap of each path whose requests may exceed `WEBHOOK_BODY`.
+        handlers: Request handlers, keyed by URL path. A handler raises ForbiddenError for an invalid signature and
+            ValueError for a malformed body.
+        larger: Size limits for paths that accept bodies larger than `WEBHOOK_BODY`.
     """
 
     def __init__(
@@ -177,7 +177,10 @@ class Endpoints:
         return web.Response(status=reply.status) if reply.body is None else web.json_response(reply.body)
 
     async def _read_body(self, request: web.Request, parts: list[bytes]) -> bytes:
-        """Read the whole body into `parts`, and return it. Raises ExcessError, _OverloadError, TimeoutError."""
+        """Read the request body into `parts` and return it.
+
+        Raises ExcessError, _OverloadError, or TimeoutError if a limit is exceeded.
+        """
         if request.headers.get("Content-Encoding", "identity") != "identity":
             raise caps.ExcessError("compressed")
         cap = self._larger.get(request.path, caps.WEBHOOK_BODY)

@@ -1,4 +1,4 @@
-"""The metrics of a watch for Prometheus: the cluster's present state as gauges, past events as counters."""
+"""Prometheus metrics for `watch`: gauges for the current cluster state and counters for session events."""
 
 from __future__ import annotations
 
@@ -24,22 +24,22 @@ from console.model.session_events import (
 from console.model.view import View
 
 MEASURE_PERIOD_S = 0.25
-MAX_DELAYS = 240  # delays: those of the last minute
+MAX_DELAYS = 240  # one minute of samples
 _LEVELS = {Level.GREEN: 0, Level.YELLOW: 1, Level.ORANGE: 2, Level.RED: 3, Level.BLIND: -1}
 LabelledValues = Iterable[tuple[str, float]]
 
 
 class EventCounter:
-    """Counts the events of a session for the metrics; implements `Sink`."""
+    """A `Sink` that counts session events for the metrics."""
 
     def __init__(self) -> None:
         self.injections: Counter[str] = Counter()
         self.incidents = self.reverts = self.diagnoses = 0
-        self.tokens: Counter[str] = Counter()  # by direction
-        self.cost_usd = 0.0  # of all answers of models with a known price
+        self.tokens: Counter[str] = Counter()  # keyed by direction ("in" or "out")
+        self.cost_usd = 0.0  # total cost, counting only models with known pricing
 
     def take(self, event: SessionEvent) -> None:
-        """Count one event."""
+        """Update the counters for an event."""
         match event:
             case IncidentChanged(_, change, _) if change is IncidentChange.OPENED:
                 self.incidents += 1
@@ -56,18 +56,18 @@ class EventCounter:
 
 
 class LoopLag:
-    """Measures the longest delay of the last minute."""
+    """Measures event loop lag."""
 
     def __init__(self) -> None:
         self._delays_s: deque[float] = deque([0.0], maxlen=MAX_DELAYS)
 
     @property
     def worst_s(self) -> float:
-        """The longest delay in seconds."""
+        """The maximum lag over the last minute, in seconds."""
         return max(self._delays_s)
 
     async def run(self) -> None:
-        """Measure until cancelled."""
+        """Sample the lag until canceled."""
         loop = asyncio.get_running_loop()
         while True:
             due = loop.time() + MEASURE_PERIOD_S
@@ -75,14 +75,14 @@ class LoopLag:
             self._delays_s.append(max(0.0, loop.time() - due))
 
 
-class MetricsCollector(Struct, frozen=True, eq=False):  # a registry keeps collectors by identity
-    """A Prometheus collector. `read_view` returns the newest view."""
+class MetricsCollector(Struct, frozen=True, eq=False):  # the registry hashes collectors by identity
+    """A Prometheus collector that reads the latest session view on each scrape."""
 
     read_view: Callable[[], View]
-    routes: Callable[[], Mapping[str, str]] = dict  # why nothing reaches each alert route, empty while it works
+    routes: Callable[[], Mapping[str, str]] = dict  # returns each route's last error, or "" if it is working
     tally: EventCounter = field(default_factory=EventCounter)
     lag: LoopLag = field(default_factory=LoopLag)
-    command_counts: Mapping[str, int] = field(default_factory=dict)  # how often each chat command was used
+    command_counts: Mapping[str, int] = field(default_factory=dict)  # number of uses per chat command
 
     def collect(self) -> Iterator[Metric]:
         """Build all metrics for one scrape."""
@@ -123,7 +123,7 @@ def _collect_cluster(view: View) -> Iterator[Metric]:
 
 
 def _collect_observation(view: View) -> Iterator[Metric]:
-    """Build the metrics of the observation itself and of the detection times."""
+    """Yield metrics for source availability, probe latency, and detection time."""
     cluster = view.cluster
     sources = [(name, float(source.ok)) for name, source in cluster.sources.items()]
     yield _build_gauges("source_up", "1 if the source is up", "name", sources)

@@ -1,5 +1,7 @@
-"""GitHub's webhooks in a watch: their events are stored for every console on this machine, and sent to the alert routes
-that want them."""
+"""Connects the GitHub webhook to a watch.
+
+Events are stored in the shared database and sent to matching alert routes.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +29,7 @@ MAX_WAITING_REVIEWS = 20
 
 
 async def build_webhook(settings: GitHubSettings, home: Path, queue_alert: Callable[[Alert], None]) -> Webhook:
-    """Create the webhook. Raises MissingSecretError if GitHub's signing secret cannot be read."""
+    """Create the webhook handler. Raises MissingSecretError if the signing secret is unavailable."""
 
     async def save_event(name: str, event: RepositoryEvent) -> bool:
         async with open_database(home, repair=True) as db:
@@ -42,7 +44,7 @@ async def build_webhook(settings: GitHubSettings, home: Path, queue_alert: Calla
 
 
 class PullReviews:
-    """Reviews pull requests beside the watch, one after the other."""
+    """Runs pull request reviews in the background, one at a time."""
 
     def __init__(self, settings: GitHubSettings, home: Path) -> None:
         self._settings = settings
@@ -51,7 +53,7 @@ class PullReviews:
         self._review_tasks: set[asyncio.Task[None]] = set()
 
     def start(self, pull: PullRequest) -> None:
-        """Start the review of one: GitHub waits ten seconds for the answer to its delivery."""
+        """Schedule a review and return immediately, because GitHub times out deliveries after ten seconds."""
         if len(self._review_tasks) >= MAX_WAITING_REVIEWS:
             LOG.warning(
                 "skipping review of pull request #%s: %s others are queued", pull.number, len(self._review_tasks)

@@ -1,4 +1,4 @@
-"""One watch: a read-only session with its alerts and HTTP endpoints, until it is cancelled."""
+"""The main loop of `watch`, which runs alerting and the HTTP endpoints on top of a read-only session."""
 
 from __future__ import annotations
 
@@ -30,16 +30,24 @@ from .repository_hook import build_webhook
 from .scheduled_jobs import run_schedule
 
 CHECK_PERIOD_S = 0.5
-FINAL_DELIVERY_S = 5.0  # time to deliver the last alerts before the exit
+FINAL_DELIVERY_S = 5.0  # time allowed for delivering pending alerts at shutdown
 NO_SCHEDULE = "no scheduled jobs: scheduling requires a database"
 NO_ESCALATION = "no escalation: tickets require a database"
 
 
 class Watch:
-    """A running watch.
+    """Monitors a session and sends alerts.
 
-    `print_line` prints a line on its output; `advisor` answers free questions from a chat, by default the session's
-    own. Raises RouteError for a route that cannot be used, OSError for a data folder that cannot be written.
+    Create a `Watch` from a started session, and then await `run`. It sends alerts, escalates tickets, runs scheduled
+    jobs, and optionally serves HTTP endpoints until it is canceled.
+
+    Args:
+        print_line: Prints one line of output.
+        advisor: Answers free-form chat questions. Defaults to the session's advisor.
+
+    Raises:
+        RouteError: If an alert route is misconfigured.
+        OSError: If the data directory is not writable.
     """
 
     def __init__(
@@ -72,7 +80,12 @@ class Watch:
         self._audit_alerts = None if db is None else AuditAlerts(db, lab, session.project)
 
     async def run(self, host: str, port: int | None) -> None:
-        """Run until cancelled. Raises OSError if the port cannot be used, MissingSecretError."""
+        """Run until canceled.
+
+        Raises:
+            OSError: If the port is unavailable.
+            MissingSecretError: If a signing secret cannot be read.
+        """
         async with AsyncExitStack() as stack:
             chats = await Chats.create(self._session, self._settings, self._home, self._advisor)
             stack.push_async_callback(chats.close)
@@ -90,7 +103,7 @@ class Watch:
             if handlers:
                 chat_text = f"served at {', '.join(handlers)}" if port is not None else "served only with --port"
                 self._print_line(f"signed requests are {chat_text}")
-            await asyncio.to_thread(write_unsent_alerts, self._home, self._lab, ())  # those of an earlier watch
+            await asyncio.to_thread(write_unsent_alerts, self._home, self._lab, ())  # clear stale entries
             self._session.start_task("alerts", self.router.run())
             self._start_escalation()
             self._start_schedule()
@@ -108,7 +121,7 @@ class Watch:
                 await self._report_unsent()
 
     async def _report_unsent(self) -> None:
-        """Print which critical alerts reached nobody, and leave word for the consoles of this lab."""
+        """Print undelivered critical alerts, and save them for other consoles on this lab to display."""
         unsent = self.router.tracker.list_unsent(ongoing=True)
         if unsent == self._shown_unsent:
             return
@@ -127,8 +140,11 @@ class Watch:
         return MetricsCollector(self._session.view, lambda: self.router.state, tally, lag, chats.usage_counts)
 
     async def _list_due_alerts(self) -> list[Alert]:
-        """List the due alerts, in a thread because sent alerts are written to disk: a slow disk must not delay
-        detection."""
+        """Return the alerts that should be sent now.
+
+        Incident alerts are computed in a thread because they are recorded on disk, and a slow disk must not delay
+        detection.
+        """
         session = self._session
         diagnosed_incidents = self._session.diagnosed
         await self._read_journal_once(diagnosed_incidents[-1].incident.id if diagnosed_incidents else "")
@@ -140,9 +156,9 @@ class Watch:
         return [*await asyncio.to_thread(list_due), *problems, *await self._list_audit_alerts()]
 
     async def _read_journal_once(self, incident: str) -> None:
-        """Read the journal for a new incident, whose cause another process may have injected a moment ago.
+        """Refresh the journal when a new incident appears, in case another process just injected the fault.
 
-        A journal that cannot be read delays no alert; the session reports it.
+        Read errors are ignored so that they do not delay alerts. The session reports them separately.
         """
         before = self._newest_incident
         self._newest_incident = incident
@@ -152,10 +168,10 @@ class Watch:
                     await actor.refresh()
 
     async def _list_audit_alerts(self) -> list[Alert]:
-        """List the alerts from the audit log.
+        """Return alerts for new audit log entries.
 
-        A database that is locked or damaged must not delay those on incidents; the session reports it, and the rows are
-        read with the next check.
+        Database errors are ignored so that they do not delay incident alerts. The session reports them separately, and
+        the entries are read on the next check.
         """
         with suppress(StorageError, TimeoutError):
             if self._audit_alerts is not None:

@@ -1,4 +1,4 @@
-"""The jobs that a watch repeats, each a command in a process of its own. None of them touches the watched cluster."""
+"""Runs the recurring jobs of `watch`, each in a separate process. The jobs do not touch the monitored cluster."""
 
 from __future__ import annotations
 
@@ -24,23 +24,23 @@ from console.util.safe_output import clean_line
 LOG = logging.getLogger(__name__)
 CHECK_PERIOD_S = 300.0
 JOB_TIMEOUT_S = 7200.0
-RETRY_S = 6 * 3600.0  # after a job that could not be carried out
+RETRY_S = 6 * 3600.0  # delay before retrying a job that failed to run
 DAY_S = 86400.0
 REPORT_HOUR = 7  # on Mondays, local time
-SCHEDULE_LEASE = ("", "schedule")  # of no lab: all watches with one data folder share the jobs
+SCHEDULE_LEASE = ("", "schedule")  # not tied to a lab, so watches that share a data directory share the jobs
 
 
 class ScheduledJob(Struct, frozen=True):
-    """A command that the watch runs at set times."""
+    """A command that `watch` runs on a schedule."""
 
     name: str
-    command: tuple[str, ...]  # the words after `chaos-console`
+    command: tuple[str, ...]  # arguments to `chaos-console`
     last: JobResult | None
-    due_wall: float  # Unix seconds, 0 if it never ran
+    due_wall: float  # Unix seconds, or 0 if the job has never run
 
 
 async def list_jobs(db: Database, settings: ScheduleSettings) -> list[ScheduledJob]:
-    """Return the jobs of the settings, each with its last result and its next time. Raises StorageError."""
+    """Return the configured jobs with their last results and next run times. Raises StorageError on failure."""
 
     async def load_job(name: str, command: tuple[str, ...], find_next: Callable[[float], float]) -> ScheduledJob:
         if (last := await find_last_result(db, name)) is None:
@@ -58,25 +58,25 @@ async def list_jobs(db: Database, settings: ScheduleSettings) -> list[ScheduledJ
 
 
 def find_next_monday(after_wall: float) -> float:
-    """Return the first time for the weekly report after a moment, in Unix seconds."""
-    after = datetime.datetime.fromtimestamp(after_wall)  # noqa: DTZ006 - local time, also across a change of the clocks
+    """Return the first weekly report time after `after_wall`, in Unix seconds."""
+    after = datetime.datetime.fromtimestamp(after_wall)  # noqa: DTZ006 - naive local time handles DST changes
     monday = after.replace(hour=REPORT_HOUR, minute=0, second=0, microsecond=0) - datetime.timedelta(after.weekday())
     return (monday if monday > after else monday + datetime.timedelta(weeks=1)).timestamp()
 
 
 async def run_schedule(db: Database, settings: ScheduleSettings, print_line: Callable[[str], None]) -> None:
-    """Run each job when it is due, until cancelled."""
+    """Run each job when it is due, until canceled."""
     while True:
         try:
             await run_due_jobs(db, settings, time.time(), print_line)
         except StorageError as error:
             LOG.warning("failed to read or write the schedule: %s", error)
-            await asyncio.sleep(RETRY_S)  # a report whose result was not stored would be sent with every check
+            await asyncio.sleep(RETRY_S)  # back off, or an unrecorded report would be resent on every check
         await asyncio.sleep(CHECK_PERIOD_S)
 
 
 async def run_due_jobs(db: Database, settings: ScheduleSettings, now: float, print_line: Callable[[str], None]) -> None:
-    """Run the due jobs, unless another watch does. Raises StorageError."""
+    """Run the jobs that are due, unless another watch holds the lease. Raises StorageError on failure."""
     holder = f"watch {os.getpid()}"
     if await acquire_lease(db, *SCHEDULE_LEASE, holder, DAY_S) is not None:
         return
@@ -87,12 +87,12 @@ async def run_due_jobs(db: Database, settings: ScheduleSettings, now: float, pri
                 await add_job_result(db, job.name, exit_code, message)
                 print_line(f"{time.strftime('%H:%M:%S')}  schedule  {job.name}: {message}")
     finally:
-        with suppress(StorageError):  # the lease also ends with this process
+        with suppress(StorageError):  # the lease also expires when this process exits
             await release_lease(db, *SCHEDULE_LEASE, holder)
 
 
 async def _run_command(words: tuple[str, ...], home: str) -> tuple[int, str]:
-    """Return the exit code of a command and its last line."""
+    """Run a console command, and return its exit code and last line of output."""
     try:
         child = await asyncio.create_subprocess_exec(
             "nice",
@@ -113,6 +113,6 @@ async def _run_command(words: tuple[str, ...], home: str) -> tuple[int, str]:
     finally:
         if child.returncode is None:
             with suppress(ProcessLookupError):
-                os.killpg(child.pid, signal.SIGKILL)  # with the workers of a trial
+                os.killpg(child.pid, signal.SIGKILL)  # also kill its worker processes
         exit_code = await child.wait()
     return exit_code, clean_line(output.decode(errors="replace").strip().rpartition("\n")[2], 300)

@@ -13,32 +13,32 @@ from console.util.secrets import redact_secrets
 CRITICAL = "critical"
 WARNING = "warning"
 NOTE = "note"
-UNREAD = "not read"  # in place of a gravity: a part of the file that was not checked
+UNREAD = "not read"  # pseudo-severity for a part of the file that could not be checked
 _GRAVITY_ORDER = (CRITICAL, WARNING, NOTE)
 MAX_WEAKNESSES = 40
 MAX_UNREAD = 12
 
 
 class Weakness(Struct, frozen=True):
-    """A weakness that a check has found in a file, with its remedy."""
+    """An issue that a check found in a file, with a suggested fix."""
 
     gravity: str
-    where: str  # its place, as `docker-compose.yaml: services.pd0.ports` or a line
+    where: str  # a line or field path, such as `services.pd0.ports`
     what: str
-    remedy: str = ""  # the fix
+    remedy: str = ""
 
     def __str__(self) -> str:
         remedy = f" {self.remedy}" if self.remedy else ""
         location = clean_line(self.where, 120)
-        # Behind a name such as `services.secret-store` a colon would make the next word look like a secret.
+        # After a name such as `services.secret-store`, a colon would cause the next word to be redacted.
         separator = ":" if redact_secrets(f"{location}: word").endswith("word") else ","
         return f"- **{self.gravity}** {location}{separator} {escape_markdown(self.what, 300)}.{remedy}"
 
 
 def format_weaknesses(weaknesses: Sequence[Weakness], checked_points: str) -> str:
-    """Return the weaknesses as a list, the most serious first, and then the parts that were not read.
+    """Format the issues as a Markdown list by severity, followed by the parts that could not be checked.
 
-    Only a file that has neither is said to have no weakness.
+    "No issues found" is reported only if the whole file was checked.
     """
     if not weaknesses:
         return f"No issues found. Checked: {checked_points}."

@@ -1,6 +1,6 @@
-"""Check a Compose file for open ports, privileges on the host, plain secrets and settings that invite mistakes.
+"""Checks a Compose file for open ports, host privileges, plaintext secrets and error-prone settings.
 
-A field that the checks do not know, or whose value is outside the file, is reported as not read.
+Unknown fields, and values that are defined outside the file, are reported as not read.
 """
 
 from __future__ import annotations
@@ -18,9 +18,9 @@ from console.util.secret_names import is_secret_name
 
 from . import CRITICAL, NOTE, UNREAD, WARNING, Weakness
 
-UNKNOWN_VALUE = "$VARIABLE"  # stands for a variable without a default
-MAX_NESTING = 10  # of variables in the defaults of others
-_DOLLAR_SIGN = "\ue000"  # stands for `$$` until all variables are replaced
+UNKNOWN_VALUE = "$VARIABLE"  # placeholder for a variable without a default
+MAX_NESTING = 10  # maximum depth of variables nested in defaults
+_DOLLAR_SIGN = "\ue000"  # placeholder for `$$` during interpolation
 _UNKNOWN_MARK = "\ue001"
 _VARIABLE_PATTERN = re.compile(r"\$\{\w++(?::?([-?+])([^${}]*+))?\}|\$[A-Za-z_]\w*+")
 CRITICAL_PORTS = {2379: "PD", 2380: "PD peer", 20160: "TiKV", 20180: "TiKV status", 2375: "Docker"}
@@ -41,12 +41,12 @@ _NO_SECRET_NAME = re.compile(
 _URL_ACCOUNT = re.compile(r"(?<=://)[^\s/:@]*+(?::([^\s]*?))?@(?![^\s/]*@)")
 _DRIVER_ACCOUNT = re.compile(r"(?<![\w.-])[\w.-]++:\$VARIABLE@")
 _NO_PASSWORD_NAME = re.compile(r"(?i)ALLOW_(?:EMPTY_(?:ROOT_)?PASSWORD|NONE_AUTHENTICATION)")
-MAX_TEXT_LENGTH = 4000  # characters that are searched for addresses at once
+MAX_TEXT_LENGTH = 4000  # longer words are not searched for URL credentials
 CHECKED_POINTS = (
     "exposed ports, the Docker socket, privileges, host namespaces, plaintext secrets, production labels, unpinned "
     "images, missing limits"
 )
-MAX_EXTENDS = 20  # services that extend each other in a row
+MAX_EXTENDS = 20  # maximum length of an `extends` chain
 _SOCKET_PATH = re.compile(
     r"(docker|podman|containerd|crio)\.sock|docker_engine|^(/var)?/run(/(docker|podman|containerd))?$"
 )
@@ -63,7 +63,7 @@ _STRONG_CAPABILITIES = {
 _NAMESPACE_FIELDS = ("network_mode", "pid", "ipc", "uts", "userns_mode", "cgroup")
 _LIST_FIELDS = ("ports", "volumes", "cap_add", "security_opt", "devices", "device_cgroup_rules", "volumes_from")
 _FILE_FIELDS = ("env_file", "label_file")
-_KNOWN_FIELD = re.compile(  # the other fields of a service in the Compose specification
+_KNOWN_FIELD = re.compile(  # the remaining service fields in the Compose specification
     r"x-.*|annotations|attach|blkio_config|build|cap_drop|cgroup_parent|command|configs|container_name|cpu_\w+|cpus|cpuset"
     r"|credential_spec|depends_on|deploy|develop|dns(_opt|_search)?|domainname|entrypoint|environment|expose|extends"
     r"|external_links|extra_hosts|gpus|group_add|healthcheck|hostname|image|init|isolation|labels|links|logging"
@@ -86,22 +86,22 @@ def interpolate(value: Any) -> str:
 
 
 def is_true(value: Any) -> bool:
-    """Return whether a switch is on."""
+    """Return whether a Compose boolean is true after interpolation."""
     return interpolate(value).lower() in ("true", "yes", "y", "on", "1")
 
 
 def read_pairs(value: Any) -> dict[str, Any]:
-    """Return the names and values of a mapping, or of a list of `NAME=value`."""
+    """Convert a mapping or a list of `NAME=value` strings to a dict."""
     if isinstance(value, Mapping):
         return {str(name): item for name, item in value.items()}
     return dict(str(item).partition("=")[::2] for item in value) if isinstance(value, list) else {}
 
 
 def check_port(location: str, port: Any, *, is_member: bool = False) -> Iterator[Weakness]:
-    """Yield the weakness of an item of `ports`. Without a port of the host it is published too, at a random one.
+    """Check a `ports` entry for network exposure. An entry without a host port is published on a random one.
 
     Args:
-        is_member: The service is PD or TiKV, whose every port is critical.
+        is_member: Whether the service is PD or TiKV, in which case every TCP port is critical.
     """
     if isinstance(port, Mapping):
         host, target, protocol = (interpolate(port.get(name)) for name in ("host_ip", "target", "protocol"))
@@ -136,7 +136,7 @@ def check_port(location: str, port: Any, *, is_member: bool = False) -> Iterator
 
 
 def _describe_reach(host: str) -> str | None:
-    """Return who reaches an address of the host: empty for this machine alone, None if that is not known."""
+    """Describe who can reach a bind address. Returns an empty string for loopback, or None if it is unknown."""
     try:
         address = ipaddress.ip_address(host or "::")
     except ValueError:
@@ -147,7 +147,7 @@ def _describe_reach(host: str) -> str | None:
 
 
 def find_secrets(location: str, data: Mapping[str, Any]) -> Iterator[Weakness]:
-    """Yield the secrets in the fields of a service, or of another part of the file."""
+    """Yield an issue for each plaintext secret in a service or another section of the file."""
     for field, value in data.items():
         place = f"{location}.{field}"
         if field in _REFERENCE_FIELDS:
@@ -173,7 +173,7 @@ def _check_variable(location: str, name: str, value: str) -> Iterator[Weakness]:
 
 
 def _has_secret(text: str) -> bool:
-    """Return whether a text has the shape of a secret, apart from variables, switches and the paths of files."""
+    """Return whether the text appears to contain a secret, ignoring variables, booleans and file paths."""
     words = []
     for word in text.split(" "):
         if "://" in word and "@" in word and len(word) <= MAX_TEXT_LENGTH:
@@ -186,7 +186,7 @@ def _has_secret(text: str) -> bool:
 
 
 def is_compose(data: Mapping[str, Any]) -> bool:
-    """Return whether a document is a Compose file; in the first version its services stand at the top."""
+    """Return whether a document is a Compose file, including the v1 format with top-level services."""
     return "services" in data or isinstance(data.get("include"), list) or _is_first_version(data)
 
 
@@ -199,7 +199,7 @@ def _is_first_version(data: Mapping[str, Any]) -> bool:
 
 
 def find_weaknesses(data: Mapping[str, Any]) -> list[Weakness]:
-    """Return the weaknesses of all services and of the parts beside them, in the order of the file."""
+    """Return the issues in all services, followed by those in the other top-level sections."""
     data = {"services": data} if _is_first_version(data) else data
     services = read_mapping(data.get("services"))
     weaknesses = []
@@ -216,9 +216,9 @@ def find_weaknesses(data: Mapping[str, Any]) -> list[Weakness]:
 
 
 def _extend_service(service: ComposeService, services: Mapping[str, Any]) -> ComposeService:
-    """Return a service with the single values that it inherits within the file.
+    """Merge in the fields that a service inherits through `extends` within the same file.
 
-    Lists and mappings are checked at the service that has them. `extends` stays where it cannot be followed.
+    Inherited lists are checked on the service that defines them. `extends` is kept if it cannot be resolved.
     """
     for _ in range(MAX_EXTENDS):
         extends = service.get("extends")
@@ -288,7 +288,7 @@ def _check_mounts(location: str, service: ComposeService) -> Iterator[Weakness]:
             yield Weakness(
                 UNREAD, f"{location}.volumes", f"the mount source for {target} is a variable without a default"
             )
-        elif target:  # a path alone is a new, empty volume
+        elif target:  # a single path is an anonymous volume
             yield from _check_host_path(f"{location}.volumes", target if source == UNKNOWN_VALUE else source)
 
 

@@ -1,4 +1,4 @@
-"""Check a unified diff for wrong additions and missing tests, and name the experiments that try what it touches."""
+"""Checks a unified diff for risky additions and missing tests, and suggests experiments that cover the change."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ CHECKED_POINTS = (
     "secrets, disabled checks, shell and eval calls, SQL injection, swallowed exceptions, missing timeouts, sleeps "
     "in tests, deleted tests, untested code"
 )
-MAX_ADDED_LINES = 400  # added lines; more are hard to review at once
+MAX_ADDED_LINES = 400  # larger changes are hard to review
 _FILE_LINE = re.compile(r"^\+\+\+ (?:b/)?(.+?)\s*$")
 _HUNK_LINE = re.compile(r"^@@ -\d+(?:,\d+)? \+(\d+)")
 _TEST_PATH = re.compile(r"(^|/)tests?/|test_[^/]*$|[^/]*_test\.[a-z]+$")
@@ -26,7 +26,7 @@ _CODE_PATH = re.compile(r"\.(py|go|rs|ts|js|java|sh)$")
 _COMPOSE_PATH = re.compile(r"compose[^/]*\.ya?ml$")
 _BINARY_LINE = re.compile(r"^Binary files .{1,500}? and (?:b/)?(.+) differ$", re.MULTILINE)
 _SQL_START = r"\s*(select\b.{1,200}\bfrom|insert into|update \S+ set|delete from)\b"
-# Gravity, pattern in an added line, meaning, remedy.
+# (severity, pattern in an added line, description, fix)
 _LINE_PATTERNS: tuple[tuple[str, str, str, str], ...] = (
     (
         CRITICAL,
@@ -66,7 +66,7 @@ _LINE_PATTERNS: tuple[tuple[str, str, str, str], ...] = (
     (NOTE, r"^\s*(print\(|console\.log\(|dbg!\()", "looks like forgotten debug output", ""),
 )
 
-# Pattern of a changed line or of the key above it, the subject, the experiment, and the question that this answers.
+# (pattern in a changed line or its parent key, subject, experiment, question that the experiment answers)
 PLAN_RULES = (
     (r"\bimage\b", "an image", "domain-rolling-restart", "is the cluster available during a rolling restart"),
     (r"volumes|data.dir|sync.log|tmpfs", "data storage", "data-no-loss-on-crash", "do writes survive a crash"),
@@ -93,10 +93,10 @@ class ChangedLine(Struct, frozen=True):
     """One added or removed line of the diff."""
 
     file: str
-    line: int  # its number in the new file
+    line: int  # line number in the new file
     text: str
     added: bool
-    list_key: str = ""  # the key of the YAML list that it is an item of
+    list_key: str = ""  # the parent key, if the line is a YAML list item
 
 
 def is_diff(text: str) -> bool:
@@ -131,14 +131,14 @@ def parse_changes(text: str) -> Iterator[ChangedLine]:
 
 
 def find_weaknesses(text: str) -> list[Weakness]:
-    """Return the weaknesses of the added lines, then those of the whole change."""
+    """Return the issues in the added lines, followed by those in the change as a whole."""
     lines = list(parse_changes(text))
     weaknesses = [w for c in lines if c.added for w in _check_line(c)]
     return [*weaknesses, *_check_change(lines)]
 
 
 def list_unread(text: str) -> list[Weakness]:
-    """Return the parts of a diff that its lines do not show enough of."""
+    """Return the parts of a diff that cannot be fully checked, such as Compose and binary files."""
     files = dict.fromkeys(c.file for c in parse_changes(text))
     reason = "only the added lines of this Compose file were checked"
     unread = [Weakness(UNREAD, f, reason, "Review the whole file too.") for f in files if _COMPOSE_PATH.search(f)]
@@ -150,7 +150,7 @@ def _check_line(changed_line: ChangedLine) -> Iterator[Weakness]:
     location = f"{changed_line.file}:{changed_line.line}"
     if changed_line.list_key == "ports:" and _COMPOSE_PATH.search(changed_line.file):
         yield from check_port(location, changed_line.text.partition(" #")[0].strip("-\"' \t"))
-    literal = _PLAIN_ASSIGNMENT.sub("", changed_line.text)  # `token=token` passes a value on and contains no secret
+    literal = _PLAIN_ASSIGNMENT.sub("", changed_line.text)  # `token=token` passes a variable, not a secret
     if redact_secrets(literal) != literal:
         yield Weakness(
             CRITICAL,
@@ -200,7 +200,7 @@ def _check_change(lines: list[ChangedLine]) -> Iterator[Weakness]:
 
 
 def format_plan(diff: str) -> str:
-    """Return the experiments to run as a Markdown checklist, or an empty text if the change calls for none."""
+    """Return the experiments to run as a Markdown checklist, or an empty string if none apply."""
     lines = list(_list_changed_texts(diff))
     steps = []
     for pattern, subject, experiment, question in PLAN_RULES:

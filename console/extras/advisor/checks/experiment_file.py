@@ -1,4 +1,4 @@
-"""Check whether an experiment file is valid, whether its hypothesis can be refuted, and how much it may break."""
+"""Checks an experiment file for validity, a falsifiable hypothesis and a safe blast radius."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ LONG_DURATION_S = 300
 
 
 def find_weaknesses(text: str, name: str) -> list[Weakness]:
-    """Return the errors of an invalid file, or the weaknesses of a valid one."""
+    """Return the validation errors of an invalid file, or the design issues of a valid one."""
     try:
         document = parse_document(text.encode(), name)
     except ReadingError as error:

@@ -1,4 +1,4 @@
-"""Summarize a log of any length in bounded memory: its lines by level, its complaints, and starts after a crash."""
+"""Summarizes a log of any size in bounded memory: line counts by level, errors and warnings, and unclean restarts."""
 
 from __future__ import annotations
 
@@ -18,8 +18,8 @@ FATAL = "FATAL"
 PANIC = "PANIC"
 ERROR = "ERROR"
 WARN = "WARN"
-BACKTRACE = "of backtraces"  # in place of a level
-MAX_HEAD_LENGTH = 300  # characters in which a level is looked for, and of a message that are compared
+BACKTRACE = "of backtraces"  # pseudo-level for stack trace lines
+MAX_HEAD_LENGTH = 300  # length of the line prefix used to find the level and to compare messages
 _WORDS_BY_LEVEL = {
     FATAL: "FATAL FATA FTL CRIT CRITICAL EMERG EMERGENCY ALERT F C",
     PANIC: "PANIC PANI DPANIC",
@@ -32,10 +32,10 @@ _WORDS_BY_LEVEL = {
 _LEVEL_BY_WORD = {word: level for level, words in _WORDS_BY_LEVEL.items() for word in words.split()}
 _LEVEL_BY_PRIORITY = dict(zip("01234567", (FATAL, FATAL, FATAL, ERROR, WARN, "INFO", "INFO", "DEBUG"), strict=True))
 _WORDS = "|".join(sorted((word for word in _LEVEL_BY_WORD if len(word) > 1), key=len, reverse=True))
-# TiKV's and PD's own format: most lines, so they are tried first.
+# The unified log format of TiKV and PD. It is the most common, so it is tried first.
 _UNIFIED_LINE = re.compile(r"\[\d{4}/[^\]]{10,40}+\] \[([A-Z]++)\] (?=\[)")
 _UNIFIED_MESSAGE = re.compile(r'(?:\[[^\]\s"=]++\] )??\[(?:"((?>[^"\\]++|\\.)*+)|([^\]\s:=]++)\])')
-# A level is a word in capitals, or a word of any case in a place of its own. `{"` begins a line of JSON.
+# A level is an uppercase word, or a delimited field in any case. `{"` starts a JSON line.
 _LEVEL_FIELD = re.compile(
     rf"(?<![\w/.=-])(?:({_WORDS})(?![\w/.=-])\]?"
     rf"|(?i:(?:level|lvl|severity)=\"?({_WORDS})\b\"?"
@@ -53,7 +53,7 @@ _FRAME_TEXT = re.compile(
     r"stack backtrace:|goroutine \d+ \[|  \d+: \S|\sat \S+:\d|\.go:\d+(?: \+0x|$)"
     r"|\sFile \".*\", line|\(0x[\da-f]"
 )
-# A line without a hint cannot match the patterns above, which take ten times as long to say so.
+# Fast prefilters. A line that does not match them cannot match the patterns above, which are ten times slower.
 _LEVEL_HINT = re.compile(rf"{{|\| |{_WORDS.lower()}|:\d\d\.\d{{6}} ")
 _CRASH_HINT = re.compile(
     r"thread|panic|rror|Exception|memory|oom-|OOM|[Ss]eg|SIG|dumped|terminate|Assertion|code[= ]|Traceback|backtrace"
@@ -71,19 +71,19 @@ _TIME_TEXT = re.compile(
 _LEVEL_KEYS = ("level", "severity", "lvl", "levelname", "log.level", "loglevel", "Level", "LEVEL", "s")
 _MESSAGE_KEYS = ("message", "msg", "log", "MESSAGE", "Message", "event")
 _TIME_KEYS = ("time", "ts", "timestamp", "@timestamp")
-MAX_KINDS = 2000  # of messages of one gravity that are kept; twice as many are held for a while
+MAX_KINDS = 2000  # distinct messages kept per severity; pruned when twice as many accumulate
 MAX_PROCESSES = 200
 MAX_SHOWN_PROCESSES = 5
-MAX_EARLIER_LINES = 200  # that are searched for a process which ran before the first start in the log
-START_UP_S = 2  # a program may log so long before its welcome
-MAX_KEPT_LENGTH = 1200  # characters of an example; a secret that is cut is not recognised
+MAX_EARLIER_LINES = 200  # lines searched for output that precedes the first logged start
+START_UP_S = 2  # a program may log for this long before its welcome message
+MAX_KEPT_LENGTH = 1200  # length of a stored example; generous because truncated secrets escape redaction
 MAX_SHOWN_LENGTH = 240
 _SHOWN_KINDS = {FATAL: 10, ERROR: 14, WARN: 6}
 _GRAVITY_BY_LEVEL = {FATAL: FATAL, PANIC: FATAL, ERROR: ERROR, WARN: WARN}
 _LEVEL_ORDER = (FATAL, PANIC, ERROR, WARN, "INFO", "DEBUG", "TRACE", BACKTRACE)
 _COLOUR_CODE = re.compile(rb"(?:\x1b|\\u001b|#033)\[[0-9;]{0,30}[mK]")
-_NUMBERED_LEVEL = re.compile(rb'level(\\?"): ?([1-6])0\b')  # of pino and bunyan
-_PRIORITY_FIELD = re.compile(rb'PRIORITY" ?: ?"([0-4])"')  # of journald
+_NUMBERED_LEVEL = re.compile(rb'level(\\?"): ?([1-6])0\b')  # pino and bunyan
+_PRIORITY_FIELD = re.compile(rb'PRIORITY" ?: ?"([0-4])"')  # journald
 _WORD_BY_NUMBER = dict(zip(b"123456", (b"trace", b"debug", b"info", b"warn", b"error", b"fatal"), strict=True))
 _CLOCK_TIME = re.compile(r"(\d\d):(\d\d):(\d\d)")
 _START_TEXT = re.compile(r"Welcome to (TiKV|TiDB|Placement Driver|PD)")
@@ -93,18 +93,18 @@ _ORDERLY_END = re.compile(r"receive[ds]? signal.{0,30}stopping server|[Gg]ot sig
 class ParsedLogLine(NamedTuple):
     """One line of a log, split into its parts."""
 
-    level: str  # empty without one
-    prefix: str  # the text before it
-    message: str  # the text behind it
-    # For JSON the fields that are shown beside the message, and None for any other line.
+    level: str  # empty if the line has no level
+    prefix: str  # the text before the level
+    message: str  # the text after the level
+    # The decoded fields of a JSON line, or None for other formats.
     details: dict[str, Any] | None = None
 
 
 def parse_log_line(line: str, depth: int = 0) -> ParsedLogLine:
-    """Return the parts of a line.
+    """Split a log line into its level, prefix and message.
 
     Args:
-        depth: The number of lines of JSON around it.
+        depth: The number of JSON wrappers that have already been removed.
     """
     match = _UNIFIED_LINE.search(line, 0, MAX_HEAD_LENGTH)
     if match and match[1] in _LEVEL_BY_WORD and "{" not in (prefix := line[: match.start()]):
@@ -114,7 +114,7 @@ def parse_log_line(line: str, depth: int = 0) -> ParsedLogLine:
     if match and not match.lastindex:
         if depth < 2 and (entry := _parse_json(line[: match.start()], line[match.start() :], depth)):
             return entry
-        if word := re.search(r'"level": ?"(\w+)"', line):  # a line that was cut
+        if word := re.search(r'"level": ?"(\w+)"', line):  # truncated JSON
             return ParsedLogLine(_LEVEL_BY_WORD.get(word[1].upper(), ""), line[: match.start()], line[word.end() :])
     elif (
         match and match.lastindex and not (match.lastindex == 4 and match[4] in ("panic", "error") and _is_crash(line))
@@ -133,7 +133,7 @@ def _is_crash(line: str) -> bool:
 
 
 def _parse_json(prefix: str, text: str, depth: int) -> ParsedLogLine | None:
-    """Return the entry of a line of JSON, or of the line that Docker or journald have wrapped in it."""
+    """Parse a JSON log line, unwrapping any line that Docker or journald has embedded in it."""
     try:
         fields = msgspec.json.decode(text)
     except (msgspec.DecodeError, ValueError, RecursionError):
@@ -154,12 +154,12 @@ def _find_field(fields: dict[str, Any], keys: tuple[str, ...]) -> Any:
 
 
 def is_panic(entry: ParsedLogLine) -> bool:
-    """Return whether a line of the level ERROR reports the end of the process, as old versions of TiKV do."""
+    """Return whether an ERROR line reports a panic, as in older TiKV versions."""
     return "panicked" in entry.message[:MAX_HEAD_LENGTH]
 
 
 def get_message_kind(entry: ParsedLogLine) -> str:
-    """Return the message without its values: the same text for all repeats of a message."""
+    """Return the message with its variable values removed, so that repeats can be grouped."""
     text = entry.message[:MAX_HEAD_LENGTH].lstrip()
     if text[:1] == "[":
         match = _UNIFIED_MESSAGE.match(text)
@@ -178,12 +178,12 @@ def _remove_values(message: str) -> str:
 
 
 def get_writer(entry: ParsedLogLine) -> str:
-    """Return the container, pod or unit that a prefix of Compose, kubectl or journald names; empty without one."""
+    """Return the container, pod or unit in a Compose, kubectl or journald prefix, or an empty string."""
     return " ".join(_TIME_TEXT.sub("", entry.prefix).split()).strip("[]|: ")[:80]
 
 
 def format_entry(line: str, entry: ParsedLogLine) -> str:
-    """Return a line so that its message is near the beginning."""
+    """Shorten a line so that its message appears near the start."""
     if entry.details is None:
         return line if len(entry.prefix) < 100 else f"{entry.prefix[:60]}… {line[len(entry.prefix) :]}"
     cause = _find_field(entry.details, ("err", "error"))
@@ -192,7 +192,7 @@ def format_entry(line: str, entry: ParsedLogLine) -> str:
 
 
 class _Complaint(Struct):
-    """One kind of message, with its first line and the numbers of that line and of its repeats."""
+    """A distinct error or warning, with its first occurrence and its count."""
 
     line_number: int
     example: str
@@ -200,16 +200,16 @@ class _Complaint(Struct):
 
 
 class _Process(Struct):
-    """The starts of one program."""
+    """Start counts for one program."""
 
     starts: int = 0
     abrupt_starts: int = 0
-    abrupt_line: int = 0  # the first start that no orderly end came before
+    abrupt_line: int = 0  # line number of the first start after an unclean shutdown
     is_running: bool = False
 
 
 class LogSummary:
-    """The summary of the blocks that were added."""
+    """An incremental log summary. Call `add_block` for each block of lines, and then `format`."""
 
     def __init__(self) -> None:
         self._line_count = 0
@@ -231,7 +231,7 @@ class LogSummary:
         return self._levels[""] <= 0.8 * self._levels.total()
 
     def add_block(self, block: bytes) -> None:
-        """Add whole lines. Lines that differ only in their digits are read once, which makes a long log quick."""
+        """Add a block of complete lines. For speed, lines that differ only in digits are parsed once."""
         block = _spell_levels(block).removesuffix(b"\n")
         lines = block.decode(errors="replace").split("\n")
         shapes = block.translate(None, b"0123456789").split(b"\n")
@@ -257,13 +257,13 @@ class LogSummary:
                 complaints = self._complaints[gravity] = dict(frequent)
                 self._gaps["Too many distinct messages; counts are approximate."] = None
             example = format_entry(lines[index], entry)[:MAX_KEPT_LENGTH]
-            if gravity == FATAL and example.endswith(":") and index + 1 < len(lines):  # Rust's reason follows
+            if gravity == FATAL and example.endswith(":") and index + 1 < len(lines):  # Rust prints the reason next
                 example += f" {lines[index + 1][len(entry.prefix) :][:MAX_KEPT_LENGTH]}"
             complaints[kind] = _Complaint(self._line_count + index + 1, example)
         complaints[kind].count += count
 
     def _follow_processes(self, lines: list[str]) -> None:
-        """Count the starts of each program, and those that no orderly end came before."""
+        """Count each program's starts, and how many followed an unclean shutdown."""
         for index, line in enumerate(lines):
             start = _START_TEXT.search(line) if "Welcome to" in line else None
             if not start and not ("signal" in line and _ORDERLY_END.search(line)):
@@ -286,7 +286,7 @@ class LogSummary:
             process.is_running = True
 
     def format(self, gaps: Iterable[str] = ()) -> str:
-        """Return the lines by level, what could not be read, and the complaints, the gravest first."""
+        """Format the counts by level, any coverage gaps, and the messages in order of severity."""
         counts = [f"{self._levels[level]:,} {level}" for level in _LEVEL_ORDER if self._levels[level]]
         if counts and self._levels[""]:
             counts.append(f"{self._levels['']:,} without a level (skipped)")
@@ -296,7 +296,7 @@ class LogSummary:
         return "\n".join([head, "", "Most severe first:", "", *rows]) if rows else head
 
     def _list_rows(self, gravity: str) -> list[str]:
-        """Return fatal messages in their order, with the last of them; of other ones the most frequent."""
+        """List fatal messages in log order, always including the last one. Other severities are listed by count."""
         limit = _SHOWN_KINDS[gravity]
         level_complaints = list(self._complaints[gravity].values())
         level_complaints.sort(key=lambda c: (0 if gravity == FATAL else -c.count, c.line_number))
@@ -332,7 +332,7 @@ class LogSummary:
 
 
 def _was_running(writer: str, lines: list[str], index: int) -> bool:
-    """Return whether a writer has logged before its first start, and earlier than the lines of starting up."""
+    """Return whether a writer has log lines that predate the startup of its first logged start."""
     started = _read_day_seconds(lines[index])
     if started is not None:
         for line in lines[max(0, index - MAX_EARLIER_LINES) : index]:
@@ -357,7 +357,7 @@ def _read_day_seconds(line: str) -> int | None:
 
 
 def _spell_levels(block: bytes) -> bytes:
-    """Return lines without colours, in which numbered levels differ in more than their digits."""
+    """Strip color codes, and rewrite numeric levels so that different levels differ in more than digits."""
     if b"\x1b" in block or b"\\u001b" in block or b"#033" in block:
         block = _COLOUR_CODE.sub(b"", block)
     block = _NUMBERED_LEVEL.sub(lambda m: b"level%b:%b%b%b" % (m[1], m[1], _WORD_BY_NUMBER[m[2][0]], m[1]), block)
@@ -365,5 +365,5 @@ def _spell_levels(block: bytes) -> bytes:
 
 
 def summarize_log(text: str) -> str:
-    """Return the summary of a text that is in memory."""
+    """Return the formatted summary of a log held in memory."""
     return LogSummary.from_text(text).format()

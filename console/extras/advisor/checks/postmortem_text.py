@@ -1,4 +1,4 @@
-"""Check whether a post-mortem covers impact, timeline, causes and actions, and blames nobody."""
+"""Checks that a post-mortem is blameless and covers impact, timeline, causes and action items."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def is_postmortem(text: str) -> bool:
 
 
 def find_weaknesses(text: str) -> list[Weakness]:
-    """Return the weaknesses by section. The most serious is a timeline in the wrong order."""
+    """Return the issues in the impact, timeline, cause and action sections."""
     return [*_check_impact(text), *_check_timeline(text), *_check_cause(text), *_check_actions(text)]
 
 

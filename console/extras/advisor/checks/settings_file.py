@@ -1,4 +1,4 @@
-"""Check the console's own settings for plain secrets, relaxed safety limits and unencrypted connections."""
+"""Checks the console's config file for plaintext secrets, relaxed safety limits and unencrypted connections."""
 
 from __future__ import annotations
 
@@ -19,14 +19,14 @@ _ROUTE_WITH_KEY = re.compile(r"^(pagerduty|discord|slack|tgram|mailtos?|msteams)
 
 
 def find_weaknesses(data: Mapping[str, Any]) -> list[Weakness]:
-    """Return the weaknesses of the decoded settings."""
+    """Return the issues in a decoded config file."""
     return [*_check_secrets(data), *_check_safety(data), *_check_connections(data), *_check_form(data)]
 
 
 def _check_form(data: Mapping[str, Any]) -> Iterator[Weakness]:
     try:
         convert_tables(dict(data), Settings)
-    except (ValueError, TypeError) as error:  # YAML may have keys that are no texts
+    except (ValueError, TypeError) as error:  # YAML allows non-string keys
         yield Weakness(UNREAD, "the settings", str(error).rstrip("."))
 
 

@@ -1,4 +1,4 @@
-"""The modes of the advisor: one file each, with its prompt, its sections and the facts that they are based on."""
+"""Loads the advisor's modes. Each mode is a TOML file with a prompt, answer sections and their fact sources."""
 
 from __future__ import annotations
 
@@ -18,28 +18,28 @@ _HEADING_PATTERN = re.compile(r"^#{1,4} +(.+?)\s*$", re.MULTILINE)
 
 
 class ModeError(ValueError):
-    """A file that is not a valid mode; the message names file and mistake."""
+    """A mode file is unreadable or invalid."""
 
 
 class AnswerSection(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """One section of an answer."""
 
     name: str
-    asks: str  # its required content
-    # The advisor's sources of facts for it, in order; empty if it needs evaluation, which rules do not have.
+    asks: str  # instructions for the section's content
+    # The section's fact sources, in order. Empty if it requires judgment, which only a model can provide.
     facts: tuple[str, ...] = ()
 
 
 class AdviceMode(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """One mode of the advisor, as its file describes it.
+    """An advisor mode, as defined in its TOML file.
 
-    Without sections the form of an answer is free, and its facts depend on the question.
+    A mode without sections produces a free-form answer, with facts chosen by the question.
     """
 
     title: str
     version: int
     prompt: str
-    adds: str  # what a model can do beyond the rules
+    adds: str  # what a model adds to the rule-based answer
     # The argument after the mode's name: a question, a file, or an optional file.
     takes: Literal["question", "file", "[file]"] = "question"
     words: int = 200  # maximum length of an answer
@@ -48,7 +48,7 @@ class AdviceMode(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 def read_mode(path: Path) -> AdviceMode:
-    """Return the mode in one file. Raises ModeError."""
+    """Load one mode file. Raises `ModeError` if it is unreadable or invalid."""
     try:
         mode = toml_text.read_as(path, caps.SETTINGS_FILE, AdviceMode)
     except (OSError, ValueError) as error:
@@ -65,7 +65,7 @@ def load_modes() -> dict[str, AdviceMode]:
 
 
 def find_flaws(mode: AdviceMode, text: str) -> list[str]:
-    """Return the flaws of an answer in this mode: missing sections, too many words; empty if there are none."""
+    """Return an answer's format problems for this mode, such as missing sections or too many words."""
     headings = [m[1].strip(" :*").lower() for m in _HEADING_PATTERN.finditer(text)]
     bodies = [b.strip() for b in _HEADING_PATTERN.split(text)[2::2]]
     filled_headings = {h for h, body in zip(headings, bodies, strict=True) if body}
@@ -92,7 +92,7 @@ _QUESTIONS = {
 
 
 def translate_command(name: str, text: str) -> tuple[str, str] | None:
-    """Return the mode and the question for a command without its slash, or None if the advisor has no such command."""
+    """Translate a slash command's name and text into (mode, question), or return None if it is unknown."""
     if name == "docs" and text:
         return "", f"explain {text}"
     if name.startswith(RESOLVE_PREFIX):
@@ -104,12 +104,12 @@ def translate_command(name: str, text: str) -> tuple[str, str] | None:
 
 
 def list_commands() -> list[str]:
-    """Return the commands without their slash, except those of the tensions."""
+    """Return the slash command names, excluding the `resolve_` commands."""
     return [*_QUESTIONS, *load_modes()]
 
 
 def translate_question(mode: str, question: str) -> tuple[str, str]:
-    """Return the mode and the question, translated if the question is a command with its slash."""
+    """Return (mode, question), expanding the question if it starts with a slash command."""
     first, _, rest = question.strip().partition(" ")
     is_command = not mode and first.startswith("/")
     return (translate_command(first[1:], rest.strip()) if is_command else None) or (mode, question)

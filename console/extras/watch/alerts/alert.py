@@ -1,4 +1,4 @@
-"""Decides when an incident causes an alert (certain, diagnosed anew, ended), and which routes want that alert."""
+"""Generates alerts when incidents begin, change, or end, and matches alerts against route filters."""
 
 from __future__ import annotations
 
@@ -18,15 +18,11 @@ from console.util.safe_output import clean_block, clean_line
 
 from .register import AlertRegister, LastAlert
 
-MIN_DURATION_S = 5.0  # an incident is reported after this time, or at once if it is critical; a flicker never is
-RETURN_CONFIRMED_S = (
-    30.0  # an incident that returns after its reported end is reported again only when it has lasted this long
-)
-PRESENT_AT_START_S = (
-    10.0  # an incident that begins later than this after the watch started is not one of an earlier watch
-)
-HEALTHY_CONFIRMED_S = 30.0  # an incident of an earlier watch that is not seen for this long has ended
-INCIDENT_SOURCE = "incidents"  # the source of detected incidents; the settings list the other sources
+MIN_DURATION_S = 5.0  # minimum incident duration before alerting; critical incidents are reported immediately
+RETURN_CONFIRMED_S = 30.0  # how long a recurring incident must last before it is reported again
+PRESENT_AT_START_S = 10.0  # an incident that begins within this time of startup may continue one from a previous watch
+HEALTHY_CONFIRMED_S = 30.0  # an incident from a previous watch is closed if it is not seen for this long
+INCIDENT_SOURCE = "incidents"  # alert source for detected incidents; the other sources are defined in the settings
 
 
 class Phase(StrEnum):
@@ -38,9 +34,9 @@ class Phase(StrEnum):
 
 
 class Alert(Struct, frozen=True):
-    """One message about an incident or an event, which routes deliver.
+    """A notification about an incident or event.
 
-    `key` is the same in all messages about one incident.
+    All alerts for the same incident share the same `key`.
     """
 
     key: str
@@ -51,30 +47,32 @@ class Alert(Struct, frozen=True):
     title: str
     text: str
     at: float  # Unix seconds
-    source: str = INCIDENT_SOURCE  # the kind of event, by which routes select
-    has_end: bool = True  # False for an event that no later message ends
+    source: str = INCIDENT_SOURCE  # event category that routes filter on
+    has_end: bool = True  # False for one-time events that have no closing alert
 
 
 class IncidentAlerts:
-    """Remembers the sent alerts of one watch.
+    """Tracks incidents and generates an alert when one begins, changes, or ends.
+
+    Call `list_due_alerts` periodically with the current incidents, and pass the results to an `AlertRouter`.
 
     Args:
-        session: A prefix that makes its incidents' keys unique.
-        register: The alerts that earlier watches of the same cluster sent.
+        session: Prefix that makes the alert keys unique to this watch.
+        register: Record of sent alerts, including those from previous watches of the same cluster.
     """
 
     def __init__(self, session: str, register: AlertRegister | None = None) -> None:
         self._session = session
         self._register = register if register is not None else AlertRegister()
-        # Alerts of an earlier watch, until their incidents are seen again or have ended. Escalations have no fault
-        # here: their tickets say when they end.
+        # Alerts from a previous watch, kept until their incidents are seen again or end. Escalations have no fault and
+        # are excluded, because their tickets determine when they end.
         self._earlier_alerts = {key: earlier_alert for key, earlier_alert in self._register if earlier_alert.fault}
         cluster = session.rpartition("/")[0]
-        self._place = f"{cluster}: " if cluster else ""  # several consoles may report to one chat
-        self._keys: dict[str, str] = {}  # by incident
+        self._place = f"{cluster}: " if cluster else ""  # several consoles may share one chat channel
+        self._keys: dict[str, str] = {}  # incident ID -> alert key
         self._ended_incidents: dict[
             str, float | None
-        ] = {}  # incidents whose end was reported -> when they returned, if they did
+        ] = {}  # ID of an incident reported as ended -> time it recurred, or None
         self._observable_since: float | None = None
 
     def list_due_alerts(
@@ -86,13 +84,13 @@ class IncidentAlerts:
         *,
         seeing: bool = True,
     ) -> list[Alert]:
-        """List the alerts to send now.
+        """Return the alerts that should be sent now.
 
         Args:
-            now: Session seconds.
-            wall: Unix seconds.
-            injected_faults: Faults that are injected in this lab now, for the reader.
-            seeing: Whether the cluster can be observed.
+            now: Session time in seconds.
+            wall: Unix time in seconds.
+            injected_faults: Faults currently injected in this lab, which are listed in the alert text.
+            seeing: Whether the cluster can currently be observed.
         """
         due_alerts = []
         for j in diagnosed_incidents:
@@ -113,7 +111,7 @@ class IncidentAlerts:
         return [*due_alerts, *self._end_merged(diagnosed_incidents, wall), *self._end_earlier_alerts(now, wall, seeing)]
 
     def _end_merged(self, diagnosed_incidents: Sequence[DiagnosedIncident], wall: float) -> list[Alert]:
-        """End the alerts of incidents that turned out to be part of another one."""
+        """Close the alerts for incidents that were merged into another incident."""
         merged_ids = self._keys.keys() - {j.incident.id for j in diagnosed_incidents} - self._ended_incidents.keys()
         self._ended_incidents.update(dict.fromkeys(merged_ids))
         sent_alerts = ((self._keys[name], self._register.get(self._keys[name])) for name in sorted(merged_ids))
@@ -137,7 +135,7 @@ class IncidentAlerts:
         )
 
     def _has_returned(self, incident: Incident, now: float) -> bool:
-        """Return whether an incident whose end was reported has returned."""
+        """Return whether an incident that was reported as ended has recurred for at least `RETURN_CONFIRMED_S`."""
         if incident.ended is not None:
             self._ended_incidents[incident.id] = None
             return False
@@ -147,11 +145,11 @@ class IncidentAlerts:
         if now - since < RETURN_CONFIRMED_S:
             return False
         del self._ended_incidents[incident.id]
-        self._register.end_incident(self._keys.get(incident.id, ""))  # it is reported like a new incident
+        self._register.end_incident(self._keys.get(incident.id, ""))  # report it as a new incident
         return True
 
     def _adopt_earlier_alert(self, incident: Incident) -> str:
-        """Return the key under which an earlier watch reported the same incident, or an empty text."""
+        """Return the key that a previous watch used for this incident, or an empty string if there is none."""
         since = self._observable_since
         began_later = since is not None and incident.began > since + PRESENT_AT_START_S
         if began_later or not incident.sure or incident.ended is not None:
@@ -201,7 +199,7 @@ class IncidentAlerts:
 
 
 def build_text(*lines: str, injected: Sequence[str] = ()) -> str:
-    """Build the text of a message, with a notice about faults that are injected on purpose."""
+    """Build the alert text, adding a notice about any currently injected faults."""
     notice = f"Currently injected faults: {', '.join(injected)}." if injected else ""
     return clean_block("\n".join(line for line in (*lines, notice) if line), 4000)
 
@@ -221,13 +219,13 @@ def _choose_phase(last_alert: LastAlert | None, j: DiagnosedIncident, now: float
 
 
 class RouteError(ValueError):
-    """A route cannot be used; the message names it and gives the reason."""
+    """Raised when an alert route is misconfigured."""
 
 
 def should_send(route: AlertRoute, alert: Alert, now: datetime) -> bool:
-    """Return whether to send an alert to a route.
+    """Return whether an alert passes a route's filters.
 
-    In quiet hours only critical alerts are. The end of a reported incident is always sent, without this check.
+    During quiet hours, only critical alerts pass. The closing alert for a reported incident bypasses this check.
     """
     if alert.source not in route.sources:
         return False
@@ -241,7 +239,7 @@ def should_send(route: AlertRoute, alert: Alert, now: datetime) -> bool:
 
 
 def is_quiet(route: AlertRoute, now: datetime) -> bool:
-    """Return whether the time is in the route's quiet hours (`22:00-07:00`, local time)."""
+    """Return whether a local time falls within the route's quiet hours, such as `22:00-07:00`."""
     if not route.quiet:
         return False
     begin, end = parse_quiet_hours(route)
@@ -250,7 +248,7 @@ def is_quiet(route: AlertRoute, now: datetime) -> bool:
 
 
 def parse_quiet_hours(route: AlertRoute) -> tuple[time, time]:
-    """Return the start and end of the quiet hours. Raises RouteError."""
+    """Return the start and end of a route's quiet hours. Raises RouteError if the range is invalid."""
     try:
         begin, end = (time.fromisoformat(part.strip()) for part in route.quiet.split("-"))
     except ValueError as error:
@@ -261,9 +259,9 @@ def parse_quiet_hours(route: AlertRoute) -> tuple[time, time]:
 
 
 def resolve_address(route: AlertRoute, environ: Mapping[str, str] | None = None) -> str:
-    """Return the route's address.
+    """Return a route's address, resolving it if it is a secret reference (see `secret_reference.py`).
 
-    The settings may contain a reference to it instead (`secret_reference.py`). It blocks. Raises RouteError.
+    This call blocks. Raises RouteError if the secret is missing.
     """
     try:
         return resolve_secret(route.to, environ)

@@ -1,4 +1,4 @@
-"""Delivers one alert to one address: to PagerDuty, to a file, or by apprise. All of it blocks."""
+"""Sends alerts and reports to PagerDuty, a file, or an Apprise URL. All delivery functions are blocking."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from console.util.secrets import redact_known_secrets
 
 from .alert import Alert, Phase, RouteError, resolve_address
 
-MAX_ANSWER_LENGTH = 120  # characters: services begin with the reason, and pages of HTML hold none
+MAX_ANSWER_LENGTH = 120  # characters of a response to keep; the error reason usually comes first
 _ANSWER_LINE = re.compile(r"\s*Response Details:\s*(.*)", re.DOTALL)
 _CONNECTION_ERROR = re.compile(
     r"\[Errno -?\d+\] ([\w ,-]+)|((?:Read|Connect\w*) timed out)|(certificate verify failed[\w :-]*)|"
@@ -34,13 +34,13 @@ DEADLINE_S = 10.0
 
 
 def describe_refusal(log_lines: Sequence[tuple[str, str]]) -> str:
-    """Return the summary with the first words of the answer.
+    """Build an error message from Apprise's log output.
 
-    The summary names the status; the answer itself, or the error of the connection, stands in a line for debugging.
-    Such a line also holds the address, which is a secret, so only known parts of it are passed on.
+    Apprise logs the status as a warning or error, and the response body or connection error at debug level. Debug lines
+    can contain the secret URL, so only recognized parts of them are included.
 
     Args:
-        log_lines: Level and text of apprise's lines.
+        log_lines: The (level, text) pairs that Apprise logged.
     """
     summary = next((text for level, text in reversed(log_lines) if level in ("WARNING", "ERROR")), "no reason given")
     details = [detail for level, text in log_lines if level == "DEBUG" and (detail := _read_detail(text))]
@@ -56,7 +56,7 @@ def _read_detail(text: str) -> str:
 
 
 def _decode_response(text: str) -> str:
-    """Return the text of an answer that was logged as Python writes bytes."""
+    """Decode a response body that was logged as a Python bytes literal."""
     try:
         raw = ast.literal_eval(text)
     except (ValueError, SyntaxError, MemoryError, RecursionError):
@@ -65,11 +65,11 @@ def _decode_response(text: str) -> str:
 
 
 class DeliveryError(Exception):
-    """An alert did not arrive.
+    """Raised when an alert cannot be delivered.
 
     Args:
-        wait_s: The pause that the other side asked for.
-        final: Another try is useless.
+        wait_s: Retry delay requested by the service, in seconds.
+        final: Whether the failure is permanent and should not be retried.
     """
 
     def __init__(self, reason: str, wait_s: float = 0.0, *, final: bool = False) -> None:
@@ -79,7 +79,7 @@ class DeliveryError(Exception):
 
 
 def check_address(address: str) -> None:
-    """Check that an alert could be sent to an address, without sending any. It blocks. Raises DeliveryError."""
+    """Validate an address without sending anything. This call blocks. Raises DeliveryError if it is invalid."""
     kind, _, rest = address.partition(":")
     if kind == "pagerduty" and not rest.startswith("//"):
         if not rest.partition("@")[0]:
@@ -93,7 +93,7 @@ def check_address(address: str) -> None:
 
 
 def deliver_alert(address: str, alert: Alert) -> None:
-    """Deliver an alert. Raises DeliveryError."""
+    """Send an alert to an address. Raises DeliveryError on failure."""
     kind, _, rest = address.partition(":")
     if kind == "pagerduty" and not rest.startswith("//"):
         _send_to_pagerduty(rest, alert)
@@ -104,7 +104,7 @@ def deliver_alert(address: str, alert: Alert) -> None:
 
 
 def _send_to_pagerduty(rest: str, alert: Alert) -> None:
-    """Send an alert to `KEY`, or `KEY@URL` for another service that accepts PagerDuty's events (version 2)."""
+    """Send an alert with the PagerDuty Events API v2. `rest` is `KEY`, or `KEY@URL` for a compatible service."""
     key, _, url = rest.partition("@")
     body = {
         "routing_key": key,
@@ -146,7 +146,7 @@ def _send_by_apprise(address: str, alert: Alert) -> None:
 
 
 def deliver_to_route(route: AlertRoute, title: str, text: str, files: Sequence[Path]) -> Exception | None:
-    """Deliver a report to a route of the settings, and return the error if that fails."""
+    """Send a report to a configured route. Returns the error on failure, or None on success."""
     try:
         deliver_report(resolve_address(route), title, text, files)
     except (DeliveryError, RouteError) as error:
@@ -155,7 +155,7 @@ def deliver_to_route(route: AlertRoute, title: str, text: str, files: Sequence[P
 
 
 def deliver_report(address: str, title: str, text: str, files: Sequence[Path] = ()) -> None:
-    """Deliver a report (Markdown), with files if the service accepts them. Raises DeliveryError."""
+    """Send a Markdown report, attaching files if the service supports them. Raises DeliveryError on failure."""
     import apprise
 
     kind, _, rest = address.partition(":")
@@ -179,12 +179,12 @@ def _send_notification(
     address: str, title: str, text: str, kind: Any, form: Any = None, files: Sequence[Path] = ()
 ) -> None:
     attachments = [str(f) for f in files] or None
-    # A client that follows a redirect to a page, such as a login, asks for that page without the message, and takes it
-    # for success. Only 307 and 308 keep the message.
+    # Only 307 and 308 redirects preserve the request body. Following any other redirect, such as to a login page, would
+    # drop the message but appear to succeed.
     for follows in (False, True):
         notifier = _build_notifier(address, follows=follows)
         logged_messages: list[tuple[str, str]] = []
-        # apprise may wait for a service's rate limit; the timeout limits how long the next alert has to wait.
+        # Apprise may sleep to respect a rate limit. The timeout limits how long this delays the next alert.
         if notifier.notify(
             text,
             title,
@@ -203,20 +203,20 @@ def _send_notification(
 
 
 def _build_notifier(address: str, *, follows: bool = False) -> Any:
-    """Return apprise for one address. Raises DeliveryError for an address that it refuses.
+    """Create an Apprise notifier for an address. Raises DeliveryError if the address is invalid.
 
     Args:
-        follows: Redirects too.
+        follows: Whether to follow HTTP redirects.
     """
     import apprise
 
-    log = logging.getLogger("apprise")  # its lines hold addresses, which are secrets, so they are kept from other logs
+    log = logging.getLogger("apprise")  # these records contain secret URLs, so keep them out of other logs
     log.propagate = False
-    log.setLevel(logging.DEBUG)  # the reason of a refusal is logged for debugging
+    log.setLevel(logging.DEBUG)  # failure details are only logged at debug level
     if not log.handlers:
         log.addHandler(logging.NullHandler())
     notifier = apprise.Apprise(asset=apprise.AppriseAsset(http_redirects=follows))
-    if not notifier.add(address):  # it knows the addresses that Slack, Discord and others show for copying
+    if not notifier.add(address):  # Apprise also accepts the native webhook URLs of Slack, Discord, and others
         scheme = address.partition("://")[0].lower()
         if scheme in ("http", "https"):
             raise DeliveryError(
@@ -224,7 +224,7 @@ def _build_notifier(address: str, *, follows: bool = False) -> Any:
             )
         raise DeliveryError("unsupported or incomplete apprise URL", final=True)
     if "overflow=" not in address:
-        for service in notifier:  # a text that is too long for a service becomes several messages
+        for service in notifier:  # split text that exceeds the service's limit into several messages
             service.overflow_mode = apprise.OverflowMode.SPLIT
     return notifier
 

@@ -1,4 +1,4 @@
-"""Alerts that no new incident causes: unacknowledged tickets, rows of the audit log, and health problems."""
+"""Generates alerts for unacknowledged tickets, audit log entries, and cluster health problems."""
 
 from __future__ import annotations
 
@@ -25,21 +25,21 @@ from .router import AlertRouter
 
 LOG = logging.getLogger(__name__)
 CHECK_PERIOD_S = 5.0
-_KEY_PREFIX = "ticket/"  # followed by the ticket's id and the start of its present occurrence
+_KEY_PREFIX = "ticket/"  # followed by the ticket ID and the start time of its current occurrence
 _WAITING_STATES = (TicketState.OPEN, TicketState.DIAGNOSED)
 PRODUCTION_CODE = RefusalCode.ENV_PRODUCTION
-MAX_ROWS = 200  # read at once
-MIN_PROBLEM_S = 60.0  # replicas that are missing for a moment while PD moves data are no news
+MAX_ROWS = 200  # audit log rows to read per check
+MIN_PROBLEM_S = 60.0  # ignore brief problems, such as replicas that are missing while PD moves data
 PROBLEM_ENDED_S = 30.0
 
 
 class Escalation:
-    """Escalates the tickets of one lab.
+    """Escalates a lab's unacknowledged tickets to the routes configured for escalation.
 
     Args:
-        actor: The name for entries in their history.
-        list_injected_faults: Lists the faults that are injected now.
-        wall: Returns Unix seconds.
+        actor: Name recorded in the ticket history.
+        list_injected_faults: Returns the currently injected faults.
+        wall: Returns the current Unix time in seconds.
     """
 
     def __init__(
@@ -63,7 +63,7 @@ class Escalation:
         self._list_injected_faults = list_injected_faults
 
     async def run(self) -> None:
-        """Escalate until cancelled."""
+        """Check for overdue tickets periodically until canceled."""
         while self._routes:
             try:
                 await self.escalate_due()
@@ -72,7 +72,10 @@ class Escalation:
             await asyncio.sleep(CHECK_PERIOD_S)
 
     async def escalate_due(self) -> None:
-        """Escalate the due tickets, and report the end of escalated ones. Raises StorageError."""
+        """Escalate overdue tickets, and close the alerts for tickets that have ended.
+
+        Raises StorageError if the database is unavailable.
+        """
         waiting_tickets = await tickets.list_tickets(self._db, self._lab, unresolved=True)
         for ticket in waiting_tickets:
             if ticket.is_open and ticket.state in _WAITING_STATES:
@@ -133,7 +136,11 @@ def _build_alert(ticket: Ticket, phase: Phase, title: str, text: str, at: float,
 
 
 class AuditAlerts:
-    """Follows the audit log from its present end. Runs count only on `lab`; an attempt on production counts always."""
+    """Generates alerts from new audit log entries.
+
+    Experiment escalations are reported only for `lab`. Refused injections in production and failed scheduled jobs are
+    reported for any lab.
+    """
 
     def __init__(self, db: Database, lab: str, project: str) -> None:
         self._db = db
@@ -142,7 +149,7 @@ class AuditAlerts:
         self._last_seq: int | None = None
 
     async def list_due_alerts(self) -> list[Alert]:
-        """Return the alerts for the rows since the last call. Raises StorageError."""
+        """Return alerts for the entries added since the last call. Raises StorageError on failure."""
         if self._last_seq is None:
             self._last_seq = max((row.seq for row in await audit.read_rows(self._db, 1)), default=0)
         rows = await audit.read_rows_after(self._db, self._last_seq, MAX_ROWS)
@@ -185,10 +192,10 @@ class AuditAlerts:
 
 
 class ProblemAlerts:
-    """Remembers which problems of a cluster were reported.
+    """Generates alerts for persistent cluster health problems, reporting each problem once.
 
     Args:
-        register: Also those that earlier watches reported.
+        register: Record of sent alerts, including those from previous watches.
     """
 
     def __init__(self, cluster: str, register: AlertRegister) -> None:
@@ -197,7 +204,7 @@ class ProblemAlerts:
         self._key_prefix = f"{cluster}/trouble/"
         self._open_problems: dict[
             str, tuple[HealthProblem, float, float]
-        ] = {}  # by key: the problem, its first and last time
+        ] = {}  # key -> (problem, first seen, last seen)
         self._reported_keys = {key for key, _ in register if key.startswith(self._key_prefix)}
 
     def list_due_alerts(
@@ -210,16 +217,16 @@ class ProblemAlerts:
         *,
         seeing: bool = True,
     ) -> list[Alert]:
-        """List the alerts to send now.
+        """Return the alerts that should be sent now.
 
         Args:
-            now: Session seconds.
-            wall: Unix seconds.
-            seeing: Whether the cluster can be observed.
+            now: Session time in seconds.
+            wall: Unix time in seconds.
+            seeing: Whether the cluster can currently be observed.
         """
         if not seeing:
             return []
-        # These have alerts of their own.
+        # Components with an open incident are already covered by incident alerts.
         explained_components = {name for i in list_open(incidents) for name in ("", *i.components)}
         for problem in find_reasons(cluster, incidents):
             if problem.kind != UNKNOWN_STATE:

@@ -1,5 +1,7 @@
-"""Stores alerts on disk until they have arrived, so that none is lost with the network or the process. All of it
-blocks."""
+"""Stores alerts on disk until they are delivered, so that they survive network failures and restarts.
+
+All operations are blocking.
+"""
 
 from __future__ import annotations
 
@@ -21,13 +23,13 @@ from msgspec import Struct, to_builtins
 from .alert import Alert
 
 LOG = logging.getLogger(__name__)
-MAX_ALERTS = 500  # alerts; beyond that the oldest are removed
-MAX_AGE_S = 6 * 3600.0  # an alert that has not arrived by then is of no use
+MAX_ALERTS = 500  # the oldest alerts are dropped when this limit is exceeded
+MAX_AGE_S = 6 * 3600.0  # undelivered alerts expire after this time
 OUTBOX_FOLDER = "outbox"
 
 
 class QueuedAlert(Struct, frozen=True):
-    """One alert for one route. `path` is None if it could not be written; it is then lost with this process."""
+    """An alert queued for one route. `path` is None if it could not be saved and exists only in memory."""
 
     path: Path | None
     route: str
@@ -35,10 +37,10 @@ class QueuedAlert(Struct, frozen=True):
 
 
 class Outbox:
-    """The queue on disk.
+    """A thread-safe, on-disk queue of undelivered alerts.
 
     Args:
-        home: The data folder. It may be used from several threads.
+        home: The data directory.
     """
 
     def __init__(self, home: Path) -> None:
@@ -49,7 +51,7 @@ class Outbox:
         self._unwritten: deque[QueuedAlert] = deque(maxlen=MAX_ALERTS)
 
     def add_alert(self, route: str, alert: Alert) -> None:
-        """Store an alert, on disk if possible."""
+        """Queue an alert. If it cannot be written to disk, it is kept in memory."""
         with self._lock:
             self._count += 1
             name = f"{time.time():017.6f}-{os.getpid()}-{self._count}.json"
@@ -70,16 +72,16 @@ class Outbox:
             old_file.unlink(missing_ok=True)
 
     def list_alerts(self, route: str) -> list[QueuedAlert]:
-        """List the alerts for a route that have not arrived yet, oldest first.
+        """List a route's undelivered alerts, oldest first.
 
-        Unreadable files, and old ones of all routes, are removed.
+        This also deletes unreadable and expired files for all routes.
         """
         alerts = []
         for path in self._list_files():
             try:
                 stored = msgspec.json.decode(path.read_bytes(), type=_StoredAlert)
             except FileNotFoundError:
-                continue  # it has just been delivered
+                continue  # the alert was delivered and removed concurrently
             except (OSError, msgspec.DecodeError):
                 stored = None
             if stored is None or time.time() - stored.alert.at > MAX_AGE_S:
@@ -89,15 +91,19 @@ class Outbox:
         return [*alerts, *(letter for letter in list(self._unwritten) if letter.route == route)]
 
     def remove_alert(self, queued_alert: QueuedAlert) -> None:
-        """Remove an alert that has arrived, or never will."""
+        """Remove an alert that was delivered or failed permanently."""
         if queued_alert.path is None:
             self._unwritten.remove(queued_alert)
         else:
             _remove_file(queued_alert.path)
 
     def lock_route(self, route: str) -> IO[str] | None:
-        """Return a lock on the route that is held until it is closed; None while another watch of this data folder
-        delivers there."""
+        """Acquire the delivery lock for a route.
+
+        Returns:
+            A file that holds the lock until it is closed, or None if the lock is unavailable, for example because
+                another watch holds it.
+        """
         name = hashlib.sha256(route.encode()).hexdigest()[:12]
         try:
             file = (self._folder / f".turn-{name}").open("w")

@@ -1,5 +1,8 @@
-"""The last alert of each open incident and the routes that received it. It is stored on disk, so that a restarted watch
-does not repeat alerts, and reports the end of incidents that an earlier one reported."""
+"""Records the last alert for each open incident and the routes that received it.
+
+The record is stored on disk so that a restarted watch does not repeat alerts and can close those sent before the
+restart.
+"""
 
 from __future__ import annotations
 
@@ -22,21 +25,21 @@ MAX_INCIDENTS = 500
 
 
 class LastAlert(Struct):
-    """The last alert of one incident."""
+    """The most recent alert for an incident."""
 
     component: str
     severity: str
     fault: str
     at: float  # Unix seconds
-    routes: list[str] = field(default_factory=list)  # those that received it
+    routes: list[str] = field(default_factory=list)  # names of the routes that received the alert
 
 
 class AlertRegister:
-    """The last alerts by their keys.
+    """A thread-safe record of the most recent alert for each alert key.
 
     Args:
-        home: The data folder, or None to store nothing.
-        lab: The lab of the incidents. It may be used from several threads.
+        home: The data directory, or None to keep the record in memory only.
+        lab: The lab that the incidents belong to.
     """
 
     def __init__(self, home: Path | None = None, lab: str = "") -> None:
@@ -50,11 +53,11 @@ class AlertRegister:
             return iter(list(self._last_alerts.items()))
 
     def get(self, key: str) -> LastAlert | None:
-        """Return the last alert of an open incident."""
+        """Return the most recent alert for an open incident, or None if there is none."""
         return self._last_alerts.get(key)
 
     def record_alert(self, key: str, alert: LastAlert) -> None:
-        """Store the last alert of an incident."""
+        """Save the most recent alert for an incident."""
         with self._lock:
             earlier_alert = self._last_alerts.pop(key, None)
             alert.routes = earlier_alert.routes if earlier_alert is not None else alert.routes
@@ -64,7 +67,7 @@ class AlertRegister:
             self._write_file()
 
     def record_delivery(self, key: str, route: str) -> None:
-        """Note that a route received an alert, so that it is also told of the end."""
+        """Record that a route received an alert, so that it also receives the closing alert."""
         with self._lock:
             last_alert = self._last_alerts.setdefault(key, LastAlert("", "", "", time.time()))
             if route not in last_alert.routes:
@@ -72,7 +75,7 @@ class AlertRegister:
                 self._write_file()
 
     def end_incident(self, key: str) -> list[str]:
-        """Remove an incident that has ended, and return the routes to tell."""
+        """Remove an incident that has ended, and return the routes to notify."""
         with self._lock:
             last_alert = self._last_alerts.pop(key, None)
             if last_alert is not None:

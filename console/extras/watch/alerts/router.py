@@ -1,4 +1,4 @@
-"""Selects the routes for each alert, limits their number per hour, and reports the end of every reported incident."""
+"""Routes alerts, enforces hourly rate limits, and retries failed deliveries."""
 
 from __future__ import annotations
 
@@ -22,9 +22,9 @@ from .delivery import DeliveryError, deliver_alert
 from .outbox import Outbox, QueuedAlert
 from .register import AlertRegister
 
-MAX_ALERTS = 100  # that are followed
+MAX_ALERTS = 100  # maximum number of deliveries to track
 LOG = logging.getLogger(__name__)
-# The pauses between two attempts.
+# Bounds for the exponential backoff between delivery attempts.
 MIN_PAUSE_S = 2.0
 MAX_PAUSE_S = 300.0
 CHECK_PERIOD_S = 1.0
@@ -33,38 +33,38 @@ HOUR_S = 3600.0
 
 
 class _Delivery(Struct):
-    """The routes of one incident's alerts, each with the reason of its last failure; empty before the first attempt."""
+    """The delivery state for an incident. `reasons` maps each route to its last error, which is initially empty."""
 
     title: str
     reasons: dict[str, str] = field(default_factory=dict)
 
 
 class DeliveryTracker:
-    """The critical incidents of which nobody was told. It may be used from several threads."""
+    """Tracks critical alerts that could not be delivered to any route. This class is thread-safe."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
-        self._deliveries: dict[str, _Delivery] = {}  # by the alert's key
+        self._deliveries: dict[str, _Delivery] = {}  # keyed by alert key
         self._unsent_alerts: dict[str, UnsentAlert] = {}
         self._ended_keys: set[str] = set()
 
     def list_unsent(self, *, ongoing: bool = False) -> tuple[UnsentAlert, ...]:
-        """Return the alerts that nobody got.
+        """Return the critical alerts that were not delivered to any route.
 
         Args:
-            ongoing: Only those whose incident has not ended.
+            ongoing: Whether to include only alerts for incidents that are still open.
         """
         with self._lock:
             return tuple(a for key, a in self._unsent_alerts.items() if not ongoing or key not in self._ended_keys)
 
     def end_incident(self, key: str) -> None:
-        """Note that the incident of these alerts has ended."""
+        """Record that the incident with this alert key has ended."""
         with self._lock:
             if key in self._unsent_alerts:
                 self._ended_keys.add(key)
 
     def add_route(self, alert: Alert, route: str) -> None:
-        """Expect that a route delivers an alert."""
+        """Record that an alert was queued for a route."""
         if _is_followed(alert):
             with self._lock:
                 delivery = self._deliveries.setdefault(alert.key, _Delivery(alert.title))
@@ -73,19 +73,21 @@ class DeliveryTracker:
                     del self._deliveries[next(iter(self._deliveries))]
 
     def report_unrouted(self, alert: Alert, reason: str) -> None:
-        """Note that no route takes an alert."""
+        """Record that no route accepted an alert."""
         with self._lock:
             if _is_followed(alert) and alert.key not in self._deliveries:
                 self._unsent_alerts.setdefault(alert.key, UnsentAlert(alert.title, reason, time.time()))
 
     def record_attempt(self, alert: Alert, route: str, reason: str) -> None:
-        """Note an attempt of a route. Later alerts wait behind one that failed, so they have not arrived either.
+        """Record the result of a delivery attempt.
+
+        A failure also applies to the other alerts queued for the route, because they are blocked behind the failed one.
 
         Args:
-            reason: Of its failure; empty if the alert has arrived.
+            reason: The error message, or an empty string if the alert was delivered.
         """
         with self._lock:
-            if not reason:  # somebody knows, so the other routes may fail
+            if not reason:  # one successful delivery is enough, even if other routes fail
                 self._deliveries.pop(alert.key, None)
                 self._unsent_alerts.pop(alert.key, None)
                 return
@@ -108,10 +110,11 @@ def _is_followed(alert: Alert) -> bool:
 
 
 class RouteQueue:
-    """The queue of one route.
+    """Delivers the queued alerts for one route in order, retrying with exponential backoff.
 
-    `send` delivers one alert; it blocks and raises DeliveryError. `report` is called after each attempt, with the
-    reason of a failure.
+    Args:
+        send: Blocking function that delivers one alert. It raises DeliveryError on failure.
+        report: Called after each attempt with the alert, the route name, and the error message (empty on success).
     """
 
     def __init__(
@@ -127,16 +130,16 @@ class RouteQueue:
         self._report = report
         self._pause = self._next_at = 0.0
         self._send_lock = asyncio.Lock()
-        self.error = ""  # the last failure, empty while the route works
+        self.error = ""  # the last error, or empty if the route is working
 
     async def run(self) -> None:
-        """Deliver until cancelled."""
+        """Deliver alerts until canceled."""
         while True:
             await self.deliver_due()
             await asyncio.sleep(CHECK_PERIOD_S)
 
     async def deliver_due(self) -> None:
-        """Deliver the due alerts, oldest first, until one fails."""
+        """Deliver pending alerts, oldest first, stopping at the first retryable failure."""
         async with self._send_lock:
             lock = await asyncio.to_thread(self._outbox.lock_route, self._route.name)
             if lock is None:
@@ -149,7 +152,7 @@ class RouteQueue:
                 lock.close()
 
     async def _try_delivery(self, queued_alert: QueuedAlert) -> bool:
-        """Try to deliver one alert, and return whether the next one may follow."""
+        """Try to deliver one alert, and return whether to continue with the next one."""
         try:
             await asyncio.to_thread(self._send_alert, queued_alert.alert)
         except (DeliveryError, RouteError) as error:
@@ -174,21 +177,20 @@ class RouteQueue:
 
 
 class _RouteState(Struct):
-    """The state of a route."""
-
     route: AlertRoute
     queue: RouteQueue
-    sent: deque[float] = field(default_factory=deque)  # times in Unix seconds
-    omitted: int = 0  # alerts over the limit since the last sent one
+    sent: deque[float] = field(default_factory=deque)  # Unix timestamps of recent alerts
+    omitted: int = 0  # alerts dropped by the rate limit since the last one sent
 
 
 class AlertRouter:
-    """Queues alerts for routes.
+    """Dispatches alerts to the configured routes.
 
-    `queue_alert` and `queue_for_route` write to disk and so block: call them in a thread.
+    Start `run` as a background task, and then submit alerts with `queue_alert`. Both `queue_alert` and
+    `queue_for_route` block on disk writes, so call them from a worker thread.
 
     Args:
-        register: Which route was told of which incident.
+        register: Record of which routes were notified about each incident.
     """
 
     def __init__(
@@ -207,11 +209,14 @@ class AlertRouter:
 
     @property
     def state(self) -> dict[str, str]:
-        """The last error of each route, empty while it works."""
+        """The last error for each route, or an empty string if the route is working."""
         return {name: way.queue.error for name, way in self._route_states.items()}
 
     def queue_alert(self, alert: Alert) -> None:
-        """Queue an alert for every route that wants it. The end of an incident goes to all that were told of it."""
+        """Queue an alert for every matching route.
+
+        A closing alert goes to all routes that were notified about the incident.
+        """
         with self._lock:
             if alert.phase is Phase.OVER:
                 self.tracker.end_incident(alert.key)
@@ -223,7 +228,7 @@ class AlertRouter:
                 if not should_send(way.route, alert, datetime.now().astimezone()):
                     reasons.append(f"{name} filters it out")
                 elif way.route.unacknowledged:
-                    continue  # it gets the ticket, if nobody acknowledges that in time
+                    continue  # escalation routes are notified only if the ticket is not acknowledged in time
                 elif _has_reached_limit(way):
                     way.omitted += 1
                     reasons.append(f"{name} reached its limit of {way.route.per_hour} messages per hour")
@@ -233,10 +238,10 @@ class AlertRouter:
                 self.tracker.report_unrouted(alert, "; ".join(reasons) or "no route is defined")
 
     def queue_for_route(self, name: str, alert: Alert) -> None:
-        """Queue an alert for one route, without asking whether the route wants it."""
+        """Queue an alert for one route, bypassing its filters and rate limit."""
         way = self._route_states.get(name)
         if way is None:
-            return  # the route of an earlier watch, which was removed from the settings
+            return  # the route was removed from the settings after a previous watch used it
         with self._lock:
             if alert.phase is not Phase.OVER and alert.has_end and alert.source == INCIDENT_SOURCE:
                 self._register.record_delivery(alert.key, name)
@@ -248,13 +253,13 @@ class AlertRouter:
             self.outbox.add_alert(name, alert)
 
     async def run(self) -> None:
-        """Deliver until cancelled; a route that hangs does not delay the others."""
+        """Deliver alerts until canceled. Routes run concurrently, so a slow route does not delay the others."""
         async with asyncio.TaskGroup() as group:
             for way in self._route_states.values():
                 group.create_task(way.queue.run())
 
     async def deliver_due(self) -> None:
-        """Try once to deliver all due alerts."""
+        """Make one attempt to deliver all pending alerts."""
         await asyncio.gather(*(way.queue.deliver_due() for way in self._route_states.values()))
 
 

@@ -1,1 +1,1 @@
-"""Slash commands for chats: one table of commands, and the chats that offer them."""
+"""Slash commands and their Discord and Slack integrations."""

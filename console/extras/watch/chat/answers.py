@@ -1,4 +1,4 @@
-"""The commands that only read: each returns a few lines of plain text about the session."""
+"""Handlers for the read-only chat commands. Each returns a short plain-text response."""
 
 from __future__ import annotations
 
@@ -22,12 +22,12 @@ from .context import ChatContext, ChatRequest
 
 MAX_ENTRIES = 8
 CHECK_PERIOD_S = 0.2
-MAX_MODEL_WAIT_S = 90.0  # a command has 120 s, and a local model may need more
+MAX_MODEL_WAIT_S = 90.0  # below the 120 s command timeout, which a local model can exceed
 DOCUMENTED_KINDS = (FoundIn.FAULT, FoundIn.SCENARIO)
 
 
 def describe_capacity(view: View) -> str:
-    """Describe the space of each store, and how full the others would be without the largest one."""
+    """Describe each store's disk usage, and how full the cluster would be without its largest store."""
     lines = []
     used_bytes = 0.0
     sizes = list[float]()
@@ -50,7 +50,7 @@ def describe_capacity(view: View) -> str:
 
 
 async def describe_status(context: ChatContext, _: ChatRequest) -> str:
-    """Describe the cluster in a few lines."""
+    """Summarize the cluster status."""
     view = context.session.view()
     if view.starting:
         return f"{view.project}: waiting for {view.starting}"
@@ -74,7 +74,7 @@ async def describe_status(context: ChatContext, _: ChatRequest) -> str:
 
 
 async def list_incidents(context: ChatContext, _: ChatRequest) -> str:
-    """List the open incidents, then the unresolved tickets."""
+    """List the open incidents, followed by the unresolved tickets."""
     view = context.session.view()
     lines = [_format_incident(view, i) for i in list_open(view.incidents)] or ["No open incidents."]
     lines += list_reasons(view.cluster, view.incidents)[:MAX_ENTRIES]
@@ -90,7 +90,11 @@ async def list_incidents(context: ChatContext, _: ChatRequest) -> str:
 
 
 async def diagnose_incident(context: ChatContext, request: ChatRequest) -> str:
-    """Diagnose an incident: for an operator like the key `d`, by the model if there is one; for others by the rules."""
+    """Diagnose an incident.
+
+    Operators get a model diagnosis if a model is configured, as with the `d` key. Other users get the rule-based
+    diagnosis.
+    """
     view = context.session.view()
     chosen_incidents = [i for i in view.incidents if request.text in (i.id, i.component)]
     if request.text and not chosen_incidents:
@@ -119,9 +123,9 @@ async def diagnose_incident(context: ChatContext, request: ChatRequest) -> str:
 
 
 async def answer_question(context: ChatContext, request: ChatRequest) -> str:
-    """Let the advisor answer, if there is one.
+    """Answer a question with the advisor.
 
-    Otherwise return the rules' diagnoses of the named components, and search results.
+    If there is no advisor, return search results and the rule-based diagnoses for any components named in the question.
     """
     view = context.session.view()
     if context.advisor is not None:
@@ -144,12 +148,12 @@ async def answer_question(context: ChatContext, request: ChatRequest) -> str:
 
 
 async def search_texts(context: ChatContext, request: ChatRequest) -> str:
-    """List the texts that contain all of the words; the audit log is searched for operators only."""
+    """Search for records that contain all of the given words. Only operators see audit log results."""
     try:
         results = await context.session.lookups.search.find(request.text)
     except UnavailableError as error:
         return str(error)
-    results = tuple(f for f in results if f.where is not FoundIn.QUESTION)  # an answer may quote a local file
+    results = tuple(f for f in results if f.where is not FoundIn.QUESTION)  # advisor answers may quote local files
     results = tuple(f for f in results if request.operator or f.where is not FoundIn.AUDIT)
     more_lines = [f"and {len(results) - MAX_ENTRIES} more"] if len(results) > MAX_ENTRIES else []
     return (
@@ -159,7 +163,7 @@ async def search_texts(context: ChatContext, request: ChatRequest) -> str:
 
 
 async def explain_fault(context: ChatContext, request: ChatRequest) -> str:
-    """Return the text of a fault or scenario; without a name, describe the system."""
+    """Return the documentation for a fault or scenario, or describe the system if no name is given."""
     if not request.text:
         return f"{describe_parts(context.session.view())}\n\n`docs NAME` explains a fault or a failure scenario."
     try:
@@ -180,17 +184,17 @@ async def explain_fault(context: ChatContext, request: ChatRequest) -> str:
 
 
 async def report_figures(context: ChatContext, _: ChatRequest) -> str:
-    """Return the key figures: uptime, detection, recovery and others."""
+    """Return the KPIs, such as uptime, detection time, and recovery time."""
     return await context.read_figures()
 
 
 async def report_capacity(context: ChatContext, _: ChatRequest) -> str:
-    """Describe the capacity of each store, and of the rest without the largest one."""
+    """Report each store's capacity and the headroom if the largest store is lost."""
     return describe_capacity(context.session.view())
 
 
 async def get_invitation(context: ChatContext, _: ChatRequest) -> str:
-    """Return the address where an administrator of a server adds the bot."""
+    """Return the URL that a server administrator uses to add the bot."""
     return context.invitation or NO_APPLICATION
 
 

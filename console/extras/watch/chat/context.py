@@ -1,4 +1,4 @@
-"""The objects that the commands of a chat work with, a user's request, and answers that take over three seconds."""
+"""Shared types for chat commands: the request, the command context, and deferred responses."""
 
 from __future__ import annotations
 
@@ -15,29 +15,29 @@ MAX_IMMEDIATE_S = 2.0
 
 
 class ChatAdvisorApi(Protocol):
-    """Answers questions without acting on anything. Its text is treated as untrusted: cleaned and cut."""
+    """A read-only advisor for chat questions. Its output is untrusted, so it is sanitized and truncated."""
 
     @property
     def topics(self) -> Mapping[str, str]:
-        """Further commands beside `ask` (`review`, `security`, ...) with their descriptions.
+        """Additional commands besides `ask`, such as `review` and `security`, mapped to their descriptions.
 
-        A name has at most 32 lowercase letters, digits, `-` and `_`.
+        A name can have up to 32 characters, using lowercase letters, digits, `-`, and `_`.
         """
 
     async def answer_question(self, topic: str, question: str, view: View) -> str:
-        """Answer a question. An error is returned as text.
+        """Answer a question. Errors are returned as text rather than raised.
 
         Args:
-            topic: One of `topics`, or `ask`.
-            view: The cluster's state.
+            topic: A key of `topics`, or `ask`.
+            view: The current cluster state.
         """
 
 
 class LateAnswers:
-    """The answers that are not finished yet.
+    """Defers responses that take too long to return in the HTTP reply.
 
     Args:
-        max_immediate_s: How long to wait before an answer is deferred.
+        max_immediate_s: Seconds to wait for a response before deferring it.
     """
 
     def __init__(self, max_immediate_s: float = MAX_IMMEDIATE_S) -> None:
@@ -47,7 +47,7 @@ class LateAnswers:
     async def wait_or_defer(
         self, answer: Coroutine[None, None, str], deliver: Callable[[str], Awaitable[None]]
     ) -> str | None:
-        """Return the answer, or None if it takes longer: then `deliver` is called with it."""
+        """Return the response if it is ready in time. Otherwise, return None and pass it to `deliver` later."""
         work = asyncio.create_task(answer)
         done, _ = await asyncio.wait({work}, timeout=self._max_immediate_s)
         if done:
@@ -58,7 +58,7 @@ class LateAnswers:
         return None
 
     async def close(self) -> None:
-        """Cancel the answers that are not finished."""
+        """Cancel all pending responses."""
         for task in list(self._late_tasks):
             task.cancel()
         await asyncio.gather(*self._late_tasks, return_exceptions=True)
@@ -69,37 +69,37 @@ async def _deliver_late(work: asyncio.Task[str], deliver: Callable[[str], Awaita
 
 
 class ChatRequest(Struct, frozen=True):
-    """One command from a chat."""
+    """A command received from a chat platform."""
 
     command: str
     text: str
-    who: str  # the chat and the user's id, as `discord:123`
-    name: str  # the user's own name
-    operator: bool = False  # whether the settings allow the user to act
+    who: str  # platform and user ID, such as `discord:123`
+    name: str  # username on the platform
+    operator: bool = False  # whether the user is configured as an operator
 
 
 class ChatActions(Protocol):
-    """The actions that a chat may start. None of them injects."""
+    """Actions available to chat commands. Fault injection is not among them."""
 
     async def list_injected(self) -> Sequence[str]:
-        """List the faults that may still be in a cluster, as `kind on component`."""
+        """List the faults that may still be active, formatted as `kind on component`."""
 
     async def revert_all(self) -> str:
-        """Revert everything and disarm; return the results, one a line."""
+        """Revert all faults and disarm the console. Returns one result per line."""
 
 
 class ChatContext(Struct, frozen=True):
-    """The context of a command."""
+    """The dependencies and state shared by chat command handlers."""
 
     session: SessionApi
     actions: ChatActions
-    read_figures: Callable[[], Awaitable[str]]  # returns last week's figures as a table
+    read_figures: Callable[[], Awaitable[str]]  # returns a table of the past week's KPIs
     record_request: Callable[[ChatRequest, bool], Awaitable[None]]  # logs a request and whether it was allowed
     invitation: str = ""
     advisor: ChatAdvisorApi | None = None
-    # By user, the code that confirms a revert and its end (monotonic seconds).
+    # Maps each user to a revert confirmation code and its expiration time (monotonic seconds).
     revert_codes: dict[str, tuple[str, float]] = field(default_factory=dict)
-    # Is given the seconds that an answer took, and does not block.
+    # Called with each command's response time in seconds. Must not block.
     record_answer_time: Callable[[float], None] = lambda _: None
 
     async def audit(self, request: ChatRequest, *, allowed: bool) -> None:

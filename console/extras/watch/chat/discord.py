@@ -1,4 +1,7 @@
-"""Answers Discord's signed interactions within three seconds or by a later edit, and registers the slash commands."""
+"""Handles signed Discord interactions and registers the slash commands.
+
+Discord requires a reply within three seconds, so slower responses are sent later by editing a placeholder message.
+"""
 
 from __future__ import annotations
 
@@ -19,23 +22,23 @@ from .context import ChatRequest, LateAnswers
 from .slash_commands import SlashCommand, SlashCommands
 
 LOG = logging.getLogger(__name__)
-# The types of interactions.
+# Interaction types.
 PING_INTERACTION = 1
 COMMAND_INTERACTION = 2
-# The types of replies.
+# Interaction response types.
 PONG_REPLY = 1
 MESSAGE_REPLY = 4
 DEFERRED_REPLY = 5
-EPHEMERAL_FLAG = 64  # the flag of a message that only its recipient sees
+EPHEMERAL_FLAG = 64  # marks a message as visible only to the user who sent the command
 TEXT_OPTION = 3
-REQUEST_HEADERS = {"User-Agent": "DiscordBot (chaos-console, 1)"}  # Discord may refuse requests with another one
+REQUEST_HEADERS = {"User-Agent": "DiscordBot (chaos-console, 1)"}  # Discord may reject other user agents
 MAX_MESSAGE_LENGTH = 1900  # characters; Discord's limit is 2000
-MAX_ATTEMPTS = 4  # for a late answer, whose address is valid for fifteen minutes
+MAX_ATTEMPTS = 4  # for a deferred response; the interaction token is valid for 15 minutes
 MAX_RETRY_WAIT_S = 60.0
 
 
 class Discord:
-    """Handles Discord's interactions."""
+    """Handles Discord interactions."""
 
     def __init__(self, settings: Settings, commands: SlashCommands, late_answers: LateAnswers) -> None:
         self._settings = settings
@@ -44,9 +47,11 @@ class Discord:
         self._request_memory = RequestMemory()
 
     async def handle_request(self, headers: Mapping[str, str], body: bytes) -> Reply:
-        """Handle one request.
+        """Verify and handle an interaction request.
 
-        Raises ForbiddenError, which Discord expects as a 401, and ValueError if the body is not an interaction.
+        Raises:
+            ForbiddenError: If verification fails. Discord expects a 401 response in this case.
+            ValueError: If the body is not a supported interaction.
         """
         lowercase_headers = lower_header_names(headers)
         stamp = lowercase_headers.get("x-signature-timestamp", "")
@@ -96,7 +101,7 @@ class Discord:
         return Reply(body=_build_message(text, private=private))
 
     async def _edit_answer(self, token: str, text: str) -> None:
-        """Replace the placeholder message by the answer."""
+        """Replace the placeholder message with the response."""
         message = _build_message(text)["data"]
         message.pop("flags", None)
         url = f"{self._settings.api}/webhooks/{self._settings.application}/{token}/messages/@original"
@@ -113,7 +118,7 @@ class Discord:
 
 
 def _build_message(text: str, *, private: bool = False) -> dict[str, Any]:
-    """Build a message that shows text without formatting it or notifying anybody in it."""
+    """Build a message that displays the text verbatim, with mentions disabled."""
     data = {
         "content": format_code_block(text, MAX_MESSAGE_LENGTH),
         "allowed_mentions": {"parse": []},
@@ -123,7 +128,7 @@ def _build_message(text: str, *, private: bool = False) -> dict[str, Any]:
 
 
 def format_code_block(text: str, max_length: int) -> str:
-    """Return the text as a code block, cut at the end of a line if it is too long."""
+    """Wrap text in a code block, truncating at a line break if it is too long."""
     plain = text.replace("```", "'''")
     if len(plain) > max_length:
         plain = plain[:max_length].rpartition("\n")[0] or plain[:max_length]
@@ -132,7 +137,7 @@ def format_code_block(text: str, max_length: int) -> str:
 
 
 def build_registration(commands: Mapping[str, SlashCommand]) -> list[dict[str, Any]]:
-    """Return the commands in the form that Discord registers."""
+    """Build the payload for Discord's command registration API."""
     return [
         {
             "name": c.name,
@@ -148,7 +153,10 @@ def build_registration(commands: Mapping[str, SlashCommand]) -> list[dict[str, A
 
 
 def register_commands(settings: Settings, token: str, commands: Mapping[str, SlashCommand]) -> int:
-    """Replace the bot's commands on its server by these, and return their number. Blocks. Raises ApiError."""
+    """Replace the bot's commands on the configured server, and return the number registered.
+
+    This call blocks. Raises ApiError on failure.
+    """
     url = f"{settings.api}/applications/{settings.application}/guilds/{settings.guild}/commands"
     registered_commands = call_api(
         "PUT", url, build_registration(commands), {**REQUEST_HEADERS, "Authorization": f"Bot {token}"}

@@ -1,4 +1,7 @@
-"""Slack's signed slash commands: they are answered within three seconds, or later at the address in the request."""
+"""Handles signed Slack slash commands.
+
+Slack requires a reply within three seconds, so slower responses are sent later to the request's `response_url`.
+"""
 
 from __future__ import annotations
 
@@ -24,10 +27,10 @@ MAX_FORM_FIELDS = 40
 
 
 class Slack:
-    """Handles Slack's commands.
+    """Handles Slack slash commands. `/status` and `/chaos status` are equivalent.
 
     Args:
-        secret: The signing secret; `/status` and `/chaos status` are the same command.
+        secret: The Slack signing secret.
     """
 
     def __init__(self, settings: Settings, secret: str, commands: SlashCommands, late_answers: LateAnswers) -> None:
@@ -38,7 +41,12 @@ class Slack:
         self._request_memory = RequestMemory()
 
     async def handle_request(self, headers: Mapping[str, str], body: bytes) -> Reply:
-        """Handle one request. Raises ForbiddenError, and ValueError if the body is not a form."""
+        """Verify and handle a slash command request.
+
+        Raises:
+            ForbiddenError: If verification fails.
+            ValueError: If the body is not a valid form.
+        """
         lowercase_headers = lower_header_names(headers)
         stamp = lowercase_headers.get("x-slack-request-timestamp", "")
         given_signature = lowercase_headers.get("x-slack-signature", "")
@@ -75,5 +83,5 @@ class Slack:
 
 
 def _build_message(text: str) -> dict[str, str]:
-    """Build a message that only the user sees, without formatting the text or notifying anybody in it."""
+    """Build an ephemeral message that displays the text verbatim, with mentions escaped."""
     return {"response_type": "ephemeral", "text": format_code_block(escape(text, quote=False), MAX_MESSAGE_LENGTH)}

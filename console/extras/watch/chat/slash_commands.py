@@ -1,4 +1,8 @@
-"""The commands of a chat. Two change something: acknowledging a ticket, and the kill switch, which a code protects."""
+"""Defines and dispatches the chat commands.
+
+Only two commands change state: `ack` acknowledges a ticket, and `revert` triggers the kill switch after the user enters
+a confirmation code.
+"""
 
 from __future__ import annotations
 
@@ -21,13 +25,13 @@ from .context import ChatContext, ChatRequest
 CODE_LIFETIME_S = 60.0
 LOG = logging.getLogger(__name__)
 ANSWER_TIMEOUT_S = 120.0
-MAX_ANSWER_LENGTH = 6000  # characters; each chat has a lower limit of its own
+MAX_ANSWER_LENGTH = 6000  # characters; each platform also applies a lower limit
 MINUTE_S = 60.0
-MAX_PER_MINUTE = 20  # commands of one user
+MAX_PER_MINUTE = 20  # commands per user
 
 
 async def acknowledge_ticket(context: ChatContext, request: ChatRequest) -> str:
-    """Acknowledge a ticket; the text is its id, as `T3`, and optionally a comment."""
+    """Acknowledge a ticket. The request text is a ticket ID such as `T3`, optionally followed by a comment."""
     ticket, _, comment = request.text.partition(" ")
     message, _ = await context.session.lookups.tickets.act(
         ticket, TicketAct.ACK, f"{comment} (by {request.name}, {request.who})".strip()
@@ -36,13 +40,14 @@ async def acknowledge_ticket(context: ChatContext, request: ChatRequest) -> str:
 
 
 async def revert_with_code(context: ChatContext, request: ChatRequest) -> str:
-    """List what would be reverted, and return a code.
+    """Revert all faults after confirmation.
 
-    When the same user sends the code within a minute, revert everything.
+    The first request lists the active faults and returns a code. The same user must send that code within a minute to
+    confirm.
     """
     code, valid_until = context.revert_codes.get(request.who, ("", 0.0))
     if request.text:
-        context.revert_codes.pop(request.who, None)  # a code can be tried only once
+        context.revert_codes.pop(request.who, None)  # each code allows only one attempt
         if (
             not code
             or time.monotonic() > valid_until
@@ -63,15 +68,15 @@ async def revert_with_code(context: ChatContext, request: ChatRequest) -> str:
 
 
 class SlashCommand(Struct, frozen=True):
-    """A command that can be typed in a chat."""
+    """The definition of a chat command."""
 
     name: str
     help: str
     answer: Callable[[ChatContext, ChatRequest], Awaitable[str]]
-    argument: str = ""  # the name of its text, empty if it takes none
-    argument_required: bool = False  # whether the text may not be missing
-    for_operators: bool = False  # only operators may use it, and it is logged
-    private: bool = False  # only the user sees the answer
+    argument: str = ""  # argument name, or empty if the command takes no argument
+    argument_required: bool = False
+    for_operators: bool = False  # restricted to operators and recorded in the audit log
+    private: bool = False  # the response is visible only to the sender
 
 
 _BUILT_IN_COMMANDS = (
@@ -116,11 +121,11 @@ _BUILT_IN_COMMANDS = (
 
 
 class SlashCommands:
-    """Runs the commands of the table for one context."""
+    """Dispatches chat requests to command handlers, enforcing permissions, rate limits, and timeouts."""
 
     def __init__(self, context: ChatContext) -> None:
         self.context = context
-        self.usage_counts: Counter[str] = Counter()  # how often each command was used
+        self.usage_counts: Counter[str] = Counter()  # number of uses per command
         self._request_times: defaultdict[str, deque[float]] = defaultdict(deque)
 
     @property
@@ -129,7 +134,7 @@ class SlashCommands:
         return build_commands(self.context.advisor.topics if self.context.advisor is not None else {})
 
     async def run_command(self, request: ChatRequest) -> str:
-        """Return the command's answer, cleaned and limited in length. Never raises: an error is an answer, too."""
+        """Run a command and return its sanitized, truncated response. Errors are returned as text."""
         if request.command in ("", "help"):
             return "\n".join(f"{c.name:<12} {c.help}" for c in self.all.values())
         command = self.all.get(request.command)
@@ -156,7 +161,7 @@ class SlashCommands:
                 return clean_block(await command.answer(self.context, request), MAX_ANSWER_LENGTH) or "nothing"
         except TimeoutError:
             return f"Timed out after {ANSWER_TIMEOUT_S:.0f}s."
-        except Exception:  # the user has to learn of every error
+        except Exception:  # always send the user a response
             LOG.exception("chat command %s failed", command.name)
             return "The command failed; see the console log."
 
@@ -174,7 +179,7 @@ class SlashCommands:
 
 
 def build_commands(topics: Mapping[str, str]) -> dict[str, SlashCommand]:
-    """Return all commands by name, including the advisor's topics with their descriptions."""
+    """Return the built-in commands plus one command per advisor topic, keyed by name."""
     commands_by_name = {c.name: c for c in _BUILT_IN_COMMANDS}
     for name, text in topics.items():
         commands_by_name.setdefault(name, SlashCommand(name, text, answers.answer_question, "question"))

@@ -1,1 +1,1 @@
-"""GitHub: reads the events of a repository, and opens issues for tickets."""
+"""GitHub integration: receives webhooks, reviews pull requests, and opens issues for tickets."""

@@ -1,4 +1,4 @@
-"""Requests to GitHub's API for the repository in the settings, and the one issue that a ticket may have."""
+"""A GitHub API client for the configured repository, including issue creation for tickets."""
 
 from __future__ import annotations
 
@@ -22,12 +22,12 @@ from console.util.secrets import redact_known_secrets
 
 MAX_BODY_LENGTH = 60_000  # characters; GitHub's limit is 65,536
 PAGE_ITEMS = 100
-MAX_PAGES = 30  # GitHub lists 3,000 files of a pull request at most
-_MENTION_SIGN = re.compile(r"(?<![\w`])@(?=\w)")  # a name in a log must not notify anybody
+MAX_PAGES = 30  # GitHub lists at most 3,000 files per pull request
+_MENTION_SIGN = re.compile(r"(?<![\w`])@(?=\w)")  # escaped so that names in logs do not trigger notifications
 
 
 def request_github(settings: GitHubSettings, token: str, method: str, path: str, body: Any = None) -> Any:
-    """Send one request; `path` begins after the repository's name. Blocks. Raises ApiError."""
+    """Send a blocking API request. `path` is relative to the repository URL. Raises ApiError on failure."""
     headers = {
         "Authorization": f"Bearer {token}",
         "Accept": "application/vnd.github+json",
@@ -37,7 +37,7 @@ def request_github(settings: GitHubSettings, token: str, method: str, path: str,
 
 
 def list_items(settings: GitHubSettings, token: str, path: str) -> Iterator[Mapping[str, Any]]:
-    """Yield the items of a list, page by page. Blocks. Raises ApiError."""
+    """Yield the items from a paginated endpoint. This call blocks. Raises ApiError on failure."""
     for page in range(1, MAX_PAGES + 1):
         items = read_list(request_github(settings, token, "GET", f"{path}?per_page={PAGE_ITEMS}&page={page}"))
         yield from map(read_mapping, items)
@@ -46,12 +46,12 @@ def list_items(settings: GitHubSettings, token: str, path: str) -> Iterator[Mapp
 
 
 def prepare_text(text: str) -> str:
-    """Return a text for an issue or a comment: without secrets, notifying nobody, and not too long."""
+    """Prepare text for an issue or comment by redacting secrets, disabling mentions, and truncating it."""
     return _MENTION_SIGN.sub("@\u200b", redact_known_secrets(text))[:MAX_BODY_LENGTH]
 
 
 def open_issue(settings: GitHubSettings, token: str, title: str, body: str) -> str:
-    """Open an issue and return its address. Blocks. Raises ApiError."""
+    """Open an issue and return its URL. This call blocks. Raises ApiError on failure."""
     issue = {"title": clean_line(title, 250), "body": prepare_text(body)}
     answer = read_mapping(request_github(settings, token, "POST", "issues", issue))
     issue_url = clean_line(answer.get("html_url") or "", 300)
@@ -61,10 +61,9 @@ def open_issue(settings: GitHubSettings, token: str, title: str, body: str) -> s
 
 
 async def open_ticket_issue(db: Database, settings: GitHubSettings, ticket: str) -> tuple[str, str]:
-    """Return the ticket's id and the issue's address.
+    """Open an issue for a ticket unless it already has one, and return the ticket ID and issue URL.
 
-    An issue is opened only if the ticket has none. Raises SettingsError, MissingSecretError, TicketError, ApiError,
-    StorageError.
+    Raises SettingsError, MissingSecretError, TicketError, ApiError, or StorageError on failure.
     """
     if not settings.repository:
         raise SettingsError("not configured: set `repository` under [github] in the config file")

@@ -1,7 +1,7 @@
-"""Reviews of pull requests that change a Compose file, an experiment or the console's settings.
+"""Reviews pull requests that change a Compose file, an experiment, or the console settings.
 
-The checks are those of `ask --mode review`, without a model. Each pull request has one comment, which is changed when
-commits are added.
+The review runs the same checks as `ask --mode review`, without a model. Each pull request gets one comment, which is
+updated when commits are added.
 """
 
 from __future__ import annotations
@@ -30,8 +30,8 @@ from .github_api import list_items, prepare_text, request_github
 REVIEWED_ACTIONS = ("opened", "reopened", "ready_for_review", "synchronize")
 REVIEWED_KINDS = (FileKind.COMPOSE, FileKind.EXPERIMENT, FileKind.SETTINGS)
 REVIEWED_SUFFIXES = (".yml", ".yaml", ".json", ".toml")
-MAX_FILES = 200  # files that are read
-MAX_REVIEWS = 20  # files of a reviewed kind
+MAX_FILES = 200  # maximum number of files to fetch
+MAX_REVIEWS = 20  # maximum number of file reviews per comment
 _LIKELY_NAME = re.compile(r"compose|experiment|chaos")
 _LIKELY_CHANGE = re.compile(r"^.(services:|method:|\[safety\]| +(privileged|mem_limit):)", re.MULTILINE)
 COMMENT_MARK = "<!-- chaos-console: review -->"
@@ -41,11 +41,11 @@ class PullRequest(Struct, frozen=True):
     """A pull request to review."""
 
     number: int
-    head: str  # its newest commit
+    head: str  # SHA of the head commit
 
 
 def find_pull_request(body: Mapping[str, Any]) -> PullRequest | None:
-    """Return the pull request of a delivery if it is ready to be reviewed."""
+    """Return the pull request in a webhook payload, or None if it is not ready for review."""
     pull = read_mapping(body.get("pull_request"))
     number = parse_int(pull.get("number"))
     head = str(read_mapping(pull.get("head")).get("sha") or "")
@@ -55,9 +55,9 @@ def find_pull_request(body: Mapping[str, Any]) -> PullRequest | None:
 
 
 def review_pull_request(settings: GitHubSettings, token: str, pull: PullRequest) -> str:
-    """Comment on a pull request and return the comment's address; an empty text if it changes none of these files.
+    """Post a review comment and return its URL, or return an empty string if no relevant files changed.
 
-    Blocks. Raises ApiError.
+    This call blocks. Raises ApiError on failure.
     """
     readable = list(filter(_is_readable, list_items(settings, token, f"pulls/{pull.number}/files")))
     readable.sort(key=lambda file: not _is_likely_reviewed(file))
@@ -86,7 +86,7 @@ def _is_readable(file: Mapping[str, Any]) -> bool:
 
 
 def _is_likely_reviewed(file: Mapping[str, Any]) -> bool:
-    """Return whether the name or the change of a file suggests a kind that is reviewed."""
+    """Return whether a file's name or diff suggests that it should be reviewed."""
     return bool(_LIKELY_NAME.search(str(file["filename"])) or _LIKELY_CHANGE.search(str(file.get("patch"))))
 
 
@@ -95,9 +95,11 @@ def _format_name(file: Mapping[str, Any]) -> str:
 
 
 def _review_file(settings: GitHubSettings, token: str, pull: PullRequest, file: Mapping[str, Any]) -> Iterator[str]:
-    """Yield the findings in one file and in its change, if it is of a kind that the console knows.
+    """Yield the findings for a file and its diff, if the file type is supported.
 
-    Raises ApiError, and ValueError for a file that cannot be read.
+    Raises:
+        ApiError: If the request fails.
+        ValueError: If the file content cannot be read.
     """
     name = str(file["filename"])
     answer = read_mapping(request_github(settings, token, "GET", f"contents/{quote(name)}?ref={pull.head}"))
@@ -119,7 +121,7 @@ def _review_file(settings: GitHubSettings, token: str, pull: PullRequest, file: 
 
 
 def _write_comment(settings: GitHubSettings, token: str, pull: PullRequest, text: str) -> Any:
-    """Change the console's comment on the pull request, or add it."""
+    """Update the existing review comment, or create one if there is none."""
     comments = f"issues/{pull.number}/comments"
     earlier_comments = list_items(settings, token, comments)
     own_comment_id = next(
@@ -129,6 +131,6 @@ def _write_comment(settings: GitHubSettings, token: str, pull: PullRequest, text
         try:
             return request_github(settings, token, "PATCH", f"issues/comments/{own_comment_id}", {"body": text})
         except ApiError as error:
-            if error.status not in (403, 404):  # somebody else's, who copied the mark
+            if error.status not in (403, 404):  # 403 or 404: the marker is in another user's comment
                 raise
     return request_github(settings, token, "POST", comments, {"body": text})

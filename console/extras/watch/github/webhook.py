@@ -1,6 +1,6 @@
-"""GitHub's webhooks: pull requests, pushes, releases and failed workflows, each as one event of a repository.
+"""Converts GitHub webhooks for pull requests, pushes, releases, and failed workflows into repository events.
 
-Only the body of a request is read, because the signature does not cover the headers.
+The event type is determined from the request body, because the signature does not cover the headers.
 """
 
 from __future__ import annotations
@@ -22,19 +22,19 @@ from console.util.safe_output import clean_line
 from .pull_review import PullRequest, find_pull_request
 
 MAX_TEXT_LENGTH = 200
-MAX_EVENT_AGE_S = 3 * 86400.0  # GitHub repeats only younger deliveries
+MAX_EVENT_AGE_S = 3 * 86400.0  # GitHub only redelivers events from the last three days
 _FAILED_CONCLUSIONS = ("failure", "timed_out", "startup_failure")
 _PULL_REQUEST_ACTIONS = ("opened", "reopened", "closed", "ready_for_review")
 
 
 class Webhook:
-    """Receives the deliveries of GitHub's webhook.
+    """Handles GitHub webhook deliveries.
 
     Args:
-        secret: The signing secret.
-        repository: The only accepted one as `OWNER/NAME`, or empty to accept all.
-        save_event: Stores an event under a unique name, and returns False if it is stored already.
-        review: Starts the review of a pull request, None: there are no reviews.
+        secret: The webhook signing secret.
+        repository: The repository to accept, as `OWNER/NAME`. If empty, all repositories are accepted.
+        save_event: Stores an event under a unique name. Returns False if the event is already stored.
+        review: Starts a pull request review. If None, reviews are disabled.
     """
 
     def __init__(
@@ -50,13 +50,15 @@ class Webhook:
         self._review = review
 
     async def handle_request(self, headers: Mapping[str, str], body: bytes) -> Reply:
-        """Handle one delivery; the reply is 204 if it is not an event for the console.
+        """Verify and handle a delivery. Responds with 204 if the event is ignored.
 
-        Raises ForbiddenError, ValueError.
+        Raises:
+            ForbiddenError: If the signature is invalid or the event is too old.
+            ValueError: If the body is malformed.
         """
         signature = lower_header_names(headers).get("x-hub-signature-256", "")
         check_hmac(self._secret, body, signature.removeprefix("sha256="))
-        content = await asyncio.to_thread(json_text.decode_json, body, caps.GITHUB_DELIVERY)  # a second for a large one
+        content = await asyncio.to_thread(json_text.decode_json, body, caps.GITHUB_DELIVERY)  # slow for large payloads
         delivery = read_mapping(content)
         event = parse_event(delivery, time.time())
         if self._repository.lower() not in ("", _read_repository(delivery).lower()):
@@ -68,7 +70,7 @@ class Webhook:
         if event is None:
             return Reply(204)
         new = await self._save_event(hashlib.sha256(body).hexdigest(), event)
-        return Reply(body={"new": new})  # GitHub repeats a delivery on request
+        return Reply(body={"new": new})  # `new` is false for a redelivery
 
 
 def _read_repository(body: Mapping[str, Any]) -> str:
@@ -76,10 +78,10 @@ def _read_repository(body: Mapping[str, Any]) -> str:
 
 
 def parse_event(body: Mapping[str, Any], now: float) -> RepositoryEvent | None:
-    """Return the event of a delivery, or None if it does not concern the console.
+    """Parse a webhook payload into an event, or return None if the event is not relevant.
 
     Args:
-        now: Unix seconds.
+        now: Unix time in seconds.
     """
     repository = _read_repository(body)
     sender = clean_line(read_mapping(body.get("sender")).get("login") or "", 60)
@@ -106,7 +108,7 @@ def parse_event(body: Mapping[str, Any], now: float) -> RepositoryEvent | None:
 
 
 _KIND_BY_KEY = {"pull_request": "pull_request", "workflow_run": "workflow_run", "release": "release", "commits": "push"}
-EventDetails = tuple[str, Any, Any]  # text, time, address
+EventDetails = tuple[str, Any, Any]  # (text, timestamp, URL)
 
 
 def _read_pull_request(body: Mapping[str, Any]) -> EventDetails | None:
@@ -127,7 +129,7 @@ def _read_push(body: Mapping[str, Any]) -> EventDetails | None:
     commits = read_list(body.get("commits"))
     first = (str(head.get("message") or "").splitlines() or [""])[0]
     commit_count = pluralize(len(commits), "commit")
-    # GitHub does not say when a push happened, and its commits may be old: assume that it happened now.
+    # Commit timestamps can be much older than the push, so use the current time.
     return f"{commit_count} to {branch}: {first}", None, body.get("compare")
 
 
@@ -148,7 +150,7 @@ def _read_workflow(body: Mapping[str, Any]) -> EventDetails | None:
 
 
 def _parse_time(text: Any, now: float) -> float:
-    """Parse the time of an event. It is never in the future, and `now` if it cannot be read."""
+    """Parse an event timestamp, capped at `now`. Returns `now` if the timestamp is missing or invalid."""
     try:
         return min(now, datetime.fromisoformat(str(text)).timestamp()) if text else now
     except (ValueError, OverflowError):
