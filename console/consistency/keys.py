@@ -6,9 +6,9 @@ A range starts at a memcomparable-encoded key, and all of its raw keys begin wit
 harmless to transactional clients:
 
 - TiKV drops whatever follows an encoded prefix from a split key (`split_observer.rs`), so no automatic split by size or
-load can turn one of these keys into an undecodable region boundary.
+  load can turn one of these keys into an undecodable region boundary.
 - Raw keys are stored only in the default column family. Transactional scans and GC iterate over the write and lock
-column families, and only look up exact keys in the default one.
+  column families, and only look up exact keys in the default one.
 """
 
 from __future__ import annotations
