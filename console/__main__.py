@@ -1,4 +1,4 @@
-"""`python -m console`, and the entry point of the installed command."""
+"""The entry point for `python -m console` and for the installed command."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import sys
 
 
 def main() -> None:
-    """Run the command line and exit with its code."""
+    """Run the CLI and exit with its exit code."""
     from console.cli.main import run
 
     sys.exit(run(sys.argv[1:]))

@@ -1,9 +1,9 @@
-"""The console's own log: one rotating, redacted file in the data folder, for finding out what went wrong.
+"""The console's diagnostic log: a rotating file in the data directory, with secrets redacted.
 
-Each line is a JSON object, as Loki and `jq` take it: time (UTC), level, logger, pid, message, and if present the
-correlation id of the intent and a traceback. Nothing is ever logged to the terminal, which belongs to the screen or to
-the output of a command. `--debug` (or CHAOS_CONSOLE_DEBUG=1) writes every step; otherwise the file holds warnings and
-the events of a session.
+Each line is a JSON object that tools such as Loki and `jq` can read. It contains the time (UTC), level, logger, PID and
+message, and optionally a correlation ID and a traceback. Nothing is logged to the terminal, which is reserved for the
+UI and for command output. By default, the file contains warnings and session events. `--debug` or CHAOS_CONSOLE_DEBUG=1
+enables debug logging.
 """
 
 from __future__ import annotations
@@ -20,9 +20,9 @@ from console.util.safe_output import clean_block
 
 LOG_FILE = "console.log"
 MAX_BYTES = 2_000_000
-MAX_OLD_FILES = 3  # older files
-MAX_ENTRY = 20_000  # characters of one entry, traceback included
-ENTRY_OVERHEAD = 1000  # characters for the other fields of an entry
+MAX_OLD_FILES = 3  # number of rotated files to keep
+MAX_ENTRY = 20_000  # maximum characters per entry, including the traceback
+ENTRY_OVERHEAD = 1000  # characters reserved for fields other than the message and traceback
 _QUIET_LOGGERS = (
     "asyncio",
     "docker",
@@ -37,10 +37,10 @@ _QUIET_LOGGERS = (
 
 
 class RedactingFormatter(logging.Formatter):
-    """Writes each entry on one line, without secrets and escape sequences."""
+    """Formats each record as one line of JSON, without secrets or escape sequences."""
 
     def format(self, record: logging.LogRecord) -> str:
-        """Return one entry without its empty fields."""
+        """Format a record, omitting empty fields."""
         stamp = time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(record.created))
         entry = {
             "time": f"{stamp}.{int(record.msecs):03d}Z",
@@ -55,10 +55,10 @@ class RedactingFormatter(logging.Formatter):
 
 
 def _limit_entry(entry: dict[str, object]) -> str:
-    """Return the entry as a line of limited length.
+    """Encode an entry as a JSON line of limited length.
 
-    Quotes and line breaks take two characters in JSON, so message and traceback get a quarter of the room each; the end
-    of a traceback matters most, and the beginning of a message.
+    Quotes and line breaks take two characters in JSON, so the message and the traceback each get a quarter of the
+    space. The start of the message and the end of the traceback are kept.
     """
     line = json.dumps(entry, ensure_ascii=False)
     if len(line) <= MAX_ENTRY:
@@ -69,9 +69,9 @@ def _limit_entry(entry: dict[str, object]) -> str:
 
 
 def start_logging(home: Path, *, debug: bool = False) -> None:
-    """Log to the data folder from now on. Idempotent.
+    """Start logging to the data directory. This function is idempotent.
 
-    Raises OSError, with the file and the reason as its message; entries are discarded then.
+    Raises OSError with the path and the reason if the log cannot be opened. Log records are then discarded.
     """
     from logging.handlers import RotatingFileHandler
 
@@ -82,7 +82,7 @@ def start_logging(home: Path, *, debug: bool = False) -> None:
     root.setLevel(logging.DEBUG if debug else logging.INFO)
     for name in _QUIET_LOGGERS:
         logging.getLogger(name).setLevel(logging.INFO if debug else logging.WARNING)
-    handler: logging.Handler = logging.NullHandler()  # without any, Python would print warnings on the screen
+    handler: logging.Handler = logging.NullHandler()  # without a handler, Python prints warnings to the terminal
     try:
         home.mkdir(parents=True, exist_ok=True, mode=0o700)
         handler = RotatingFileHandler(

@@ -1,6 +1,8 @@
-"""Settings of the console: a flag overrides the environment, then the file, then the default.
+"""The console's settings and the `config.toml` loader.
 
-An invalid value gives one line that names the value and its place."""
+The order of precedence is flags, environment variables, the config file, and then defaults. An invalid value produces a
+one-line error that names the value and its location.
+"""
 
 from __future__ import annotations
 
@@ -26,11 +28,11 @@ from console.util.structs import replace
 
 APP_NAME = "chaos-console"
 MAX_LIMIT = 50
-MIN_WITHIN_S = 2.0  # a stall is measured to about a second, and so is that of the cluster
+MIN_WITHIN_S = 2.0  # app stalls and cluster stalls are each measured to about one second
 MAX_WITHIN_S = 120.0
 MAX_APP_TIMEOUT_S = 3600.0
-MAX_RECORD_MB = 90  # so that a written part can be read again (`caps.RECORD_PART`), including the line that fills it
-# The units of the fields that hold a quantity; a text may name another one.
+MAX_RECORD_MB = 90  # keeps a part readable within `caps.RECORD_PART`, including its last line
+# The default unit of each quantity field. A string value may specify a different unit.
 UNIT_BY_FIELD = {
     ("observe", "poll"): "s",
     ("app", "within"): "s",
@@ -51,72 +53,72 @@ _ROLE_RULE = f"each role must be {', '.join(role for role in Role if role is not
 
 
 class SettingsError(Exception):
-    """A setting that cannot be used; the message names file and field."""
+    """A setting is invalid. The message names the file and the field."""
 
 
 class ObserveSettings(msgspec.Struct, forbid_unknown_fields=True):
-    """The table `[observe]`: how the cluster is watched."""
+    """The `[observe]` table: how the cluster is monitored."""
 
-    poll: float = 2.0  # seconds between two requests for data that PD's leader serves
-    # Whether the console reads from the stores to measure what clients feel; `auto` does so where faults are allowed.
+    poll: float = 2.0  # seconds between requests to the PD leader
+    # Whether to run read probes against the stores to measure client impact. `auto` enables them if faults are allowed.
     reads: Literal["auto", "on", "off"] = "auto"
 
 
 class SafetySettings(msgspec.Struct, forbid_unknown_fields=True):
-    """The table `[safety]`: what may be done to a cluster."""
+    """The `[safety]` table: restrictions on fault injection."""
 
-    limit: int = 1  # maximum number of targets with a fault
-    read_only: bool = False  # nothing is injected from here, by any command
-    # An experiment that needs an approval runs only if a person gives it at the terminal or the screen.
+    limit: int = 1  # maximum number of targets with an active fault
+    read_only: bool = False  # disables fault injection for all commands
+    # Experiments that need approval run only if the user approves them interactively, at a prompt or in the UI.
     ask_person: bool = False
-    # The clusters hold no transactional data, so the consistency check and the load may write raw keys.
+    # The clusters hold no transactional data, so the consistency check and the built-in workload may write raw keys.
     raw: bool = False
     # Abort conditions for every injection.
     abort_if: list[str] = msgspec.field(default_factory=lambda: ["stale > 20s"])
 
 
 class DiagnoseSettings(msgspec.Struct, forbid_unknown_fields=True):
-    """The table `[diagnose]`: who diagnoses an incident, and how the model is reached.
+    """The `[diagnose]` table: how incidents are diagnosed and how to connect to the model.
 
-    Both default by `api`.
+    The defaults of `timeout` and `silence` depend on `api`.
     """
 
     model: str = "claude-haiku-5-5"
     base_url: str | None = None
-    auto: str = "rules"  # diagnoses new incidents automatically: by rules, by the model, or not (off)
-    # Maximum number of tool calls with which the model may read PD, a log or a region, 0 to 8; each costs one more
-    # request.
+    auto: str = "rules"  # automatic diagnosis of new incidents: `rules`, `model` or `off`
+    # Maximum number of tool calls (0 to 8) that the model may use to read PD, a log or a region. Each costs one
+    # additional request.
     looks: int = 0
-    # Sent with every request, for example to a gateway; a secret value is written as `env:NAME`.
+    # Headers sent with every request, for example for a gateway. Use `env:NAME` for a secret value.
     headers: dict[str, str] = {}
-    api: Literal["auto", "anthropic", "openai"] = "auto"  # the protocol at `base_url`
-    timeout: float | None = None  # seconds for a whole answer
-    silence: float | None = None  # seconds without new text
+    api: Literal["auto", "anthropic", "openai"] = "auto"  # the API protocol of `base_url`
+    timeout: float | None = None  # timeout for the complete response, in seconds
+    silence: float | None = None  # timeout between chunks of the response, in seconds
 
 
 class AdvisorSettings(msgspec.Struct, forbid_unknown_fields=True):
-    """The table `[advisor]`: what the advisor may spend, and where its answers come from."""
+    """The `[advisor]` table: the advisor's budget and the source of its responses."""
 
-    budget: float = 1.0  # USD a day for the model; after that the rules answer
-    recorded: str | None = None  # a file of recorded answers that are used instead of the model
+    budget: float = 1.0  # daily model budget in USD; the rules take over when it is spent
+    recorded: str | None = None  # path of a file with recorded responses to use instead of the model
 
 
 class ScreenSettings(msgspec.Struct, forbid_unknown_fields=True):
-    """The table `[screen]`: colours, keys and columns."""
+    """The `[screen]` table: colors, key bindings and columns."""
 
-    theme: str = ""  # empty: the terminal decides
+    theme: str = ""  # if empty, the theme is chosen based on the terminal
     mouse: bool = True
-    ascii: bool = False  # draw with ASCII alone; a terminal without UTF-8 gets that by itself
-    keys: dict[str, str] = {}  # binding id to key(s), comma separated
-    columns: list[str] = []  # columns of the stores in the topology, in this order, all that fit if empty
-    notify: Literal["off", "bell", "desktop"] = "off"  # signal for a new incident: off, bell or desktop (OSC 9)
+    ascii: bool = False  # use only ASCII characters; automatic if the terminal does not support UTF-8
+    keys: dict[str, str] = {}  # comma-separated keys by binding ID
+    columns: list[str] = []  # store columns in the topology, in order; if empty, all columns that fit
+    notify: Literal["off", "bell", "desktop"] = "off"  # alert for a new incident; `desktop` uses OSC 9
 
 
 class RecordSettings(msgspec.Struct, forbid_unknown_fields=True):
-    """The table `[record]`: how long flight records are kept.
+    """The `[record]` table: retention of recordings.
 
-    They are removed after `days`, or when all of them exceed `total_megabytes`; `keep` also limits their number. Each
-    has at most four parts of `megabytes`.
+    Recordings are deleted after `days`, or when their total size exceeds `total_megabytes`. `keep` also limits their
+    number. Each recording consists of a limited number of parts of up to `megabytes` each.
     """
 
     keep: int | None = None
@@ -126,36 +128,36 @@ class RecordSettings(msgspec.Struct, forbid_unknown_fields=True):
 
 
 class MapSettings(msgspec.Struct, forbid_unknown_fields=True):
-    """Roles and addresses that cannot be detected."""
+    """The `[map]` table: roles and addresses that cannot be detected automatically."""
 
-    roles: dict[str, str] = {}  # instance or service name to pd, store, tidb or load
-    # An address as PD or the client's log writes it (`host:port` or `host`) to a component.
+    roles: dict[str, str] = {}  # maps an instance or service name to `pd`, `store`, `tidb` or `load`
+    # Maps an address reported by PD or in the client's log (`host:port` or `host`) to a component.
     addresses: dict[str, str] = {}
 
 
 class TlsSettings(msgspec.Struct, forbid_unknown_fields=True):
-    """TLS for PD and TiKV's status ports: files in PEM form. `cert` and `key` are for mutual TLS."""
+    """The `[tls]` table: PEM files for the PD and TiKV status ports. `cert` and `key` are for mutual TLS."""
 
     ca: str | None = None
     cert: str | None = None
     key: str | None = None
-    server_name: str | None = None  # the name in the certificates, if it is not the address
+    server_name: str | None = None  # the name in the certificates, if it differs from the address
 
 
 class SqlSettings(msgspec.Struct, forbid_unknown_fields=True):
-    """The table `[sql]`: how clients connect to TiDB.
+    """The `[sql]` table: how clients connect to TiDB.
 
-    `password` is a reference: `env:NAME`, `secret:PATH` or `vault:PATH#KEY`.
+    `password` is a secret reference: `env:NAME`, `secret:PATH` or `vault:PATH#KEY`.
     """
 
     user: str = "root"
     password: str = ""
     tls: bool = False  # encrypt the connection
-    ca: str = ""  # the file of the authority that has signed TiDB's certificate; it implies `tls`
+    ca: str = ""  # path of the CA certificate that signed TiDB's certificate; implies `tls`
     address: str = ""  # `HOST:PORT` of the endpoint that the user's clients use, such as a load balancer
 
     def find_mistake(self) -> str:
-        """Return why the address is invalid, or an empty string."""
+        """Return an error message if the address is invalid, or an empty string."""
         match = _SQL_ADDRESS.fullmatch(self.address)
         if not self.address or (match is not None and 1 <= int(match[1]) <= MAX_PORT):
             return ""
@@ -163,33 +165,33 @@ class SqlSettings(msgspec.Struct, forbid_unknown_fields=True):
 
 
 class LoadSettings(msgspec.Struct, forbid_unknown_fields=True):
-    """The console's own load, unless a command says otherwise."""
+    """The `[load]` table: defaults for the built-in workload."""
 
     workload: Literal["a", "b", "c"] = "a"
-    rate: int = 200  # operations a second
+    rate: int = 200  # operations per second
 
 
 class ApplicationSettings(msgspec.Struct, forbid_unknown_fields=True):
-    """The table `[app]`: your application, for `app test`, `run`, `demo` and experiments."""
+    """The `[app]` table: the application under test, for `app test`, `run`, `demo` and experiments."""
 
-    url: str = ""  # a probe requests it, and passes with a complete 2xx response
-    check: str = ""  # in place of `url`: a probe runs this command without a shell, and passes with exit code 0
-    command: list[str] = []  # the program and its arguments; empty if it runs already
+    url: str = ""  # the URL to probe; a probe passes on a complete 2xx response
+    check: str = ""  # alternative to `url`: a command that runs without a shell and passes on exit code 0
+    command: list[str] = []  # the program and its arguments; empty if the app is already running
     within: float = DEFAULT_WITHIN_S  # seconds that the app may take to recover after the cluster does
     request: str = ""  # the HTTP method; by default GET, or POST with `data`
     data: str = ""  # the request body, or `@FILE`
-    headers: list[str] = []  # each as `Name: value`; the value may be a secret reference such as `env:NAME`
-    startup_timeout: float = DEFAULT_STARTUP_TIMEOUT_S  # seconds until the first probe must pass
+    headers: list[str] = []  # in the form `Name: value`; the value may be a secret reference such as `env:NAME`
+    startup_timeout: float = DEFAULT_STARTUP_TIMEOUT_S  # seconds to wait for the first successful probe
     verify: str = ""  # a command that exits with code 0 if the app's data is intact
-    verify_timeout: float = DEFAULT_VERIFY_TIMEOUT_S  # seconds for one run of that command
+    verify_timeout: float = DEFAULT_VERIFY_TIMEOUT_S  # timeout for one run of `verify`, in seconds
 
     @property
     def is_simulated(self) -> bool:
-        """Whether it is an application of the simulator."""
+        """Whether the application is simulated."""
         return self.url.startswith(SIMULATED_SCHEME)
 
     def find_mistake(self) -> str:
-        """Return why it cannot be used, beginning with the name of the field; empty if it can."""
+        """Return an error message that starts with the name of the invalid field, or an empty string."""
         if not MIN_WITHIN_S <= self.within <= MAX_WITHIN_S:
             return f"within must be {MIN_WITHIN_S:g} to {MAX_WITHIN_S:g} seconds"
         if self.url and self.check:
@@ -218,7 +220,7 @@ class ApplicationSettings(msgspec.Struct, forbid_unknown_fields=True):
 
 
 def _check_probe_url(url: str) -> None:
-    """Raises ValueError."""
+    """Raise ValueError if the URL is not a valid probe URL."""
     from console.boundary.http_request import parse_url
     from console.util.secrets import register_credentials
 
@@ -231,72 +233,72 @@ def _check_probe_url(url: str) -> None:
 
 
 class AlertRoute(msgspec.Struct, forbid_unknown_fields=True):
-    """A destination of alerts from `watch`."""
+    """A destination for the alerts that `watch` sends."""
 
     name: str
-    # An apprise address, `pagerduty:KEY`, `file:PATH`, or a reference to one: `env:NAME`, `secret:PATH`,
-    # `vault:PATH#KEY`.
+    # An Apprise URL, `pagerduty:KEY`, `file:PATH`, or a secret reference to one of these (`env:NAME`, `secret:PATH` or
+    # `vault:PATH#KEY`).
     to: str
-    severity: Literal["critical", "warning", "info"] = "critical"  # the lowest to report
-    components: list[str] = []  # patterns (`tikv*`)
-    kinds: list[str] = []  # names of faults, or of GitHub's events
-    # Of the alerts, or `runs` for the report of every experiment that has ended.
+    severity: Literal["critical", "warning", "info"] = "critical"  # the minimum severity to report
+    components: list[str] = []  # glob patterns, such as `tikv*`
+    kinds: list[str] = []  # fault names or GitHub event names
+    # The alert sources. `runs` sends the report of every finished experiment.
     sources: list[Literal["incidents", "github", "runs"]] = msgspec.field(default_factory=lambda: ["incidents"])
-    quiet: str = ""  # local hours (`22:00-07:00`) with critical alerts only
-    per_hour: int = 20  # maximum number of messages
-    unacknowledged: float = 0  # minutes; only incidents that nobody has acknowledged by then are reported
+    quiet: str = ""  # quiet hours in local time (`22:00-07:00`), when only critical alerts are sent
+    per_hour: int = 20  # maximum number of messages per hour
+    unacknowledged: float = 0  # report an incident only if it is still unacknowledged after this many minutes
 
 
 NO_APPLICATION = "No Discord application is configured. See docs/alerts.md to add one."
 
 
 class DiscordSettings(msgspec.Struct, forbid_unknown_fields=True):
-    """A Discord application for slash commands."""
+    """The `[discord]` table: a Discord application for slash commands."""
 
-    application: str = ""  # from Discord's developer portal; only members of that server may use it
-    public_key: str = ""  # from Discord's developer portal; only members of that server may use it
-    guild: str = ""  # from Discord's developer portal; only members of that server may use it
-    # Of its bot, by reference, for registering the commands.
-    token: str = "env:DISCORD_TOKEN"  # noqa: S105 - where it stands
-    operators: list[str] = []  # ids of roles or users who may acknowledge and revert
+    application: str = ""  # the application ID from the Discord Developer Portal
+    public_key: str = ""  # the public key from the Discord Developer Portal
+    guild: str = ""  # the server ID; only members of this server may use the commands
+    # A secret reference to the bot token, which is used to register the commands.
+    token: str = "env:DISCORD_TOKEN"  # noqa: S105 - a reference, not a token
+    operators: list[str] = []  # IDs of the roles or users that may acknowledge and revert
     api: str = "https://discord.com/api/v10"
 
     @property
     def invitation_url(self) -> str:
-        """The address where an administrator adds the bot, or an empty text without an application.
+        """The URL at which an administrator adds the bot, or an empty string if no application is configured.
 
-        The bot asks for the right to have commands only.
+        The bot requests only the permission to provide commands.
         """
         query = f"client_id={self.application}&scope=bot+applications.commands"
         return f"https://discord.com/oauth2/authorize?{query}" if self.application else ""
 
 
 class SlackSettings(msgspec.Struct, forbid_unknown_fields=True):
-    """A Slack app for slash commands."""
+    """The `[slack]` table: a Slack app for slash commands."""
 
-    secret: str = ""  # its signing secret, by reference
-    operators: list[str] = []  # ids of users
-    answers: str = "https://hooks.slack.com/"  # the beginning of the addresses that accept late answers
+    secret: str = ""  # a secret reference to the signing secret
+    operators: list[str] = []  # user IDs
+    answers: str = "https://hooks.slack.com/"  # required prefix of the URLs for delayed responses
 
 
 class GitHubSettings(msgspec.Struct, forbid_unknown_fields=True):
-    """The table `[github]`: the repository that the console works with.
+    """The `[github]` table: the GitHub integration.
 
-    Both are references.
+    `secret` and `token` are secret references.
     """
 
     repository: str = ""  # `OWNER/NAME`, for opening issues and receiving webhooks
-    secret: str = ""  # signs the webhooks
-    # For opening issues and for reviews.
-    token: str = "env:GITHUB_TOKEN"  # noqa: S105 - where it stands
+    secret: str = ""  # the webhook signing secret
+    # The token for opening issues and posting reviews.
+    token: str = "env:GITHUB_TOKEN"  # noqa: S105 - a reference, not a token
     api: str = "https://api.github.com"
     review: bool = False  # comment on pull requests that change a Compose file, an experiment or the console's settings
 
 
 class ServiceSettings(msgspec.Struct, forbid_unknown_fields=True):
-    """Addresses of the services beside the console, for the screen `o`: `http://HOST:PORT`.
+    """The `[services]` table: the URLs (`http://HOST:PORT`) of companion services, for the screen that `o` opens.
 
-    Empty: the address in the Compose profile `observability`, if that is running.
+    An empty value defaults to the service's address in the `observability` Compose profile, if that is running.
     """
 
     prometheus: str = ""
@@ -307,24 +309,24 @@ class ServiceSettings(msgspec.Struct, forbid_unknown_fields=True):
 
 
 class KubeSettings(msgspec.Struct, forbid_unknown_fields=True):
-    """A cluster on Kubernetes, used if no other is named."""
+    """The `[kube]` table: the Kubernetes cluster to use if no other cluster is specified."""
 
-    namespace: str = ""  # of its pods
-    context: str = ""  # of the kubeconfig, the current one if empty
-    cluster: str = ""  # its name, if the namespace has several
+    namespace: str = ""  # the namespace of the cluster's pods
+    context: str = ""  # the kubeconfig context; defaults to the current context
+    cluster: str = ""  # the cluster name, if the namespace contains several
 
 
 class ScheduleSettings(msgspec.Struct, forbid_unknown_fields=True):
-    """Jobs that `watch` repeats."""
+    """The `[schedule]` table: jobs that `watch` runs periodically."""
 
-    failure_modes: float = 0  # days between two trials of all failure modes and attacks, 0 for none
-    weekly_report: str = ""  # the route that gets the weekly report on Mondays
+    failure_modes: float = 0  # days between runs of all failure modes and attacks; 0 disables them
+    weekly_report: str = ""  # the alert route that receives the weekly report on Mondays
 
 
 class Settings(msgspec.Struct, forbid_unknown_fields=True):
-    """The whole file, `config.toml`."""
+    """The contents of `config.toml`."""
 
-    # Name of a host to its docker context or address, if the instances of the cluster run on several.
+    # Docker context or address by host name, for clusters that span several hosts.
     engines: dict[str, str] = {}
     kube: KubeSettings = msgspec.field(default_factory=KubeSettings)
     observe: ObserveSettings = msgspec.field(default_factory=ObserveSettings)
@@ -347,24 +349,24 @@ class Settings(msgspec.Struct, forbid_unknown_fields=True):
 
 
 def remove_cluster_settings(settings: Settings) -> Settings:
-    """Return the settings without those for one particular cluster: its names and its certificates."""
+    """Return a copy of the settings without cluster-specific values, such as names and certificates."""
     return replace(settings, engines={}, kube=KubeSettings(), map=MapSettings(), tls=TlsSettings(), sql=SqlSettings())
 
 
 def get_config_path() -> Path:
-    """Return the path of the settings file."""
+    """Return the path of the config file."""
     given_path = os.environ.get("CHAOS_CONSOLE_CONFIG")
     return Path(given_path) if given_path else Path(platformdirs.user_config_path(APP_NAME)) / "config.toml"
 
 
 def get_state_dir() -> Path:
-    """Return the data folder, with journal, audit log and flight records (0700)."""
+    """Return the data directory (mode 0700), which contains the journal, the audit log and the recordings."""
     given_path = os.environ.get("CHAOS_CONSOLE_HOME")
     return Path(given_path) if given_path else Path(platformdirs.user_state_path(APP_NAME))
 
 
 def load_settings(path: Path | None = None) -> Settings:
-    """Return the settings in the file, or the defaults if there is none. Raises SettingsError."""
+    """Load the config file, or return the defaults if it does not exist. Raises SettingsError."""
     from console.boundary import caps, text_file, toml_text
 
     path = path or get_config_path()
@@ -387,7 +389,7 @@ def load_settings(path: Path | None = None) -> Settings:
 
 
 def _convert_quantities(tables: dict[str, object]) -> None:
-    """Replace numbers with a unit (`"15m"`, `"2GB"`) by those that the fields hold. Raises ValueError."""
+    """Convert quantities such as `"15m"` and `"2GB"` in place to numbers in each field's unit. Raises ValueError."""
     from console.util.quantity import parse_quantity
 
     for (table, name), unit in UNIT_BY_FIELD.items():
@@ -403,7 +405,7 @@ def _convert_quantities(tables: dict[str, object]) -> None:
 
 
 def check_settings(settings: Settings, location: str) -> None:
-    """Check the limits that types cannot express. Raises SettingsError."""
+    """Validate the constraints that the field types cannot express. Raises SettingsError."""
     problems = (
         (0.2 <= settings.observe.poll <= 60, "observe.poll must be 0.2 to 60 seconds"),
         (1 <= settings.safety.limit <= MAX_LIMIT, f"safety.limit must be 1 to {MAX_LIMIT}"),
@@ -464,7 +466,7 @@ def _is_repository_name(name: str) -> bool:
 
 
 def _is_complete_application(discord: DiscordSettings) -> bool:
-    """Return whether the application's settings are valid: all of them are set, or none."""
+    """Return whether the Discord application settings are either all valid or all unset."""
     ids = (discord.application, discord.guild)
     if not any((*ids, discord.public_key)):
         return True

@@ -1,6 +1,6 @@
-"""Correlation ids: one id for all that follows from one intent, in every log line and every row of the audit log.
+"""Correlation IDs, which link the log lines and audit log entries that belong to the same operation.
 
-The id is kept in the context, so tasks that are started and threads that are given the context inherit it.
+The ID is stored in a context variable, so new tasks and threads that copy the context inherit it.
 """
 
 from __future__ import annotations
@@ -19,13 +19,13 @@ _CURRENT_ID: ContextVar[str] = ContextVar("correlation", default="")
 
 
 def get_correlation_id() -> str:
-    """Return the id of the intent that is being carried out; empty if there is none."""
+    """Return the current correlation ID, or an empty string if there is none."""
     return _CURRENT_ID.get()
 
 
 @contextmanager
 def use_correlation_id(correlation_id: str = "") -> Iterator[str]:
-    """Give the work within a correlation id: the given one, else the present one, else a new one."""
+    """Set the correlation ID for a block. The default is the current ID, or a new one if there is none."""
     current_id = correlation_id or _CURRENT_ID.get() or uuid.uuid4().hex[:12]
     token = _CURRENT_ID.set(current_id)
     try:
@@ -35,7 +35,7 @@ def use_correlation_id(correlation_id: str = "") -> Iterator[str]:
 
 
 def correlate_call(work: Callable[P, Coroutine[Any, Any, T]]) -> Callable[P, Coroutine[Any, Any, T]]:
-    """Decorate a coroutine function so that all that follows from one call has the same correlation id."""
+    """Decorate a coroutine function so that each call runs with a correlation ID."""
 
     @wraps(work)
     async def run_correlated(*args: P.args, **kwargs: P.kwargs) -> T:

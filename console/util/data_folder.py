@@ -1,6 +1,6 @@
-"""Writing in the console's data folder: with private permissions, and never through a symbolic link.
+"""Helpers for writing to the data directory with private permissions and without following symbolic links.
 
-The data folder itself may be a link, because its owner chooses its place.
+The data directory itself may be a link, because the user chooses its location.
 """
 
 from __future__ import annotations
@@ -13,18 +13,18 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-TIME_ROUNDING_S = 1.0  # of the times of files
+TIME_ROUNDING_S = 1.0  # granularity of file timestamps
 
 
 def refuse_link(path: Path) -> Path:
-    """Return the same path. Raises OSError if it is a symbolic link, even a broken one."""
+    """Return the path unchanged. Raises OSError if it is a symbolic link, even a broken one."""
     if path.is_symlink():
         raise OSError(errno.ELOOP, "is a symbolic link; links in the data directory are not followed", str(path))
     return path
 
 
 def can_others_write(folder: Path) -> bool:
-    """Return whether anyone but the user and root can write there: another user owns it, or its mode allows it."""
+    """Return whether anyone except the current user and root can write to the directory, by ownership or by mode."""
     try:
         status = folder.stat()
     except OSError:
@@ -33,16 +33,16 @@ def can_others_write(folder: Path) -> bool:
 
 
 def make_private_folder(path: Path) -> Path:
-    """Create a private folder unless it exists, and return its path. Raises OSError."""
+    """Create a directory with mode 0700 if it does not exist, and return its path. Raises OSError."""
     refuse_link(path).mkdir(parents=True, exist_ok=True, mode=0o700)
     return path
 
 
 @contextlib.contextmanager
 def keep_owner(folder: Path) -> Iterator[None]:
-    """Give what root writes during a block to the user who owns the folder, who could not use it otherwise.
+    """Change the owner of files that root writes during the block to the owner of the directory.
 
-    Raises OSError.
+    Otherwise that user could not access the files. Raises OSError.
     """
     began = time.time() - TIME_ROUNDING_S
     try:
@@ -55,11 +55,11 @@ def keep_owner(folder: Path) -> Iterator[None]:
 
 
 def _change_owner(name: str, parent: int, owner: os.stat_result, since: float) -> None:
-    """The user may have linked another file of root's into the folder, and must not get that one."""
+    """Change the owner of one entry. Links are skipped, because they could expose another of root's files."""
     try:
         entry = os.open(name, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK, dir_fd=parent)
     except OSError:
-        return  # It is a link or a socket, or has gone.
+        return  # The entry is a link or a socket, or no longer exists.
     try:
         status = os.fstat(entry)
         is_plain = stat.S_ISDIR(status.st_mode) or (stat.S_ISREG(status.st_mode) and status.st_nlink == 1)

@@ -10,27 +10,27 @@ from .safe_output import clean_line
 
 
 def find_nearest(word: str, choices: Iterable[str]) -> str:
-    """Return the choice most similar to the word; empty if there is none."""
+    """Return the choice that is most similar to the word, or an empty string if none is close."""
     from difflib import get_close_matches
 
-    return str(next(iter(get_close_matches(word, list(choices), 1)), ""))  # `str`: a message must not show enum members
+    return str(next(iter(get_close_matches(word, list(choices), 1)), ""))  # `str` converts enum members
 
 
 def pluralize(number: int, word: str) -> str:
-    """`1 store`, `3 stores`."""
+    """Format a count with its noun, such as `1 store` or `3 stores`."""
     return f"{number:,} {word}{'' if number == 1 else 's'}"
 
 
 def join_words(words: Sequence[str]) -> str:
-    """`a`, `a and b`, `a, b and c`."""
+    """Join words as an English list: `a`, `a and b`, or `a, b and c`."""
     return " and ".join(filter(None, (", ".join(words[:-1]), *words[-1:])))
 
 
-MAX_LISTED_CHOICES = 12  # choices listed beside a suggestion
+MAX_LISTED_CHOICES = 12  # maximum number of choices listed next to a suggestion
 
 
 def describe_not_found(noun: str, word: str, choices: Collection[str]) -> str:
-    """Return one line: the word is unknown, the most similar choice, and all choices unless there are too many."""
+    """Return a one-line error for an unknown name, with the closest match and all choices if there are few."""
     nearest_name = find_nearest(word, choices)
     hint = f"; did you mean {nearest_name!r}?" if nearest_name else ""
     choices_text = (
@@ -46,7 +46,7 @@ def format_quantity(value: float, unit: str, spec: str = "g") -> str:
 
 
 def elide_middle(text: str, limit: int) -> str:
-    """Shorten a text to `limit` characters, keeping both ends. Nested errors put their root cause last."""
+    """Shorten text to `limit` characters. Both ends are kept, because nested errors put their root cause last."""
     if len(text) <= limit:
         return text
     head = (limit - 1) // 2
@@ -59,7 +59,7 @@ def compact_units(text: str) -> str:
 
 
 def format_duration(seconds: float) -> str:
-    """Return a rounded duration in the largest unit of which it has at least two: `90s`, `5min`, `3h`, `9d`."""
+    """Format a duration, rounded to the largest unit that gives a value of at least 2: `90s`, `5min`, `3h`, `9d`."""
     if seconds < 120:
         return f"{max(1, round(seconds))}s"
     if seconds < 2 * 3600:
@@ -70,31 +70,31 @@ def format_duration(seconds: float) -> str:
 
 
 def format_utc(wall: float) -> str:
-    """Return a wall time (Unix seconds) as `2026-01-31 12:00:00 UTC`."""
+    """Format a Unix timestamp as `2026-01-31 12:00:00 UTC`."""
     return time.strftime("%Y-%m-%d %H:%M:%S UTC", time.gmtime(wall))
 
 
 def format_utc_date(wall: float) -> str:
-    """Return a wall time as `2026-01-31`."""
+    """Format a Unix timestamp as `2026-01-31`."""
     return time.strftime("%Y-%m-%d", time.gmtime(wall))
 
 
 def format_utc_minute(wall: float) -> str:
-    """Return a wall time as `2026-01-31 12:00`."""
+    """Format a Unix timestamp as `2026-01-31 12:00`."""
     return time.strftime("%Y-%m-%d %H:%M", time.gmtime(wall))
 
 
 def format_utc_second(wall: float) -> str:
-    """Return a wall time as `2026-01-31 12:00:00`."""
+    """Format a Unix timestamp as `2026-01-31 12:00:00`."""
     return time.strftime("%Y-%m-%d %H:%M:%S", time.gmtime(wall))
 
 
 def format_utc_clock(wall: float) -> str:
-    """Return a wall time as `12:00:00`."""
+    """Format a Unix timestamp as `12:00:00`."""
     return time.strftime("%H:%M:%S", time.gmtime(wall))
 
 
 def format_table_head(*titles: str) -> list[str]:
-    """Return the two lines with which a Markdown table begins. A title may be empty."""
+    """Return the header and delimiter rows of a Markdown table. Titles may be empty."""
     cells = "".join(f" {title} |" if title else " |" for title in titles)
     return [f"|{cells}", "|" + " --- |" * len(titles)]

@@ -1,4 +1,4 @@
-"""Durations as PD writes them in its configuration."""
+"""Parsing of Go duration strings, which PD uses in its configuration."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ DURATION_PART = re.compile(r"(\d+(?:\.\d+)?)(h|ms|us|µs|ns|m|s)")
 
 
 def parse_go_duration(text: str) -> float:
-    """Return the seconds of a Go duration like `30m0s`. Raises ValueError."""
+    """Parse a Go duration such as `30m0s` into seconds. Raises ValueError."""
     pieces = DURATION_PART.findall(text[:MAX_LENGTH])
     if not pieces or "".join(n + u for n, u in pieces) != text:
         raise ValueError(f'time: invalid duration "{text}"')

@@ -1,7 +1,7 @@
-"""The console's own process: loading of modules, open files, common beats, and the start of a part in another one.
+"""Helpers for the current process: timer alignment, file limits, garbage collection, signals and subprocesses.
 
-For a process at rest, waking up costs more than most of the work it wakes up for. Questions to the cluster begin on the
-halves of a second; all other periodic work has its beats between them, where it delays no answer.
+In an idle process, waking up costs more than most periodic work, so timers are aligned to shared ticks (beats). Cluster
+polls start on half-second boundaries. All other periodic work runs between those, where it does not delay responses.
 """
 
 from __future__ import annotations
@@ -20,14 +20,17 @@ from contextlib import contextmanager
 from pathlib import Path
 
 BEAT_S = 0.25
-REST_BEAT_S = 1.0  # of all that other work while nothing happens
-POLL_PERIOD_S = 2 * BEAT_S  # between two moments at which questions begin
+REST_BEAT_S = 1.0  # period of work other than polling while the console is idle
+POLL_PERIOD_S = 2 * BEAT_S  # interval between the times at which polls can start
 
 
 def calculate_beat_delay(seconds: float) -> float:
-    """Return the seconds to sleep until work with this period is due; always more than 0.
+    """Return the number of seconds until the next beat for work with the given period.
 
-    Work with a period below `POLL_PERIOD_S` runs on every beat, all other work between two questions."""
+    The result is always positive.
+
+    Work with a period below `POLL_PERIOD_S` runs on every beat. All other work runs between polls.
+    """
     step = max(BEAT_S, seconds)
     now = time.monotonic() - BEAT_S
     return max(1, round((now + step) / step) - now // step) * step - now % step
@@ -37,7 +40,7 @@ FILES_PER_STORE = 4
 
 
 def allow_files_for(stores: int) -> None:
-    """Raise the limit to what so many stores need, as far as the system allows."""
+    """Raise the open file limit to what the given number of stores requires, up to the hard limit."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     needed_files = FILES_PER_STORE * stores
     if 0 <= soft < needed_files:
@@ -47,10 +50,10 @@ def allow_files_for(stores: int) -> None:
 
 @contextmanager
 def pause_garbage_collection() -> Iterator[None]:
-    """Keep the garbage collector away from the imports in this block, now and later.
+    """Disable garbage collection during the imports in a block, and exclude the imported objects from later runs.
 
-    Classes and functions live as long as the process. The collector would walk through all of them several times during
-    the start, once more at the exit, and now and then in between, which delays the answers of probes.
+    Classes and functions live as long as the process. The collector would otherwise scan them several times at startup,
+    again at exit, and periodically in between, which delays probe responses.
     """
     was_enabled = gc.isenabled()
     modules_before = len(sys.modules)
@@ -58,7 +61,7 @@ def pause_garbage_collection() -> Iterator[None]:
     try:
         yield
     finally:
-        if len(sys.modules) > modules_before:  # without new modules only garbage would be kept
+        if len(sys.modules) > modules_before:  # without new modules, freezing would only retain garbage
             gc.freeze()
         if was_enabled:
             gc.enable()
@@ -78,16 +81,18 @@ PACKAGE_ROOT = str(Path(__file__).resolve().parents[2])
 
 
 def build_own_command(module: str, *words: str) -> list[str]:
-    """Return the command line of a module of this package.
+    """Return the command line that runs a module of this package.
 
-    `-P` keeps a folder called `console` in the working directory from being imported instead."""
+    `-P` prevents a `console` directory in the working directory from shadowing the package.
+    """
     return [sys.executable, "-P", "-m", module, *words]
 
 
 def build_own_environment() -> dict[str, str]:
-    """Return this process's environment with a path at which the package is found, installed or not.
+    """Return the environment for a subprocess, with PYTHONPATH set so that the package need not be installed.
 
-    The other process has another working directory, so the paths in KUBECONFIG are made absolute."""
+    The subprocess has a different working directory, so the paths in KUBECONFIG are made absolute.
+    """
     python_path = os.environ.get("PYTHONPATH", "")
     kubeconfigs = [os.path.abspath(path) for path in os.environ.get("KUBECONFIG", "").split(os.pathsep) if path]
     kubeconfig = {"KUBECONFIG": os.pathsep.join(kubeconfigs)} if kubeconfigs else {}
@@ -95,7 +100,7 @@ def build_own_environment() -> dict[str, str]:
 
 
 def describe_operator() -> str:
-    """Return user, machine and process, for journal and audit log."""
+    """Return `user@host pid N`, which identifies this process in the journal and the audit log."""
     try:
         name = getpass.getuser()
     except (KeyError, OSError):

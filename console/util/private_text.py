@@ -1,4 +1,4 @@
-"""Removes from a text what a stranger should not read on a posted card or in a demo: users, hosts, pids and paths."""
+"""Removal of user names, hosts, PIDs and paths from text that is published, such as on a card or in a demo."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import re
 from functools import lru_cache
 
 _PATH_PART = r"[^\s/'\"`(),;]+"
-# Each pattern with what stands in its place, in the order in which they apply.
+# Patterns and their replacements, applied in order.
 _REPLACEMENTS = tuple(
     (re.compile(pattern), replacement)
     for pattern, replacement in (
@@ -23,7 +23,7 @@ _REPLACEMENTS = tuple(
 
 @lru_cache(maxsize=2048)
 def hide_private(text: str) -> str:
-    """Return the text without addresses and processes. Of a path it keeps the last name."""
+    """Replace addresses, user names and PIDs with generic words, and reduce each path to its last component."""
     for pattern, replacement in _REPLACEMENTS:
         text = pattern.sub(replacement, text)
     return text

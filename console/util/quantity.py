@@ -1,4 +1,4 @@
-"""Numbers with a unit: as people type them (`30s`, `-10m`, `1m30s`), and sizes as PD writes them (`99.5GiB`)."""
+"""Parsing and formatting of quantities, such as user input (`30s`, `-10m`, `1m30s`) and PD's sizes (`99.5GiB`)."""
 
 from __future__ import annotations
 
@@ -11,13 +11,13 @@ _SIZE_PATTERN = re.compile(r"\s*(\d+(?:\.\d+)?)\s*([KMGTP]?)i?B?\s*", re.IGNOREC
 
 
 def parse_size(text: str | None) -> float | None:
-    """Return the number of bytes; None for a text that is no size."""
+    """Parse a size into bytes, or return None if the text is not a size."""
     match = _SIZE_PATTERN.fullmatch(text or "")
     return None if match is None else float(match[1]) * _BYTES_BY_UNIT[match[2].upper()]
 
 
 def format_size(count: float) -> str:
-    """Return a number of bytes as text, in the same units."""
+    """Format a number of bytes with a binary unit, such as `1.5 GiB`."""
     for unit in reversed(_BYTES_BY_UNIT):
         if abs(count) >= _BYTES_BY_UNIT[unit] and unit:
             return f"{count / _BYTES_BY_UNIT[unit]:.3g} {unit}iB"
@@ -40,7 +40,7 @@ _SIZE_FACTORS = {
     "tib": 2.0**20,
 }
 _RATE_FACTORS = {"kbit": 1.0, "kbps": 1.0, "mbit": 1e3, "mbps": 1e3, "gbit": 1e6, "gbps": 1e6}
-# The unit that is meant without one -> the factor of each that may be typed, in that unit.
+# For each default unit, the accepted units and their conversion factors.
 _FACTORS_BY_UNIT = {
     "s": _TIME_FACTORS,
     "ms": {word: seconds * 1000 for word, seconds in _TIME_FACTORS.items()},
@@ -51,7 +51,7 @@ _FACTORS_BY_UNIT = {
     "kB/s": {word: factor * 1024 for word, factor in _SIZE_FACTORS.items()} | {"k": 1.0, "kb": 1.0, "kib": 1.0},
     "kbit/s": _RATE_FACTORS,
 }
-_UNIT_SYNONYMS = {  # words that are typed as well, and are not listed in messages
+_UNIT_SYNONYMS = {  # also accepted, but not listed in error messages
     "us": "\u00b5s", "\u03bcs": "\u00b5s", "msec": "ms", "millis": "ms", "secs": "s", "second": "s", "seconds": "s",
     "mins": "min", "minute": "min", "minutes": "min", "hr": "h", "hrs": "h", "hour": "h", "hours": "h",
     "day": "d", "days": "d", "ki": "kib", "mi": "mib", "gi": "gib", "ti": "tib",
@@ -61,7 +61,10 @@ _QUANTITY_PART = re.compile(r"\s*(\d+(?:\.\d*)?|\.\d+)\s*([a-z\u00b5\u03bc%]+)\s
 
 
 def parse_quantity(text: str, unit: str) -> float:
-    """Return the number in `unit`, which is meant where the text has none. Raises ValueError with one that would do."""
+    """Parse a quantity and convert it to `unit`, which is also the default if the text has no unit.
+
+    Raises ValueError with a message that lists the accepted units.
+    """
     try:
         return parse_decimal(text)
     except ValueError:

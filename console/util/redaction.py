@@ -1,7 +1,7 @@
-"""Redaction of secrets by their shape: values of secret names, credentials in URLs, headers, options, private keys.
+"""Pattern-based redaction of secrets in named values, URLs, headers, command-line options and private keys.
 
-The time is proportional to the length of any text: a pattern begins at the beginning of a word or at fixed letters,
-takes a run of characters whole or not at all (possessive), and each pass continues behind the text that it has read.
+Redaction runs in linear time on any input. Each pattern is anchored at a word boundary or a literal, quantifiers are
+possessive, and each pass resumes after the text it has already scanned.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from .secret_names import hide_tokens, is_secret_name
 
 REDACTED_TEXT = "[redacted]"
 _QUOTE_PATTERN = r"(?:%22|%27|[\\\"'`])"
-# End of a value without quotes: a space, or a closing character or separator behind which something else begins.
+# An unquoted value ends at whitespace, or at a closing character or separator that is followed by a new token.
 _CLOSING_PATTERN = r"[\"'`,;&|)}\]>]"
 _VALUE_END = re.compile(
     rf"(?=\s)|(?:%2[267]|(?<!{_CLOSING_PATTERN}){_CLOSING_PATTERN}++)(?=\\|\s|$|%2[267]|[\w.$-]++(?:=|:|%3[AaDd])|[\"'`{{\[(<])"
@@ -25,17 +25,17 @@ _AUTH_SCHEME = re.compile(r"(?i)(?:bearer|basic|negotiate|apikey)(?>[ \t]|%20)++
 _LINE_INDENT = re.compile(r"(?:^|\n)[ \t-]*+\Z")
 _HARMLESS_VALUE = re.compile(
     r"(?i)(?:true|false|null|none|nil|undefined|yes|no|[*.x-]++|<[\w -]*+>?|\$\{?\w++\}?|[\[({]++\]?|\[redacted\]?|"
-    r"(?-i:env:[A-Z_][A-Z0-9_]*+)|"  # a reference names the variable, not its value
+    r"(?-i:env:[A-Z_][A-Z0-9_]*+)|"  # a secret reference contains only the variable name
     r"(?:bearer|basic|digest) \[redacted\]?)?[\\\"'`,;&|)}\]>]*+"
 )
 
 
 class _SecretLead(Struct, frozen=True):
-    """The text before a secret."""
+    """A pattern for the text that precedes a secret."""
 
     pattern: re.Pattern[str]
-    hints: tuple[str, ...]  # the pattern is tried only if the text holds one of these in lower case
-    has_name: bool = False  # the first group is a name, which has to be a secret's
+    hints: tuple[str, ...]  # the pattern is tried only if the lowercased text contains one of these
+    has_name: bool = False  # the first group is a name, which must pass `is_secret_name`
 
 
 _NAME_HINTS = (
@@ -56,7 +56,7 @@ _NAME_HINTS = (
     "connection",
 )
 _SECRET_LEADS = (
-    # A name, and the characters between it and its value. `%3D` and `%3A` are = and : in a URL.
+    # A name and the separator before its value. `%3D` and `%3A` are the URL encodings of `=` and `:`.
     _SecretLead(
         re.compile(rf"(?<![\w.$-])([\w.$-]++){_QUOTE_PATTERN}*+[ \t]*+(?:=>|:=|=|:(?![:/])|%3[Dd]|%3[Aa])[ \t]*+"),
         _NAME_HINTS,
@@ -99,7 +99,7 @@ _BASE64_LINE = re.compile(r"(?>[A-Za-z0-9+/=]|\\[nr])*+")
 
 
 def redact_shapes(text: str) -> str:
-    """Return the text with `[redacted]` for everything that looks like a secret; it keeps its number of lines."""
+    """Replace everything that looks like a secret with `[redacted]`. The number of lines is preserved."""
     text = hide_tokens(_redact_key_blocks(text), REDACTED_TEXT)
     if "@" in text:
         text = _ACCOUNT_PATTERN.sub(_redact_account, _URL_PATTERN.sub(_redact_url, text))
@@ -111,12 +111,12 @@ def redact_shapes(text: str) -> str:
 
 
 def redact_named_value(name: str, value: str) -> str:
-    """Return the replacement for the value of a field, variable or option of this name; empty if it may be shown."""
+    """Return the replacement for the value of a named field, variable or option, or an empty string if it is safe."""
     return REDACTED_TEXT if is_secret_name(name) and not _HARMLESS_VALUE.fullmatch(value) else ""
 
 
 def redact_lines(part: str) -> str:
-    """Return the replacement for a secret, with as many lines as the secret had."""
+    """Return the replacement for a secret, with the same number of lines."""
     return "\n".join([REDACTED_TEXT] * (part.count("\n") + 1))
 
 
@@ -138,20 +138,20 @@ def _redact_after_lead(text: str, lead: _SecretLead) -> str:
 
 
 def _is_whole_line_secret(name: str, text: str, match: re.Match[str]) -> bool:
-    """Return whether the value is the whole rest of the line: for some headers, and for `name: value` as in YAML."""
+    """Return whether the value extends to the end of the line, as in some headers and in YAML's `name: value`."""
     if name.lower().endswith(("authorization", "cookie")):
         return True
     return match[0].endswith(": ") and _LINE_INDENT.search(text, max(0, match.start() - 40), match.start()) is not None
 
 
 def _is_harmless_match(match: re.Match[str], name: str, value: str) -> bool:
-    """Return whether the match is no secret: `tokens: 512` is a number of tokens, `PASS: 12` a test result."""
+    """Return whether the match is a false positive, such as the count `tokens: 512` or the test result `PASS: 12`."""
     number = value.replace(".", "", 1).isdecimal() and (len(value) < 9 or "." in value)
     return (number and name.lower().endswith(("token", "tokens", "keys"))) or (name == "PASS" and "=" not in match[0])
 
 
 def _find_value(text: str, position: int, *, whole_line: bool) -> tuple[int, int]:
-    """Return start and end of the secret that begins here: the text within its quotes, or up to its possible end."""
+    """Return the start and end offsets of the value at `position`, excluding any quotes."""
     opener = _OPENING_QUOTE.match(text, position)
     if opener is not None and opener[0]:
         return opener.end(), _find_closing_quote(text, opener.end(), opener[0])
@@ -165,7 +165,7 @@ def _find_value(text: str, position: int, *, whole_line: bool) -> tuple[int, int
 
 
 def _find_closing_quote(text: str, start: int, opener: str) -> int:
-    """Return the end of a quotation: a quote behind as many backslashes as `opener` has, or the end of the line."""
+    """Return the offset of the closing quote, escaped to the same depth as `opener`, or of the end of the line."""
     line = text.find("\n", start)
     line = len(text) if line < 0 else line
     quote, depth = (opener, 0) if opener[0] == "%" else (opener[-1], len(opener) - 1)
@@ -181,19 +181,22 @@ def _find_closing_quote(text: str, start: int, opener: str) -> int:
 
 
 def _redact_url(match: re.Match[str]) -> str:
-    """Return `scheme://user:password@host` with the text before the host redacted."""
-    user, at_sign, host = match[2].rpartition("@")  # the last @ counts: a password may contain others, and slashes
+    """Redact the credentials in `scheme://user:password@host`."""
+    user, at_sign, host = match[2].rpartition("@")  # use the last @, because a password may contain @ and /
     first = re.split(r"[/?#]", match[2], maxsplit=1)[0]
     port = first.rpartition(":")[2]
     has_user = "@" in first or first.startswith(":") or (":" in first and not port.isdecimal() and "]" not in port)
-    # SSH keys are not in the address.
+    # An SSH user name alone is not a secret, because the key is not part of the URL.
     if not at_sign or not has_user or (match[1] in ("ssh", "sftp") and ":" not in user):
         return match[0]
     return f"{match[1]}://{REDACTED_TEXT}@{host}"
 
 
 def _redact_account(match: re.Match[str]) -> str:
-    """Redact `user:password@host` without a scheme, as drivers take it; `random:2@7` is a target and its seed."""
+    """Redact `user:password@host` without a scheme, as used by database drivers.
+
+    `random:2@7` is a target with a seed and is left unchanged.
+    """
     _, at_sign, host = match[2].rpartition("@")
     if not at_sign or not _HOST_START.match(host) or match[1] in ("mailto", "random"):
         return match[0]
@@ -201,7 +204,7 @@ def _redact_account(match: re.Match[str]) -> str:
 
 
 def _redact_key_blocks(text: str) -> str:
-    """Redact private keys with all their lines; without the beginning of a key, redact the lines before its end."""
+    """Redact private key blocks. If the BEGIN marker is missing, redact the Base64 lines before the END marker."""
     if "PRIVATE KEY" not in text:
         return text
     out: list[str] = []
@@ -227,7 +230,7 @@ def _redact_key_blocks(text: str) -> str:
 
 
 def _find_base64_start(text: str, first_index: int, end: int) -> int:
-    """Return where the lines of Base64 before `end` begin."""
+    """Return the offset of the first of the consecutive Base64 lines before `end`."""
     at = end
     while at > first_index:
         line = max(first_index, text.rfind("\n", first_index, at - 1) + 1)

@@ -1,4 +1,4 @@
-"""Cleaning of untrusted text for terminals and files: instance names, log lines, PD answers, model output."""
+"""Sanitization of untrusted text, such as instance names, log lines, PD responses and model output."""
 
 from __future__ import annotations
 
@@ -12,20 +12,22 @@ from typing import Any
 from .finite_number import COUNTERS_END, is_in_counter_range
 from .secrets import MAX_CACHED_LENGTH, redact_known_secrets, redact_secrets, register_redaction_cache
 
-# CSI, OSC and the other two-character escapes; the remains of an incomplete one are removed character by character.
+# `_ESCAPE_SEQUENCES` matches CSI, OSC and two-character escapes. Incomplete ones are stripped character by character.
 MAX_MARKDOWN_CHARS = 600
 _ESCAPE_SEQUENCES = re.compile(
     r"\x1b\[[0-?]*+[ -/]*+[@-~]|\x1b\][^\x07\x1b]*+(?:\x07|\x1b\\)|\x1b[PX^_][^\x1b]*+\x1b\\|\x1b[@-Z\\-_]"
 )
 _INVISIBLE_CATEGORIES = {"Cc", "Cf", "Cs", "Co", "Zl", "Zp"}
 _LINE_SPACES = "\t\n\r"
-_REDACTION_MARGIN = 1000  # characters read beyond the limit, because a secret that is cut is not recognised
+_REDACTION_MARGIN = 1000  # characters read beyond the limit, because a truncated secret is not recognized
 _SPACES_TO_BLANKS = str.maketrans(_LINE_SPACES, "   ")
 
 
 def strip_unprintable(text: str, kept_characters: str = _LINE_SPACES) -> str:
-    """Return the text without escape sequences and without control, bidi, private-use and surrogate characters, except
-    those in `kept_characters`: every terminal and file accepts the result."""
+    """Remove escape sequences and control, bidi, private-use and surrogate characters, except `kept_characters`.
+
+    The result is safe to write to any terminal or file.
+    """
     if text.isprintable():
         return text
     text = _ESCAPE_SEQUENCES.sub("", text)
@@ -33,7 +35,10 @@ def strip_unprintable(text: str, kept_characters: str = _LINE_SPACES) -> str:
 
 
 def clean_line(text: object, limit: int = 2000) -> str:
-    """Return one printable line without secrets, cut to `limit`. All text from outside is shown through this."""
+    """Return the text as one printable line with secrets redacted, truncated to `limit` characters.
+
+    All untrusted text must pass through this function before it is displayed.
+    """
     clean_text = redact_secrets(
         strip_unprintable(redact_known_secrets(str(text)[: limit * 4 + _REDACTION_MARGIN], words=False))
     ).translate(_SPACES_TO_BLANKS)
@@ -41,14 +46,14 @@ def clean_line(text: object, limit: int = 2000) -> str:
 
 
 def clean_block(text: object, limit: int = 20_000) -> str:
-    """Return several lines, each cleaned as by `clean_line`; line ends stay, so parts can be cleaned apart."""
+    """Apply `clean_line` to each line. Line breaks are preserved, so chunks of a text can be cleaned separately."""
     return "\n".join(
         clean_line(line) for line in redact_secrets(str(text)[: limit + _REDACTION_MARGIN])[:limit].split("\n")
     )
 
 
 def clean_lines(lines: Iterable[str], limit: int) -> tuple[str, ...]:
-    """Return the lines of a log, each cleaned and cut; a secret of several lines, as a private key, is redacted."""
+    """Clean and truncate each line of a log. Multiline secrets, such as private keys, are also redacted."""
     return tuple(
         clean_line(line, limit)
         for line in redact_secrets("\n".join(line.replace("\n", " ") for line in lines)).split("\n")
@@ -56,22 +61,21 @@ def clean_lines(lines: Iterable[str], limit: int) -> tuple[str, ...]:
 
 
 class CleanStream:
-    """A text stream that removes known secrets and escape sequences.
+    """A text stream wrapper that removes known secrets and escape sequences.
 
-    It replaces standard output and error while a command runs, because a command prints names and texts from outside.
+    It replaces stdout and stderr while a command runs, because commands print untrusted names and text.
     """
 
     def __init__(self, stream: Any) -> None:
         self._stream = stream
 
     def write(self, text: str) -> int:
-        """Write the text without known secrets and escape sequences."""
         self._stream.write(strip_unprintable(redact_known_secrets(text)))
         return len(text)
 
     @property
     def buffer(self) -> io.RawIOBase:
-        """A binary stream with the same cleaning; click writes to it where the encoding is ASCII."""
+        """A binary stream with the same sanitization. Click writes to it if the encoding is ASCII."""
         return _CleanBytes(self)
 
     def __getattr__(self, name: str) -> Any:
@@ -97,17 +101,17 @@ class _CleanBytes(io.RawIOBase):
             self._stream.flush()
 
 
-MAX_DEPTH = 40  # levels of a structure; answers of PD and the engine have fewer than ten
+MAX_DEPTH = 40  # maximum nesting depth; PD and engine responses have fewer than ten levels
 
 
 def clean_structure(data: Any, max_length: int = 10_000_000) -> Any:
-    """Return a structure that may be shown, sent and stored: its texts are printable and without secrets, recognised by
-    their form or by the name of their field.
+    """Return a copy of a data structure that is safe to display, send and store.
 
-    Line ends and numbers stay; values nested deeper than `MAX_DEPTH` and numbers beyond every counter become None.
+    Strings are made printable, and secrets are redacted by pattern or by field name. Line breaks and numbers are
+    preserved. Values nested deeper than `MAX_DEPTH` and numbers that exceed 64 bits become None.
 
     Args:
-        max_length: Characters of one text.
+        max_length: The maximum length of each string, in characters.
     """
     return _clean_value(data, "", 0, max_length)
 
@@ -124,7 +128,7 @@ def _clean_value(data: Any, name: str, depth: int, max_length: int) -> Any:
         return data if is_in_counter_range(data) else None
     if depth > MAX_DEPTH:
         return None
-    if isinstance(data, (dict, Mapping)):  # the check for dict is cheap and nearly always decides
+    if isinstance(data, (dict, Mapping)):  # checking for dict first is faster and almost always sufficient
         named = _find_value_name(data) if "value" in data or "Value" in data else ""
         keys = tuple(data)
         is_common = (
@@ -134,7 +138,7 @@ def _clean_value(data: Any, name: str, depth: int, max_length: int) -> Any:
         cleaned_mapping = {}
         for clean_key, (key, value) in zip(clean_keys(keys, max_length), data.items(), strict=True):
             if type(value) in _NUMBER_TYPES and -COUNTERS_END < value < COUNTERS_END:
-                cleaned_mapping[clean_key] = value  # most values are such numbers, so they cost no call
+                cleaned_mapping[clean_key] = value  # fast path: most values are such numbers
             else:
                 value_name = named if key in _VALUE_KEYS else str(key)
                 cleaned_mapping[clean_key] = _clean_value(value, value_name, depth + 1, max_length)
@@ -157,7 +161,6 @@ def _clean_keys(keys: tuple[Any, ...], max_length: int) -> tuple[Any, ...]:
 
 @lru_cache(maxsize=8192)
 def _clean_field(text: str, name: str, max_length: int) -> str:
-    """Return the text of a field of this name, printable and without secrets."""
     text = (text if text.isprintable() else strip_unprintable(text))[:max_length]
     return (_redact_named_value(name, text) if name and _is_secret(name) else "") or redact_secrets(text)
 
@@ -167,7 +170,7 @@ register_redaction_cache(_clean_field.cache_clear)
 
 
 def _find_value_name(data: Mapping[Any, Any]) -> str:
-    """Return the name in a name-value pair such as `{"name": ..., "value": ...}`; empty if there is none."""
+    """Return the name from a pair such as `{"name": ..., "value": ...}`, or an empty string if there is none."""
     return next((data[k] for k in ("name", "Name", "key", "Key") if isinstance(data.get(k), str)), "")
 
 
@@ -179,19 +182,18 @@ def _is_secret(name: str) -> bool:
 
 
 def _redact_named_value(name: str, text: str) -> str:
-    """Return the replacement for a text in a field with a secret's name; empty if the text is harmless."""
     from .redaction import redact_named_value
 
     return redact_named_value(name, text)
 
 
 def escape_markdown(text: str, limit: int = MAX_MARKDOWN_CHARS) -> str:
-    """Return untrusted text for a Markdown file: one line, no escape sequences, and nothing that reads as HTML."""
+    """Escape untrusted text for Markdown. The result is one line without escape sequences or HTML tags."""
     return _TAG_START.sub("&lt;", clean_line(text, limit))
 
 
 def escape_markdown_cell(text: str, limit: int = MAX_MARKDOWN_CHARS) -> str:
-    """Return untrusted text for a cell of a Markdown table."""
+    """Escape untrusted text for a Markdown table cell."""
     return escape_markdown(text, limit).replace("|", "\\|")
 
 

@@ -1,4 +1,4 @@
-"""Recognition of secrets: by their names, such as `DB_PASS`, and access tokens by their maker's prefix."""
+"""Detection of secrets by name, such as `DB_PASS`, and of access tokens by vendor prefix."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import re
 from functools import lru_cache
 from itertools import pairwise
 
-# Prefix of a kind of token: minimum number of characters after it. Makers publish the prefixes for secret scanners.
+# Minimum number of characters after each token prefix. Vendors publish these prefixes for secret scanners.
 _MIN_LENGTH_BY_PREFIX = {
     "sk-ant-": 6, "sk-proj-": 8, "sk-or-": 8, "sk-": 16, "pplx-": 16, "gsk_": 16, "xai-": 16, "hf_": 16, "r8_": 16,
     "ghp_": 16, "gho_": 16, "ghu_": 16, "ghs_": 16, "ghr_": 16, "github_pat_": 16,
@@ -30,23 +30,23 @@ def _build_branch(prefix: str, min_length: int) -> str:
     return f"{re.escape(prefix)}{body}{{{min_length},}}+"
 
 
-# Shorter words are not compared with every prefix. The shortest JSON Web Token below has 11 characters.
+# Shorter words skip the prefix comparison. The shortest JSON Web Token that the pattern matches has 11 characters.
 _MIN_TOKEN_LENGTH = min(11, *(len(prefix) + min_length for prefix, min_length in _MIN_LENGTH_BY_PREFIX.items()))
-# A token begins where a word begins and is matched whole, so every character is read a limited number of times.
+# Tokens start at a word boundary and are matched possessively, so each character is scanned a bounded number of times.
 TOKEN_PATTERN = re.compile(
     rf"(?<![A-Za-z0-9])(?=[\w.=~+/:-]{{{_MIN_TOKEN_LENGTH}}})(?:"
     + "|".join(_build_branch(p, n) for p, n in sorted(_MIN_LENGTH_BY_PREFIX.items(), key=lambda item: -len(item[0])))
-    + r"|eyJ[\w=-]{8,}+(?:\.[\w=-]*+){0,4}"  # a JSON Web Token, or other Base64 of a text that begins with {"
-    + r"|[0-9]{8,10}:[\w-]{30,}+)"  # a Telegram bot's token
+    + r"|eyJ[\w=-]{8,}+(?:\.[\w=-]*+){0,4}"  # a JSON Web Token, or other Base64-encoded text that starts with {"
+    + r"|[0-9]{8,10}:[\w-]{30,}+)"  # a Telegram bot token
 )
-_MIN_RANDOM_LENGTH = 20  # characters of a token without a known prefix
+_MIN_RANDOM_LENGTH = 20  # minimum length of a token without a known prefix
 _UNBROKEN_RUN = re.compile(rf"(?<![A-Za-z0-9+/_=-])[A-Za-z0-9+/_-]{{{_MIN_RANDOM_LENGTH},}}+={{0,2}}+")
-_DIGEST_PREFIX = re.compile(r"(?i)(?:sha\d{1,3}|md5)[:-]$")  # before a fingerprint
+_DIGEST_PREFIX = re.compile(r"(?i)(?:sha\d{1,3}|md5)[:-]$")  # precedes a digest, which is not a secret
 _SPELLED_WORD = re.compile(r"[a-z]{3,}+")
 
 
 def _is_random(run: str) -> bool:
-    """Return whether upper case, lower case and digits are mixed as in a random text; names, paths and ids are not."""
+    """Return whether letter case and digits are mixed as in a random string, unlike in names, paths and IDs."""
     parts = run.split("/")
     if sum(part.isalpha() and part.islower() for part in parts) > 1:  # a path, which may end in a token
         return any(_is_random(part) for part in parts)
@@ -59,7 +59,7 @@ def _is_random(run: str) -> bool:
 
 
 def hide_tokens(text: str, replacement: str) -> str:
-    """Return the text with every token in it replaced."""
+    """Replace all access tokens in the text."""
 
     def redact_random(match: re.Match[str]) -> str:
         before = text[max(0, match.start() - 8) : match.start()]
@@ -68,18 +68,18 @@ def hide_tokens(text: str, replacement: str) -> str:
     return _UNBROKEN_RUN.sub(redact_random, TOKEN_PATTERN.sub(replacement, text))
 
 
-# Parts that make any name a secret's, with or without separators around them.
+# Substrings that mark a name as secret, with or without surrounding separators.
 _SECRET_STEMS = (
     "password", "passwd", "passphrase", "secret", "credential", "apikey", "accesskey", "privatekey", "signingkey",
     "encryptionkey", "requirepass", "masterauth", "authtoken", "accesstoken", "sharedkey", "accountkey",
     "connectionstring", "amzsignature",
 )  # fmt: skip
-# Words that make a name a secret's only as a word of their own.
+# Words that mark a name as secret only if they appear as a whole word.
 _SECRET_WORDS = frozenset({
     "auth", "authorization", "bearer", "cookie", "cookies", "cred", "creds", "jwt", "kennwort", "otp", "pass",
     "passcode", "passw", "passwort", "pat", "pin", "pw", "pwd", "sig", "token", "tokens",
 })  # fmt: skip
-# A key is a secret if one of these words is before it; most other keys are keys of data.
+# Words that mark a following `key` as secret. Most other keys are data keys.
 _SECRET_KEY_WORDS = frozenset({
     "access", "account", "admin", "aes", "api", "app", "application", "auth", "cipher", "client", "crypto", "deploy",
     "encrypt", "encryption", "function", "hmac", "host", "jwt", "licence", "license", "master", "private", "root",
@@ -91,7 +91,7 @@ _DATA_KEY_WORDS = frozenset({
     "last", "left", "lower", "max", "min", "next", "partition", "prev", "previous", "primary", "public", "raft",
     "range", "raw", "record", "region", "right", "row", "sort", "split", "start", "table", "to", "upper",
 })  # fmt: skip
-# Last words of a name that holds information about a secret, not the secret itself.
+# Final words of names that refer to metadata about a secret rather than to the secret itself.
 _METADATA_WORDS = frozenset({
     "age", "alg", "algorithm", "bucket", "count", "dir", "directory", "disabled", "domain", "enable", "enabled",
     "endpoint", "error", "errors", "expiration", "expired", "expires", "expiry", "field", "file", "filename",
@@ -99,20 +99,20 @@ _METADATA_WORDS = frozenset({
     "plugin", "policy", "provider", "rate", "realm", "ref", "required", "scheme", "size", "source", "status",
     "timeout", "total", "ttl", "type", "uri", "url", "used", "version",
 })  # fmt: skip
-# The shell's directory; etcd's name of a new cluster.
+# The shell's working directory variables, and etcd's identifier for a new cluster.
 _HARMLESS_NAMES = frozenset(("PWD", "OLDPWD", "initial-cluster-token"))
 _QUALIFIER_WORDS = frozenset(("value", "prod", "production", "dev", "test", "staging", "new", "old", "string"))
-# Before a number of tokens.
+# First words of names that hold a token count, such as `max_tokens`.
 _TOKEN_COUNT_WORDS = frozenset(("max", "min", "num", "input", "output", "prompt", "completion"))
 _WORD_PATTERN = re.compile(r"[A-Z]{2,}(?![a-z])|[A-Z]?[a-z]+|[A-Z]+")
-MAX_NAME_LENGTH = 120  # characters of a name; a longer name is evaluated by its end
+MAX_NAME_LENGTH = 120  # only this many trailing characters of a name are examined
 
 _DROP_SEPARATORS = str.maketrans("", "", "_-. $")
 
 
 @lru_cache(maxsize=4096)
 def is_secret_name(name: str) -> bool:
-    """Return whether a variable, field, flag or header of this name holds a secret."""
+    """Return whether a variable, field, flag or header with this name holds a secret."""
     name = name[-MAX_NAME_LENGTH:]
     words = [w.lower() for w in _WORD_PATTERN.findall(name)]
     if (
@@ -132,7 +132,7 @@ def is_secret_name(name: str) -> bool:
 
 
 def _classify_character(character: str) -> str:
-    """Return `d` for a digit, `u` for an upper-case letter, and `l` for any other."""
+    """Return `d` for a digit, `u` for an uppercase letter, and `l` for anything else."""
     if character.isdigit():
         return "d"
     return "u" if character.isupper() else "l"

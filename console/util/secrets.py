@@ -10,17 +10,18 @@ from functools import lru_cache
 from typing import Any
 from urllib.parse import quote, unquote
 
-SQL_PASSWORD_VARIABLE = "CHAOS_CONSOLE_SQL_PASSWORD"  # noqa: S105 - only its name
-MIN_SECRET_LENGTH = 4  # characters; replacing a shorter value would damage every text
+SQL_PASSWORD_VARIABLE = "CHAOS_CONSOLE_SQL_PASSWORD"  # noqa: S105 - a variable name, not a password
+MIN_SECRET_LENGTH = 4  # characters; redacting shorter values would corrupt unrelated text
 _KNOWN_SECRETS: set[str] = set()
 _CACHE_CLEARERS: list[Callable[[], None]] = []
 _SINGLE_WORD = re.compile(r"[\w.-]+")
 
 
 def register_secret(*values: str) -> None:
-    """Redact these values in everything this process writes: for example passwords in URLs, and secrets of a file.
+    """Register values, such as passwords, to be redacted from everything that this process writes.
 
-    Each value is recognised as it is, quoted for a URL and escaped for JSON."""
+    Each value is matched in its literal, URL-encoded and JSON-escaped forms.
+    """
     for value in values:
         if len(value) >= MIN_SECRET_LENGTH:
             _KNOWN_SECRETS.update({value, quote(value, safe=""), json.dumps(value)[1:-1]})
@@ -40,7 +41,10 @@ def clear_redaction_caches() -> None:
 
 
 def register_credentials(url: str) -> str:
-    """Register the password in a URL, or a user without a password unless it is an SSH account. Return the URL."""
+    """Register the password in a URL as a secret, and return the URL.
+
+    If there is no password, the user name is registered instead, except in SSH URLs.
+    """
     scheme, separator, rest = url.partition("://")
     user, at, _ = (rest if separator else url).rpartition("@")
     if at:
@@ -56,7 +60,7 @@ def register_credentials(url: str) -> str:
 
 
 def register_environment_secrets() -> None:
-    """Register the secrets in environment variables: API keys, TiDB's password, and credentials in addresses."""
+    """Register the secrets in environment variables: API keys, the TiDB password, and credentials in URLs."""
     register_secret(
         *(os.environ.get(name, "") for name in ("ANTHROPIC_API_KEY", "ANTHROPIC_AUTH_TOKEN", SQL_PASSWORD_VARIABLE))
     )
@@ -65,14 +69,14 @@ def register_environment_secrets() -> None:
 
 
 def redact_known_secrets(text: str, *, words: bool | None = None) -> str:
-    """Return the text without the values registered by `register_secret`.
+    """Redact the values registered with `register_secret`.
 
-    A secret of digits is left in longer numbers and in numbers that are values of JSON fields.
+    A numeric secret is not redacted inside a longer number or where it is the numeric value of a JSON field.
 
     Args:
-        words: Redact only secrets of one word (True) or others (False).
+        words: True to redact only single-word secrets, False to redact only the others, or None to redact all.
     """
-    if _KNOWN_SECRETS:  # longest first: one may contain another
+    if _KNOWN_SECRETS:  # longest first, because one secret may contain another
         for value in sorted(_KNOWN_SECRETS, key=len, reverse=True):
             if value in text and words in (None, _SINGLE_WORD.fullmatch(value) is not None):
                 pattern = re.escape(value) if not value.isdecimal() else rf'(?<![\d.])(?<!":)(?<!": ){value}(?![\d.])'
@@ -81,9 +85,9 @@ def redact_known_secrets(text: str, *, words: bool | None = None) -> str:
 
 
 def redact_known_secrets_in(data: Any) -> Any:
-    """Redact the known secrets in every text of a structure.
+    """Redact known secrets in every string of a data structure.
 
-    Data is redacted before it is encoded as JSON, because a secret of digits would otherwise remove numbers from it.
+    Call this before encoding the data as JSON. Otherwise a numeric secret could replace numbers in the encoded text.
     """
     if not _KNOWN_SECRETS:
         return data
@@ -95,20 +99,20 @@ def redact_known_secrets_in(data: Any) -> Any:
 
 
 def redact_secrets(text: str) -> str:
-    """Return the text with `[redacted]` in place of everything that looks like a secret, and of all known secrets.
+    """Replace all known secrets, and everything that looks like a secret, with `[redacted]`.
 
-    The number of lines stays the same.
+    The number of lines is preserved.
     """
     return _redact_cached(text) if len(text) < MAX_CACHED_LENGTH else _redact_cached.__wrapped__(text)
 
 
-MAX_CACHED_LENGTH = 200  # characters; names, addresses and states are repeated often, so their results are cached
+MAX_CACHED_LENGTH = 200  # characters; short strings such as names, addresses and states repeat often
 
 
 @lru_cache(maxsize=8192)
 def _redact_cached(text: str) -> str:
-    from .redaction import redact_shapes  # imported late: compiling its patterns takes some milliseconds
+    from .redaction import redact_shapes  # lazy import: compiling its patterns takes several milliseconds
 
-    # Secrets with spaces are redacted first, while they are whole; words last, because a password of `secret` would
-    # otherwise remove the names by which other secrets are recognised.
+    # Redact multi-word secrets first, while they are still intact. Redact single words last, because a password such as
+    # `secret` would otherwise remove the names that identify other secrets.
     return redact_known_secrets(redact_shapes(redact_known_secrets(text, words=False)), words=True)

@@ -1,8 +1,8 @@
-"""A `replace` for msgspec structs whose field names and types mypy checks.
+"""A type-checked `replace` for msgspec structs.
 
-`msgspec.structs.replace` is typed as `**changes: Any`. mypy does check `dataclasses.replace`, and treats a `Struct` as
-a dataclass, so it is shown that function instead. At run time this `replace` accepts only structs: use
-`dataclasses.replace` for a real dataclass.
+`msgspec.structs.replace` is typed as `**changes: Any`. mypy does check the arguments of `dataclasses.replace` and
+treats a `Struct` as a dataclass, so that function is imported for type checking instead. At run time, this `replace`
+accepts only structs. Use `dataclasses.replace` for real dataclasses.
 """
 
 from typing import TYPE_CHECKING
