@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 
-BURST_S = 1.0  # the budget for this much time may be spent in advance
+BURST_S = 1.0  # how far ahead the budget may be spent
 TIME_SLICE_S = 0.002  # CPU time after which other tasks get to run
 
 

@@ -12,12 +12,12 @@ _TAG_PATTERN = re.compile(r"<[^<>]*>")
 
 
 def is_html(raw: bytes) -> bool:
-    """Return whether a body is markup, which neither PD nor a Docker engine sends."""
+    """Return whether a body looks like markup, which neither PD nor a Docker engine sends."""
     return raw[:200].lstrip().startswith(b"<")
 
 
 def quote_body(raw: bytes) -> str:
-    """Return the words of a body; of a page, its title and the beginning of its text."""
+    """Return a body as one line of text. For an HTML page, this is the title and the start of its text."""
     text = raw[:20_000].decode("utf-8", "replace")
     title = match[1] if (match := _TITLE_PATTERN.search(text)) else ""
     body = re.split(r"(?i)<(?:script|style)", re.split(r"(?i)</head>|</title>", text)[-1])[0]

@@ -1,4 +1,4 @@
-"""Reading of HTTP bodies piece by piece, stopping as soon as one exceeds its limit."""
+"""Streaming reads of HTTP bodies that stop as soon as the size limit is exceeded."""
 
 from __future__ import annotations
 
@@ -7,16 +7,16 @@ from typing import Protocol
 
 from .caps import Cap, ExcessError
 
-# A compressed kilobyte may hold a gigabyte, and all servers are near enough to do without compression.
+# Compression is disabled: one kilobyte can expand to a gigabyte, and all servers are close enough not to need it.
 PLAIN_ONLY = {"Accept-Encoding": "identity"}
 
 
 class HttpResponse(Protocol):
-    """The common part of responses of httpx and similar clients."""
+    """The response interface shared by httpx and similar clients."""
 
     @property
     def headers(self) -> Mapping[str, str]:
-        """The headers by name in lower case."""
+        """The headers, keyed by lowercase name."""
         ...
 
     def aiter_raw(self) -> AsyncIterator[bytes]:
@@ -25,16 +25,16 @@ class HttpResponse(Protocol):
 
 
 def refuse_compressed(headers: Mapping[str, str]) -> None:
-    """Raise ExcessError for a compressed body."""
+    """Raise ExcessError if the body is compressed."""
     encoding = headers.get("content-encoding") or "identity"
     if encoding.strip().lower() != "identity":
         raise ExcessError(f"unexpectedly compressed ({encoding[:20]!r})")
 
 
 async def read_body(response: HttpResponse, cap: Cap, enough: int | None = None) -> bytes:
-    """Return the whole body, or at least its first `enough` bytes.
+    """Return the whole body, or stop after at least `enough` bytes.
 
-    Raises ExcessError. The caller has to limit the time.
+    Raises ExcessError. The caller must enforce a timeout.
     """
     refuse_compressed(response.headers)
     parts = []

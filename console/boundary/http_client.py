@@ -1,7 +1,7 @@
-"""The HTTP/1.1 client for engines, API servers, PD and stores: pools of kept connections.
+"""A pooling HTTP/1.1 client for container engines, Kubernetes API servers, PD and stores.
 
-It follows no redirect, keeps no cookie, unpacks nothing and ignores the environment. Errors have the names of flight
-records (docs/flight-record.md), which are httpx's names.
+The client does not follow redirects, store cookies, decompress bodies or read environment variables. Errors use the
+same names as in httpx, and those names appear in recordings (docs/flight-record.md).
 """
 
 from __future__ import annotations
@@ -18,17 +18,17 @@ from .http_body import PLAIN_ONLY
 from .http_connection import CONNECTION_ERRORS, HttpConnection, open_connection
 from .http_request import Headers, Url, encode_request, parse_url
 
-IDLE_CONNECTION_S = 30.0  # an idle connection is kept so long
+IDLE_CONNECTION_S = 30.0  # how long an idle connection is kept open
 _IDEMPOTENT_METHODS = frozenset({"GET", "HEAD", "OPTIONS", "PUT", "DELETE"})
 _COMMON_HEADERS = (("User-Agent", "chaos-console"), *PLAIN_ONLY.items())
-_Server = tuple[str, int, ssl.SSLContext | None, str]  # host, port, TLS context and the name in the certificate
+_Server = tuple[str, int, ssl.SSLContext | None, str]  # host, port, TLS context and TLS server name
 
 
 class HttpError(Exception):
-    """A request without a complete response. Its `__cause__` is the error of the system, of TLS or of the parser.
+    """A request did not get a complete response. `__cause__` is the underlying OS, TLS or parser error.
 
     Args:
-        name: The error's name in flight records.
+        name: The name of the error in recordings.
     """
 
     def __init__(self, name: str, message: str) -> None:
@@ -44,7 +44,7 @@ class Response:
         self._deadline_s = deadline_s
         self.status_code = connection.response.status_code
         self.reason = connection.response.reason.decode("latin-1")
-        self.headers = connection.response.headers  # by name in lower case
+        self.headers = connection.response.headers  # keyed by lowercase name
 
     async def aiter_raw(self) -> AsyncIterator[bytes]:
         """Yield the bytes of the body as they arrive. Raises HttpError."""
@@ -58,11 +58,11 @@ class Response:
 class HttpPool:
     """A pool of keep-alive HTTP connections over TCP. Subclasses provide other transports.
 
-    A client creates a pool, keeps it for its own lifetime and closes it. Connections open on demand and are reused
-    until they have been idle for `idle_s`::
+    A client creates a pool, uses it for its whole lifetime and then closes it. Connections are opened on demand and
+    reused until they have been idle for `idle_s`::
 
         async with pool.stream("GET", url, connect_s=1.0, read_s=2.0) as response:
-            is_healthy = response.status == 200
+            is_healthy = response.status_code == 200
         await pool.close()
 
     Args:
@@ -73,7 +73,7 @@ class HttpPool:
         self._at_once = at_once
         self._idle_s = idle_s
         self._slots: WeakValueDictionary[_Server, asyncio.Semaphore] = WeakValueDictionary()
-        self._idle: dict[_Server, list[tuple[HttpConnection, float]]] = {}  # each with the time at which it expires
+        self._idle: dict[_Server, list[tuple[HttpConnection, float]]] = {}  # connections and their expiry times
         self._busy: set[HttpConnection] = set()
         self._sweep: asyncio.TimerHandle | None = None
 
@@ -93,10 +93,10 @@ class HttpPool:
         """Send a request and yield the response before its body is read. Raises HttpError.
 
         Args:
-            connect_s: The deadline for a new connection, with its TLS handshake.
-            read_s: The deadline for the head of the response, and between two pieces of its body; None for none.
-            context: The TLS context, which a URL with `https` needs.
-            name: The name that the server's certificate must have, if it is not the URL's host.
+            connect_s: The timeout for opening a connection, including the TLS handshake.
+            read_s: The timeout for the response headers and between body chunks, or None for no timeout.
+            context: The TLS context. Required for `https` URLs.
+            name: The name to verify in the server's certificate, if it differs from the URL's host.
         """
         try:
             parts = parse_url(url)
@@ -117,7 +117,7 @@ class HttpPool:
                 self._release(server, connection)
 
     async def close(self) -> None:
-        """Close all connections; requests on them fail. Idempotent; the pool can be used again."""
+        """Close all connections, failing any requests in flight. This is idempotent, and the pool stays usable."""
         connections = [*self._busy, *(connection for idle in self._idle.values() for connection, _ in idle)]
         self._idle.clear()
         self._busy.clear()
@@ -127,7 +127,7 @@ class HttpPool:
         for connection in connections:
             connection.close()
         if connections:
-            await asyncio.sleep(0)  # a transport closes its socket in the next turn of the loop
+            await asyncio.sleep(0)  # transports close their sockets in the next loop iteration
 
     def _encode_request(self, method: str, url: Url, headers: Headers, body: bytes) -> bytes:
         return encode_request(method, url.target, url.authority, headers, body)
@@ -143,15 +143,15 @@ class HttpPool:
                 return await self._connect(url, context, name, deadline_s)
         except TimeoutError as error:
             raise HttpError("ConnectTimeout", "") from error
-        except (OSError, UnicodeError) as error:  # the resolver refuses an overlong name with a UnicodeError
+        except (OSError, UnicodeError) as error:  # the resolver raises UnicodeError for an overlong name
             raise HttpError("ConnectError", describe_cause(error)) from error
 
     async def _exchange(
         self, connection: HttpConnection, method: str, request: bytes, read_s: float | None, *, is_reused: bool
     ) -> bool:
-        """Send a request and wait for the head of its response. Returns False if it has to be sent again.
+        """Send a request and wait for the response headers. Returns False if the request must be retried.
 
-        A server may close an idle connection while a request is on its way, which says nothing about its health.
+        A server may close an idle connection while a request is in flight. That does not mean that it is unhealthy.
         """
         self._busy.add(connection)
         try:
@@ -203,7 +203,7 @@ class HttpPool:
 
 
 class UnixPool(HttpPool):
-    """Connections to one Unix socket, whatever host a request names."""
+    """A pool that connects to one Unix socket, regardless of the host in the URL."""
 
     def __init__(self, path: str) -> None:
         super().__init__()
@@ -229,8 +229,8 @@ def _build_read_error(error: Exception) -> HttpError:
 
 
 def describe_cause(error: Exception) -> str:
-    """Return the system's words for an error, without the address that asyncio adds."""
-    # The numbers of a resolver are negative, and those of TLS are not the system's.
+    """Return the OS error message, without the address that asyncio appends."""
+    # Resolver error codes are negative, and TLS error codes are not errno values.
     if isinstance(error, OSError) and (error.errno or 0) > 0 and not isinstance(error, ssl.SSLError):
         return os.strerror(error.errno or 0)
     return str(error)

@@ -1,4 +1,4 @@
-"""One HTTP/1.1 connection, which serves one request after the other."""
+"""A single HTTP/1.1 connection that handles requests sequentially."""
 
 from __future__ import annotations
 
@@ -11,30 +11,33 @@ from typing import Any, cast
 from .http_parser import DisconnectedError, MalformedResponseError, ResponseParser
 from .http_request import Url
 
-MAX_UNREAD_BYTES = 256_000  # of a body; then the server has to wait for the reader
+MAX_UNREAD_BYTES = 256_000  # reading pauses while more body bytes than this are buffered
 CONNECTION_ERRORS = (OSError, DisconnectedError, MalformedResponseError)  # OSError includes TimeoutError and SSLError
 
 
 class HttpConnection(asyncio.Protocol):
-    """The protocol of a connection. Reading raises one of `CONNECTION_ERRORS`; a deadline of None is no deadline."""
+    """The asyncio protocol for one connection.
+
+    The read methods raise one of `CONNECTION_ERRORS`. A `deadline_s` of None disables the timeout.
+    """
 
     transport: asyncio.Transport
 
     def __init__(self) -> None:
-        self.response = ResponseParser()  # to the last request; a server may speak before the first one
+        self.response = ResponseParser()  # for the latest request; a server may send data before the first
         self._is_used = False
         self._is_closed = False
         self._is_paused = False
-        self._failure: Exception | None = None  # why the response will not be complete
-        self._waiter: asyncio.Future[bool] | None = None  # its result says whether something happened in time
+        self._failure: Exception | None = None  # why the response cannot be completed
+        self._waiter: asyncio.Future[bool] | None = None  # resolves to False on timeout
 
     @property
     def is_reusable(self) -> bool:
-        """Whether the connection can take another request."""
+        """Whether the connection can be used for another request."""
         return self.response.is_complete and self.response.keeps_alive and not self._is_closed
 
     def has_unseen_input(self) -> bool:
-        """Return whether the kernel holds bytes, or the end of the connection, that the event loop has not seen yet."""
+        """Return whether the kernel has data or an EOF that the event loop has not processed yet."""
         if self.transport.is_closing():
             return True
         poller = select.poll()
@@ -42,7 +45,7 @@ class HttpConnection(asyncio.Protocol):
         return bool(poller.poll(0))
 
     def send_request(self, request: bytes, method: str = "GET") -> None:
-        """Send an encoded request. A failure shows when the response is read."""
+        """Send an encoded request. Errors are raised when the response is read."""
         if self._is_used or method != "GET":
             self.response = ResponseParser(method)
         self._is_used = True
@@ -53,21 +56,21 @@ class HttpConnection(asyncio.Protocol):
             self.transport.write(request)
 
     async def read_head(self, deadline_s: float | None) -> ResponseParser:
-        """Return the response as soon as its status and headers are known."""
+        """Return the response as soon as its status line and headers have arrived."""
         until = _add_to_now(deadline_s)
         while not self.response.status_code:
             await self._wait_for_input(until)
         return self.response
 
     async def read_piece(self, deadline_s: float | None) -> bytes:
-        """Return the next bytes of the body; they are empty at its end."""
+        """Return the next chunk of the body, or empty bytes at the end."""
         while not self.response.unread_bytes and not self.response.is_complete:
             await self._wait_for_input(_add_to_now(deadline_s))
         self._resume_reading()
         return self.response.take_body()
 
     async def wait_until_closed(self) -> None:
-        """Drop all input until the connection ends."""
+        """Discard all input until the connection closes."""
         self.response.is_complete = True
         self.response.take_body()
         self._resume_reading()
@@ -75,7 +78,7 @@ class HttpConnection(asyncio.Protocol):
             await self._wait_for_input(None)
 
     def close(self) -> None:
-        """Close the connection at once, even during a request. Idempotent."""
+        """Close the connection immediately, even during a request. This is idempotent."""
         if not self._is_closed:
             self._failure = ConnectionAbortedError("the connection was closed")
             self._is_closed = True
@@ -118,11 +121,10 @@ class HttpConnection(asyncio.Protocol):
         self._wake_reader(is_in_time=True)
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Keep the transport."""
         self.transport = cast("asyncio.Transport", transport)
 
     def data_received(self, data: bytes) -> None:
-        """Parse the bytes, and stop reading while too many wait for the reader."""
+        """Parse the data, and pause reading if too much of it is buffered."""
         if self._is_closed:
             return
         try:
@@ -141,7 +143,7 @@ class HttpConnection(asyncio.Protocol):
         self._end(None)
 
     def connection_lost(self, error: Exception | None) -> None:
-        """End the response, as complete or as failed."""
+        """Complete or fail the current response."""
         self._end(error)
 
 
@@ -150,16 +152,16 @@ def _add_to_now(seconds: float | None) -> float | None:
 
 
 def build_tls_options(url: Url, context: ssl.SSLContext | None, name: str) -> dict[str, Any]:
-    """Return the arguments for TLS of the event loop's `create_connection`.
+    """Return the TLS arguments for the event loop's `create_connection`.
 
     Args:
-        name: The name that the server's certificate must have, if it is not the URL's host.
+        name: The name to verify in the server's certificate, if it differs from the URL's host.
     """
     return {} if context is None else {"ssl": context, "server_hostname": name or url.host}
 
 
 async def open_connection(url: Url, context: ssl.SSLContext | None, name: str, deadline_s: float) -> HttpConnection:
-    """Connect to the host of a URL. Raises OSError. The caller has to enforce the deadline."""
+    """Connect to the host of a URL. Raises OSError. The caller must enforce the timeout."""
     loop = asyncio.get_running_loop()
     options = build_tls_options(url, context, name)
     if url.is_address:
@@ -169,7 +171,7 @@ async def open_connection(url: Url, context: ssl.SSLContext | None, name: str, d
 
 
 async def _connect_by_name(url: Url, deadline_s: float) -> socket.socket:
-    """Try the addresses of a host in turn. Each gets a share of the time, so that a silent one hides no other."""
+    """Try each address of a host in order. The timeout is split so that one unresponsive address cannot use it up."""
     addresses = await asyncio.get_running_loop().getaddrinfo(url.host, url.port, type=socket.SOCK_STREAM)
     errors: list[OSError] = []
     for index, (family, _, _, _, address) in enumerate(addresses):
@@ -179,7 +181,7 @@ async def _connect_by_name(url: Url, deadline_s: float) -> socket.socket:
                 return await _connect_socket(family, address)
         except OSError as error:
             errors.append(error)
-    # A refusal says more than the failure of an address family that this machine lacks.
+    # A refused connection is more informative than an error from an unsupported address family.
     raise next((error for error in errors if isinstance(error, ConnectionRefusedError)), errors[0])
 
 

@@ -1,4 +1,4 @@
-"""The parser of one HTTP/1.1 response: llhttp, by httptools, with limits on everything that is not its body."""
+"""An HTTP/1.1 response parser based on httptools (llhttp), with limits on everything except the body."""
 
 from __future__ import annotations
 
@@ -7,33 +7,33 @@ from httptools import HttpParserError, HttpParserUpgrade, HttpResponseParser
 from .http_request import CONTROL_CHARACTER, TOKEN
 
 MAX_HEADERS = 128
-MAX_HEAD_BYTES = 64_000  # also between two pieces of a body, where chunk extensions and trailers stand
+MAX_HEAD_BYTES = 64_000  # also limits chunk extensions and trailers between body chunks
 QUOTED_BYTES = 60
 
 
 class MalformedResponseError(ValueError):
-    """The server's bytes are no HTTP response, or its head exceeds a limit."""
+    """The data is not a valid HTTP response, or its headers exceed a limit."""
 
 
 class DisconnectedError(EOFError):
-    """The server closed the connection before the end of its response."""
+    """The server closed the connection before the response was complete."""
 
 
 class ResponseParser:
-    """A response as far as it has arrived. The parser does no I/O; llhttp calls the methods named `on_...`.
+    """An incremental parser for one response. It performs no I/O, and llhttp calls its `on_*` methods.
 
     Args:
-        method: The request's method. The responses to HEAD and CONNECT end with their head.
+        method: The request method. Responses to HEAD and CONNECT have no body.
     """
 
     def __init__(self, method: str = "GET") -> None:
-        self.status_code = 0  # until the head is complete
+        self.status_code = 0  # 0 until the headers are complete
         self.reason = b""
-        self.headers: dict[str, str] = {}  # by name in lower case
+        self.headers: dict[str, str] = {}  # keyed by lowercase name
         self.first_bytes = b""
         self.unread_bytes = 0
         self.is_complete = False
-        self.keeps_alive = False  # whether the connection can take another request after this response
+        self.keeps_alive = False  # whether the connection can be reused after this response
         self._has_body = method not in ("HEAD", "CONNECT")
         self._pieces: list[bytes] = []
         self._header_count = 0
@@ -61,13 +61,13 @@ class ResponseParser:
         except (HttpParserError, HttpParserUpgrade) as error:
             self._reject(error)
         if self.is_complete:
-            del self._llhttp  # it refers back to this object, which would then wait for the garbage collector
+            del self._llhttp  # break the reference cycle, which would otherwise need garbage collection
         elif self._bytes_without_body > MAX_HEAD_BYTES:
             raise MalformedResponseError(f"more than {MAX_HEAD_BYTES:,} bytes of headers")
 
     def _reject(self, error: Exception) -> None:
         self.keeps_alive = False
-        if self.is_complete:  # the bytes after a response do not spoil it
+        if self.is_complete:  # trailing data does not invalidate a complete response
             return
         if isinstance(error.__context__, MalformedResponseError):
             raise error.__context__ from None
@@ -75,7 +75,7 @@ class ResponseParser:
         raise MalformedResponseError(f"{error}: {first_line!r}") from error
 
     def feed_eof(self) -> None:
-        """Note that no more bytes come. Raises DisconnectedError if the response needs more."""
+        """Signal the end of the input. Raises DisconnectedError if the response is incomplete."""
         if self.is_complete:
             return
         if not self.first_bytes:
@@ -86,25 +86,25 @@ class ResponseParser:
         self.is_complete = True
 
     def take_body(self) -> bytes:
-        """Return the bytes of the body that have arrived since the last call."""
+        """Return the body bytes received since the last call."""
         body = b"".join(self._pieces)
         self._pieces.clear()
         self.unread_bytes = 0
         return body
 
     def on_message_begin(self) -> None:
-        """Refuse a second response, and forget an interim one."""
+        """Reject a second response, and discard the headers of an interim (1xx) response."""
         if self.is_complete:
             raise MalformedResponseError("unexpected second response")
         self.reason = b""
         self.headers.clear()
 
     def on_status(self, reason: bytes) -> None:
-        """Keep the words of the status line."""
+        """Store the reason phrase."""
         self.reason += reason
 
     def on_header(self, name: bytes, value: bytes) -> None:
-        """Keep a header, but no trailer."""
+        """Store a header. Trailers are ignored."""
         self._header_count += 1
         self._header_bytes += len(name) + len(value)
         if self._header_count > MAX_HEADERS:
@@ -119,7 +119,7 @@ class ResponseParser:
             self.headers[key] = f"{self.headers[key]}, {text}" if key in self.headers else text
 
     def on_headers_complete(self) -> None:
-        """Publish the status of a final response."""
+        """Set the status code, unless this is an interim response."""
         status_code = self._llhttp.get_status_code()
         if status_code >= 200:
             self.status_code = status_code
@@ -128,12 +128,12 @@ class ResponseParser:
             self._bytes_without_body = 0
 
     def on_body(self, piece: bytes) -> None:
-        """Keep a piece of the body."""
+        """Buffer a body chunk."""
         self._bytes_without_body = 0
         if self.status_code and self._has_body:
             self._pieces.append(piece)
             self.unread_bytes += len(piece)
 
     def on_message_complete(self) -> None:
-        """Note the end of a final response."""
+        """Mark the response as complete, unless it is an interim response."""
         self.is_complete = bool(self.status_code)

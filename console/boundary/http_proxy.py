@@ -1,4 +1,4 @@
-"""HTTP connections through a proxy that speaks HTTP, HTTPS or SOCKS5."""
+"""HTTP connections through an HTTP, HTTPS or SOCKS5 proxy."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from .http_client import HttpError, HttpPool, describe_cause
 from .http_connection import CONNECTION_ERRORS, HttpConnection, build_tls_options, open_connection
 from .http_request import Headers, Url, encode_request, format_authority, parse_url
 
-SOCKS_SCHEMES = ("socks5", "socks5h")  # Go lets the proxy resolve the name with both
+SOCKS_SCHEMES = ("socks5", "socks5h")  # as in Go, the proxy resolves host names for both schemes
 SOCKS_PORT = 1080
 _NO_LOGIN = 0
 _PASSWORD_LOGIN = 2
@@ -21,10 +21,10 @@ _REFUSAL_BY_CODE = {2: "not allowed", 3: "network unreachable", 4: "host unreach
 
 
 class ProxyError(HttpError):
-    """The proxy cannot be used.
+    """The connection through the proxy failed.
 
     Args:
-        status: The HTTP code with which it refuses a tunnel, or None.
+        status: The HTTP status code if the proxy refused the tunnel, or None.
     """
 
     def __init__(self, message: str, status: int | None = None) -> None:
@@ -33,10 +33,11 @@ class ProxyError(HttpError):
 
 
 class HttpProxyPool(HttpPool):
-    """Connections through a proxy that passes plain requests on, and opens a tunnel for TLS.
+    """A pool that connects through an HTTP proxy. Plain requests are forwarded, and TLS uses a CONNECT tunnel.
 
     Args:
-        context: The TLS context for an `https` proxy before a plain server. Otherwise the server's is used, as in Go.
+        context: The TLS context for an `https` proxy if the server uses plain HTTP. Otherwise the server's context is
+            used, as in Go.
     """
 
     def __init__(self, proxy: str, context: ssl.SSLContext | None) -> None:
@@ -84,7 +85,7 @@ class HttpProxyPool(HttpPool):
 
 
 class SocksPool(HttpPool):
-    """Connections through a SOCKS5 proxy."""
+    """A pool that connects through a SOCKS5 proxy."""
 
     def __init__(self, proxy: str) -> None:
         super().__init__()
@@ -97,7 +98,7 @@ class SocksPool(HttpPool):
 
 
 async def open_socks_tunnel(proxy: str, host: str, port: int) -> socket.socket:
-    """Return a socket that a SOCKS5 proxy has connected with a server. Raises ProxyError."""
+    """Return a socket that is connected to a server through a SOCKS5 proxy. Raises ProxyError."""
     try:
         return await _negotiate_tunnel(urlsplit(proxy), host, port)
     except EOFError as error:

@@ -1,4 +1,4 @@
-"""The URL and the bytes of an HTTP/1.1 request."""
+"""URL parsing and HTTP/1.1 request encoding."""
 
 from __future__ import annotations
 
@@ -24,15 +24,15 @@ class Url(Struct, frozen=True):
     scheme: str
     host: str
     port: int
-    authority: str  # the value of the header Host
+    authority: str  # the value of the Host header
     target: str  # path and query
-    authorization: str  # the header's value for the user and password in the URL; empty without them
-    is_address: bool  # the host needs no resolver
+    authorization: str  # the Authorization header for the credentials in the URL, or empty if there are none
+    is_address: bool  # the host is an IP address
 
 
 @lru_cache(maxsize=4096)
 def parse_url(url: str) -> Url:
-    """Return the parts of a URL; cached, because the same ones are requested again and again. Raises ValueError."""
+    """Parse a URL. Results are cached, because the same URLs are requested repeatedly. Raises ValueError."""
     parts = urlsplit(url)
     if not url.isprintable() or parts.scheme not in _DEFAULT_PORTS or not parts.hostname or " " in parts.hostname:
         raise ValueError(f"{parts.scheme + '://' + parts.netloc.rpartition('@')[2]!r} is not a valid address")
@@ -69,7 +69,7 @@ def format_authority(host: str, port: int) -> str:
 
 
 def encode_request(method: str, target: str, authority: str, headers: Headers = (), body: bytes = b"") -> bytes:
-    """Return a whole request. Raises ValueError for a target or header that would break its line."""
+    """Encode a complete request. Raises ValueError if the method, target or a header contains invalid characters."""
     if not TOKEN.fullmatch(method) or " " in target or not (target + authority).isprintable():
         raise ValueError("the request has an invalid method or target")
     lines = [f"{method} {target} HTTP/1.1", f"Host: {authority}"]

@@ -1,7 +1,8 @@
-"""A transport for short requests whose time is measured: it sends in the same turn of the event loop as it connects.
+"""A transport for short, timed requests that connects and sends in the same event loop iteration.
 
-The loop's own transports need three more turns. A busy console would count those as the server's time, and a stalled
-one would report a time-out for a request that it never sent. This transport knows neither TLS nor host names.
+The standard transports need three more iterations. A busy console would count that time as server latency, and a
+stalled console would report a timeout for a request that it never sent. This transport does not support TLS or host
+names.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ MAX_READ_BYTES = 16_384
 
 
 class EagerTransport(asyncio.Transport):
-    """A non-blocking socket that begins to connect at once. Raises OSError if that fails immediately."""
+    """A non-blocking socket that starts connecting on creation. Raises OSError if that fails immediately."""
 
     def __init__(self, host: str, port: int, protocol: asyncio.Protocol) -> None:
         self.is_connected = False  # whether the TCP handshake has succeeded
@@ -34,7 +35,7 @@ class EagerTransport(asyncio.Transport):
         protocol.connection_made(self)
 
     def get_extra_info(self, name: str, default: Any = None) -> Any:
-        """Return the socket; nothing else is known."""
+        """Return the socket for the name `socket`, and the default for any other name."""
         return self._socket if name == "socket" else default
 
     def is_closing(self) -> bool:
@@ -42,27 +43,27 @@ class EagerTransport(asyncio.Transport):
         return self._protocol is None
 
     def write(self, data: bytes | bytearray | memoryview) -> None:
-        """Send the bytes, at once or when the connection is open. On the same host it mostly opens immediately."""
+        """Send the data now, or once the connection is open. Local connections usually open immediately."""
         self._unsent += data
         self._send()
 
     def pause_reading(self) -> None:
-        """Leave further input to the kernel."""
+        """Stop reading from the socket."""
         self._loop.remove_reader(self._descriptor)
 
     def resume_reading(self) -> None:
-        """Pass input to the protocol."""
+        """Resume passing received data to the protocol."""
         self._loop.add_reader(self._descriptor, self._receive)
 
     def abort(self) -> None:
-        """Close the socket. Idempotent."""
+        """Close the socket. This is idempotent."""
         self._close(None)
 
     def _send(self) -> None:
         try:
             sent_bytes = self._socket.send(self._unsent)
         except OSError as error:
-            # During the handshake Linux answers EAGAIN, and macOS ENOTCONN. Only SO_ERROR tells why it failed there.
+            # During the handshake, Linux returns EAGAIN and macOS ENOTCONN. Only SO_ERROR reports why it failed.
             if code := self._socket.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
                 self._close(OSError(code, os.strerror(code)))
             elif error.errno == errno.EAGAIN or (error.errno == errno.ENOTCONN and not self.is_connected):

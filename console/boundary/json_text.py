@@ -13,13 +13,13 @@ from .caps import MAX_DEPTH, Cap, ExcessError
 
 
 def decode_json(content: bytes | str, cap: Cap) -> Any:
-    """Return the decoded value. Raises ExcessError for too much data, and ValueError for text that is not JSON."""
+    """Decode JSON. Raises ExcessError if a limit is exceeded, and ValueError if the text is not valid JSON."""
     raw = content.encode(errors="replace") if isinstance(content, str) else content
     cap.check_size(len(raw))
     # Every item but the first of its container follows a comma, so items can be counted before they are decoded.
     cap.check_count(raw.count(b",") + raw.count(b"[") + raw.count(b"{"))
     try:
-        value = msgspec.json.decode(raw.removeprefix(BOM_UTF8))  # some editors on Windows write it
+        value = msgspec.json.decode(raw.removeprefix(BOM_UTF8))  # some Windows editors write a BOM
     except RecursionError as error:
         raise ExcessError(f"nested deeper than {MAX_DEPTH} levels") from error
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
@@ -28,12 +28,12 @@ def decode_json(content: bytes | str, cap: Cap) -> Any:
 
 
 def check_value(value: Any) -> Any:
-    """Return the value unchanged.
+    """Validate a decoded value and return it unchanged.
 
-    Raises ExcessError if it is nested too deeply or holds a number beyond every counter.
+    Raises ExcessError if it is nested too deeply or contains a number that exceeds 64 bits.
     """
     level = [value]
-    for _ in range(MAX_DEPTH + 2):  # the depth that `clean_structure` keeps, and the values in the innermost part
+    for _ in range(MAX_DEPTH + 2):  # the depth that `clean_structure` keeps, plus the innermost values
         inner: list[Any] = []
         for item in level:
             kind = type(item)

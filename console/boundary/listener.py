@@ -1,18 +1,18 @@
-"""The orderly end of a server of asyncio."""
+"""Graceful shutdown of an asyncio server."""
 
 from __future__ import annotations
 
 import asyncio
 
-# A connection that was accepted gets its transport, and then its handler, in the next turns of the event loop.
+# The event loop iterations that it takes for an accepted connection to get its transport and then its handler.
 ACCEPT_TURNS = 3
 
 
 async def close_listener(listener: asyncio.Server) -> None:
-    """Stop listening, and let the connections that were just accepted reach their handler, which can close them.
+    """Stop listening, and let newly accepted connections reach their handler so that it can close them.
 
-    `Server.close` alone leaves such a connection open with half a transport. Since Python 3.13 the destructor of that
-    transport raises a TypeError, whenever the garbage collector meets it.
+    `Server.close` alone leaves such a connection open with a partly initialized transport. Since Python 3.13, that
+    transport's destructor raises a TypeError when it is garbage collected.
     """
     try:
         for each in listener.sockets:

@@ -1,4 +1,4 @@
-"""Reading of a log of any size in blocks of whole lines: plain or compressed by gzip, in UTF-8, UTF-16 or UTF-32."""
+"""Streaming reads of logs of any size, either plain or gzip-compressed, in UTF-8, UTF-16 or UTF-32."""
 
 from __future__ import annotations
 
@@ -13,9 +13,9 @@ from . import caps
 from .text_file import GZIP_MARK, find_encoding
 
 BLOCK_BYTES = 256_000
-MAX_CONTROL_SHARE = 0.05  # of the bytes of a text; random bytes have twice as many
+MAX_CONTROL_SHARE = 0.05  # maximum fraction of control bytes in text; random data has twice as many
 _CONTROL_BYTES = bytes((*range(1, 8), *range(14, 27), *range(28, 32)))
-_OTHER_FORMATS = (  # its name, the pattern of its beginning, and the command that writes its text
+_OTHER_FORMATS = (  # the description, the magic bytes as a pattern, and a command that extracts the text
     ("compressed by xz", rb"\xfd7zXZ", "xzcat FILE"),
     ("compressed by bzip2", rb"BZh\d1AY", "bzcat FILE"),
     ("compressed by zstd", rb"\x28\xb5\x2f\xfd", "zstdcat FILE"),
@@ -27,20 +27,20 @@ _OTHER_FORMATS = (  # its name, the pattern of its beginning, and the command th
 
 
 class LogStream:
-    """A log that is read once."""
+    """A single-pass reader for a log."""
 
     def __init__(self, stream: BinaryIO) -> None:
         self._stream = stream
-        self.gaps: dict[str, None] = {}  # a message for each kind of thing that could not be read
+        self.gaps: dict[str, None] = {}  # an ordered set of warnings about content that could not be read
 
     def read_blocks(self) -> Iterator[bytes]:
-        """Yield UTF-8 in blocks that end with a line. Raises OSError, and ValueError for content that is no text."""
+        """Yield blocks of whole lines in UTF-8. Raises OSError, and ValueError if the content is not text."""
         partial_line = b""
         size = 0
         for piece in self._read_text():
             size += len(piece)
-            text = partial_line + piece.replace(b"\0", b"")  # a crash or a rotation leaves runs of zeroes
-            trailing_cr = b"\r" if text.endswith(b"\r") else b""  # its line feed may be in the next piece
+            text = partial_line + piece.replace(b"\0", b"")  # a crash or log rotation can leave runs of NUL bytes
+            trailing_cr = b"\r" if text.endswith(b"\r") else b""  # the line feed may be in the next chunk
             lines, end, partial_line = (
                 text.removesuffix(trailing_cr).replace(b"\r\n", b"\n").replace(b"\r", b"\n").rpartition(b"\n")
             )
@@ -78,7 +78,7 @@ class LogStream:
             yield decoder.decode(piece).encode()
 
     def _unpack(self, pieces: Iterator[bytes]) -> Iterator[bytes]:
-        """Yield the content of one or more joined files of gzip, up to a damage."""
+        """Yield the content of one or more concatenated gzip files, stopping at the first corruption."""
         unpacker = zlib.decompressobj(wbits=31)
         try:
             for packed_bytes in pieces:

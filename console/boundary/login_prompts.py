@@ -1,4 +1,4 @@
-"""The way from a credential plugin to the person: standard error, or the screen while that holds the terminal."""
+"""Routes the output of credential plugins to stderr, or to the UI while the UI owns the terminal."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ _screens: list[Callable[[str], None]] = []
 
 @contextlib.contextmanager
 def show_prompts_by(show: Callable[[str], None]) -> Iterator[None]:
-    """Keep plugins away from the terminal, and pass what they print to `show`, as long as the context is open."""
+    """Redirect plugin output from the terminal to `show` for the duration of the block."""
     _screens.append(show)
     try:
         yield
@@ -22,15 +22,15 @@ def show_prompts_by(show: Callable[[str], None]) -> Iterator[None]:
 
 
 def is_screen_open() -> bool:
-    """Return whether a screen holds the terminal."""
+    """Return whether the UI owns the terminal."""
     return bool(_screens)
 
 
 def show_prompt(text: str) -> None:
-    """Show a piece of a plugin's output at once: a question has no line end."""
+    """Show a chunk of plugin output immediately, because a prompt does not end with a newline."""
     if _screens:
         _screens[-1](text)
         return
-    with contextlib.suppress(OSError, ValueError):  # a revert goes on when the terminal is gone
+    with contextlib.suppress(OSError, ValueError):  # a revert must continue even if the terminal is gone
         sys.stderr.write(strip_unprintable(text))
         sys.stderr.flush()

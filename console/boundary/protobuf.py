@@ -1,4 +1,4 @@
-"""Protobuf messages from a short schema, without generated code. Fields that a schema leaves out are skipped."""
+"""Builds protobuf message classes from a compact schema, without generated code. Unlisted fields are skipped."""
 
 from __future__ import annotations
 
@@ -17,10 +17,10 @@ _SCALAR_TYPES = {
 
 
 def build_messages(schema: Mapping[str, str]) -> dict[str, Any]:
-    """Return a class for each message.
+    """Return a class for each message in the schema.
 
-    Its fields are `NUMBER NAME TYPE`, joined by commas; `TYPE[]` is repeated, and a type is a scalar or another message
-    of the schema.
+    The schema maps each message name to a comma-separated list of `NUMBER NAME TYPE` fields. A type is a scalar or
+    another message in the schema, and `TYPE[]` marks a repeated field.
     """
     file = descriptor_pb2.FileDescriptorProto(name="schema.proto", syntax="proto3")
     for message_name, fields in schema.items():

@@ -1,7 +1,8 @@
-"""Secrets by reference: the settings hold the place of a secret, never its value. Blocking.
+"""Resolution of secret references, which let the settings specify where a secret is stored instead of its value.
 
-`env:NAME` is an environment variable, `secret:PATH` a file, `vault:PATH#KEY` a field of a secret in HashiCorp Vault,
-which `VAULT_ADDR` and `VAULT_TOKEN` give access to. Every secret that is read is redacted from then on.
+`env:NAME` refers to an environment variable and `secret:PATH` to a file. `vault:PATH#KEY` refers to a field of a
+HashiCorp Vault secret, which is accessed with `VAULT_ADDR` and `VAULT_TOKEN`. Every resolved secret is registered for
+redaction. The functions in this module are blocking.
 """
 
 from __future__ import annotations
@@ -20,11 +21,11 @@ DEFAULT_VAULT_ADDRESS = "http://127.0.0.1:8200"
 
 
 class MissingSecretError(ValueError):
-    """A reference without a secret; the message names it on one line and holds no secret."""
+    """A secret reference could not be resolved. The one-line message names the reference and contains no secret."""
 
 
 def resolve_secret(reference: str, environ: Mapping[str, str] | None = None) -> str:
-    """Return the secret that a reference leads to; any other text is returned as it is. Raises MissingSecretError."""
+    """Resolve a secret reference. Any other string is returned unchanged. Raises MissingSecretError."""
     environ = os.environ if environ is None else environ
     kind, _, rest = reference.partition(":")
     if kind == "env":
@@ -47,9 +48,9 @@ def resolve_secret(reference: str, environ: Mapping[str, str] | None = None) -> 
 
 
 def _read_from_vault(reference: str, environ: Mapping[str, str]) -> str:
-    """Read a field of a secret.
+    """Read a field of a Vault secret.
 
-    The path is that of Vault's API: `secret/data/chaos` for KV version 2, which is the default at `secret/`.
+    The path is an API path, such as `secret/data/chaos` for KV version 2, which is the default engine at `secret/`.
     """
     path, _, key = reference.partition("#")
     if not path or not key:
@@ -64,7 +65,7 @@ def _read_from_vault(reference: str, environ: Mapping[str, str]) -> str:
         message = f"returned HTTP {error.status}" if error.status else str(error)
         raise MissingSecretError(f"vault:{reference}: Vault {message}") from error
     data = read_mapping(read_mapping(response).get("data"))
-    fields = read_mapping(data.get("data")) or data  # version 2 has another `data` within
+    fields = read_mapping(data.get("data")) or data  # KV version 2 nests the fields in a second `data`
     if not isinstance(fields.get(key), str) or not fields[key]:
         raise MissingSecretError(f"vault:{reference}: the secret has no text field of that name")
     return str(fields[key])

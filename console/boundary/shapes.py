@@ -1,4 +1,4 @@
-"""Access to decoded data of any type as the expected type, so that callers need no checks."""
+"""Accessors that coerce decoded data to the expected type, so that callers need no type checks."""
 
 from __future__ import annotations
 
@@ -7,10 +7,10 @@ from typing import Any
 
 
 def read_mapping(value: Any) -> Mapping[str, Any]:
-    """Return the mapping; an empty one for any other value."""
+    """Return the value if it is a mapping, or an empty mapping otherwise."""
     return value if isinstance(value, Mapping) else {}
 
 
 def read_list(value: Any) -> Sequence[Any]:
-    """Return the list; an empty one for any other value, including texts."""
+    """Return the value if it is a list, or an empty sequence otherwise, including for strings."""
     return value if isinstance(value, list) else ()

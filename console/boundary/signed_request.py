@@ -1,6 +1,7 @@
-"""The sender of a request from outside: by its signature, or over loopback by the user who owns the connection.
+"""Authentication of incoming requests, by signature or by the user that owns a loopback connection.
 
-The owner comes from the kernel's socket diagnostics (Linux only): linux/netlink.h, sock_diag.h and inet_diag.h.
+The owner is looked up with the kernel's socket diagnostics (Linux only). See linux/netlink.h, sock_diag.h and
+inet_diag.h.
 """
 
 from __future__ import annotations
@@ -22,25 +23,25 @@ _SOCK_DIAG = 4
 _SOCK_DIAG_BY_FAMILY = 20
 _REQUEST_FLAG = 1
 _MESSAGE_HEADER = struct.Struct("=IHHII")
-_SOCKET_ID = struct.Struct("!HH4s12x4s12x")  # ports and addresses, as the other end sees them
+_SOCKET_ID = struct.Struct("!HH4s12x4s12x")  # ports and addresses, from the peer's point of view
 _ANY_SOCKET = struct.pack("=III", 0, 0xFFFFFFFF, 0xFFFFFFFF)  # interface, cookie
-# User id and inode. An inode of 0 means that the socket has no owner any more and the user id is meaningless.
+# UID and inode. An inode of 0 means that the socket no longer has an owner, so the UID is meaningless.
 _OWNER_FIELDS = struct.Struct("=II")
 _OWNER_OFFSET = _MESSAGE_HEADER.size + 4 + 48 + 12
 ANSWER_TIMEOUT_S = 0.2
 
 
 def is_foreign_user(connection: socket.socket) -> bool:
-    """Return whether the connection may belong to another user, root excepted.
+    """Return whether the connection may belong to a user other than the current user or root.
 
-    The simulator and the bridge to pods take orders only from the user who started them. Return False if the kernel
-    reports nothing about connections.
+    The simulator and the pod bridge accept commands only from the user who started them. Returns False if the kernel
+    does not report socket owners.
     """
     return _is_supported() and _find_owner(connection) not in (0, os.getuid())
 
 
 def _find_owner(connection: socket.socket) -> int | None:
-    """Return the user id of the owner of the other end; None if there is no owner, or it is not known."""
+    """Return the UID that owns the peer socket, or None if it has no owner or the owner is unknown."""
     try:
         (theirs, their_port) = connection.getpeername()
         (ours, our_port) = connection.getsockname()
@@ -68,7 +69,7 @@ def _find_owner(connection: socket.socket) -> int | None:
 
 @cache
 def _is_supported() -> bool:
-    """Return whether this kernel reports owners. It is asked once, about a connection of our own."""
+    """Return whether the kernel reports socket owners. This is tested once, with a loopback connection."""
     if sys.platform != "linux":
         return False
     try:
@@ -82,36 +83,34 @@ def _is_supported() -> bool:
         return False
 
 
-MAX_REQUEST_AGE_S = 300.0  # maximum difference between the signed time and the clock
-MAX_REMEMBERED = 10_000  # requests
+MAX_REQUEST_AGE_S = 300.0  # maximum difference between the signed timestamp and the local clock
+MAX_REMEMBERED = 10_000  # number of requests remembered for replay detection
 
 
 class Reply(Struct, frozen=True):
-    """The response to a request: an HTTP status, and a value that is sent as JSON; None: no body."""
+    """An HTTP status code and a body that is sent as JSON. A body of None sends no content."""
 
     status: int = 200
     body: Any = None
 
 
 class ForbiddenError(Exception):
-    """A request with a wrong signature or time, or a repeated one.
+    """A request has an invalid signature or timestamp, or is a replay.
 
-    The message is for the log; the sender gets no reason.
+    The message is only logged. The sender does not receive a reason.
     """
 
 
 def lower_header_names(headers: Mapping[str, str]) -> dict[str, str]:
-    """Return the headers with their names in lower case."""
+    """Return the headers with lowercase names."""
     return {name.lower(): value for name, value in headers.items()}
 
 
 def check_hmac(secret: str, message: bytes, given: str) -> None:
-    """Check that a message was signed with the secret.
-
-    Raises ForbiddenError.
+    """Verify the HMAC signature of a message. Raises ForbiddenError.
 
     Args:
-        given: The hexadecimal SHA-256 HMAC.
+        given: The HMAC-SHA256 digest in hexadecimal.
     """
     right = hmac.new(secret.encode(), message, "sha256").hexdigest()
     if not secret or not hmac.compare_digest(right.encode(), given.encode()):
@@ -119,12 +118,11 @@ def check_hmac(secret: str, message: bytes, given: str) -> None:
 
 
 def check_ed25519(public_key: str, message: bytes, given: str) -> None:
-    """Check that a message was signed with the private half of the key.
-
-    Raises ForbiddenError.
+    """Verify the Ed25519 signature of a message. Raises ForbiddenError.
 
     Args:
-        public_key, given: Hexadecimal.
+        public_key: The public key in hexadecimal.
+        given: The signature in hexadecimal.
     """
     from cryptography.exceptions import InvalidSignature
     from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
@@ -136,12 +134,10 @@ def check_ed25519(public_key: str, message: bytes, given: str) -> None:
 
 
 def check_time(stamp: str, now: float | None = None) -> None:
-    """Check that a signed request is recent.
-
-    Raises ForbiddenError.
+    """Verify that a signed request is recent. Raises ForbiddenError.
 
     Args:
-        stamp: Unix seconds, as signed.
+        stamp: The signed timestamp in Unix seconds.
     """
     sent_at = int(stamp) if stamp.isascii() and stamp.isdecimal() and len(stamp) < 12 else 0
     if abs((time.time() if now is None else now) - sent_at) > MAX_REQUEST_AGE_S:
@@ -149,14 +145,14 @@ def check_time(stamp: str, now: float | None = None) -> None:
 
 
 class RequestMemory:
-    """The requests received so far, so that none is accepted twice."""
+    """A bounded set of recently received requests, used to reject replays."""
 
     def __init__(self, most: int = MAX_REMEMBERED) -> None:
         self._names: OrderedDict[str, None] = OrderedDict()
         self._most = most
 
     def check_new(self, name: str) -> None:
-        """Remember a request by its unique `name`. Raises ForbiddenError for a repeated one."""
+        """Record a request by its unique `name`. Raises ForbiddenError if it was already received."""
         if not name or name in self._names:
             raise ForbiddenError("replayed request")
         self._names[name] = None

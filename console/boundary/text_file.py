@@ -1,6 +1,6 @@
-"""Reading of files that a user names, up to a size limit: as bytes, or as text the way people save it.
+"""Size-limited reading of user-specified files, as bytes or as text in common encodings.
 
-What cannot be told for certain, such as which old code page a file is in, is refused with the reason and the remedy.
+Input that cannot be decoded reliably, such as a file in a legacy code page, is rejected with the reason and a fix.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from .caps import Cap
 
 
 def read_file(path: Path, cap: Cap) -> bytes:
-    """Return the file's bytes. Raises OSError, and ExcessError for a file beyond its limit."""
+    """Return the contents of a file. Raises OSError, and ExcessError if the file exceeds the limit."""
     with path.open("rb") as file:
         raw = file.read(cap.most_bytes + 1)
     cap.check_size(len(raw))
@@ -21,14 +21,14 @@ def read_file(path: Path, cap: Cap) -> bytes:
 
 
 def has_file(path: Path) -> bool:
-    """Return whether a file exists; False for a name that no file can have."""
+    """Return whether a file exists. Returns False if the name is not a valid path."""
     try:
         return path.exists()
     except OSError:
         return False
 
 
-_ENCODING_MARKS = (  # UTF-32 first: its mark begins with the one of UTF-16
+_ENCODING_MARKS = (  # UTF-32 comes first, because its BOM starts with the UTF-16 BOM
     (codecs.BOM_UTF32_LE, "utf-32"),
     (codecs.BOM_UTF32_BE, "utf-32"),
     (codecs.BOM_UTF8, "utf-8-sig"),
@@ -36,7 +36,7 @@ _ENCODING_MARKS = (  # UTF-32 first: its mark begins with the one of UTF-16
     (codecs.BOM_UTF16_BE, "utf-16"),
 )
 GZIP_MARK = b"\x1f\x8b"
-_BINARY_FORMATS = (  # each with the offset and the bytes that it is known by
+_BINARY_FORMATS = (  # the description, and the offset and value of the magic bytes
     ("Jepsen's binary store", 0, b"JEPSEN\0"),
     ("a zip archive", 0, b"PK\x03\x04"),
     ("a tar archive", 257, b"ustar\0"),
@@ -47,16 +47,19 @@ _BINARY_FORMATS = (  # each with the offset and the bytes that it is known by
     ("a SQLite database", 0, b"SQLite format 3\0"),
     ("an executable", 0, b"\x7fELF"),
 )
-_LOOKED_AT = 400  # bytes, for UTF-16 without a mark
+_LOOKED_AT = 400  # bytes examined to detect UTF-16 without a BOM
 
 
 def read_text_file(path: Path, cap: Cap) -> str:
-    """Return the text of a file, with `\\n` as its line ends. Raises OSError, and ValueError as `decode_text` does."""
+    """Read a text file and normalize its line endings. Raises OSError, and ValueError as in `decode_text`."""
     return decode_text(read_file(path, cap), cap)
 
 
 def decode_text(raw: bytes, cap: Cap) -> str:
-    """Return the text of a file's bytes. Raises ExcessError, and ValueError with the encoding and the remedy."""
+    """Decode the contents of a text file, which may be gzip-compressed.
+
+    Raises ExcessError, and ValueError with a message that names the encoding and a fix.
+    """
     if raw.startswith(GZIP_MARK):
         raw = _decompress(raw, cap)
     cap.check_size(len(raw))
@@ -78,17 +81,17 @@ def decode_text(raw: bytes, cap: Cap) -> str:
 
 
 def name_binary_format(raw: bytes) -> str | None:
-    """Return what a file is that begins with these bytes, such as `a zip archive`; None for no known binary format."""
+    """Identify a binary format by its magic bytes, such as `a zip archive`. Returns None if none matches."""
     return next((name for name, offset, mark in _BINARY_FORMATS if raw.startswith(mark, offset)), None)
 
 
 def find_encoding(raw: bytes) -> str:
-    """Return the encoding of a text that begins with these bytes, by its mark or by its zeroes."""
+    """Detect the encoding of a text from its BOM or from the positions of its NUL bytes."""
     return next((name for mark, name in _ENCODING_MARKS if raw.startswith(mark)), "") or _guess_without_mark(raw)
 
 
 def _guess_without_mark(raw: bytes) -> str:
-    """Return UTF-16 if every other byte is zero, as in Latin text, else UTF-8."""
+    """Return UTF-16 if every other byte is NUL, as in Latin text, and UTF-8 otherwise."""
     start = raw[:_LOOKED_AT]
     half = len(start) // 2
     if half < 2 or len(raw) % 2:
@@ -100,7 +103,7 @@ def _guess_without_mark(raw: bytes) -> str:
 
 def _decompress(raw: bytes, cap: Cap) -> bytes:
     content = b""
-    while raw.startswith(GZIP_MARK):  # files that were compressed one by one and then joined are one text
+    while raw.startswith(GZIP_MARK):  # concatenated gzip files form one text
         unpacker = zlib.decompressobj(wbits=31)
         try:
             content += unpacker.decompress(raw, cap.most_bytes + 1 - len(content))

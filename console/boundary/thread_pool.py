@@ -22,7 +22,7 @@ MAX_THREADS_PER_FUNCTION = 8
 SHUTDOWN_TIMEOUT_S = 10.0  # for calls that are still running at exit, although their callers were canceled
 P = ParamSpec("P")
 T = TypeVar("T")
-_QueueKey = tuple[str, bool]  # the function name, and whether a revert calls it
+_QueueKey = tuple[str, bool]  # the function name, and whether the call is part of a revert
 _Call = tuple[Future[Any], Callable[[], Any]]
 
 
@@ -68,7 +68,7 @@ class _BulkheadExecutor(ThreadPoolExecutor):
             if future.set_running_or_notify_cancel():
                 try:
                     future.set_result(work())
-                except BaseException as error:  # noqa: BLE001 - it is raised in the caller
+                except BaseException as error:  # noqa: BLE001 - re-raised in the caller
                     future.set_exception(error)
 
 

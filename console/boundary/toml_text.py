@@ -19,7 +19,7 @@ from .text_file import decode_text
 
 
 def find_unknown_word(value: Any, kind: Any, place: str = "") -> str:
-    """Return one line about the first unknown field or choice, with its place; empty if all are known."""
+    """Return a one-line error with the location of the first unknown field or choice, or an empty string."""
     if isinstance(value, dict) and isinstance(kind, type) and issubclass(kind, msgspec.Struct):
         return _check_table(value, kind, place)
     if isinstance(value, list):
@@ -57,7 +57,7 @@ T = TypeVar("T")
 
 
 def decode_toml(content: bytes, cap: Cap) -> dict[str, Any]:
-    """Return the tables. Raises ExcessError for too much data, and ValueError for text that is not TOML."""
+    """Decode TOML. Raises ExcessError if a limit is exceeded, and ValueError if the text is not valid TOML."""
     text = decode_text(content, cap)
     try:
         tables = tomllib.loads(text)
@@ -70,7 +70,7 @@ def decode_toml(content: bytes, cap: Cap) -> dict[str, Any]:
 
 
 def convert_tables(tables: dict[str, Any], kind: type[T]) -> T:
-    """Return the tables as a msgspec struct. Raises ValueError with the wrong field and the most similar valid one."""
+    """Convert TOML tables to a msgspec struct. Raises ValueError naming the invalid field and the closest match."""
     import msgspec
 
     try:
@@ -84,5 +84,5 @@ def convert_tables(tables: dict[str, Any], kind: type[T]) -> T:
 
 
 def read_as(path: Path, cap: Cap, kind: type[T]) -> T:
-    """Read a file as a msgspec struct. Raises OSError, and ValueError as `convert_tables` does."""
+    """Read a TOML file into a msgspec struct. Raises OSError, and ValueError as in `convert_tables`."""
     return convert_tables(decode_toml(text_file.read_file(path, cap), cap), kind)

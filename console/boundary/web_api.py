@@ -1,6 +1,4 @@
-"""Requests to other services' HTTP APIs (PagerDuty, Discord, GitHub, Vault), with a deadline and a size limit.
-
-Blocking."""
+"""Blocking requests to third-party HTTP APIs (PagerDuty, Discord, GitHub, Vault), with a timeout and a size limit."""
 
 from __future__ import annotations
 
@@ -16,12 +14,12 @@ MAX_WAIT_S = 6 * 3600.0
 
 
 class ApiError(Exception):
-    """A request without a usable answer.
+    """An API request failed.
 
     Args:
-        status: 0 if there was no response.
-        wait_s: The pause that the service asked for.
-        final: Another attempt would fail too.
+        status: The HTTP status code, or 0 if there was no response.
+        wait_s: The delay that the service requested before a retry.
+        final: Whether a retry would also fail.
     """
 
     def __init__(self, why: str, status: int = 0, wait_s: float = 0.0, *, final: bool = False) -> None:
@@ -40,12 +38,12 @@ def call_api(
     deadline_s: float = DEADLINE_S,
     cap: caps.Cap = caps.WEB_API,
 ) -> Any:
-    """Send one request and return the decoded answer; None for an empty one and for text that is not JSON.
+    """Send a request and return the decoded JSON response, or None if the body is empty or not JSON.
 
     Raises ApiError.
     """
     import httpx
-    from socksio import SOCKSError  # httpx does not wrap it
+    from socksio import SOCKSError  # httpx does not wrap this error
 
     end = time.monotonic() + deadline_s
     request_headers = {**PLAIN_ONLY, "User-Agent": "chaos-console", **(headers or {})}
@@ -83,7 +81,7 @@ def _build_error(status: int, headers: Mapping[str, str], raw: bytes) -> ApiErro
 
 
 def parse_retry_after(text: str) -> float:
-    """Return the seconds of a `Retry-After` header, which is a number or a date; 0 for any other text."""
+    """Parse a `Retry-After` header, which is a number or a date, into seconds. Returns 0 if it is invalid."""
     from datetime import UTC, datetime
     from email.utils import parsedate_to_datetime
 

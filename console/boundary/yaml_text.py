@@ -1,7 +1,7 @@
 """Decoding of untrusted YAML, with the same limits as JSON.
 
-The parser's events are counted before any value is built: a few lines of aliases may mean billions of items, and the
-parser in C has no limit to its depth but the end of its stack.
+Parser events are counted before any value is constructed. A few lines of aliases can expand to billions of items, and
+the C parser's recursion depth is limited only by its stack size.
 """
 
 from __future__ import annotations
@@ -12,17 +12,17 @@ from typing import Any
 from .caps import MAX_DEPTH, Cap, ExcessError
 from .json_text import check_value
 
-# Errors of PyYAML's constructors for `!!int x`, `!!bool x`, an invalid date and similar values.
+# The errors that PyYAML's constructors raise for values such as `!!int x`, `!!bool x` or an invalid date.
 _CONSTRUCTION_ERRORS = (ValueError, LookupError, AttributeError, TypeError, ArithmeticError, RecursionError)
 _TAG_PREFIX = "tag:yaml.org,2002:"
 _TAG_BY_NODE = {"scalar": "str", "sequence": "seq", "mapping": "map"}
 
 
 class YamlError(ValueError):
-    """A text that is not valid YAML.
+    """The text is not valid YAML.
 
     Args:
-        line: Place of the error, from 1.
+        line: The 1-based line number of the error.
     """
 
     def __init__(self, message: str, line: int = 1) -> None:
@@ -31,9 +31,9 @@ class YamlError(ValueError):
 
 
 def decode_yaml(text: str, cap: Cap) -> tuple[Any, Any]:
-    """Return the value, and PyYAML's nodes, which know their lines (None for an empty text).
+    """Decode a single document into its value and its PyYAML node tree, which has the line numbers.
 
-    Raises YamlError, and ExcessError for too much data.
+    Both are None for empty input. Raises YamlError, and ExcessError if a limit is exceeded.
     """
     documents = decode_yaml_documents(text, cap)
     if len(documents) > 1:
@@ -42,10 +42,10 @@ def decode_yaml(text: str, cap: Cap) -> tuple[Any, Any]:
 
 
 def decode_yaml_documents(text: str, cap: Cap, *, as_compose: bool = False) -> list[tuple[Any, Any]]:
-    """Return each document of the text as `decode_yaml` returns one.
+    """Decode all documents, each into a value and a node tree as in `decode_yaml`.
 
     Args:
-        as_compose: Read it as Docker Compose does.
+        as_compose: Whether to interpret the text as Docker Compose does.
     """
     import yaml
 
@@ -73,8 +73,11 @@ def decode_yaml_documents(text: str, cap: Cap, *, as_compose: bool = False) -> l
 
 
 def _adapt_to_compose(node: Any, seen: set[int]) -> None:
-    """Give nodes Compose's meaning: `!override` keeps a value, `!reset` removes it, and `2222:22` is no number to the
-    base 60. Raises YamlError for a key that is there twice, of which PyYAML would drop the first."""
+    """Apply Docker Compose semantics to a node tree.
+
+    `!override` keeps a value, `!reset` clears it, and `2222:22` is a string instead of a base-60 number. Raises
+    YamlError for a duplicate key, where PyYAML would silently drop the first value.
+    """
     if id(node) in seen:
         return
     seen.add(id(node))
@@ -94,10 +97,10 @@ def _adapt_to_compose(node: Any, seen: set[int]) -> None:
 
 
 def _check_events(events: Iterable[Any], cap: Cap) -> None:
-    """Raise ExcessError for too many items once aliases are expanded, for too much depth, and for recursion."""
+    """Raise ExcessError for too many items after alias expansion, excessive nesting, or a recursive structure."""
     from yaml import events as kinds
 
-    sizes: dict[str, int] = {}  # number of items by anchor; 0 until its end
+    sizes: dict[str, int] = {}  # item count by anchor; 0 while the anchored node is still open
     begun: list[tuple[str | None, int]] = []
     total = 0
     for event in events:
