@@ -60,7 +60,7 @@ _KNOWN_PREFIXES = (
     *("***", "Using request distribution", "Run finished", "INSERT", "[", "20"),
     *("YCSB Client", "Command line:", "Loading workload", "Starting test", "DBWrapper:"),
 )
-_OTHER_FIGURES = re.compile(r"Takes\(s\)|\b(?:tps|qps|tpm|ops/sec):?", re.IGNORECASE)  # of another load client
+_OTHER_FIGURES = re.compile(r"Takes\(s\)|\b(?:tps|qps|tpm|ops/sec):?", re.IGNORECASE)  # from other load tools
 _SAME_INTERVAL_S = 0.5  # a client prints one line per operation type, in quick succession
 _MAX_INTERVAL_S = 300.0
 _BURST_S = 5.0  # the same error starts a new burst after a gap this long

@@ -30,36 +30,35 @@ class FaultSpan(Struct, frozen=True):
 
     key: str
     began: float
-    ended: float = math.inf  # the end of its recovery
-    rank: tuple[bool, ...] = ()  # a higher one wins, whatever the times; for example, injected over only observed
-    is_exact: bool = False  # `began` is the time of an injection, so none of its impact can be earlier
+    ended: float = math.inf  # when recovery finished
+    rank: tuple[bool, ...] = ()  # a higher rank wins regardless of timing; for example, injected outranks observed
+    is_exact: bool = False  # `began` is the injection time, so the impact cannot start earlier
 
     @property
     def span(self) -> Period:
-        """Its start and end."""
         return Period(self.began, self.ended)
 
 
 class ImpactSummary(Struct, frozen=True):
     """The client impact of one fault."""
 
-    source: Source | None = None  # the best one that covers the fault; None if nothing was measured
-    periods: tuple[ImpactPeriod, ...] = ()  # its own, oldest first
-    is_complete: bool = False  # the source covers the whole time, so that no periods means no impact
-    is_shared: bool = False  # one of its periods overlaps another injected fault, which may have contributed
-    is_elsewhere: bool = False  # it has no periods, but overlaps those of another fault
-    is_stalled_elsewhere: bool = False  # it is active during an ongoing stall that belongs to another fault
-    recovered: float | None = None  # when clients were back to normal, whichever fault delayed that; None until then
-    latest_ops: float | None = None  # the present throughput, while the fault lasts
+    source: Source | None = None  # the best source that covers the fault; None if nothing was measured
+    periods: tuple[ImpactPeriod, ...] = ()  # the periods assigned to this fault, oldest first
+    is_complete: bool = False  # the source covers the whole fault, so having no periods means no impact
+    is_shared: bool = False  # a period overlaps another injected fault, which may have contributed
+    is_elsewhere: bool = False  # the fault has no periods but overlaps those of another fault
+    is_stalled_elsewhere: bool = False  # the fault is active during an ongoing stall assigned to another fault
+    recovered: float | None = None  # when clients returned to normal, even if delayed by another fault
+    latest_ops: float | None = None  # the current throughput, while the fault is active
     baseline_ops: float | None = None
     has_tidb: bool = False
 
     def select(self, impact_type: ImpactType) -> list[ImpactPeriod]:
-        """Return its periods of one type."""
+        """Return the periods of the given type."""
         return [period for period in self.periods if period.type is impact_type]
 
     def find_longest(self, impact_type: ImpactType) -> ImpactPeriod | None:
-        """Return its longest period of one type."""
+        """Return the longest period of the given type."""
         return max(self.select(impact_type), key=lambda period: period.seconds, default=None)
 
     @property
@@ -69,7 +68,7 @@ class ImpactSummary(Struct, frozen=True):
 
     @property
     def stalled_s(self) -> float | None:
-        """The longest stall; 0 if there was none, and None if that is not known."""
+        """The duration of the longest stall, 0 if there was none, or None if unknown."""
         if (stall := self.find_longest(ImpactType.STALLED)) is not None:
             return stall.seconds
         is_known = self.is_complete and not self.select(ImpactType.NO_TRAFFIC)
@@ -77,7 +76,7 @@ class ImpactSummary(Struct, frozen=True):
 
     @property
     def blocked_s(self) -> float:
-        """The longest time in which transactions were blocked."""
+        """The duration of the longest period in which transactions were blocked."""
         return max((period.seconds for period in self.select(ImpactType.BLOCKED)), default=0.0)
 
     @property
@@ -87,7 +86,7 @@ class ImpactSummary(Struct, frozen=True):
 
     @property
     def error_codes(self) -> ErrorCodes:
-        """Those requests by MySQL error code, the most frequent first. It is empty if no error had a code."""
+        """The failed requests by MySQL error code, most frequent first. Empty if no error had a code."""
         return sum_error_codes((period.error_codes for period in self._list_failing()), total=self.errors)
 
     def _list_failing(self) -> list[ImpactPeriod]:
@@ -95,12 +94,12 @@ class ImpactSummary(Struct, frozen=True):
 
     @property
     def tool_downtimes(self) -> list[ImpactPeriod]:
-        """The periods in which the user's load tool was down. They are not outages of the cluster."""
+        """The periods in which the user's load tool was down. These do not count as cluster outages."""
         return [period for period in self.periods if period.tool_failure is not None]
 
     @property
     def missed_operations(self) -> float | None:
-        """The operations that clients did not get to run; None if nobody counted them."""
+        """The number of operations that clients could not run, or None if the source does not count operations."""
         if self.source in (None, Source.PROBES, Source.APPLICATION):
             return None
         return sum(period.missed_operations for period in self.periods if period.source is not Source.PROBES)
@@ -113,11 +112,11 @@ def summarize_faults(
     rivals: Sequence[FaultSpan] = (),
     periods: Sequence[ImpactPeriod] | None = None,
 ) -> dict[str, ImpactSummary]:
-    """Return the summary of each fault by its key. No period appears in two of them.
+    """Return the summary of each fault, by key. Each period is assigned to at most one fault.
 
     Args:
-        rivals: All faults that can own a period, including settled ones. The default is `faults`.
-        periods: Replaces the periods of `impact`, to include expired ones.
+        rivals: All faults that can own a period, including settled ones. Defaults to `faults`.
+        periods: The periods to use instead of those in `impact`, so that expired ones can be included.
     """
     rivals = rivals or faults
     earliest = min((fault.began for fault in faults), default=math.inf)
@@ -130,12 +129,12 @@ def summarize_faults(
 
 
 def summarize_span(impact: ClientImpact, began: float, ended: float | None = None) -> ImpactSummary:
-    """Return the summary of a single fault, without regard to any other."""
+    """Return the summary of a single fault, ignoring all others."""
     return summarize_faults(impact, [FaultSpan("", began, math.inf if ended is None else ended)])[""]
 
 
 def is_settled(summary: ImpactSummary, fault: FaultSpan, impact: ClientImpact) -> bool:
-    """Return whether an earlier summary is final. It must then be kept, because the cluster drops old samples."""
+    """Return whether a summary is final. The caller must then keep it, because old samples are discarded."""
     if impact.t < fault.ended or summary.is_ongoing:
         return False
     measurement = impact.probes if summary.source is Source.PROBES else impact.traffic
@@ -147,7 +146,10 @@ def is_settled(summary: ImpactSummary, fault: FaultSpan, impact: ClientImpact) -
 
 
 def find_owner(period: ImpactPeriod, faults: Iterable[FaultSpan]) -> FaultSpan | None:
-    """Return the fault that best explains a period: one that began just before it, else the one that overlaps most."""
+    """Return the fault that best explains a period.
+
+    A fault that began just before the period is preferred, and then the fault with the largest overlap.
+    """
 
     def score(fault: FaultSpan) -> tuple[object, ...]:
         delay_s = period.began - fault.began
@@ -171,7 +173,7 @@ def _summarize_fault(
     own = [period for period, owner in owned if owner is fault]
     if fault.is_exact:
         own = [replace(period, began=max(period.began, fault.began)) for period in own]
-    # A period that merely ends as the fault begins says nothing about it.
+    # Ignore periods that end just as the fault begins.
     affected = Period(fault.began + ONSET_TOLERANCE_S, fault.ended)
     has_foreign = any(each not in own and measure_overlap(each.span, affected) for each in _list_impact(impact))
     is_stalled = any(each.type is ImpactType.STALLED and each.is_ongoing for each in impact.periods)
@@ -211,7 +213,7 @@ def _choose_measurement(impact: ClientImpact, fault: FaultSpan, own: Sequence[Im
 
 
 def _covers(measurement: Measurement, fault: FaultSpan, impact: ClientImpact) -> bool:
-    """Return whether a source has a baseline from before the fault, and samples for all of it so far."""
+    """Return whether a source has a baseline from before the fault and samples for its whole duration so far."""
     if measurement.source is Source.STORES:
         return False
     slack_s = MAX_MISSING_SAMPLES * measurement.latest.seconds
@@ -223,7 +225,7 @@ def _covers(measurement: Measurement, fault: FaultSpan, impact: ClientImpact) ->
 
 
 def _find_recovery(own: Sequence[ImpactPeriod], impact: ClientImpact) -> float | None:
-    """Return the end of these periods and of all that follow without a break; None while one is ongoing."""
+    """Return when these periods and any directly following ones ended, or None if one is still ongoing."""
     if not own or any(period.is_ongoing for period in own):
         return None
     ended = max(period.ended for period in own)

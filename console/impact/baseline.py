@@ -1,4 +1,4 @@
-"""Pairs each sample with the baseline of its time: the medians of the latest samples without a fault."""
+"""Pairs each sample with its baseline, which consists of the medians of the most recent fault-free samples."""
 
 from __future__ import annotations
 
@@ -26,11 +26,11 @@ from .thresholds import (
     STALL_SHARE,
 )
 
-UPDATE_PERIOD_S = 5.0  # of the medians, which are too slow to compute for every sample
+UPDATE_PERIOD_S = 5.0  # the medians are too slow to recompute for every sample
 
 
 class Baseline(Struct, frozen=True):
-    """Normal behavior. A value is None until enough has been measured."""
+    """Client metrics under normal conditions. A value is None until there are enough samples."""
 
     ops: float | None = None
     latency_ms: float | None = None
@@ -38,7 +38,7 @@ class Baseline(Struct, frozen=True):
 
 
 class RatedSample(Struct, frozen=True):
-    """A sample with what the classifier needs to know about its time."""
+    """A sample with the baseline and fault state at its time, as input for the classifier."""
 
     began: float
     ended: float
@@ -46,18 +46,17 @@ class RatedSample(Struct, frozen=True):
     errors: int
     latency_ms: float | None
     baseline: Baseline
-    share: float  # of the baseline throughput; without a baseline, 0 for a client that completed nothing, otherwise 1
+    share: float  # fraction of the baseline throughput; without a baseline, 0 if a client completed nothing, else 1
     is_in_fault: bool
     error_codes: ErrorCodes = ()
 
     @property
     def seconds(self) -> float:
-        """Its length."""
         return self.ended - self.began
 
     @property
     def failures(self) -> int:
-        """The errors that were counted or printed, whichever are more."""
+        """The number of counted errors or of printed errors, whichever is greater."""
         return max(self.errors, count_errors(self.error_codes))
 
     @property
@@ -67,7 +66,7 @@ class RatedSample(Struct, frozen=True):
 
 
 class _BaselineLearner:
-    """Learns from the samples in order. It ignores faults, and their aftermath until throughput has returned."""
+    """Computes the baseline from samples in order, skipping each fault and the recovery that follows it."""
 
     def __init__(self, source: Source) -> None:
         self.baseline = Baseline()
@@ -93,7 +92,7 @@ class _BaselineLearner:
     def _is_abnormal(self, sample: RatedSample) -> bool:
         is_stalled = sample.share < STALL_SHARE and not self._source.is_server_side
         if self.baseline.ops is None:
-            return is_stalled  # a session that begins during a fault has no better samples
+            return is_stalled  # if the session began during a fault, there are no better samples
         if sample.is_in_fault:
             self._fault_ended = sample.ended
             self._is_recovering = True
@@ -104,7 +103,7 @@ class _BaselineLearner:
         return self._is_recovering or is_stalled or is_catching_up
 
     def _drop_idle_samples(self) -> None:
-        """Keep only the latest unbroken traffic, so that a client gets a baseline soon after it starts."""
+        """Keep only the latest continuous traffic, so that a client gets a baseline soon after it starts."""
         if self._samples[-1].ops < MIN_CLIENT_OPS:
             last = self._samples.pop()
             self._samples = deque([last])
@@ -133,12 +132,13 @@ def rate_samples(
     fixed_baseline: Baseline | None = None,
     restarts: Sequence[float] = (),
 ) -> list[list[RatedSample]]:
-    """Return the samples with their baselines, in runs without missing data.
+    """Return the samples with their baselines, split into runs wherever data is missing.
 
     Args:
-        faults: When faults or incidents were active, oldest first and not overlapping.
-        fixed_baseline: For samples that show only availability.
-        restarts: When the load tool failed. Each ends a run, but the same command resumes with the same baseline.
+        faults: The periods in which faults or incidents were active, oldest first and not overlapping.
+        fixed_baseline: The baseline to use for samples that show only availability.
+        restarts: The times at which the load tool failed. Each ends a run but keeps the baseline, because the same
+            command resumes.
     """
     runs = list[list[RatedSample]]()
     learner = _BaselineLearner(source)
@@ -156,7 +156,7 @@ def rate_samples(
         else:
             runs.append([])
             if previous is not None and not (previous.is_in_fault or is_in_fault or is_restarted):
-                learner = _BaselineLearner(source)  # the client was restarted, perhaps with another rate
+                learner = _BaselineLearner(source)  # the client was restarted, possibly at a different rate
         if sample.t <= began:
             continue
         baseline = fixed_baseline or learner.baseline

@@ -1,4 +1,4 @@
-"""Turns the samples of any source into periods of client impact."""
+"""Classifies the samples of any source into periods of client impact."""
 
 from __future__ import annotations
 
@@ -32,10 +32,10 @@ from .thresholds import (
 def classify_samples(
     runs: Sequence[Samples], source: Source, probe_stalls: Sequence[Period] = ()
 ) -> list[ImpactPeriod]:
-    """Return the periods of impact, oldest first. Those that the last sample has not ended are ongoing.
+    """Return the periods of impact, oldest first. Periods that have not ended by the last sample are ongoing.
 
     Args:
-        runs: The result of `rate_samples`. The time between two runs is unknown.
+        runs: The result of `rate_samples`. The time between two runs is classified as unknown.
     """
     periods = list[ImpactPeriod]()
     for run in runs:
@@ -49,7 +49,7 @@ def classify_samples(
 
 
 def _classify_run(samples: Samples, source: Source, probe_stalls: Sequence[Period]) -> list[ImpactPeriod]:
-    """Find stalls first, then slowdowns between them, then high latency in what remains. Errors can overlap all."""
+    """Find stalls first, then slowdowns between them, then high latency in the rest. Errors can overlap any type."""
     now = samples[-1].ended
     periods = list[ImpactPeriod]()
     for stall in find_stalls(samples, probe_stalls):
@@ -59,14 +59,14 @@ def _classify_run(samples: Samples, source: Source, probe_stalls: Sequence[Perio
     for part, limits in list(_split_around(samples, periods)):
         for group in _group_samples(part, lambda sample: sample.share <= RECOVERED_SHARE, HOLD_S):
             if _is_slowdown(group):
-                # A sample at the edge of a stall is in neither period, so close the gap that it leaves.
+                # A sample at the edge of a stall belongs to neither period, so extend the slowdown over it.
                 began = limits.began if group[0] is part[0] else group[0].began
                 ended = limits.ended if group[-1] is part[-1] else group[-1].ended
                 period = _build_period(ImpactType.DEGRADED, source, group, Period(began, ended))
                 periods.append(replace(period, is_ongoing=limits.ended >= now and now - ended < HOLD_S))
 
     for part, limits in list(_split_around(samples, periods)):
-        # The requests that waited for a stall complete just after it, which says nothing about the present.
+        # Skip the first sample after a stall. Its latency comes from requests that waited during the stall.
         settled = part if part[0] is samples[0] else part[1:]
         for streak in _group_samples(settled, _has_high_latency, HOLD_S):
             group = list(dropwhile(lambda sample: not sample.is_in_fault, streak))
@@ -82,7 +82,7 @@ def _classify_run(samples: Samples, source: Source, probe_stalls: Sequence[Perio
 
 
 def _split_around(samples: Samples, periods: Sequence[ImpactPeriod]) -> Iterator[tuple[Samples, Period]]:
-    """Yield the samples that lie wholly between the periods, with the limits of each such stretch."""
+    """Yield each group of samples that lies entirely between the periods, with the bounds of that gap."""
     edges = [t for period in sorted(periods, key=lambda period: period.began) for t in period.span]
     times = [samples[0].began, *edges, samples[-1].ended]
     index = 0
@@ -97,7 +97,7 @@ def _split_around(samples: Samples, periods: Sequence[ImpactPeriod]) -> Iterator
 
 
 def _group_samples(samples: Samples, is_member: Callable[[RatedSample], bool], max_gap_s: float) -> Iterator[Samples]:
-    """Yield each stretch from one matching sample to another, across shorter interruptions than `max_gap_s`."""
+    """Yield groups of matching samples, including any interruptions shorter than `max_gap_s`."""
     members = [index for index, sample in enumerate(samples) if is_member(sample)]
     start = 0
     for position, index in enumerate(members):
@@ -108,7 +108,7 @@ def _group_samples(samples: Samples, is_member: Callable[[RatedSample], bool], m
 
 
 def _is_slowdown(samples: Samples) -> bool:
-    """Return whether, at any point, the samples had missed more work than noise explains."""
+    """Return whether the missed work at any point exceeds what noise can explain."""
     seconds = 0.0
     missed_s = 0.0
     for sample in samples:
@@ -144,7 +144,7 @@ def _has_excess_errors(sample: RatedSample) -> bool:
 def _build_period(
     impact_type: ImpactType, source: Source, samples: Samples, span: Period | None = None
 ) -> ImpactPeriod:
-    """Return a period with the metrics of the samples within its span, which is that of all samples by default."""
+    """Build a period from the metrics of the samples within `span`, which defaults to the span of all samples."""
     span = span or Period(samples[0].began, samples[-1].ended)
     touched = [each for each in samples if each.began < span.ended and span.began < each.ended]
     inside = [each for each in touched if span.began <= each.began and each.ended <= span.ended]

@@ -1,8 +1,8 @@
-"""The outages of the application, and how far they outlast those of the cluster (docs/applications.md).
+"""Application outages, and how much longer they last than cluster outages (docs/applications.md).
 
-The cluster serves while the console's own reads are served and PD gives timestamps. For a SQL app, it also needs
-working TiDB servers, an endpoint that has failed over, and rows that no failed server keeps locked. The *lag* of an
-outage is its longest part in which the cluster served.
+The cluster counts as available while read probes succeed and PD issues timestamps. For a SQL app, the TiDB servers must
+also work, the endpoint must have failed over, and no rows may still be locked by a failed server. The *lag* of an app
+outage is its longest part during which the cluster was available.
 """
 
 from __future__ import annotations
@@ -22,9 +22,9 @@ from .thresholds import MAX_APP_SILENCE_S, MAX_ERROR_GAP_S, MAX_MISSING_SAMPLES
 
 LEASE_MARGIN_S = 1.0  # one round of read probes
 ORPHANED_LOCK_S = 24.0  # TiDB's lock TTL of 20s, plus one retry of the waiter and the delay of its metrics
-MIN_LOCK_WAIT_ROUNDS = 3  # TiDB's background jobs wait for a lock now and then, but a blocked client does each second
-MAX_SQL_ROUND_GAP_S = 3.0  # between the end of one round and the start of the next; a longer gap is not measured
-SQL_ROUND_S = 3.5  # at most, while a server hangs
+MIN_LOCK_WAIT_ROUNDS = 3  # a blocked client waits for a lock every second, TiDB's background jobs only occasionally
+MAX_SQL_ROUND_GAP_S = 3.0  # a longer gap between two rounds counts as unmeasured
+SQL_ROUND_S = 3.5  # maximum duration of a round while a server hangs
 
 
 def list_stalls(application: ApplicationState) -> list[Period]:
@@ -39,13 +39,13 @@ def list_outages(application: ApplicationState) -> list[Period]:
 
 
 def measure_silence(application: ApplicationState) -> float:
-    """Return for how many seconds no probe has passed; 0 if that is not a stall."""
+    """Return the number of seconds since a probe last passed, or 0 if the app is not stalled."""
     ongoing = (each for each in classify_application(application, ()) if each.is_ongoing and each.gaps)
     return next((each.gaps[-1].seconds for each in ongoing), 0.0)
 
 
 def is_serving(application: ApplicationState) -> bool:
-    """Return whether the application runs, and its last outage is known to be over."""
+    """Return whether the application is running and its last outage is known to be over."""
     if application.phase is not ApplicationPhase.RUNNING or measure_silence(application):
         return False
     outages = list_outages(application)
@@ -53,7 +53,7 @@ def is_serving(application: ApplicationState) -> bool:
 
 
 def list_cluster_outages(cluster: Cluster) -> list[Period]:
-    """Return the periods in which the cluster did not serve, or is not known to have, oldest first."""
+    """Return the periods in which the cluster was unavailable or not measured, oldest first."""
     rounds = cluster.reads.rounds
     if not rounds:
         return [Period(-math.inf, cluster.t)]
@@ -69,7 +69,7 @@ def list_cluster_outages(cluster: Cluster) -> list[Period]:
 
 
 def _list_sql_outages(rounds: Sequence[SqlRound], now: float) -> Iterator[Period]:
-    """Yield the time from each failed round until the next round, and the time without rounds."""
+    """Yield the period from each failed round to the next round, and any periods without rounds."""
     for current, following in pairwise(rounds):
         next_began = following.t - following.seconds
         if current.error:
@@ -84,9 +84,9 @@ def _list_sql_outages(rounds: Sequence[SqlRound], now: float) -> Iterator[Period
 
 
 def _list_lock_outages(rounds: Sequence[SqlRound]) -> Iterator[Period]:
-    """Yield the time from a TiDB server's failure until the last wait for a lock that it may have left behind.
+    """Yield the period from a TiDB server's failure to the last wait for a lock that it may have orphaned.
 
-    No client can use those rows until the lock expires. Later waits are the app's own.
+    No client can use the locked rows until the lock expires. Later waits are attributed to the app.
     """
     failed_at = -math.inf
     wait_rounds = 0
@@ -102,7 +102,7 @@ def _list_lock_outages(rounds: Sequence[SqlRound]) -> Iterator[Period]:
 
 
 def find_cluster_return(cluster_outages: Iterable[Period], period: Period) -> float:
-    """Return from when on the cluster served until the end of a period; that end if it did not serve then."""
+    """Return when the cluster last became available within a period, or the period's end if it is still down."""
     return max((outage.ended for outage in clip_periods(cluster_outages, period)), default=period.began)
 
 
@@ -112,10 +112,10 @@ def find_lease(cluster: Cluster) -> float:
 
 
 def find_lag(cluster_outages: Iterable[Period], outage: Period, lease_s: float) -> Period:
-    """Return the longest part of an outage of the application in which the cluster served without a break.
+    """Return the longest part of an app outage during which the cluster was continuously available.
 
-    A leader that is cut off answers reads until its lease ends, while writes stall at once. So the time before the
-    cluster's first outage counts only beyond a lease.
+    A partitioned leader serves reads until its lease expires, but writes stall immediately. One lease duration is
+    therefore subtracted from the time before the first cluster outage.
     """
     edges = [t for each in clip_periods(cluster_outages, outage) for t in each]
     if not edges:
@@ -125,7 +125,7 @@ def find_lag(cluster_outages: Iterable[Period], outage: Period, lease_s: float) 
 
 
 def measure_lag(cluster: Cluster, period: Period) -> float:
-    """Return the longest lag within a period; 0 without an application."""
+    """Return the longest lag within a period, or 0 if there is no application."""
     if cluster.application is None:
         return 0.0
     cluster_outages = list_cluster_outages(cluster)
@@ -143,7 +143,7 @@ def find_worst_hang(cluster: Cluster, period: Period) -> tuple[Period, float] | 
 
 
 def describe_lag(cluster: Cluster) -> str:
-    """Return one clause if the cluster serves, and the application is stalled and late; else an empty text."""
+    """Return a clause that says the app is still down although the cluster is available, or an empty string."""
     application = cluster.application
     if application is None or not (stalled_s := measure_silence(application)):
         return ""

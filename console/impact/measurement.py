@@ -1,6 +1,6 @@
-"""Measures the client impact in a cluster snapshot, from the best source that covers each moment.
+"""Measures client impact in a cluster snapshot, using the best available source at each point in time.
 
-Real traffic comes first. Read probes stand in where it was not measured, or where its source can miss a stall.
+Real traffic is preferred. Read probes are used where traffic was not measured or its source can miss a stall.
 """
 
 from __future__ import annotations
@@ -43,28 +43,28 @@ T = TypeVar("T")
 
 
 class Measurement(Struct, frozen=True):
-    """What one source measured."""
+    """The samples and impact periods of one source."""
 
     source: Source
-    samples: Sequence[Interval]  # for a chart; the rate of read probes is the percentage of available regions
+    samples: Sequence[Interval]  # for charts; for read probes, the rate is the percentage of available regions
     periods: tuple[ImpactPeriod, ...]
-    span: Period  # from its first baseline to its last sample
+    span: Period  # from the first baseline to the last sample
     latest: RatedSample
 
     @property
     def baseline_ops(self) -> float | None:
-        """The present baseline; None if there is none yet, or if the servers have no client."""
+        """The current baseline, or None if there is none yet or the servers have no clients."""
         return self.latest.baseline.ops
 
 
 class ClientImpact(Struct, frozen=True):
-    """The client impact as far back as the cluster keeps samples."""
+    """The client impact over the time range for which the cluster snapshot has samples."""
 
-    t: float = 0.0  # of the cluster snapshot
+    t: float = 0.0  # the time of the cluster snapshot
     periods: tuple[ImpactPeriod, ...] = ()  # oldest first
     traffic: Measurement | None = None
     probes: Measurement | None = None
-    shown: Measurement | None = None  # the one that describes the present
+    shown: Measurement | None = None  # the measurement that describes the current state
     is_traffic_live: bool = False  # a client is running, and its samples are fresh
     has_tidb: bool = False
 
@@ -73,7 +73,7 @@ class ClientImpact(Struct, frozen=True):
         return next((each for each in reversed(self.periods) if each.is_ongoing and each.type is impact_type), None)
 
     def add_expired(self, earlier: Iterable[ImpactPeriod]) -> tuple[ImpactPeriod, ...]:
-        """Return the periods, preceded by those of an earlier result whose samples the cluster has dropped."""
+        """Return the periods, preceded by those from an earlier result whose samples have since been discarded."""
         starts = {each.source: each.span.began for each in (self.traffic, self.probes) if each is not None}
         expired = [
             replace(each, is_ongoing=False) for each in earlier if each.began < starts.get(each.source, math.inf)
@@ -86,7 +86,7 @@ class ClientImpact(Struct, frozen=True):
 
 
 def list_fault_times(incidents: Iterable[Incident], injected: Iterable[Period] = ()) -> Faults:
-    """Return when any incident or injected fault was active. One that has not ended lasts until infinity."""
+    """Return the periods in which any incident or injected fault was active. Ongoing periods end at infinity."""
     spans = [
         Period(each.began, math.inf if each.ended is None else each.ended) for each in incidents if not each.flicker
     ]
@@ -142,7 +142,7 @@ def measure_impact(cluster: Cluster, faults: Faults) -> ClientImpact:
 
 
 class _Memoized(Generic[P, T]):
-    """Remembers the latest results of a pure function. Its arguments are too large to hash, but compare quickly."""
+    """Caches the most recent results of a pure function whose arguments are too large to hash but fast to compare."""
 
     SIZE = 3  # detection and the fault records pass different fault times
 
@@ -247,7 +247,10 @@ def _measure_intervals(
 
 
 def _is_seen_by_all_stores(period: ImpactPeriod, samples: Sequence[Interval]) -> bool:
-    """Return whether it is a stall with a complete scrape in it. A store that was not scraped may have served."""
+    """Return whether the period is a stall confirmed by a scrape of all stores.
+
+    A store that was not scraped may have served requests.
+    """
     if period.type is not ImpactType.STALLED:
         return False
     complete = (each for each in samples if each.scraped_at is not None and period.began < each.t <= period.ended)
@@ -257,7 +260,10 @@ def _is_seen_by_all_stores(period: ImpactPeriod, samples: Sequence[Interval]) ->
 def _interpret_server_period(
     period: ImpactPeriod, faults: Faults, probe_stalls: Sequence[Period]
 ) -> list[ImpactPeriod]:
-    """Return what a drop in the servers' counters says about clients, which may also have slowed down or finished."""
+    """Convert a drop in server-side counters into client impact.
+
+    The drop may also mean that clients reduced their load or finished.
+    """
     if period.type not in _LOSS_TYPES:
         return [period]
     causes = [each for each in faults if measure_overlap(each, period.span)]
@@ -277,7 +283,7 @@ def _interpret_server_period(
 
 
 def _describe_silence(traffic: Measurement, now: float) -> ImpactPeriod:
-    """Return the period since the last sample. A client that falls silent during a fault has probably crashed."""
+    """Return the period since the last sample. A client that stops reporting during a fault has probably crashed."""
     has_stopped = traffic.latest.is_in_fault and traffic.source is Source.CLIENT
     impact_type = ImpactType.NO_TRAFFIC if has_stopped else ImpactType.UNKNOWN
     return ImpactPeriod(impact_type, traffic.source, traffic.span.ended, now, is_ongoing=has_stopped)
@@ -290,7 +296,7 @@ def _end_unless(periods: Sequence[ImpactPeriod], *, is_live: bool) -> tuple[Impa
 def _add_probe_periods(
     periods: Sequence[ImpactPeriod], probe_periods: Sequence[ImpactPeriod], source: Source, covered: Period
 ) -> list[ImpactPeriod]:
-    """Combine the periods of the traffic, which was measured during `covered`, with those of the probes."""
+    """Merge the traffic periods, which were measured during `covered`, with the probe periods."""
     combined = list(periods)
     for probed in probe_periods:
         overlapping = [each for each in periods if measure_overlap(each.span, probed.span)]
@@ -302,7 +308,7 @@ def _add_probe_periods(
         if not is_covered:
             combined.append(probed)
         elif probed.type is ImpactType.BLOCKED:
-            # SQL needs timestamps. If it continued, only the console could not reach PD.
+            # SQL needs timestamps, so if SQL traffic continued, PD was unreachable only for the console.
             if source is not Source.TIDB or losses or probed.is_ongoing:
                 combined.append(probed)
         elif probed.type is ImpactType.HIGH_LATENCY:
@@ -317,10 +323,10 @@ def _add_probe_periods(
 
 
 def _join_stalls(probed: ImpactPeriod, counted: Sequence[ImpactPeriod]) -> ImpactPeriod:
-    """Return one period for a stall that both the probes and an inconclusive source show.
+    """Merge a stall that both the probes and an inconclusive source show into one period.
 
-    Writes stall a whole leader lease before reads do. A client that catches up hides the end of its stall in the
-    counters, but not from the probes.
+    Writes stall a full leader lease before reads do. When a client catches up, the counters hide the end of its stall,
+    but the probes still show it.
     """
     if not counted:
         return probed

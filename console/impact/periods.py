@@ -1,4 +1,4 @@
-"""The sources of client measurements, and the periods of impact that they show."""
+"""The types for measurement sources and periods of client impact."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from console.model.load_tool import ToolFailure
 
 
 class Source(StrEnum):
-    """Who counted the operations. The values appear in JSON, as `counted_by` and `source`."""
+    """Where operations were counted. The values appear in JSON as `counted_by` and `source`."""
 
     APPLICATION = "application"  # probes of the user's app
     CLIENT = "client"  # a load tool or the built-in workload
@@ -24,20 +24,20 @@ class Source(StrEnum):
 
     @property
     def is_server_side(self) -> bool:
-        """Whether it counts requests at the servers, where a stalled client looks like a finished one."""
+        """Whether requests are counted at the servers, where a stalled client looks like a finished one."""
         return self in (Source.TIDB, Source.STORES)
 
     @property
     def is_conclusive(self) -> bool:
-        """Whether it shows every stall of its clients, so that read probes add nothing.
+        """Whether the source shows every client stall, so that read probes add no information.
 
-        Stores publish their counters in bursts, and the check abandons a request that a real client would wait for.
+        Stores publish their counters in bursts, and the check abandons requests that a real client would wait for.
         """
         return self in (Source.APPLICATION, Source.CLIENT, Source.TIDB)
 
     @property
     def subject(self) -> str:
-        """Whose requests it measures, as the subject of a sentence."""
+        """The name of the measured clients, for use as the subject of a sentence."""
         if self is Source.APPLICATION:
             return "app"
         return "read probes" if self is Source.PROBES else "clients"
@@ -50,8 +50,8 @@ class ImpactType(StrEnum):
     DEGRADED = "degraded"  # reduced throughput
     HIGH_LATENCY = "high-latency"  # at normal throughput
     FAILING = "failing"  # requests returned errors
-    BLOCKED = "transactions-blocked"  # PD gave no timestamps
-    NO_TRAFFIC = "no-traffic"  # the client crashed or finished: traffic stopped in a fault, or the tool was down
+    BLOCKED = "transactions-blocked"  # PD issued no timestamps
+    NO_TRAFFIC = "no-traffic"  # the client crashed or finished during a fault, or the load tool was down
     UNKNOWN = "unknown"  # not measured
 
 
@@ -61,30 +61,29 @@ class ImpactPeriod(Struct, frozen=True):
     type: ImpactType
     source: Source
     began: float
-    ended: float  # the latest measurement, if the period is ongoing
+    ended: float  # the time of the latest measurement, if the period is ongoing
     is_ongoing: bool = False
     baseline_ops: float | None = None
     mean_ops: float = 0.0
     errors: int = 0
     baseline_ms: float | None = None
-    latency_ms: float | None = None  # the median of the samples' means
+    latency_ms: float | None = None  # the median of the per-sample means
     gaps: tuple[Period, ...] = ()  # the parts of a stall in which nothing was served
-    error_codes: ErrorCodes = ()  # they add up to `errors`, unless the source reports no codes
+    error_codes: ErrorCodes = ()  # the counts add up to `errors`, unless the source reports no codes
     tool_failure: ToolFailure | None = None  # why there was no traffic, if the console runs the load tool
 
     @property
     def seconds(self) -> float:
-        """Its length so far."""
+        """The duration so far."""
         return self.ended - self.began
 
     @property
     def span(self) -> Period:
-        """Its start and end."""
         return Period(self.began, self.ended)
 
     @property
     def longest_gap_s(self) -> float:
-        """The longest time in which nothing was served."""
+        """The duration of the longest gap in which nothing was served."""
         return max((gap.seconds for gap in self.gaps), default=0.0)
 
     @property
@@ -95,7 +94,7 @@ class ImpactPeriod(Struct, frozen=True):
         return max(0.0, (self.baseline_ops or 0.0) - self.mean_ops) * self.seconds
 
     def to_data(self, zero: float = 0.0) -> dict[str, object]:
-        """Return the period for JSON (docs/clients.md), with its times counted from `zero`."""
+        """Return the JSON representation (docs/clients.md), with times relative to `zero`."""
         failure = self.tool_failure
         has_rates = self.source not in (Source.PROBES, Source.APPLICATION) and self.baseline_ops is not None
         return {
@@ -115,7 +114,7 @@ class ImpactPeriod(Struct, frozen=True):
 
 
 def measure_overlap(first: Period, second: Period) -> float:
-    """Return the seconds that two periods share."""
+    """Return the overlap of two periods in seconds."""
     return max(0.0, min(first.ended, second.ended) - max(first.began, second.began))
 
 
@@ -126,7 +125,7 @@ def clip_periods(periods: Iterable[Period], limits: Period) -> list[Period]:
 
 
 def merge_periods(periods: Iterable[Period]) -> list[Period]:
-    """Return the periods oldest first, with those that overlap or touch joined."""
+    """Merge overlapping and adjacent periods, and return the result oldest first."""
     merged = list[Period]()
     for period in sorted(periods):
         if merged and period.began <= merged[-1].ended:

@@ -1,8 +1,8 @@
-"""Converts the data of each source to samples. Time between samples was not measured.
+"""Converts the data of each source to samples. The time between samples counts as unmeasured.
 
-A sample is an `Interval`, which the fold already builds from load tools, the check and server counters. The app and
-the probes know exactly when they were not served, and the console sets their rate. Their samples therefore show only
-availability: `AVAILABLE_OPS` or zero.
+A sample is an `Interval`, which the fold already builds from load tools, the check and server counters. For the app and
+the probes, the console sets the request rate and knows exactly when requests were not served. Their samples therefore
+show only availability: `AVAILABLE_OPS` or zero.
 """
 
 from __future__ import annotations
@@ -22,11 +22,11 @@ from .periods import Source, clip_periods, merge_periods
 from .thresholds import MAX_APP_SILENCE_S, MAX_MISSING_SAMPLES, MIN_MISSED_S, MIN_STEADY_OPS, STEADY_S
 
 AVAILABLE_OPS = 100.0
-INSTANT_S = 0.001  # the length of a sample that holds one failed probe
+INSTANT_S = 0.001  # the duration of a sample that represents one failed probe
 
 
 def find_traffic_source(cluster: Cluster) -> Source | None:
-    """Return the source of the workload's intervals, or None if they do not show clients."""
+    """Return the source of the workload's intervals, or None if they do not represent client traffic."""
     source = Source(cluster.workload.counted_by)
     if not cluster.workload.intervals or (source is Source.STORES and has_tidb(cluster)):
         return None  # an idle TiDB server sends the stores dozens of requests per second
@@ -39,16 +39,16 @@ def has_tidb(cluster: Cluster) -> bool:
 
 
 def is_steady_traffic(intervals: Sequence[Interval]) -> bool:
-    """Return whether the latest server-side samples have enough traffic to measure an outage with."""
+    """Return whether the latest server-side samples have enough traffic to measure an outage."""
     recent = [each.ops for each in intervals if each.t > intervals[-1].t - STEADY_S]
     return bool(recent) and median_low(recent) >= MIN_STEADY_OPS
 
 
 def convert_reports(intervals: Sequence[Interval]) -> list[Interval]:
-    """Return the samples of a client, from its reports.
+    """Convert a client's reports to samples.
 
-    Reports can arrive late and in bursts, so each is moved back to make room for the next. A report that says when
-    its first operation completed is split there.
+    Reports can arrive late and in bursts, so each is shifted earlier until it does not overlap the next. If a report
+    includes the time at which its first operation completed, it is split at that time.
     """
     samples = list[Interval]()
     latest_end = intervals[-1].t
@@ -65,14 +65,14 @@ def convert_reports(intervals: Sequence[Interval]) -> list[Interval]:
 
 
 def convert_store_counters(intervals: Sequence[Interval]) -> list[Interval]:
-    """Return the samples of the stores' counters, moved back to the mean time of their scrapes."""
+    """Convert the stores' counters to samples, shifted earlier by the mean scrape delay."""
     lags = [interval.t - interval.scraped_at for interval in intervals if interval.scraped_at is not None]
     lag_s = sum(lags) / len(lags) if lags else 0.0
     return [replace(interval, t=interval.t - lag_s) for interval in intervals]
 
 
 def convert_application(application: ApplicationState) -> list[Interval]:
-    """Return the samples of the app's probes. A failure is dated by when its probe was sent."""
+    """Convert the app's probes to samples. A failure is recorded at the time its probe was sent."""
     if application.last_pass is None:
         return []
     stalls = list(application.stalls)
@@ -86,13 +86,13 @@ def convert_application(application: ApplicationState) -> list[Interval]:
 
 
 def convert_read_probes(rounds: Sequence[ReadRound]) -> list[Interval]:
-    """Return the samples of the read probes. They are unavailable while any sampled region is."""
+    """Convert the read probes to samples. A sample is unavailable if any probed region is unavailable."""
     waits = [Period(each.t - each.waited_s, each.t) for each in rounds if each.is_stall]
     return _convert_waits(rounds, waits)
 
 
 def convert_tso_probe(rounds: Sequence[ReadRound]) -> list[Interval]:
-    """Return the samples of the timestamp requests to PD."""
+    """Convert the timestamp requests to PD to samples."""
     waits = [Period(each.t - (each.timestamp_waited_s or 0.0), each.t) for each in rounds if each.is_timestamp_stall]
     return _convert_waits([each for each in rounds if each.timestamp_waited_s is not None], waits)
 
@@ -113,13 +113,13 @@ def _convert_waits(rounds: Sequence[ReadRound], waits: Sequence[Period]) -> list
         if measured and each.t - measured[-1].ended <= MAX_MISSING_SAMPLES * each.seconds:
             measured[-1] = Period(measured[-1].began, each.t)
         else:
-            measured.append(Period(each.t, each.t))  # its reads show only that regions served by then
+            measured.append(Period(each.t, each.t))  # a first round shows availability only at its end
     stalls = merge_periods(waits)
     return [sample for span in merge_periods([*measured, *stalls]) for sample in _build_availability(span, stalls)]
 
 
 def _build_availability(span: Period, stalls: Sequence[Period], cuts: Iterable[float] = ()) -> list[Interval]:
-    """Return samples that cover a span, divided at the edges of the stalls and at the given times."""
+    """Return samples that cover a span, split at the stall boundaries and at the given times."""
     stalls = clip_periods(stalls, span)
     times = sorted({*span, *(t for stall in stalls for t in stall), *(t for t in cuts if span.began < t < span.ended)})
     samples = list[Interval]()

@@ -1,7 +1,8 @@
-"""Finds stalls: the times in which clients completed next to nothing.
+"""Detection of stalls, which are periods in which clients completed almost no operations.
 
-Samples rarely begin and end with a stall, so its edges are dated by the operations that are missing. For example, 5s
-samples at 100%, 60%, 0%, 20% and 100% of the baseline lack 2s, 5s and 4s of work, which is a stall of 11s.
+Sample boundaries rarely coincide with a stall, so its start and end are estimated from the missing operations. For
+example, 5s samples at 100%, 60%, 0%, 20% and 100% of the baseline are missing 2s, 5s and 4s of work, which gives a
+stall of 11s.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ Samples = Sequence[RatedSample]
 
 
 class Stall(Struct, frozen=True):
-    """One outage. It can contain several gaps, with short returns between them."""
+    """One outage. It can contain several gaps, separated by brief recoveries."""
 
     span: Period
     gaps: tuple[Period, ...]
@@ -40,10 +41,10 @@ def find_stalls(samples: Samples, probe_stalls: Sequence[Period]) -> list[Stall]
     """Return the stalls in consecutive samples, oldest first.
 
     Args:
-        probe_stalls: When probes were not served. These locate a stall that is shorter than a sample.
+        probe_stalls: The periods in which probes were not served. They locate stalls that are shorter than a sample.
     """
     stalls = list[Stall]()
-    previous = range(0)  # the low samples that the last stall ends with, if they include a gap
+    previous = range(0)  # the low samples at the end of the last stall, if they include a gap
     for low in _list_low_runs(samples):
         gaps = _list_gaps(samples[low.start : low.stop])
         span = _date_low_run(samples, low)
@@ -71,7 +72,7 @@ def _find_runs(samples: Samples, indexes: range, is_member: Callable[[RatedSampl
 
 
 def _list_low_runs(samples: Samples) -> Iterator[range]:
-    """Yield the indexes of consecutive samples below `STALL_SHARE`, without the trickles that last too long."""
+    """Yield the index ranges of consecutive samples below `STALL_SHARE`, excluding long stretches without a gap."""
     for low in _find_runs(samples, range(len(samples)), lambda sample: sample.share < STALL_SHARE):
         start = low.start
         for trickle in _find_runs(samples, low, lambda sample: not _is_gap(sample)):
@@ -89,14 +90,14 @@ def _list_gaps(samples: Samples) -> tuple[Period, ...]:
 
 
 def _is_brief_dip(samples: Samples, low: range) -> bool:
-    """Return whether throughput was normal just before and after, so that only the sampling hides a gap."""
+    """Return whether throughput was normal just before and after, which suggests a gap hidden by the sampling."""
     before = samples[max(0, low.start - 2) : low.start]
     after = samples[low.stop : low.stop + 2]
     return all(any(sample.share > DEGRADED_SHARE for sample in side) for side in (before, after))
 
 
 def _date_low_run(samples: Samples, low: range) -> Period:
-    """Return the time from the first gap to the last, extended by the work that is missing on each side."""
+    """Return the period from the first gap to the last, extended by the missing work on each side."""
     core = [index for index in low if _is_gap(samples[index])]
     if core:
         began = samples[core[0]].began
@@ -112,7 +113,7 @@ def _date_low_run(samples: Samples, low: range) -> Period:
 
 
 def _measure_edge(outward: Samples) -> float:
-    """Return how much of the sample next to a stall was still stalled, compared with the sample beyond it."""
+    """Estimate the stalled seconds in the sample next to a stall by comparing it with the sample beyond it."""
     if not outward:
         return 0.0
     edge = outward[0]
@@ -123,7 +124,7 @@ def _measure_edge(outward: Samples) -> float:
 
 
 def _find_hidden_stall(samples: Samples, probe_stall: Period) -> list[Stall]:
-    """Return a stall if long samples lack about as much work as the probes' stall would have cost."""
+    """Return a stall if long samples are missing about as much work as the probe stall would explain."""
     overlapping = [each for each in samples if each.began < probe_stall.ended and probe_stall.began < each.ended]
     if not overlapping or any(each.seconds < MIN_COARSE_SAMPLE_S for each in overlapping):
         return []

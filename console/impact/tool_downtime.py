@@ -1,7 +1,7 @@
-"""Keeps the downtime of the user's load tool apart from the outages of the cluster.
+"""Separates the downtime of the user's load tool from cluster outages.
 
-While the tool is down, nobody sends requests, so zero throughput says nothing about the cluster. That time is a
-`NO_TRAFFIC` period that names the tool's failure, and never a stall.
+While the tool is down, no requests are sent, so zero throughput does not indicate a cluster problem. That time becomes
+a `NO_TRAFFIC` period that names the tool's failure, and is never classified as a stall.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from .thresholds import MIN_MISSED_S
 def add_downtimes(
     periods: Sequence[ImpactPeriod], downtimes: Sequence[ToolDowntime], samples: Sequence[Interval], now: float
 ) -> list[ImpactPeriod]:
-    """Return the periods with one more for each downtime, which replaces the unmeasured time that it explains."""
+    """Add a period for each downtime, replacing the unmeasured time that it explains."""
     combined = list(periods)
     for downtime in downtimes:
         if downtime.began >= samples[0].t:
@@ -33,7 +33,7 @@ def add_downtimes(
 def _build_period(downtime: ToolDowntime, samples: Sequence[Interval], now: float) -> ImpactPeriod:
     before = next(sample for sample in reversed(samples) if sample.t <= downtime.began)
     after = next((sample for sample in samples if sample.t > downtime.began), None)
-    # The report that the failure cut short is lost. If that was a long time, it remains unknown.
+    # The report interrupted by the failure is lost. If it covered a long time, that time remains unknown.
     began = before.t if downtime.began - before.t <= MIN_MISSED_S else downtime.began
     ended = now if downtime.ended is None else downtime.ended
     if after is not None:

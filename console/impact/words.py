@@ -1,4 +1,4 @@
-"""Describes the client impact of a fault. The text names whose requests were measured, and claims no more."""
+"""Text descriptions of a fault's client impact. Each names the measured clients and makes no claims about others."""
 
 from __future__ import annotations
 
@@ -26,13 +26,13 @@ _SUBJECT_BY_SOURCE = {
 
 
 def round_rate(ops: float, baseline_ops: float | None = None) -> float:
-    """Return a rate as every pane shows it: with two digits, and steady while it is within noise of the baseline."""
+    """Round a rate to two significant digits for display. A rate within noise of the baseline becomes the baseline."""
     is_noise = baseline_ops is not None and abs(ops - baseline_ops) <= MAX_NOISE_SHARE * baseline_ops
     return float(f"{baseline_ops if is_noise else ops:.2g}")
 
 
 def label_period(period: ImpactPeriod) -> str:
-    """Return a period in two or three words, such as `stalled 12s`."""
+    """Return a short label for a period, such as `stalled 12s`."""
     if period.type is ImpactType.FAILING:
         return pluralize(period.errors, "error")
     if period.tool_failure is not None:
@@ -49,11 +49,11 @@ def label_period(period: ImpactPeriod) -> str:
 
 
 def summarize_impact(summary: ImpactSummary, *, is_final: bool = True, names_clients: bool = True) -> str:
-    """Return the impact in a few words, such as `clients stalled 12s, 3 errors`.
+    """Return a short summary of the impact, such as `clients stalled 12s, 3 errors`.
 
     Args:
-        is_final: False presents an ongoing period as a lower bound.
-        names_clients: False omits the subject "clients", for a place that already names them.
+        is_final: If False, the duration of an ongoing period is shown as a lower bound.
+        names_clients: If False, the subject "clients" is omitted because the context already names them.
     """
     if summary.is_elsewhere:
         return DURING_ANOTHER
@@ -61,7 +61,7 @@ def summarize_impact(summary: ImpactSummary, *, is_final: bool = True, names_cli
     effects = _list_effects(summary, is_final=is_final)
     subject = _find_source(summary).subject
     if summary.tool_downtimes and len(effects) == 1:
-        subject = ""  # that effect has its own
+        subject = ""  # this effect already includes a subject
     elif _is_raw_only(summary):
         subject = "RawKV" if subject == "clients" else subject
     elif subject == "clients" and not names_clients and blocked is None:
@@ -80,7 +80,7 @@ def _find_source(summary: ImpactSummary) -> Source:
 
 
 def _is_raw_only(summary: ImpactSummary) -> bool:
-    """Return whether requests continued while TSO was unavailable, which only RawKV requests can."""
+    """Return whether requests continued while TSO was unavailable, which only RawKV requests can do."""
     if summary.has_tidb:
         return False
     is_blocked_only = bool(summary.periods) and all(each.type is ImpactType.BLOCKED for each in summary.periods)
@@ -125,15 +125,15 @@ def _summarize_no_impact(summary: ImpactSummary, subject: str) -> str:
 
 
 def describe_impact(summary: ImpactSummary, *, is_open: bool) -> str:
-    """Return the sentences of `list_impact_sentences` as one text."""
+    """Return the sentences from `list_impact_sentences` as one string."""
     return " ".join(list_impact_sentences(summary, is_open=is_open))
 
 
 def list_impact_sentences(summary: ImpactSummary, *, is_open: bool) -> list[str]:
-    """Return the impact, the most important sentence first. A new incident may have too few samples for any.
+    """Return sentences that describe the impact, most important first. The list may be empty for a new incident.
 
     Args:
-        is_open: The incident has not ended, so the text also describes the present.
+        is_open: Whether the incident is still open, in which case the text also describes the current state.
     """
     if summary.is_stalled_elsewhere:
         return [STALLED_ELSEWHERE]
@@ -243,7 +243,7 @@ def _describe_no_impact(summary: ImpactSummary, *, is_open: bool) -> str:
 
 
 def _format_stalls(stalls: list[ImpactPeriod]) -> str:
-    """Return the length of the ongoing or longest stall, with its longest gap and the total where they differ."""
+    """Format the duration of the ongoing or longest stall, adding the longest gap and the total if they differ."""
     stall = stalls[-1] if stalls[-1].is_ongoing else max(stalls, key=lambda each: each.seconds)
     length = format_duration(stall.seconds)
     details = list[str]()

@@ -78,7 +78,7 @@ class Traits(Struct, frozen=True):
     commands: Mapping[Action, str] = field(default_factory=dict)
     place: str = ""
     unlisted_reason: str = ""  # why PD may list a server that the platform cannot see, if applicable
-    wording: Mapping[str, Mapping[str, str]] = field(default_factory=dict)  # `action`, `confirm` by a signature's topic
+    wording: Mapping[str, Mapping[str, str]] = field(default_factory=dict)  # texts by signature topic
     describe_nearby: Callable[[], str] = str  # explains how to open a locally running cluster; may block
     options: tuple[ClusterOption, ...] = ()
     # Returns the cluster address for the options, or an empty string if they do not apply to this platform. Raises

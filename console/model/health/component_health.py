@@ -327,7 +327,7 @@ def is_stranger(cluster: Cluster, name: str) -> bool:
         listed_names = {n for n, s in cluster.stores.items() if s.pd is not None}
     if name in listed_names or not listed_names <= cluster.instances.keys():
         return False
-    return any(cluster.instances[n].state != "removed" for n in listed_names)  # else the list is of an earlier cluster
+    return any(cluster.instances[n].state != "removed" for n in listed_names)  # otherwise the list is stale
 
 
 def is_leftover(cluster: Cluster, name: str) -> bool:
