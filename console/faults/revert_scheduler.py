@@ -1,4 +1,4 @@
-"""Decides when injections are reverted. The revert itself is implemented in `revert_procedure.py`.
+"""Decides when injections are reverted. The revert itself is in `revert_procedure.py`.
 
 The scheduler finds injections that are due, deduplicates concurrent revert requests, and reverts again if a delayed
 engine call takes effect. See `InjectionState` for the terms *landing*, *watched* and *stuck*.

@@ -21,7 +21,7 @@ class ComponentAddresses:
     """
 
     def __init__(self, pd: dict[str, str] | None = None, tls: TlsAccess = NO_TLS) -> None:
-        self._tls = tls  # for PD and store ports
+        self.tls = tls  # for PD and store ports
         self.pd_urls: dict[str, str] = dict(pd or {})
         self.status_urls: dict[str, str] = {}
         self._by_role = {Role.STORE: self.status_urls, Role.PD: self.pd_urls}
@@ -41,9 +41,9 @@ class ComponentAddresses:
             self.instances[facts.service] = facts
             if facts.role is Role.LOAD:
                 self.load = facts
-            elif (port := facts.role.health_port) and (url := facts.build_url(port, self._tls.scheme)):
+            elif (port := facts.role.health_port) and (url := facts.build_url(port, self.tls.scheme)):
                 self._by_role[facts.role][facts.service] = url
-                self._tls.add_names(url, facts.addresses)
+                self.tls.add_names(url, facts.addresses)
                 self._update_own_url(facts, port, url)
         self.changed.set()
 
@@ -68,7 +68,7 @@ class ComponentAddresses:
         return self._by_role.get(role, {})
 
     def _update_own_url(self, facts: InstanceFacts, port: str, published: str) -> None:
-        own_url = facts.build_own_url(port, self._tls.scheme) if facts.own_addresses else None
+        own_url = facts.build_own_url(port, self.tls.scheme) if facts.own_addresses else None
         if own_url is not None and own_url != published:
             self.own_urls[facts.service] = own_url
-            self._tls.add_names(own_url, facts.addresses)
+            self.tls.add_names(own_url, facts.addresses)

@@ -84,7 +84,7 @@ async def _probe_port(name: str, directory: ComponentAddresses) -> str:
         return f"no known address for {name}"
     answers = []
     for _ in range(PORT_REQUESTS):
-        answer = await probe.get(url, role.traits.path, DEADLINE_S)
+        answer = await probe.get(url, role.traits.path, DEADLINE_S, directory.tls)
         outcome = f"HTTP {answer['status']}" if "status" in answer else str(answer["error"])
         answers.append(f"{outcome} in {answer['rtt_ms']:.1f}ms")
         await asyncio.sleep(0.1)

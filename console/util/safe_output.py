@@ -12,8 +12,8 @@ from typing import Any
 from .finite_number import COUNTERS_END, is_in_counter_range
 from .secrets import MAX_CACHED_LENGTH, redact_known_secrets, redact_secrets, register_redaction_cache
 
-# `_ESCAPE_SEQUENCES` matches CSI, OSC and two-character escapes. Incomplete ones are stripped character by character.
 MAX_MARKDOWN_CHARS = 600
+# `_ESCAPE_SEQUENCES` matches CSI, OSC and two-character escapes. Incomplete ones are stripped character by character.
 _ESCAPE_SEQUENCES = re.compile(
     r"\x1b\[[0-?]*+[ -/]*+[@-~]|\x1b\][^\x07\x1b]*+(?:\x07|\x1b\\)|\x1b[PX^_][^\x1b]*+\x1b\\|\x1b[@-Z\\-_]"
 )
@@ -197,5 +197,4 @@ def escape_markdown_cell(text: str, limit: int = MAX_MARKDOWN_CHARS) -> str:
     return escape_markdown(text, limit).replace("|", "\\|")
 
 
-MAX_MARKDOWN_CHARS = 600
 _TAG_START = re.compile(r"<(?=[A-Za-z/!?])")

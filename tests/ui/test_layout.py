@@ -56,7 +56,7 @@ async def test_map_chart_and_diagnosis_stay_in_sight_whichever_pane_has_the_focu
         for pane in "12345":
             await d.press(pane)
             assert "down" in d.read_text("#topology")
-            assert "····" in d.read_text("#throughput")
+            assert "┴05:00" in d.read_text("#throughput")
             assert "tikv1 was killed" in d.read_text("#diagnosis")
 
 

@@ -102,7 +102,7 @@ async def test_six_stores_are_all_shown(size) -> None:
 @pytest.mark.parametrize("stores", [4, 5, 6])
 async def test_up_to_six_stores_are_boxes_with_all_their_links(stores) -> None:
     inside = read_inside(await read_map(await play_to_end(f"partition tikv{stores - 1}", 3, stores=stores)))
-    assert all(re.search(f"[─━═] tikv{n}◆? [─━═]", inside) for n in range(stores))
+    assert all(re.search(f"[─━] ▸?tikv{n}◆? [─━]", inside) for n in range(stores))
     assert inside.count("✖") == 4
 
 
@@ -127,7 +127,7 @@ async def test_a_large_pane_is_filled_with_a_tile_for_each_region(size, keys) ->
 async def test_many_stores_are_grouped_by_the_zones_that_pd_knows() -> None:
     view = await play_to_end("kill tikv4", 3, stores=10, zones=3)
     inside = read_inside(await read_map(view))
-    assert all(word in inside for word in ("═ zone-a", "─ zone-b", "─ zone-c", "1 down", "tikv4◆"))
+    assert all(word in inside for word in ("─ zone a", "─ zone b", "─ zone c", "▸tikv0", "1 down", "tikv4◆"))
     zone_by_id = {store.pd.id: store.pd.zone for store in view.cluster.stores.values()}
     assert {len({zone_by_id[n] for n in region.voters}) for region in view.cluster.region_list.regions} == {3}
 
@@ -147,7 +147,7 @@ async def test_a_zone_names_its_stores_and_marks_only_the_failed_one(size) -> No
 async def test_a_zone_that_is_down_has_its_links_marked() -> None:
     view = await play_to_end("kill zone:zone-d", 5, stores=7, zones=4)
     inside = read_inside(await read_map(view))
-    assert "━ zone-d ━" in inside
+    assert "━ zone d ━" in inside
     assert inside.count("×") == 4
 
 

@@ -267,7 +267,8 @@ async def test_the_pane_follows_a_model_once_it_writes() -> None:
 async def test_the_rules_answer_with_a_headline_and_without_tokens() -> None:
     async with open_app(view=fakes.build_explained(), size=(160, 48)) as d:
         rows = d.read_text("#diagnosis").splitlines()
-        assert rows[1].strip("│┃ ") == "tikv1 was killed 22s ago (98% confidence)."
+        assert rows[1].strip("│┃ ") == "tikv1 was killed 22s ago"
+        assert any("Killed process (98% confidence)." in row for row in rows)
         assert "rule-based" in rows[0]
         assert "first token" not in d.screen_text
     assert "first token" in await read_pane(fakes.build_diagnosed(), "#timer", (160, 48))
@@ -282,13 +283,13 @@ async def read_whole_diagnosis(view: View) -> str:
 async def test_the_action_for_an_injected_fault_is_its_revert() -> None:
     view = fakes.build_explained()
     text = await read_whole_diagnosis(view)
-    assert "x reverts the fault." in text
+    assert "to revert the fault." in text
     assert "docker start" not in text
     watching = await read_whole_diagnosis(replace(view, read_only=fakes.build_read_only().read_only))
     assert "Revert this fault from where it was injected." in watching
     unannounced = await read_whole_diagnosis(replace(view, fault_records=()))
     assert "docker start tikvlab-tikv1-1" in unannounced
-    assert "everts the" not in unannounced
+    assert "revert the fault" not in unannounced
 
 
 @pytest.mark.thorough
@@ -299,8 +300,8 @@ async def test_an_ended_diagnosis_is_grey_and_offers_no_action(author: str) -> N
     async with open_app(view=view, size=(200, 70)) as d:
         text = d.read_text("#diagnosis")
         assert "ended" in text.splitlines()[0]
-        assert "tikv1 was killed and was down for 20s (98% confidence)." in text
-        assert [word for word in ("action", "docker start", "risks", "To confirm") if word in text] == []
+        assert "tikv1 was killed and was down for 20s" in text
+        assert [word for word in ("Action", "docker start", "risks", "To confirm") if word in text] == []
         rows = d.app.current.query_one("#diagnosis").build_rows(80)  # type: ignore[attr-defined]
         assert {style for row in rows for _, style in row.line} == {"dim"}
         await d.press("5", "c")

@@ -94,7 +94,7 @@ async def test_incidents_are_listed_newest_first_with_their_findings() -> None:
         assert "inc-3" in rows[0]
         assert "● open" in rows[0]
         assert "○ ended" in rows[1]
-        assert "0.5s" in rows[0]
+        assert "0.6s" in rows[0]  # counted from the injection, as on the dashboard
         assert "tikv1's status port refuses connections" in d.read_text("#findings")
         await d.press("j")
         assert "pd0 does not respond" in d.read_text("#findings")

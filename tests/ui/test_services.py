@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from console.ui.screens.services import format_duration
+from console.util.formatting import format_duration
 
 from .driving import open_app
 
@@ -22,6 +22,6 @@ async def test_each_service_shows_its_state() -> None:
         assert not d.app.screen.query("#services")
 
 
-@pytest.mark.parametrize(("seconds", "said"), [(0, "0s"), (89, "89s"), (300, "5min"), (7200, "2h"), (9 * 86400, "9d")])
+@pytest.mark.parametrize(("seconds", "said"), [(0, "1s"), (89, "89s"), (300, "5min"), (7200, "2h"), (9 * 86400, "9d")])
 def test_duration_is_formatted(seconds: float, said: str) -> None:
     assert format_duration(seconds) == said

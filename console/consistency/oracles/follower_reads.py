@@ -53,8 +53,9 @@ class FollowerReadChecker(Checker):
             self._read_count += 1
             if read.found != (value,):
                 self._violation_count += 1
+                shown_key = key.decode(errors="backslashreplace")  # its prefix is memcomparable-encoded
                 self._first_violation = self._first_violation or (
-                    f"a follower read from {read.store} missed the key {key.decode()}, "
+                    f"a follower read from {read.store} missed the key {shown_key}, "
                     f"although {write.store} had acknowledged its write"
                 )
 

@@ -249,8 +249,8 @@ def _format_ticket(ticket: Ticket) -> str:
 async def _describe_ticket(ticket: Ticket, request: AdviceRequest) -> Fact:
     history = await request.sources.tickets.read_history(ticket.id)
     narrative = ticket.narrative
-    view = request.view
-    if narrative and ticket.over_wall is None:  # the stored narrative may be out of date
+    view = request.cluster_view
+    if view is not None and narrative and ticket.over_wall is None:  # the stored narrative may be out of date
         open_incident_ids = (i.id for i in view.incidents if i.ended is None and i.component == ticket.component)
         present = None if request.sources.in_drill else view.verdicts.get(next(open_incident_ids, ""))
         narrative = present.narrative if present else narrative

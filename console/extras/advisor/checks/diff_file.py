@@ -111,12 +111,8 @@ def parse_changes(text: str) -> Iterator[ChangedLine]:
     key = ""
     for line in text.splitlines():
         is_item = line[1:].lstrip().startswith("- ")
-        if is_item:
-            key = key
-        elif line.endswith(":"):
-            key = line[1:].strip()
-        else:
-            key = ""
+        if not is_item:
+            key = line[1:].strip() if line.endswith(":") else ""
         if (match := _FILE_LINE.match(line)) is not None:
             file = match[1]
         elif (hunk := _HUNK_LINE.match(line)) is not None:
