@@ -1,4 +1,4 @@
-"""The verdict and advice of `app test` for the fault of an application demo."""
+"""Evaluates a demo fault as `app test` would, and formats the verdict and advice."""
 
 from __future__ import annotations
 

@@ -410,7 +410,12 @@ def build_ended() -> View:
     assert view.latest_record is not None
     assert view.diagnosis is not None
     narrative = "tikv1 was killed and was down for 20s. Its container exited with code 137. Clients stalled for 11s."
-    diagnosis = replace(RULES_DIAGNOSIS, narrative=narrative, is_over=True)
+    sections = replace(
+        RULES_DIAGNOSIS.sections,
+        headline="tikv1 was killed and was down for 20s.",
+        impact=("Clients stalled for 11s.",),
+    )
+    diagnosis = replace(RULES_DIAGNOSIS, narrative=narrative, sections=sections, is_over=True)
     return build_view(
         seq=7,
         incidents=(replace(INCIDENT, cause_ended=FAULT_AT + 20, ended=FAULT_AT + 21),),

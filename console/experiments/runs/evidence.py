@@ -70,7 +70,7 @@ async def collect_evidence(lab: Lab, involved_components: Collection[str]) -> Ev
             async with asyncio.timeout(READ_TIMEOUT_S):
                 logs[instance.service] = await lab.at_host(instance.host).read_log_tail(instance.id, LOG_LINES)
         except (PlatformError, TimeoutError) as error:
-            gaps.append(f"{instance.service} log ({error or 'timeout'})")
+            gaps.append(f"{instance.service} log ({str(error) or 'timeout'})")
         try:
             settings[instance.service] = await _read_settings(lab, instance)
         except PlatformError as error:

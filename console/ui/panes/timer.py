@@ -215,7 +215,10 @@ class DetectionTimer(Pane):
         comparison = line(compare_with_pd(record))
         if not has_lanes:
             reached = _sort_lanes([lane for lane in list_lanes(record, self.view) if lane.seconds is not None])
-            by_priority = [*reached[:1], *sorted(reached[1:], key=lambda lane: lane.name not in (DIAGNOSED, PD_NOTICED))]
+            by_priority = [
+                *reached[:1],
+                *sorted(reached[1:], key=lambda lane: lane.name not in (DIAGNOSED, PD_NOTICED)),
+            ]
             return [*lines, comparison, _join_lanes(by_priority, columns)]
         lines += [EMPTY_LINE, comparison]
         lanes = list_lanes(record, self.view)
