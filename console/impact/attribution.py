@@ -115,7 +115,7 @@ def summarize_faults(
     """Return the summary of each fault, by key. Each period is assigned to at most one fault.
 
     Args:
-        rivals: All faults that can own a period, including settled ones. Defaults to `faults`.
+        rivals: All faults that a period can be assigned to, including those with a final summary. Defaults to `faults`.
         periods: The periods to use instead of those in `impact`, so that expired ones can be included.
     """
     rivals = rivals or faults
@@ -146,9 +146,10 @@ def is_settled(summary: ImpactSummary, fault: FaultSpan, impact: ClientImpact) -
 
 
 def find_owner(period: ImpactPeriod, faults: Iterable[FaultSpan]) -> FaultSpan | None:
-    """Return the fault that best explains a period.
+    """Return the fault that best explains a period, or None if no fault overlaps it.
 
-    A fault that began just before the period is preferred, and then the fault with the largest overlap.
+    Faults that began before the period are preferred, and among those the highest `rank` wins. Ties go to a fault that
+    began just before the period, and then to the fault with the largest overlap.
     """
 
     def score(fault: FaultSpan) -> tuple[object, ...]:

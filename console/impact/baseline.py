@@ -56,7 +56,7 @@ class RatedSample(Struct, frozen=True):
 
     @property
     def failures(self) -> int:
-        """The number of counted errors or of printed errors, whichever is greater."""
+        """The error count from the report or from the printed error codes, whichever is greater."""
         return max(self.errors, count_errors(self.error_codes))
 
     @property

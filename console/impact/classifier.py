@@ -108,7 +108,7 @@ def _group_samples(samples: Samples, is_member: Callable[[RatedSample], bool], m
 
 
 def _is_slowdown(samples: Samples) -> bool:
-    """Return whether the missed work at any point exceeds what noise can explain."""
+    """Return whether throughput stayed low enough, for long enough, that random noise cannot explain it."""
     seconds = 0.0
     missed_s = 0.0
     for sample in samples:

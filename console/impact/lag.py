@@ -135,7 +135,7 @@ def measure_lag(cluster: Cluster, period: Period) -> float:
 
 
 def find_worst_hang(cluster: Cluster, period: Period) -> tuple[Period, float] | None:
-    """Return the unanswered request with the longest lag within a period, and that lag."""
+    """Return the hung request with the longest lag within a period, and that lag in seconds. None if none hung."""
     hangs = () if cluster.application is None else clip_periods(cluster.application.hangs, period)
     cluster_outages = list_cluster_outages(cluster) if hangs else []
     lags = [(hang, find_lag(cluster_outages, hang, find_lease(cluster)).seconds) for hang in hangs]

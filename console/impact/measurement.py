@@ -64,7 +64,7 @@ class ClientImpact(Struct, frozen=True):
     periods: tuple[ImpactPeriod, ...] = ()  # oldest first
     traffic: Measurement | None = None
     probes: Measurement | None = None
-    shown: Measurement | None = None  # the measurement that describes the current state
+    shown: Measurement | None = None  # the measurement that views display as the current state
     is_traffic_live: bool = False  # a client is running, and its samples are fresh
     has_tidb: bool = False
 
@@ -214,7 +214,7 @@ def _list_downtimes(cluster: Cluster) -> tuple[ToolDowntime, ...]:
 
 
 def _measure_application(application: ApplicationState, intervals: Sequence[Interval], faults: Faults) -> Measurement:
-    # The console sets the rate, so only the late responses after a stall can exceed it.
+    # The console sets the probe rate. Only a burst of late responses after a stall can exceed it.
     baseline = Baseline(ops=min(max(each.ops for each in intervals), PROBES_PER_S) or None)
     ((latest,),) = rate_samples(intervals[-1:], Source.APPLICATION, (), baseline)
     span = Period(intervals[0].t - intervals[0].seconds, application.t)
@@ -283,7 +283,10 @@ def _interpret_server_period(
 
 
 def _describe_silence(traffic: Measurement, now: float) -> ImpactPeriod:
-    """Return the period since the last sample. A client that stops reporting during a fault has probably crashed."""
+    """Return the period since the last sample, as `UNKNOWN` or `NO_TRAFFIC`.
+
+    It is `NO_TRAFFIC` if a client stopped reporting during a fault, because the client has probably crashed.
+    """
     has_stopped = traffic.latest.is_in_fault and traffic.source is Source.CLIENT
     impact_type = ImpactType.NO_TRAFFIC if has_stopped else ImpactType.UNKNOWN
     return ImpactPeriod(impact_type, traffic.source, traffic.span.ended, now, is_ongoing=has_stopped)
@@ -323,10 +326,10 @@ def _add_probe_periods(
 
 
 def _join_stalls(probed: ImpactPeriod, counted: Sequence[ImpactPeriod]) -> ImpactPeriod:
-    """Merge a stall that both the probes and an inconclusive source show into one period.
+    """Merge a read probe stall with the matching stalls from the store counters or the consistency check.
 
-    Writes stall a full leader lease before reads do. When a client catches up, the counters hide the end of its stall,
-    but the probes still show it.
+    Neither shows the whole stall. Writes stall a full leader lease before reads do, so the probes miss its start. A
+    client that is catching up inflates the counters, so they miss its end.
     """
     if not counted:
         return probed

@@ -83,7 +83,7 @@ class ImpactPeriod(Struct, frozen=True):
 
     @property
     def longest_gap_s(self) -> float:
-        """The duration of the longest gap in which nothing was served."""
+        """The duration of the longest gap, which is a part of the stall in which nothing was served."""
         return max((gap.seconds for gap in self.gaps), default=0.0)
 
     @property

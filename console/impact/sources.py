@@ -47,8 +47,8 @@ def is_steady_traffic(intervals: Sequence[Interval]) -> bool:
 def convert_reports(intervals: Sequence[Interval]) -> list[Interval]:
     """Convert a client's reports to samples.
 
-    Reports can arrive late and in bursts, so each is shifted earlier until it does not overlap the next. If a report
-    includes the time at which its first operation completed, it is split at that time.
+    Reports can arrive late and in bursts, so each is shifted earlier until it does not overlap the next. A report that
+    starts with a long idle time is split into an idle sample and an active one.
     """
     samples = list[Interval]()
     latest_end = intervals[-1].t
@@ -92,7 +92,7 @@ def convert_read_probes(rounds: Sequence[ReadRound]) -> list[Interval]:
 
 
 def convert_tso_probe(rounds: Sequence[ReadRound]) -> list[Interval]:
-    """Convert the timestamp requests to PD to samples."""
+    """Convert the TSO probe results to samples. A sample is unavailable while PD issues no timestamps."""
     waits = [Period(each.t - (each.timestamp_waited_s or 0.0), each.t) for each in rounds if each.is_timestamp_stall]
     return _convert_waits([each for each in rounds if each.timestamp_waited_s is not None], waits)
 

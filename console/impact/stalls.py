@@ -44,7 +44,7 @@ def find_stalls(samples: Samples, probe_stalls: Sequence[Period]) -> list[Stall]
         probe_stalls: The periods in which probes were not served. They locate stalls that are shorter than a sample.
     """
     stalls = list[Stall]()
-    previous = range(0)  # the low samples at the end of the last stall, if they include a gap
+    previous = range(0)  # indexes of the previous run of low samples, if it included a gap
     for low in _list_low_runs(samples):
         gaps = _list_gaps(samples[low.start : low.stop])
         span = _date_low_run(samples, low)
@@ -97,7 +97,10 @@ def _is_brief_dip(samples: Samples, low: range) -> bool:
 
 
 def _date_low_run(samples: Samples, low: range) -> Period:
-    """Return the period from the first gap to the last, extended by the missing work on each side."""
+    """Estimate the start and end of a stall from a run of low-throughput samples.
+
+    The period from the first gap to the last is extended on each side by the missed work in the adjacent samples.
+    """
     core = [index for index in low if _is_gap(samples[index])]
     if core:
         began = samples[core[0]].began
@@ -124,7 +127,10 @@ def _measure_edge(outward: Samples) -> float:
 
 
 def _find_hidden_stall(samples: Samples, probe_stall: Period) -> list[Stall]:
-    """Return a stall if long samples are missing about as much work as the probe stall would explain."""
+    """Return a stall that the read probes saw but that is too short to appear as a gap in long samples.
+
+    The result is empty unless the samples' missed work is at least half of the probe stall's duration.
+    """
     overlapping = [each for each in samples if each.began < probe_stall.ended and probe_stall.began < each.ended]
     if not overlapping or any(each.seconds < MIN_COARSE_SAMPLE_S for each in overlapping):
         return []

@@ -1,4 +1,8 @@
-"""Thresholds for classifying client impact. A share is a fraction of the baseline throughput."""
+"""Thresholds for classifying client impact.
+
+A share is a fraction of the baseline throughput. Missed work is the time that the missing operations would have taken
+at the baseline rate.
+"""
 
 # Baseline
 BASELINE_S = 30.0  # window of the median, which follows a load change within half this time
@@ -15,7 +19,7 @@ STALL_SHARE = 0.3  # a stall continues below this, because regions elect their l
 MAX_TRICKLE_S = 5.0  # staying below `STALL_SHARE` for longer without a gap counts as a severe slowdown
 MIN_RESUMED_S = 3.0  # two stalls with less baseline work than this between them count as one outage
 MIN_MISSED_S = 1.5  # minimum missed work for a stall or slowdown; a busy host can cost a client a full second
-MIN_MISSED_OPERATIONS = 8  # with random arrivals, a gap this large occurs once in 3,000 times
+MIN_MISSED_OPERATIONS = 8  # with random arrivals, there is a 1 in 3,000 chance of a gap this large
 MIN_COARSE_SAMPLE_S = 3.0  # a sample this long can hide an entire stall
 
 # Slowdowns
@@ -38,7 +42,7 @@ MAX_TOLERATED_ERROR_SHARE = 0.01  # if a larger fraction of requests fails, serv
 # Missing data
 MAX_MISSING_SAMPLES = 3  # a longer gap in a source's samples counts as unmeasured
 MAX_APP_SILENCE_S = 2.0  # maximum time without a passing probe; while one is pending, the next is sent after 1s
-MAX_RETURN_S = 30.0  # traffic that resumes later than this after a fault was probably restarted, not waiting
+MAX_RETURN_S = 30.0  # a client that resumes later than this after a fault was probably restarted
 
 # Attribution
 ONSET_TOLERANCE_S = 3.0  # interpolation or a late onset estimate can place a period this long before its fault

@@ -1,4 +1,4 @@
-"""Text descriptions of a fault's client impact. Each names the measured clients and makes no claims about others."""
+"""Formats a fault's client impact as text. Each description states which clients were measured."""
 
 from __future__ import annotations
 
