@@ -240,7 +240,7 @@ def evaluate_trial(
 def _find_matching_return(cluster_outages: Sequence[Period], outage: Period | None, lease_s: float) -> float:
     """Return the cluster recovery time that corresponds to an app outage, or 0 if the cluster had no outage.
 
-    This is the last cluster recovery before the app's lag ended, or before the app recovered. If `outage` is None, it
+    This is the end of the last cluster outage that began before the app's lag or outage ended. If `outage` is None, it
     is the end of the longest cluster outage.
     """
     if outage is None:
@@ -273,7 +273,7 @@ def _judge(fault: ApplicationFault, cluster: Cluster, injected: Period, lag_s: f
 def _judge_hang(
     fault: ApplicationFault, hang: Period, lag_s: float, injected: Period, within_s: float
 ) -> tuple[Survival, str]:
-    """Return the verdict for a request that hung for too long, even if later requests succeeded."""
+    """Return the verdict and reason for a request that hung for too long, even if later requests succeeded."""
     duration = format_duration(hang.seconds)
     if fault.fails_over and hang.ended >= injected.ended - MAX_APP_SILENCE_S:
         return (
@@ -290,7 +290,10 @@ def _judge_hang(
 def _judge_error_rate(
     fault: ApplicationFault, cluster: Cluster, injected: Period, baseline: ProbeCounts
 ) -> tuple[Survival, str] | None:
-    """Return the verdict for errors that are too sparse to be an outage, or None if they did not persist."""
+    """Return a verdict and reason if some probes kept failing after the cluster recovered, or else None.
+
+    This catches error rates that are too low to count as an outage.
+    """
     application = cluster.application
     assert application is not None
     phases = [(Survival.NEVER, Period(injected.ended, application.decided_until), "after the cluster recovered")]

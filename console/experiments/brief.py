@@ -110,7 +110,8 @@ class UnknownRunError(LookupError):
 async def load_known_state(db: Database, experiment: Experiment, previous_run: str | None) -> KnownState:
     """Load the latest baseline, unresolved tickets, repository events and referenced runs.
 
-    Runs are referenced by the experiment file or by `previous_run`. Live clusters take precedence over simulated ones.
+    Runs are referenced by the experiment file or by `previous_run`. Data from live clusters takes precedence over data
+    from simulated ones.
 
     Raises:
         UnknownRunError: `previous_run` does not exist.

@@ -45,7 +45,7 @@ class AxisError(ValueError):
 def list_combinations(matrix: Mapping[str, Sequence[Any]]) -> list[dict[str, Any]]:
     """Return every combination of axis values, with the last axis varying fastest.
 
-    No axes yield one empty combination.
+    An empty matrix yields one empty combination.
     """
     return [dict(zip(matrix, values, strict=True)) for values in itertools.product(*matrix.values())]
 
@@ -337,7 +337,10 @@ def _is_whole_number(value: Any) -> bool:
 
 
 def order_items(items: Sequence[CampaignItem]) -> list[CampaignItem]:
-    """Order items so that each experiment runs after the one it widens. Items in a cycle keep their order."""
+    """Order items so that each experiment runs after the one named in its `widens` field.
+
+    Items in a dependency cycle keep their order.
+    """
     remaining = list(items)
     campaign_items = list[CampaignItem]()
     while remaining:

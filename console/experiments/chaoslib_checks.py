@@ -218,7 +218,7 @@ def _check_control(path: str, control: Any, names: list[Any]) -> Iterator[FieldP
     if provider.get("type") != "python":
         yield f"{path}/provider", f"unsupported control type {provider.get('type')!r}; only python is supported"
         return
-    # chaoslib would skip a control that fails to import, but the experiment's author relies on it.
+    # chaoslib silently skips a control that fails to import, so report it here.
     for _, message in _run_check(path, lambda: importlib.import_module(str(provider.get("module")))):
         yield f"{path}/provider/module", f"failed to import: {message}"
 

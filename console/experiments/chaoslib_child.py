@@ -35,7 +35,10 @@ _SAMPLE_FIELDS = {
 
 
 def given(value: Any = None) -> Any:
-    """Return a value that the console has already measured. Raises ActivityFailed if it is None."""
+    """Return a value that the console has already measured. Raises ActivityFailed if it is None.
+
+    Built-in hypothesis probes are replaced with calls to this function, so that they use the run's current sample.
+    """
     if value is None:
         from chaoslib.exceptions import ActivityFailed
 

@@ -289,7 +289,7 @@ def _refuse_missing_command(provider: Any) -> None:
 
 
 def _refuse_errors(activity: Mapping[str, Any], output: Any) -> None:
-    """Raise RuntimeError for a failed action. chaoslib treats any HTTP status or exit code as success."""
+    """Raise RuntimeError if an action returned a nonzero exit code or an HTTP error. chaoslib ignores both."""
     if activity.get("type") != "action" or not isinstance(output, Mapping):
         return
     status = output.get("status")

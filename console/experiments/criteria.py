@@ -100,10 +100,10 @@ class CriterionMetric(Struct, frozen=True):
     unit: str
     help: str
     read_value: Callable[[RunMeasures], float | str | None]
-    # For coverage metrics: returns the samples in which PD's data must be current for a criterion to pass.
+    # For coverage metrics: returns the samples that must not rely on stale PD data for a criterion to pass.
     list_decisive: Callable[[RunMeasures], Sequence[Sample]] | None = None
-    # For worst-case client metrics: returns the value implied by a read probe stall of the given seconds. Without such
-    # a stall, a criterion can pass only on numbers reported by a client.
+    # For worst-case client metrics: converts the duration of a read probe stall, in seconds, to a metric value. If the
+    # probes did not stall, the criterion can pass only if a client reported the metric.
     read_stall: Callable[[float], float] | None = None
     explain: Callable[[RunMeasures], str] | None = None  # Describes this run's result, replacing `help`.
     # For client metrics: returns whether the load tool was down for too long for a criterion to pass.
@@ -184,7 +184,7 @@ def _find_longest_move(m: RunMeasures) -> float | None:
 
 
 def _list_placement_changes(samples: Sequence[Sample]) -> list[float]:
-    """Return, for each sample after the baseline, how many seconds the stores' counts had been changing."""
+    """Return how long the stores' leader and region counts had been changing at each sample after the baseline."""
     durations = list[float]()
     series = MoveSeries()
     phase = "baseline"
@@ -420,7 +420,10 @@ def is_counted_by_client(samples: Sequence[Sample]) -> bool:
 
 
 def _find_deciding_stall(measures: RunMeasures) -> float | None:
-    """Return the longest read probe stall. Such stalls are recorded only where client traffic could miss them."""
+    """Return the duration of the longest read probe stall, or None if there was none.
+
+    Read probe stalls are recorded only if client traffic was not measured or could have missed them.
+    """
     stalls = measures.impact.select(ImpactType.STALLED)
     return max((stall.seconds for stall in stalls if stall.source is Source.PROBES), default=None)
 

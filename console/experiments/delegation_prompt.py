@@ -89,7 +89,7 @@ _PLAIN_WORDS = (
     (r"at least", ">="),
 )
 _INJECTION_FIELD = r".*injection.*"
-_FIGURE_PATTERN = re.compile(r"[<>=]|(?<![\w-])\d")  # An expected output with no match is a deliverable.
+_FIGURE_PATTERN = re.compile(r"[<>=]|(?<![\w-])\d")  # Expected outputs that do not match are not criteria.
 _TASK_PATTERN = re.compile(r"(?i)\s*(?:as [\w -]{1,40}, )?((?:test|validate|verify) .+?)(?: by |\.\s|\.?$)")
 _BUSIEST_PATTERN = re.compile(r"(?i)\b(?:busiest|(?:highest|most)[ -](?:utili[sz]ed|loaded))\b")
 _INFRASTRUCTURE_FAMILIES = ("process", "network", "resource")
@@ -200,7 +200,7 @@ class PromptFields:
 
 
 class ExperimentDraft(Struct, frozen=True):
-    """A drafted experiment file, with its gaps and notes for the author."""
+    """A drafted experiment file, with a list of missing fields and notes for the author."""
 
     data: dict[str, Any]
     gaps: tuple[str, ...]  # One line per field that is missing or was not understood.

@@ -69,7 +69,7 @@ def evaluate_all_gates(
 
 
 def find_blast_radius(state: RunState) -> tuple[tuple[str, ...], tuple[str, ...]]:
-    """Return the targeted components and the components that have deviated so far.
+    """Return the targeted components and the components that have been part of an incident so far.
 
     If the fault comes from custom actions, the experiment's declared target counts as targeted.
     """

@@ -55,7 +55,7 @@ def list_advice(
     unintended_components: Sequence[str],
     elections: ElectionSettings,
 ) -> tuple[str, ...]:
-    """Return hardening recommendations for a run, or an empty list if there are none."""
+    """Return the hardening recommendations for a run, most urgent first and without duplicates."""
     impact = state.impact or ImpactSummary()
     recommendations = _advise_on_crashes(state) or _advise_on_stop(state)
     if state.failed_verification is not None:

@@ -1,9 +1,9 @@
 """Measures the total throughput of load steps, and converts percentages of the measured peak to rates.
 
-The second client's log is not kept, so throughput is derived from the stores' request counters. One operation can take
-several requests: go-ycsb reads before it updates, so workload A sends three requests per two operations. The ratio is
-therefore calibrated first, while only the monitored client runs. A value that cannot be measured is reported as such
-and never estimated.
+A load step adds a second client to the one that the console monitors. The second client's log is not kept, so total
+throughput is derived from the stores' request counters. One operation can take several requests: go-ycsb reads before
+it updates, so workload A sends three requests per two operations. The ratio is therefore calibrated first, while only
+the monitored client runs. A value that cannot be measured is reported as such and never estimated.
 """
 
 from __future__ import annotations
@@ -207,7 +207,7 @@ class LoadRamp:
         return True
 
     def choose_rate(self, step: Step) -> float:
-        """Return the second client's ops/s that brings the total offered load to the step's percentage of peak."""
+        """Return the rate in ops/s at which the second client must run to reach the step's percentage of peak load."""
         share = (step.percent or 0.0) / 100 * self._peak
         rate = max(MIN_RATE, float(round(share - self._client_ops)))
         self._offered_ops = self._client_ops + rate

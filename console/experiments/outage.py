@@ -12,7 +12,8 @@ from console.model.run_behaviour import format_number
 def find_outage(impact: ImpactSummary) -> ImpactPeriod | None:
     """Return the longest stall, or else the longest brief drop below half of the baseline.
 
-    Drops count because, with short elections, some regions recover before the rest have stalled every client thread.
+    With short election timeouts, some regions recover before all client threads have blocked, so an outage can appear
+    as only a drop in throughput.
     """
     if (stall := impact.find_longest(ImpactType.STALLED)) is not None:
         return stall

@@ -124,7 +124,7 @@ class Execution:
         state = self.state
         if state.began is not None and Oracle.SETTLED in criteria.list_oracles(state.experiment.criteria):
             self._add_mark(RunEvent.WAITING, f"up to {state.experiment.recovery_s:g}s for the cluster to settle")
-        self._is_impact_final = True  # The end of the check changes the source of traffic, which drops its samples.
+        self._is_impact_final = True  # Stopping the check switches the traffic source and discards its samples.
         state.check = await self._context.stop_check() or check_state
         self._add_mark(RunEvent.CHECKED, format_counts((state.evaluate_check() or state.check).analysis))
         for result in state.check.oracles:
@@ -133,8 +133,8 @@ class Execution:
     async def _note_crashes(self) -> None:
         """Record any unexpected server crashes.
 
-        Kills are not counted if the file has custom actions or a fault was partly applied, since either may have killed
-        any server.
+        A killed server does not count as a crash if the file has custom actions or a fault was partly applied, because
+        either could have killed it.
         """
         state = self.state
         steps = (*state.experiment.method, *state.experiment.rollbacks)
@@ -281,7 +281,7 @@ class Execution:
         return not (experiment.canary and experiment.breaks) or await self._write_canary()
 
     async def _wait_for_unsure_incidents(self) -> None:
-        """Wait while the latest sample has an unconfirmed incident. These soon end or become confirmed."""
+        """Wait until any open, unconfirmed incident has ended or been confirmed, for at most `MAX_SETTLING_S`."""
         deadline = self._context.now() + MAX_SETTLING_S
         while any(sample.deviating for sample in self.state.samples[-1:]) and self._context.now() < deadline:
             is_sure = any(incident.sure and incident.ended is None for incident in self._context.list_incidents())
@@ -446,7 +446,7 @@ class Execution:
         return False
 
     async def _calibrate(self) -> bool:
-        """Calibrate with only the monitored client running, before a peak step. On failure, nothing is injected."""
+        """Measure the requests per operation before any load is added. Return False if that fails or is stopped."""
         try:
             return await self._ramp.calibrate()
         except LoadNotMeasuredError as error:

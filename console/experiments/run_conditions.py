@@ -83,7 +83,10 @@ def describe_blindness(samples: Sequence[Sample]) -> str | None:
 
 
 def list_lost_majorities(samples: Sequence[Sample], baseline: Sequence[Sample]) -> list[str]:
-    """Return reasons to reject a recovery regardless of client metrics: degraded monitoring or no healthy majority."""
+    """Return reasons to reject a recovery even if the client metrics are normal.
+
+    These are degraded monitoring, and half or more of the stores or PD members being unhealthy.
+    """
     reasons = [sample.bad_sight for sample in samples if sample.bad_sight][:1]
     for field, words in (("stores", "stores"), ("members", "PD members")):
         before = max((getattr(sample, field) or 0 for sample in baseline), default=0)

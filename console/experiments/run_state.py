@@ -44,7 +44,10 @@ from console.util.structs import replace
 
 
 class EffectWatch:
-    """Tracks a fault's effects, using cluster snapshots from before it, at its end and now, plus client errors."""
+    """Tracks a fault's effects on stores and client connections.
+
+    It compares three cluster snapshots: the last before the injection, the last before the revert, and the latest.
+    """
 
     def __init__(self) -> None:
         self._cluster_before = self._cluster_under_fault = self._latest_cluster = Cluster()
@@ -197,10 +200,13 @@ class RunContext(Protocol):
         """
 
     async def write_canary(self) -> tuple[bool | None, str]:
-        """Write checksummed canary records. Return (written, reason if not), with None if no client can write them."""
+        """Write checksummed canary records and return `(written, failure reason)`.
+
+        `written` is None if no client is available to write them.
+        """
 
     async def read_canary(self) -> tuple[bool | None, str]:
-        """Verify the canary records. Return (intact, message), with None if they cannot be checked."""
+        """Verify the canary records and return `(intact, message)`. `intact` is None if they cannot be checked."""
 
     async def start_check(self) -> CheckState | Refusal:
         """Start the consistency check and wait until it is recording."""
@@ -284,7 +290,10 @@ class RunState:
         return self.verification if has_failed else None
 
     def evaluate_check(self) -> CheckState | None:
-        """Return the check with its verdict for the fault period. A verdict requires operations in that period."""
+        """Return the consistency check with its verdict for the fault period, or None if the run has no check.
+
+        The check can pass only if operations ran during that period.
+        """
         if self.check is None:
             return None
         analysis = self.check.evaluate_window(

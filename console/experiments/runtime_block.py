@@ -69,7 +69,7 @@ def is_dry(activity: Mapping[str, Any], dry: str) -> bool:
     Args:
         dry: The mode, as for `chaos run --dry`. Empty for a real run.
     """
-    if "dry" in activity:  # chaoslib compares this to a type that no file can hold, so it is never skipped.
+    if "dry" in activity:  # chaoslib never skips an activity that has its own `dry` field.
         return False
     return dry == "activities" or (dry in ("actions", "probes") and dry == f"{activity.get('type')}s")
 

@@ -91,7 +91,7 @@ def _list_samples(impact: ClientImpact) -> Sequence[Interval]:
 def _list_disruptions(
     periods: Sequence[ImpactPeriod], samples: Sequence[Interval], required_ops: float, now: float
 ) -> list[Period]:
-    """Return the periods of disrupted service: stalls, errors, and throughput below the remaining capacity."""
+    """Return the periods of disrupted service: stalls, sustained errors, and throughput below `required_ops`."""
     disruptions = []
     for period in periods:
         if period.type in (ImpactType.STALLED, ImpactType.NO_TRAFFIC) or _has_many_errors(period):

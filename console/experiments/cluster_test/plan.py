@@ -1,4 +1,4 @@
-"""Plans `cluster test`: which scenarios run, which do not apply, and which fail without being run."""
+"""Plans `cluster test`: decides whether each scenario runs, is skipped, or fails based on the topology alone."""
 
 from __future__ import annotations
 
@@ -84,8 +84,8 @@ async def _find_design_failure(
     losses.sort(key=lambda pair: pair[1].role is not Role.PD)  # Losing PD stops every region.
     for target, loss in losses:
         if loss.held_count <= loss.tolerance:
-            # This loss also counts voters that are currently unavailable. The guard waits for voters that are only
-            # lagging.
+            # The target alone does not break quorum, but other voters are currently unavailable. They may only be
+            # lagging, so fail only if the guard also refuses.
             refusal = await _preview(harness, scenario, target, duration_s)
             if refusal is None or refusal.code is not RefusalCode.QUORUM:
                 continue

@@ -28,7 +28,8 @@ async def list_servers(harness: RunHarness) -> list[ServerRow]:
 def find_running_workload(harness: RunHarness) -> str:
     """Describe the load generator that already reports to the console, or return an empty string.
 
-    Traffic that only the servers count does not qualify, because the consistency check would be counted with it.
+    Traffic that is visible only in server metrics does not qualify, because those metrics would also include the
+    consistency check's requests.
     """
     if read_own_load(harness.actor.lab) is not None:
         return "the running built-in workload"

@@ -189,7 +189,10 @@ class ScenarioRun:
         raise NotRunError(cycle.reason)
 
     async def _start_check(self, target: ScenarioTarget) -> None:
-        """Start the consistency check and wait until it has written to the target. A timeout shows in its verdict."""
+        """Start the consistency check and wait until it has written to the target.
+
+        A timeout is not an error here. It is reflected in the check's verdict.
+        """
         check = self._session.consistency
         rate = min(MAX_CHECK_RATE, max(MIN_CHECK_RATE, CHECK_SHARE * (self._watch.baseline_ops or 0.0)))
         try:

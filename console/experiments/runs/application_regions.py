@@ -37,7 +37,7 @@ class RegionCoverage(Struct, frozen=True):
 
 
 class RegionSpreader:
-    """Splits the regions once, and restores the leader distribution on request."""
+    """Splits the app's data into regions before the first fault, and rebalances their leaders between faults."""
 
     def __init__(self, harness: RunHarness) -> None:
         self._harness = harness

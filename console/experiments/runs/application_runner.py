@@ -275,7 +275,7 @@ class ApplicationTest:
         record.add_mark(RunEvent.FAILED_OVER, self._watch.describe_state())
 
     def _check_probe(self, trial: FaultTrial) -> FaultTrial:
-        """Track whether the probe depends on the cluster, and withhold a pass if the evidence says otherwise."""
+        """Record whether the probe depends on the cluster. If it does not, change a pass to inconclusive."""
         if self.probe_uses_cluster is not False and trial.probe_uses_cluster is not None:
             self.probe_uses_cluster = trial.probe_uses_cluster
         if self.probe_uses_cluster is False and self._session.application.verifier is None:
@@ -285,7 +285,10 @@ class ApplicationTest:
         return withhold_untested_pass(trial, uses_cluster=self.probe_uses_cluster, are_stores_idle=are_stores_idle)
 
     async def _run_control(self, trial: FaultTrial) -> FaultTrial:
-        """Restart a stuck or dead app as a control. If it still fails, the outage cannot be attributed to the fault."""
+        """Restart a stuck or crashed app as a control run.
+
+        If the app still fails after the restart, the outage cannot be attributed to the fault, and the test stops.
+        """
         application = self._session.application
         if self._stop_reason or (is_serving(self._watch.application) and trial.verdict is not Survival.NEVER):
             return trial

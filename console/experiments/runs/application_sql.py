@@ -68,7 +68,10 @@ class SqlTargets:
         return f"{subject} {join_words([*names[:MAX_NAMED_TABLES], *more])}"
 
     async def identify_tables(self) -> None:
-        """Identify the tables by comparing statements with and without probes. This also lets probes write data."""
+        """Identify the app's tables by comparing SQL statements while the probes run and while they are paused.
+
+        This also serves as the warm-up in which the probes write data.
+        """
         session = self._harness.session
         began = session.now()
         probing = await self._measure_activity(PROBING_S)

@@ -56,7 +56,7 @@ class ApplicationWatch:
 
     @property
     def application(self) -> ApplicationState:
-        """The app's state, excluding its baseline error rate."""
+        """The app's state, ignoring probe failures that the baseline error rate explains."""
         return discount_baseline_errors(self._measured, self.baseline.counts)
 
     async def warm_up(self) -> None:

@@ -240,7 +240,7 @@ class CampaignRunner:
         return run
 
     async def _wait_until_healthy(self) -> None:
-        """Wait for the cluster to recover from the previous run. The baseline then decides whether it is steady."""
+        """Wait up to `RECOVERY_TIMEOUT_S` for the GREEN level. The run's baseline then checks for a steady state."""
         await self.harness.wait_until(lambda: self.harness.session.view().level is Level.GREEN, RECOVERY_TIMEOUT_S)
 
     async def _record_result(self, item: StoredItem, run: Run) -> tuple[CampaignState, str] | None:

@@ -79,7 +79,7 @@ class ExplorationResult:
 
     @property
     def exit_code(self) -> ExitCode:
-        """0 if a round passed and only the budget ended the exploration. Otherwise, the code for what ended it."""
+        """The exit code: 0 if a round passed and the budget ran out, otherwise the code for why it stopped."""
         if any(run.exit_code == ExitCode.ROLLBACK for run in self.tries):
             return ExitCode.ROLLBACK
         if self.refusal is not None:
@@ -168,7 +168,10 @@ class Exploration:
         result.ended = result.refusal.reason if result.refusal else result.find_end()
 
     async def _try_part(self, schedule: Schedule) -> bool:
-        """Return whether this subset of faults fails in the same way. The time budget does not apply here."""
+        """Run a subset of the failed schedule and return whether it fails in the same way.
+
+        The time budget does not apply to these runs.
+        """
         result = self._result
         assert result.finding is not None
         if self._actor.disarmed:
@@ -249,7 +252,7 @@ class Exploration:
         return [oracle for oracle in Oracle if not (has_tidb and oracle.needs_raw_keys)]
 
     async def _draw_schedule(self, random: Random) -> Schedule:
-        """Draw faults that fit the remaining time and that the guard allows. It checks again at each injection."""
+        """Return a random schedule of faults that fit the remaining time and that the guard currently allows."""
         left_s = (self._plan.budget.time_s or 0.0) - self._result.spent.time_s - BASELINE_S
         if left_s < MIN_FAULT_S:
             return []

@@ -64,7 +64,7 @@ class RunHarness:
             return None
 
     async def check_blast_radius(self, experiment: Experiment) -> Refusal | None:
-        """Refuse more than one target until a run with fewer targets has been confirmed."""
+        """Return a refusal if a multi-target experiment has no confirmed earlier run with fewer targets."""
         smaller = experiment.widens or experiment.title
         if experiment.max_targets <= 1 or await runs.is_confirmed(self.db, smaller, experiment.max_targets - 1):
             return None

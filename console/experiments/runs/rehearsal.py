@@ -128,7 +128,7 @@ class Rehearsal:
             return replace(planned_step, refusal=result)
         first = result.reverts
         self._emit(RunEvent.REVERT_FINISHED, f"{find_worst_outcome(first)}: {_describe_results(first)}")
-        # A restart has nothing to revert. Its revert is still called, and returns immediately.
+        # Revert again to verify that reverts are idempotent. For a restart, the revert is a no-op.
         before = await self._lab.take_snapshot()
         ids = [injection.id for injection in result.injections]
         second = await self._session.operations.revert_injections(ids, "the rehearsal repeats the revert")

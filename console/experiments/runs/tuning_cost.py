@@ -60,7 +60,7 @@ def calculate_cpu_percent(before: Cluster, after: Cluster) -> float | None:
 async def measure_pauses(
     harness: RunHarness, roles: Collection[Role], report: Callable[[PauseResult], None]
 ) -> tuple[PauseResult, ...]:
-    """Briefly pause the store with the most leaders, or the PD leader, and count the lost leaderships.
+    """Briefly pause the store with the most leaders, or the PD leader, and count the leader changes.
 
     A workload must be running, because hibernated regions hold no elections. Raises RefusedError or PlatformError.
     """
