@@ -79,7 +79,7 @@ class Verification(Struct, frozen=True):
     reason: str = ""  # why the last failed attempt failed, such as `exit code 1`
     output: tuple[str, ...] = ()  # the last lines of that attempt, or of the only one
     attempts: int = 0
-    was_app_down: bool = False  # a command that calls the app may have failed for that reason alone
+    was_app_down: bool = False  # the app was down, which alone can make the command fail
     has_timed_out: bool = False
     t: float = 0.0  # finish time, taken from the observation
 
@@ -115,13 +115,13 @@ class Period(NamedTuple):
 
 
 class ApplicationReport(Struct, frozen=True, omit_defaults=True):
-    """The probe results of about one second. Times are ages: seconds before the report."""
+    """The app probe results for about one second. Times are given in seconds before the report."""
 
     phase: ApplicationPhase
     seconds: float
     within_s: float  # the app must recover within this time after the cluster does
-    passed: tuple[float, ...] = ()  # response times of successful probes
-    failed: tuple[float, ...] = ()  # send times of failed probes
+    passed: tuple[float, ...] = ()  # when each successful probe finished
+    failed: tuple[float, ...] = ()  # when each failed probe was sent
     waited_s: float = 0.0  # age of the oldest probe in flight
     spent_us: int = 0  # total latency of successful probes
     error: str = ""  # error of the last failed probe
@@ -163,7 +163,7 @@ class ApplicationState(Struct, frozen=True):
     panics: tuple[Panic, ...] = ()
     end: str = ""  # copied from the latest report
     error_kind: ProbeErrorKind = ProbeErrorKind.OTHER
-    passes: tuple[float, ...] = ()  # response times of recent successful probes, in order
+    passes: tuple[float, ...] = ()  # finish times of recent successful probes, in order
     verifications: tuple[Verification, ...] = ()  # recent verifications
     has_verified: bool = False  # the verify command has passed at least once
     is_paused: bool = False  # copied from the latest report

@@ -231,7 +231,10 @@ class SqlHistory(Struct, frozen=True):
 
 
 class SqlTraffic(Struct, frozen=True):
-    """Combines the scrapes of the TiDB servers, which happen at different times (`cluster/sql_traffic.py`)."""
+    """TiDB traffic that is waiting to be summed, because the servers are scraped at different times.
+
+    See `cluster/sql_traffic.py`.
+    """
 
     servers: Mapping[str, SqlHistory] = EMPTY_MAPPING
     summed_until: float = 0.0
@@ -256,7 +259,7 @@ class Member(Struct, frozen=True):
     term: int | None = None
     health: Mapping[str, bool] = EMPTY_MAPPING  # health of each member, according to this member
     health_since: Mapping[str, float] = EMPTY_MAPPING
-    error_code: int | None = None  # HTTP status of the latest request served by the leader, if it failed
+    error_code: int | None = None  # HTTP status, if the latest request that needs the PD leader failed
     applied: int | None = None  # index of the last applied etcd log entry
     applied_at: float = 0.0  # when that index was first reported
     has_etcd_leader: bool = False  # self-reported

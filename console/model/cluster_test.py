@@ -61,7 +61,7 @@ class ScenarioMeasurement(Struct, frozen=True, kw_only=True):
     baseline_ops: float | None
     lowest_ops: float | None
     final_ops: float | None  # the mean of the last seconds of the fault
-    capacity: float  # the remaining fraction of the role that lost the most servers
+    capacity: float  # fraction of stores or TiDB servers that remained, whichever is smaller
     errors: int
     error_codes: ErrorCodes
     is_failing_at_end: bool  # requests still returned errors when the fault was reverted
@@ -106,7 +106,7 @@ class ServerRow(Struct, frozen=True):
 
 
 class ClusterReport(Struct, kw_only=True):
-    """The results so far. The test adds to it as it runs, so that an interrupt still leaves a report."""
+    """The results of `cluster test`. It is updated as the test runs, so an interrupted test still has a report."""
 
     project: str
     mode: str
