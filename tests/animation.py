@@ -1,4 +1,4 @@
-"""The README's animation: the demo of a killed store as a GIF, with a digest of the frames that it shows."""
+"""Renders the README animation, a GIF of the store kill demo that embeds a digest of its frames."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ from console.model.health.cluster_status import build_cluster_status
 from console.model.view import View
 
 SIZE = (120, 40)
-VIEW_STEP, SPEED, LAST_FRAME_S = 4, 2.0, 4.0  # a view a simulated second, shown twice as fast
+VIEW_STEP, SPEED, LAST_FRAME_S = 4, 2.0, 4.0  # one view per simulated second, played at 2x speed
 FONT_SIZE, CELL_SIZE = 15, (9, 18)
 FONT_VARIABLE, FONT_NAME = "CHAOS_FONT", "DejaVuSansMono.ttf"
-Frame = tuple[float, str]  # the time, and what is written to the terminal then
+Frame = tuple[float, str]  # timestamp and terminal output
 
 
 def record_frames(views: Sequence[View]) -> list[Frame]:
-    """Return the frames of a played demo, from the moment at which the map and the chart are full."""
+    """Render the demo views as frames, skipping those that have no regions or live traffic yet."""
     running = [
         view
         for view in views
@@ -36,12 +36,15 @@ def record_frames(views: Sequence[View]) -> list[Frame]:
 
 
 def build_digest(frames: Sequence[Frame]) -> bytes:
-    """Return the comment by which an animation is known to show these frames."""
+    """Return the GIF comment that identifies these frames by their SHA-256 hash."""
     return b"frames " + hashlib.sha256("".join(text for _, text in frames).encode()).hexdigest().encode()
 
 
 def write_animation(path: Path, frames: Sequence[Frame]) -> None:
-    """Draw the frames as a terminal would. Needs the font DejaVu Sans Mono, or another one in CHAOS_FONT."""
+    """Render the frames in a terminal emulator and save them as a GIF.
+
+    Requires the DejaVu Sans Mono font, unless CHAOS_FONT names another font.
+    """
     import pyte
     from PIL import Image
 
@@ -54,7 +57,7 @@ def write_animation(path: Path, frames: Sequence[Frame]) -> None:
             for x in range(SIZE[0]):
                 image.paste(_draw_cell(screen.buffer[y][x]), (x * CELL_SIZE[0], y * CELL_SIZE[1]))
         images.append(image)
-    # One palette for all frames lets each store only what has changed.
+    # With a shared palette, each GIF frame only needs to store the pixels that changed.
     samples = images[:: max(1, len(images) // 12)]
     sheet = Image.new("RGB", (images[0].width, images[0].height * len(samples)))
     for number, sample in enumerate(samples):

@@ -1,6 +1,8 @@
-"""Measure the cost of the console beside a bare Textual app and other programs: `make bench`, into bench.json.
+"""Benchmark the console against a bare Textual app and other programs.
 
-The figures depend on the machine and its load: compare the columns of one run, not runs.
+`make bench` writes the results to bench.json.
+
+Results depend on the machine and its load, so only compare columns from the same run.
 """
 
 from __future__ import annotations
@@ -39,12 +41,11 @@ from tests.benchmark.side_by_side import (
 )
 from tests.faults.journal_file import find_watchdog, kill_watchdog
 
-BUSY_PROCESSES = 10  # with the command and its watchdog, a load of 12
+BUSY_PROCESSES = 10  # a load of 12, including the command and its watchdog
 REAL_KILLS, RECOVERY_S = 5, 20.0
 
 
 def main() -> int:
-    """Measure and print."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--alone", action="store_true", help="leave out harlequin")
     parser.add_argument("--project", help="only time a kill of tikv1 in this Compose project, beside docker kill")
@@ -70,7 +71,7 @@ def main() -> int:
 
 
 def _calculate_ratios(columns: Columns) -> dict[str, float]:
-    """Return the figures that do not depend on the machine's speed."""
+    """Return ratios between the results, which are independent of machine speed."""
     console = columns[CONSOLE]
     rest, fault, key = (
         "CPU at rest, % of a core",
@@ -90,7 +91,7 @@ def _calculate_ratios(columns: Columns) -> dict[str, float]:
 
 
 def _measure_real_kill(project: str, env: dict[str, str]) -> dict[str, Any]:
-    """Time `inject kill` and `docker kill` on a store of a lab that runs, in turns. Each is reverted."""
+    """Time `inject kill` and `docker kill` alternately on a store in a running lab, reverting each kill."""
     own_env = {**os.environ, **env}
 
     def run(*command: str) -> str:
@@ -110,12 +111,12 @@ def _measure_real_kill(project: str, env: dict[str, str]) -> dict[str, Any]:
 
 
 def _measure_inject(env: dict[str, str]) -> dict[str, Any]:
-    """Time the command `inject` until it reports the fault: alone, and beside processes that only want the CPU."""
+    """Time how long `inject` takes to report the fault, with and without competing CPU-bound processes."""
     figures = {}
     for busy in (0, BUSY_PROCESSES):
         with ExitStack() as stack:
-            addresses = stack.enter_context(run_cluster(env))  # the guard refuses one that has just had a fault
-            home = stack.enter_context(tempfile.TemporaryDirectory(ignore_cleanup_errors=True))  # no watchdog runs yet
+            addresses = stack.enter_context(run_cluster(env))  # the guard rejects a recently faulted cluster
+            home = stack.enter_context(tempfile.TemporaryDirectory(ignore_cleanup_errors=True))  # no watchdog yet
             database = Path(home, "console.db")
             own_env = {**os.environ, **env, "CHAOS_CONSOLE_HOME": home, "PYTHONUNBUFFERED": "1"}
             stack.callback(kill_watchdog, database)
@@ -131,7 +132,7 @@ def _measure_inject(env: dict[str, str]) -> dict[str, Any]:
 
 
 def _measure_code() -> dict[str, Any]:
-    """Time one observation through fold, detectors and rules, and a fold with a thousand stores."""
+    """Time the diagnosis pipeline per observation, and the processing of a PD response with 1,000 stores."""
     from console.cluster import fold
     from console.diagnose.pipeline import DiagnosisPipeline
     from console.model.cluster import Cluster

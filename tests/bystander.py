@@ -1,8 +1,9 @@
-"""Check on real programs that watching changes nothing: `make bystander PROGRAMS=DIR`.
+"""Check that monitoring does not affect real PD and TiKV servers: `make bystander PROGRAMS=DIR`.
 
-It starts three PD members and three stores on the loopback, once without and once with TLS. Each kind of server is then
-stopped in order and started again, and PD's leader is changed: in turn alone, and beside a console that watches and
-reads. The check fails if the console changes an exit code, or clearly changes the time of a step.
+Starts three PD members and three stores on the loopback interface, once without TLS and once with it. Each type of
+server is gracefully stopped and restarted, and PD leadership is transferred. These steps run alternately with and
+without a console that monitors the cluster and sends read probes. The check fails if the console changes an exit code
+or significantly changes the duration of a step.
 """
 
 from __future__ import annotations
@@ -32,8 +33,8 @@ from tests.ports import reserve_port
 SERVERS_OF_A_ROLE = 3
 TIMEOUT_S = 120.0
 STOP_GRACE_S = 30.0
-MEMORY_LIMIT_BYTES = 6 * 2**30  # of a server's data segment
-MAX_FACTOR, MAX_EXTRA_S = 1.5, 2.0  # a step may take so much longer by chance
+MEMORY_LIMIT_BYTES = 6 * 2**30  # data segment limit per server
+MAX_FACTOR, MAX_EXTRA_S = 1.5, 2.0  # tolerance for random variation in step duration
 STORE_CONFIG = """
 memory-usage-limit = "1500MB"
 [storage]
@@ -58,7 +59,7 @@ def wait_until(is_done: Callable[[], bool], what: str) -> None:
 
 @dataclass
 class Server:
-    """One real server. `health_url` answers with 200 while it serves."""
+    """A real server process. `health_url` returns 200 while the server is healthy."""
 
     name: str
     command: list[str]
@@ -70,7 +71,7 @@ class Server:
         resource.prlimit(self.process.pid, resource.RLIMIT_DATA, (MEMORY_LIMIT_BYTES, MEMORY_LIMIT_BYTES))
 
     def stop(self) -> int:
-        """Stop it as Docker and systemd do, and return its exit code."""
+        """Send SIGTERM, then SIGKILL after a grace period, as Docker and systemd do. Return the exit code."""
         self.process.terminate()
         with contextlib.suppress(subprocess.TimeoutExpired):
             return self.process.wait(STOP_GRACE_S)
@@ -79,7 +80,7 @@ class Server:
 
 
 class RealCluster:
-    """PD members and stores with their data in `folder`."""
+    """A local cluster of real PD and TiKV processes that store their data in `folder`."""
 
     def __init__(self, programs: Path, folder: Path, ports: Iterator[int], *, has_tls: bool) -> None:
         self.folder = folder
@@ -108,7 +109,10 @@ class RealCluster:
             self._http.close()
 
     def ask(self, url: str, method: str = "GET") -> httpx.Response | None:
-        """Return a good answer, or None. It keeps no connection, so that it is no watcher itself."""
+        """Send a request and return the response, or None on failure.
+
+        The connection is closed each time, so that this client cannot affect the servers as a monitor might.
+        """
         with contextlib.suppress(httpx.HTTPError):
             return self._http.request(method, url, headers={"Connection": "close"}).raise_for_status()
         return None
@@ -118,12 +122,12 @@ class RealCluster:
         return next((answer.json() for answer in answers if answer is not None), None)
 
     def find_leader(self) -> str | None:
-        """Return PD's leader, once it serves the cluster."""
+        """Return the name of the PD leader, or None if no leader is serving requests yet."""
         leader = self.request_pd("/leader")
         return leader["name"] if leader and self.request_pd("/stores") else None
 
     def is_replicated(self) -> bool:
-        """Return whether every region has a voter on each store that is up to date."""
+        """Return whether every region has an up-to-date voter on each store."""
         regions = (self.request_pd("/regions") or {}).get("regions") or []
         voters = [[peer for peer in region["peers"] if not peer.get("is_learner")] for region in regions]
         is_lagging = any(region.get("pending_peers") or region.get("down_peers") for region in regions)
@@ -186,7 +190,7 @@ class RealCluster:
 
 @contextlib.contextmanager
 def run_console(cluster: RealCluster) -> Iterator[None]:
-    """Run a console that watches, from the moment at which its own reads are served."""
+    """Run `watch` against the cluster, and yield once it has recorded a round of read probes."""
     home = Path(tempfile.mkdtemp(prefix="console-", dir=cluster.folder))
     environment = {"CHAOS_CONSOLE_HOME": str(home), "CHAOS_CONSOLE_CONFIG": str(cluster.folder / "console.toml")}
     cluster_id = cluster.request_pd("/members")["header"]["cluster_id"]
@@ -204,7 +208,7 @@ def run_console(cluster: RealCluster) -> Iterator[None]:
 
 
 class Steps:
-    """The seconds and the exit codes of the steps of one half of the check, by their names."""
+    """Runs the steps and records their durations and exit codes. Runs with and without a console use one each."""
 
     def __init__(self, cluster: RealCluster) -> None:
         self._cluster = cluster
@@ -212,7 +216,7 @@ class Steps:
         self.codes: dict[str, set[int]] = defaultdict(set)
 
     def restart_store(self) -> None:
-        """Restart the store that leads most regions: one without leaders would stop sooner."""
+        """Restart the store with the most region leaders, because a store without leaders would stop faster."""
         wait_until(self._cluster.is_replicated, "a replica of each region on each store")
         self._restart("a store", self._cluster.find_busiest_store())
 
@@ -243,14 +247,14 @@ class Steps:
 
     @contextlib.contextmanager
     def _measure(self, step: str) -> Iterator[None]:
-        time.sleep(3)  # a console needs a moment to connect to a server that has just started
+        time.sleep(3)  # give the console time to connect to a restarted server
         began = time.monotonic()
         yield
         self.seconds[step].append(time.monotonic() - began)
 
 
 def check_cluster(programs: Path, turns: int, *, has_tls: bool) -> bool:
-    """Print a line for each step, and return whether the console has changed none."""
+    """Print the results of each step, and return True if the console affected none of them."""
     with contextlib.ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="chaos-bystander-")))
         ports = [stack.enter_context(reserve_port()) for _ in range(4 * SERVERS_OF_A_ROLE)]
@@ -258,9 +262,9 @@ def check_cluster(programs: Path, turns: int, *, has_tls: bool) -> bool:
         stack.enter_context(cluster.run())
         alone = Steps(cluster)
         watched = Steps(cluster)
-        # A store hands its leaders over through PD, which a new leader of PD delays. So the stores come first.
+        # Restart the stores first. They transfer their leaders through PD, and a PD leader change delays that.
         for take_steps in (Steps.restart_store, Steps.restart_members):
-            for _ in range(turns):  # the halves alternate, so that a change of the machine's load hits both
+            for _ in range(turns):  # alternate, so that changes in host load affect both sides
                 take_steps(alone)
                 with run_console(cluster):
                     take_steps(watched)
@@ -282,7 +286,7 @@ def main() -> int:
     parser.add_argument("programs", type=Path, help="the folder with pd-server and tikv-server")
     parser.add_argument("--turns", type=int, default=3, help="how often each step is taken")
     options = parser.parse_args()
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit("bystander: ended by SIGTERM"))  # which stops its servers
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit("bystander: ended by SIGTERM"))  # stops the servers too
     results = [check_cluster(options.programs.resolve(), options.turns, has_tls=has_tls) for has_tls in (False, True)]
     return 0 if all(results) else 1
 

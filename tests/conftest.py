@@ -1,4 +1,4 @@
-"""Fixtures for every test: a state directory of its own, and none of the developer's settings, keys or engines."""
+"""Global fixtures that give each test a private state directory and hide the developer's config, keys and engine."""
 
 from __future__ import annotations
 
@@ -17,8 +17,8 @@ from hypothesis import HealthCheck, settings
 from console.util import secrets
 from tests.run import DEADLINE_VARIABLE, OUT_OF_TIME
 
-# A busy machine is no defect of the code, so no property test fails for being slow. Every run tries the same examples,
-# so that a change is evaluated by itself; `make fuzz` looks for new ones.
+# Disable Hypothesis timing checks, so that a busy machine cannot fail a test. Use the same examples in every run, so
+# that results depend only on the code. `make fuzz` searches for new examples.
 settings.register_profile("console", deadline=None, derandomize=True, suppress_health_check=[HealthCheck.too_slow])
 settings.load_profile("console")
 
@@ -35,26 +35,26 @@ _HIDDEN_VARIABLES = (
 
 
 def pytest_collection() -> None:
-    """Collect no garbage while tests are collected: all that is created then stays."""
+    """Disable garbage collection during test collection, which only creates long-lived objects."""
     gc.disable()
 
 
 def pytest_collection_finish() -> None:
-    """Leave what was created so far out of every later collection of garbage."""
+    """Exclude all existing objects from garbage collection, and enable it again."""
     gc.freeze()
     gc.enable()
 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_setup() -> None:
-    """Begin no test once the time of CI is over. `tests/run.py` counts those tests, and fails if there is one."""
+    """Skip tests after the CI deadline. `tests/run.py` counts these skips and fails if there are any."""
     if time.time() > float(os.environ.get(DEADLINE_VARIABLE) or "inf"):
         pytest.skip(OUT_OF_TIME)
 
 
 @pytest.hookimpl(wrapper=True)
 def pytest_timeout_set_timer() -> Generator[None, object, object]:
-    """Repeat the alarm of a test that is out of time: its cleanup may hang too, or an event loop swallow the first."""
+    """Make the timeout alarm repeat, because teardown may also hang or an event loop may swallow the first alarm."""
     result = yield
     if left_s := signal.getitimer(signal.ITIMER_REAL)[0]:
         signal.setitimer(signal.ITIMER_REAL, left_s, min(left_s, TIMEOUT_REPEAT_S))
@@ -63,12 +63,12 @@ def pytest_timeout_set_timer() -> Generator[None, object, object]:
 
 @dataclass(frozen=True)
 class SmallDisk:
-    """A file system of two megabytes."""
+    """A 2 MB file system for testing disk errors."""
 
     folder: Path
 
     def fill(self) -> None:
-        """Write until no byte is free."""
+        """Fill the file system completely."""
         with (self.folder / "filler").open("ab", buffering=0) as filler:
             for size in (1 << 16, 4096, 1):
                 try:
@@ -78,7 +78,7 @@ class SmallDisk:
                     continue
 
     def free(self) -> None:
-        """Free the space that `fill` took."""
+        """Free the space used by `fill`."""
         (self.folder / "filler").unlink()
 
     def read_only(self) -> None:
@@ -97,20 +97,20 @@ def _own_home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.fixture(autouse=True)
 def _own_secrets(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Forget the secrets of the test before, which would be redacted here too."""
+    """Clear secrets registered by earlier tests, so that they are not redacted in this one."""
     monkeypatch.setattr(secrets, "_KNOWN_SECRETS", set())
     secrets.clear_redaction_caches()
 
 
 @pytest.fixture
 def records() -> Path:
-    """The folder of recorded flights."""
+    """The directory of test recordings."""
     return RECORDS
 
 
 @pytest.fixture
 def small_disk(tmp_path: Path) -> Iterator[SmallDisk]:
-    """A small file system of its own, which a test can fill or make read-only."""
+    """A small tmpfs that the test can fill or make read-only. Skips the test if mounting is not permitted."""
     folder = tmp_path / "disk"
     folder.mkdir()
     mount = ["mount", "-t", "tmpfs", "-o", "size=2m,mode=700", "tmpfs", str(folder)]

@@ -1,7 +1,7 @@
-"""Kill consoles at random steps of random faults and check that nothing is left behind: `make crash`.
+"""Crash test (`make crash`): kills consoles at random steps of random faults and checks that every fault is reverted.
 
-The seed and the number of a crash determine it, so that an interrupted run can continue, and one crash can be repeated
-alone: `make crash SEED=7 ARGS="--only 41"`. The result of each is a line of a file.
+Each crash is determined by the seed and its number, so an interrupted run can be resumed and a single crash can be
+reproduced: `make crash SEED=7 ARGS="--only 41"`. Results are appended to a file, one line per crash.
 """
 
 from __future__ import annotations
@@ -36,13 +36,13 @@ from tests.faults.journal_file import kill_watchdog
 from tests.faults.shell import Shell
 from tests.faults.test_crash import Case, crash_console, snapshot_cluster, wait_until_reverted
 
-REVERTER_WEIGHTS = {"console": 4, "revert": 4, "watchdog": 2}  # what reverts the fault, and how often in ten crashes
+REVERTER_WEIGHTS = {"console": 4, "revert": 4, "watchdog": 2}  # relative frequency of each revert method
 LATE_S = 15.0  # time for the engine to finish removing containers
-FRESH_EVERY = 25  # crashes on one cluster: later crashes find what earlier ones left behind late
+FRESH_EVERY = 25  # crashes per cluster; reusing it lets later crashes detect delayed leftovers
 
 
 def draw_crash(seed: int, number: int) -> tuple[Case, str]:
-    """Return the crash (kind, target kind, step), and what reverts it."""
+    """Return a random crash case (fault type, target role, step) and the revert method."""
     rng = random.Random(f"{seed}:{number}")
     name = rng.choice(sorted(KINDS))
     kind = KINDS[name]
@@ -52,7 +52,7 @@ def draw_crash(seed: int, number: int) -> tuple[Case, str]:
 
 
 async def run_crash(bed: Bed, home: Path, case: Case, way: str, was: tuple[Any, ...]) -> None:
-    """Run one crash and revert it. Raises AssertionError where the cluster is not as it was."""
+    """Run one crash and revert its fault. Raises AssertionError if the cluster is not restored."""
     shell = Shell(bed, home)
     reported = await bed.read_pd_state() if KINDS[case[0]].spec.family == "control plane" else None
     try:
@@ -66,7 +66,7 @@ async def run_crash(bed: Bed, home: Path, case: Case, way: str, was: tuple[Any, 
             os.environ["CHAOS_CONSOLE_HOME"] = str(home)
             done = await revert_labs(None)
             assert [*done.failed, *done.unreachable, *done.write_errors] == []
-        if way != "watchdog" or case[2] != "intent":  # before that step there is no watchdog, and no fault either
+        if way != "watchdog" or case[2] != "intent":  # at the intent step, no watchdog or fault exists yet
             await wait_until_reverted(bed, shell)
         await _wait_until_reverted(bed, case[0], (was[0], reported, was[1]))
     finally:
@@ -74,7 +74,7 @@ async def run_crash(bed: Bed, home: Path, case: Case, way: str, was: tuple[Any, 
 
 
 async def _wait_until_reverted(bed: Bed, kind: str, was: tuple[Any, ...]) -> None:
-    """Raises AssertionError with all that still differed from the state before at the last look."""
+    """Wait until the cluster matches `was`. On timeout, raise AssertionError with the remaining differences."""
     end = time.monotonic() + LATE_S
     while (now := await snapshot_cluster(bed, kind)) != was:
         if time.monotonic() > end:
@@ -90,10 +90,10 @@ def _list_changes(was: tuple[Any, ...], now: tuple[Any, ...]) -> list[str]:
 
 @contextmanager
 def open_cluster(engine: str) -> Iterator[Bed]:
-    """Yield a cluster of its own: simulated, or stand-ins on the real engine."""
+    """Yield a new cluster, either simulated or made of mock servers on the real engine."""
     if engine == "sim":
         bed = SimBed()
-        # The simulation runs ten times as fast as real time, so a component must stay healthy for a tenth of the time.
+        # The simulation runs at 10x speed, so shorten the required healthy period to match.
         revert_procedure.RevertPace = lambda: bed.pace  # type: ignore[assignment,misc]
         try:
             yield bed
@@ -113,7 +113,7 @@ def open_cluster(engine: str) -> Iterator[Bed]:
 
 
 def main() -> int:
-    """Return 0 if no crash left anything behind."""
+    """Run the crashes and return the exit code, which is 0 if there were no leftovers."""
     parser = argparse.ArgumentParser(prog="make crash")
     parser.add_argument("--crashes", type=int, default=100)
     parser.add_argument("--seed", type=int, default=int(time.time()) % 100_000)
@@ -121,7 +121,7 @@ def main() -> int:
     parser.add_argument("--only", type=int, help="repeat this one alone")
     parser.add_argument("--times", type=int, default=1, help="so often")
     given = parser.parse_args()
-    logging.getLogger().addHandler(logging.NullHandler())  # hide the consoles' warnings about dead consoles
+    logging.getLogger().addHandler(logging.NullHandler())  # suppress warnings about dead consoles
     book = Path(tempfile.gettempdir()) / f"chaos-crash-{given.engine}-{given.seed}.jsonl"
     numbers = range(_count_written(book), given.crashes)
     print(f"seed {given.seed}, {given.engine}: {len(numbers)} of {given.crashes} crashes to go; {book}", flush=True)
@@ -161,7 +161,7 @@ async def _run_series(bed: Bed, seed: int, numbers: Any, book: Path | None) -> N
                 sink.write(json.dumps(row) + "\n")
         print(f"{number:5} {'-'.join(case)} {way}: {error[:300] or 'nothing left'} ({row['s']} s)", flush=True)
         if error not in ("", "skipped"):
-            was = (await bed.snapshot_all(), await bed.list_helpers())  # count what is left behind only once
+            was = (await bed.snapshot_all(), await bed.list_helpers())  # report each leftover only once
 
 
 def _count_written(book: Path) -> int:

@@ -1,4 +1,4 @@
-"""An HTTP server on the loopback that gives prepared answers and keeps its requests."""
+"""A loopback HTTP server that returns scripted responses and records requests."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ CLOSE, HANG = 0, -1
 
 @dataclass(frozen=True)
 class LocalResponse:
-    """An answer to one request. `status` can be CLOSE (no answer) or HANG (none until the test is over)."""
+    """A scripted response. Set `status` to CLOSE to drop the connection, or to HANG to block until the test ends."""
 
     status: int = 200
     body: Any = None
@@ -32,7 +32,7 @@ class LocalRequest:
 
 
 class LocalHttp:
-    """The behaviour of the server: it gives `answers` in turn, then `usual` for ever."""
+    """The script and request log for `serve_http`. Returns `answers` in order, then `baseline` indefinitely."""
 
     def __init__(self, *answers: LocalResponse | int, baseline: LocalResponse | None = None) -> None:
         self.answers = [LocalResponse(a) if isinstance(a, int) else a for a in answers]
@@ -46,7 +46,7 @@ class LocalHttp:
         return [a.body for a in self.asked]
 
     async def wait_for_requests(self, count: int) -> None:
-        """Wait until so many requests have arrived."""
+        """Wait until at least `count` requests have arrived."""
 
         def wait() -> bool:
             with self._came:

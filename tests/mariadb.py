@@ -1,4 +1,4 @@
-"""A private MariaDB server, which speaks the same protocol and error codes as TiDB."""
+"""Runs a temporary MariaDB server as a substitute for TiDB, which uses the same protocol and error codes."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ _OPTIONS = ("--innodb-buffer-pool-size=32M", "--innodb-log-file-size=8M", "--inn
 
 @dataclass
 class MariaDb:
-    """A server on loopback. `root` has no password."""
+    """A MariaDB server on the loopback interface. The `root` user has no password."""
 
     port: int
 
@@ -35,7 +35,7 @@ class MariaDb:
         return f"127.0.0.1:{self.port}"
 
     def run(self, *statements: str) -> list[Any]:
-        """Return the rows of the last statement."""
+        """Execute the statements and return the rows from the last one."""
         with pymysql.connect(host="127.0.0.1", port=self.port, user="root", autocommit=True) as connection:
             cursor = connection.cursor()
             for statement in statements:

@@ -1,4 +1,4 @@
-"""Mark only some cases of a test as `thorough`."""
+"""A helper for marking only some cases of a parametrized test as `thorough`."""
 
 from __future__ import annotations
 
@@ -11,7 +11,10 @@ import pytest
 def parametrize_first_quick(
     names: str | Sequence[str], cases: Iterable[Any], *, longest: Container[Any] = (), **options: Any
 ) -> pytest.MarkDecorator:
-    """Parametrize a test as pytest does, and mark all cases but the first as `thorough`, or these as `longest`."""
+    """Like `pytest.mark.parametrize`, but only the first case runs in the quick suite.
+
+    Other cases are marked `thorough`, or `longest` if they are listed in `longest`.
+    """
     first, *others = cases
     marked = []
     for case in others:

@@ -1,6 +1,6 @@
-"""A simulated model API on the loopback, which fails in every way that a real one can.
+"""A mock model API on the loopback interface that reproduces the failure modes of a real one.
 
-The scenario is chosen by the request header `x-scenario`, by a list with one entry for each request, or by a default.
+Each request's scenario comes from its `x-scenario` header, the scenario queue or the default, in that order.
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ _BROKEN_STREAMS = ("error", "cut", "reset", "stall", "pings")
 
 @dataclass(slots=True)
 class RecordedRequest:
-    """A received request, and how it ended."""
+    """A received request and its outcome."""
 
     scenario: str
     headers: dict[str, str]
@@ -69,21 +69,21 @@ class RecordedRequest:
 
 @dataclass(slots=True)
 class ModelBehaviour:
-    """The behaviour of the endpoint."""
+    """Configuration for the mock endpoint. Tests may change it between requests."""
 
     default: str = "good"
     script: deque[str] = field(default_factory=deque)
     pace_s: float = 0.01  # real seconds between deltas
-    stall_s: float = 3600.0  # length of a silence
+    stall_s: float = 3600.0  # maximum duration of a stall
     retry_after: str = "1"
-    read_s: float = 0.0  # the silence before the first event
-    is_local: bool = False  # `/v1/messages` ignores the schema, as that of llama.cpp and Ollama does
-    # Builds the text for a request that asks for no JSON, from its body.
+    read_s: float = 0.0  # delay before the first event
+    is_local: bool = False  # ignore the output schema in `/v1/messages`, as llama.cpp and Ollama do
+    # Generates the response text from the request body when the request does not ask for JSON.
     write_text: Callable[[dict[str, Any]], str] | None = None
 
 
 class ScriptedEndpoint(ModelEndpoint):
-    """An endpoint that plays scenarios, and keeps the last requests."""
+    """A model endpoint that runs scripted scenarios and records recent requests."""
 
     def __init__(self, behaviour: ModelBehaviour | None = None) -> None:
         self.behaviour = behaviour or ModelBehaviour()
@@ -91,7 +91,7 @@ class ScriptedEndpoint(ModelEndpoint):
         self.requests: deque[RecordedRequest] = deque(maxlen=MAX_RECORDS)
 
     def queue_scenarios(self, scenarios: Iterable[str]) -> None:
-        """Use these scenarios for the next requests, one for each. Raises ValueError for an unknown name."""
+        """Queue one scenario for each upcoming request. Raises ValueError for an unknown name."""
         listed = list(scenarios)
         unknown = [s for s in listed if s not in SCENARIO_NAMES]
         if unknown:
@@ -107,7 +107,7 @@ class ScriptedEndpoint(ModelEndpoint):
     async def _answer_request(
         self, request: web.BaseRequest, headers: dict[str, str], body: dict[str, Any]
     ) -> web.StreamResponse:
-        self._pace_s = self.behaviour.pace_s  # A test may change its behaviour between two requests.
+        self._pace_s = self.behaviour.pace_s  # Tests may change the behavior between requests.
         self._write_plain_text = self.behaviour.write_text
         record = RecordedRequest(self._choose_scenario(headers), headers, body)
         self.requests.append(record)
@@ -147,7 +147,7 @@ class ScriptedEndpoint(ModelEndpoint):
     async def _cut_connection(
         self, request: web.BaseRequest, response: web.StreamResponse, clean: bool
     ) -> web.StreamResponse:
-        """End the body in an orderly way but too early, or abort the connection."""
+        """End the response prematurely, with a normal EOF if `clean` is true or by aborting the connection."""
         if clean:
             await response.write_eof()
         elif request.transport is not None:
@@ -156,7 +156,7 @@ class ScriptedEndpoint(ModelEndpoint):
         return response
 
     async def _stay_silent(self, request: web.BaseRequest, record: RecordedRequest) -> None:
-        """Send nothing until the client has disconnected."""
+        """Send nothing until the client disconnects or `stall_s` elapses."""
         left = self.behaviour.stall_s
         while left > 0:
             if request.transport is None or request.transport.is_closing():
@@ -166,7 +166,7 @@ class ScriptedEndpoint(ModelEndpoint):
             left -= 0.05
 
     async def _generate_events(self, request: web.BaseRequest, record: RecordedRequest) -> AsyncIterator[Event | None]:
-        """Generate the events of a scenario; None where the connection is to be cut."""
+        """Yield the scenario's stream events. None tells the caller to end the connection."""
         scenario = record.scenario
         body = record.body
         for event in self._list_opening_events(body):
@@ -200,7 +200,7 @@ class ScriptedEndpoint(ModelEndpoint):
     async def _generate_failure(
         self, request: web.BaseRequest, record: RecordedRequest
     ) -> AsyncIterator[dict[str, Any] | None]:
-        """Generate the failure of a stream that breaks off; nothing for one that does not."""
+        """Yield the failure events for a broken stream scenario."""
         if record.scenario == "error":
             yield {"type": "error", "error": {"type": "overloaded_error", "message": "Overloaded"}}
         elif record.scenario in ("cut", "reset"):
@@ -216,7 +216,7 @@ class ScriptedEndpoint(ModelEndpoint):
             record.hung_up = True
 
     def _build_tool_call(self, body: dict[str, Any]) -> list[dict[str, Any]] | None:
-        """Build the events of one tool call, for each tool in turn; return None if no tool may be called."""
+        """Build the events for a tool call, rotating through the tools. Return None if tool use is not allowed."""
         tools = body.get("tools")
         choice = body.get("tool_choice")
         if not isinstance(tools, list) or not tools or (isinstance(choice, dict) and choice.get("type") == "none"):
@@ -253,7 +253,7 @@ class ScriptedEndpoint(ModelEndpoint):
 
 @asynccontextmanager
 async def serve_model(behaviour: ModelBehaviour) -> AsyncIterator[tuple[ScriptedEndpoint, str]]:
-    """Yield the endpoint and its address."""
+    """Start the mock server and yield the endpoint and its base URL."""
     served = ScriptedEndpoint(behaviour)
     runner = web.ServerRunner(web.Server(served.handle))
     await runner.setup()

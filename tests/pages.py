@@ -1,4 +1,4 @@
-"""`python -m tests.pages`: regenerate the reference docs from the code. A test checks that they are current."""
+"""Regenerates the reference docs from the code: `python -m tests.pages`. A test checks that they are up to date."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ Set the action's name to the new key under [`[screen.keys]`](settings.md). `ctrl
 
 
 def build_keys_page() -> str:
-    """Every key, by the place where it works."""
+    """Return the keybindings page, with keys grouped by context."""
     lines = [KEYS_INTRODUCTION]
     for where in dict.fromkeys(k.where for k in KEY_TABLE):
         lines += [f"## {where.value}", "", *(_format_key(k) for k in list_keys(where) if k.keys or k.verb), ""]
@@ -79,7 +79,7 @@ FAULTS_REQUIREMENTS = """## Engine and kernel requirements
 
 
 def build_faults_page() -> str:
-    """Every fault kind."""
+    """Return the faults page, with fault types grouped by family."""
     elsewhere = {n: k for platform in PLATFORMS.values() for n, k in platform.kinds.items() if n not in ALL_KINDS}
     specs = [*sorted((k.spec for k in (ALL_KINDS | elsewhere).values()), key=_get_family_order), GAME_MASTER_SPEC]
     families = {family: [*group] for family, group in groupby(specs, key=lambda s: s.family)}

@@ -1,4 +1,4 @@
-"""Create a CA, a server certificate for 127.0.0.1 and a client certificate with openssl, for one test."""
+"""Creates a test CA, a server certificate and a client certificate with OpenSSL."""
 
 from __future__ import annotations
 
@@ -7,13 +7,13 @@ import subprocess
 from pathlib import Path
 
 OPENSSL = "openssl"
-KEY_FILES = {"server": "server.key", "cert": "key.pem"}  # the docker CLI's file names
+KEY_FILES = {"server": "server.key", "cert": "key.pem"}  # the file names that the Docker CLI uses
 
 
 def create_certificates(folder: Path, server: str = "IP:127.0.0.1") -> None:
-    """Create a CA, a certificate for the address `server` and a client certificate.
+    """Create a CA, a client certificate, and a server certificate with `server` as its subject alternative name.
 
-    The CA names no key usage, as those of older clusters and of Docker's manual.
+    The CA has no key usage extension, like the CAs of older clusters and the one in the Docker manual.
     """
 
     def run_openssl(*words: str) -> None:
@@ -68,7 +68,7 @@ def create_certificates(folder: Path, server: str = "IP:127.0.0.1") -> None:
 
 
 def build_server_context(folder: Path, *, mutual: bool = True) -> ssl.SSLContext:
-    """Return the context of a server that accepts a client's certificate by the rules of Go and TiKV."""
+    """Return a server TLS context that validates client certificates as Go and TiKV do."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_verify_locations(folder / "ca.pem")
     context.verify_mode = ssl.CERT_REQUIRED if mutual else ssl.CERT_NONE

@@ -1,4 +1,4 @@
-"""Ports for servers of the tests that have to know theirs before they start, or come back at the same one."""
+"""Reserves ports for test servers that need a port number in advance or must restart on the same port."""
 
 from __future__ import annotations
 
@@ -7,21 +7,21 @@ import socket
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-# Below the ports that the kernel and a Docker engine hand out, each without asking the other, and above TiKV's own.
+# Above TiKV's default ports, and below the ephemeral range, from which the kernel and Docker allocate independently.
 PORTS = range(23_000, 32_000)
 
 
 @contextmanager
 def reserve_port() -> Iterator[int]:
-    """Bind a port and yield its number. Until the block ends, no other test gets it.
+    """Reserve a port by binding it, and yield its number. No other test can reserve it until the block exits.
 
-    The socket never listens, so the port refuses connections until a server binds it too. That server needs
-    SO_REUSEADDR, which Python's servers, Go's and sshd set by themselves.
+    The socket never listens, so connections are refused until a server also binds the port. That server must set
+    SO_REUSEADDR, which Python servers, Go servers and sshd do by default.
     """
     with socket.socket() as holder:
         for port in random.SystemRandom().sample(PORTS, len(PORTS)):
             try:
-                holder.bind(("", port))  # without SO_REUSEADDR, so that it fails where another holder is
+                holder.bind(("", port))  # no SO_REUSEADDR yet, so this fails if the port is already reserved
             except OSError:
                 continue
             holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)

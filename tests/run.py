@@ -1,7 +1,7 @@
-"""`make test`: the quick tests, with and without a Docker engine at once, then what was left out and why.
+"""The `make test` runner. Runs the quick unit and engine tests concurrently, then reports skipped tests and reasons.
 
-`--rest` runs the others, marked `thorough`, which CI runs too: recordings, every demo, real crashes. `--longest` runs
-the few that are only worth their time before a release.
+`--rest` runs the tests marked `thorough` (recordings, all demos and real crashes), which CI also runs. `--longest` runs
+the slowest tests, which are only needed before a release.
 
 CI sets CHAOS_SKIP_LOG to a file. Any skip outside `ALLOWED_SKIPS` then fails the run, and the names of the allowed
 skips that occurred are appended to that file.
@@ -22,16 +22,16 @@ from collections.abc import Iterable
 from pathlib import Path
 
 PYTEST = [sys.executable, "-m", "pytest", "-q", "--no-header"]
-DEADLINE_VARIABLE = "CHAOS_TESTS_UNTIL"  # Unix seconds, after which no test begins and the run fails
+DEADLINE_VARIABLE = "CHAOS_TESTS_UNTIL"  # Unix time after which remaining tests are skipped and the run fails
 OUT_OF_TIME = "the time of CI was over"
 YIELDING = ["nice", "-n", "10"]
 CORES = min(4, os.cpu_count() or 1)
-UNIT_OPTIONS = ["-n", str(2 * CORES), "--dist", "worksteal"]  # some tests wait for a process
-# A cache of its own, because both runs go on at once.
+UNIT_OPTIONS = ["-n", str(2 * CORES), "--dist", "worksteal"]  # extra workers, since some tests wait on processes
+# Use a separate cache directory, because the unit and engine runs are concurrent.
 ENGINE_OPTIONS = ["-o", "addopts=--strict-markers -ra", "-o", "cache_dir=.pytest_cache/engine", "tests/engine"]
 SKIP_LOG_VARIABLE = "CHAOS_SKIP_LOG"
 WITHOUT_DOCKER_VARIABLE = "CHAOS_CI_WITHOUT_DOCKER"
-# Maps the name shown in the last line of CI to a pattern that the skip reason must contain.
+# Maps the name shown in the CI summary line to a pattern that the skip reason must match.
 ALLOWED_SKIPS = {
     # Optional programs and data that CI does not install.
     "Chromium": r"^no Chromium here$",
@@ -54,8 +54,8 @@ ALLOWED_SKIPS = {
 
 
 def main() -> int:
-    """Run the tests. Other arguments than these two go to one pytest, which leaves the engine tests out."""
-    signal.signal(signal.SIGINT, signal.default_int_handler)  # a job in the background of a shell inherits none
+    """Run the tests. Arguments other than `--rest` and `--longest` go to one pytest run without engine tests."""
+    signal.signal(signal.SIGINT, signal.default_int_handler)  # shell background jobs start with SIGINT ignored
     arguments = sys.argv[1:]
     skip_log = os.environ.pop(SKIP_LOG_VARIABLE, "")  # nested test runs must not inherit it
     if arguments == ["--longest"]:
@@ -72,10 +72,10 @@ def main() -> int:
             return 1
         runs[0].append("--ignore=tests/engine")
     else:
-        clusters = CORES + 1 if arguments else 1  # each worker has its own, and mostly waits for it
-        # What starts clusters of its own is in one group, so that one worker has them, one after the other.
+        clusters = CORES + 1 if arguments else 1  # one per worker; workers mostly wait on their cluster
+        # Tests that start additional clusters share an xdist group, so they run sequentially on one worker.
         runs.append([*ENGINE_OPTIONS, "-n", str(clusters), "--dist", "loadgroup", "-m", f"engine and {chosen}"])
-    # The thorough ones keep both cores busy by themselves; side by side they would starve each other's processes.
+    # Run the thorough suites sequentially. Each saturates both cores, so together they would starve each other.
     batches = [[run] for run in reversed(runs)] if arguments else [runs]
     codes = [code for batch in batches for code in run_together(batch, skip_log)]
     if not arguments:
@@ -84,9 +84,10 @@ def main() -> int:
 
 
 def run_together(runs: list[list[str]], skip_log: str = "") -> list[int]:
-    """Run a pytest for each list of arguments, all at once. The first prints as it goes, the others at their end.
+    """Run one pytest process per argument list concurrently, and return their exit codes.
 
-    The first one yields to the others: a cluster of real processes is unwell on a machine that gives it no time.
+    The first process prints live output, and the others print when they finish. The first also runs at a lower
+    priority, because the real clusters in the other runs become unhealthy when starved of CPU.
     """
     with tempfile.TemporaryDirectory() as folder:
         reports = [Path(folder) / f"report-{n}.xml" for n in range(len(runs))]
@@ -131,7 +132,7 @@ def record_skips(reasons: Iterable[str], skip_log: Path) -> list[str]:
 
 
 def count_skipped(report: Path) -> Counter[str]:
-    """Return how many tests were skipped for each reason, by pytest's own report; nothing where it wrote none."""
+    """Count the skipped tests by reason from pytest's JUnit report. The result is empty if there is no report."""
     if not report.exists():
         return Counter()
     skipped = ET.parse(report).iter("skipped")
@@ -139,7 +140,7 @@ def count_skipped(report: Path) -> Counter[str]:
 
 
 async def find_missing_engine() -> str:
-    """Return why no Docker engine can be used, or an empty text."""
+    """Return the reason no Docker engine is usable, or an empty string if one is."""
     from console.platforms.docker.engine import Engine, EngineError, find_endpoint
 
     try:

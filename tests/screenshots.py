@@ -1,7 +1,7 @@
-"""Draw the pictures in `screenshots/` from simulated clusters with a fixed seed: `make screenshots`.
+"""Generates the images in `screenshots/` from simulated clusters with a fixed seed: `make screenshots`.
 
-Those of a demo are drawn in its own time and never vary, so that a test compares them. The dialog, the experiment and
-its report are taken from a running console with real keys.
+Demo screenshots are rendered in virtual time and are deterministic, so a test can compare them. The dialog, experiment
+and report screenshots are captured by sending keystrokes to a running console.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ def _tells_of_clients(view: View) -> bool:
     return view.diagnosis is not None and "Clients" in view.diagnosis.text
 
 
-# The pictures of a demo in which a store is killed: each is the first for which its condition holds.
+# Screenshots of the store kill demo. Each one uses the first view that satisfies its condition.
 DEMO_PICTURES: dict[str, tuple[tuple[int, int], Wanted]] = {
     "overview": (WIDE_SIZE, lambda v: len(v.cluster.workload.intervals) >= 11),
     "compact-80x24": (COMPACT_SIZE, lambda v: len(v.cluster.workload.intervals) >= 11),
@@ -65,12 +65,12 @@ DEMO_PICTURES: dict[str, tuple[tuple[int, int], Wanted]] = {
 
 @cache
 def play_store_kill() -> Sequence[View]:
-    """Return the views of the demo in which a store is killed."""
+    """Run the store kill demo and return its views."""
     return play_demo(load_scripts()["store-kill"], SEED).frames
 
 
 def draw_demo() -> Iterator[tuple[str, str]]:
-    """Yield name and SVG of each picture of the demo."""
+    """Yield the name and SVG of each demo screenshot."""
     pictures = [replace(p, chapter=None) for p in play_store_kill()]
     for name, (size, wanted) in DEMO_PICTURES.items():
         shown = next(p for p in pictures if wanted(p))
@@ -81,7 +81,7 @@ def draw_demo() -> Iterator[tuple[str, str]]:
 
 
 def annotate(svg: str) -> str:
-    """Add the tour's callouts in the margins, each level with the title it describes."""
+    """Add the tour callouts to the margins, each aligned with its pane title."""
     view_box = re.search(r'viewBox="0 0 ([\d.]+) ([\d.]+)"', svg)
     assert view_box is not None
     width, height = float(view_box[1]), float(view_box[2])
@@ -101,7 +101,7 @@ def annotate(svg: str) -> str:
 
 
 async def main() -> int:
-    """Take the pictures of a running console."""
+    """Capture the screenshots that require a running console."""
     await _take_preview(WIDE_SIZE)
     await _take_experiment(WIDE_SIZE)
     await _take_detection("kubernetes", WIDE_SIZE, address="kube:///", sim=True)
@@ -125,7 +125,7 @@ async def _take_preview(size: tuple[int, int]) -> None:
 
 
 async def _take_detection(name: str, size: tuple[int, int], **options: Any) -> None:
-    """Take a picture of a store that was killed, when everything but PD has detected it."""
+    """Kill a store and take a screenshot after diagnosis, before PD detects the failure."""
     app, session = await _create_app(**options)
     async with app.run_test(size=size) as pilot:
         live = await session()
@@ -138,7 +138,7 @@ async def _take_detection(name: str, size: tuple[int, int], **options: Any) -> N
 
 
 async def _take_experiment(size: tuple[int, int]) -> None:
-    """Take a picture of a running experiment and one of its report."""
+    """Take screenshots of a running experiment and its report."""
     app, session = await _create_app()
     async with app.run_test(size=size) as pilot:
         live = await session()
@@ -188,7 +188,7 @@ async def _pause(pilot: Any, seconds: float) -> None:
 
 async def _wait_until(pilot: Any, done: Callable[[], bool]) -> None:
     async with asyncio.timeout(DEADLINE_S):
-        while not done():  # noqa: ASYNC110 - the screen goes on meanwhile
+        while not done():  # noqa: ASYNC110 - polling lets the app keep running
             await asyncio.sleep(0.1)
     await _pause(pilot, 0.4)
 

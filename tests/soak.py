@@ -1,7 +1,8 @@
-"""Run a session for hours of simulated time with some faults, and name what keeps growing: `make soak HOURS=..`.
+"""Soak test that runs a session with periodic faults for hours of simulated time: `make soak HOURS=...`.
 
-By default there are no sockets and no waiting, so that it runs as fast as the machine can. `--full` uses the real wires
-of engine, PD and stores, with a journal and a record on disk, at `--speed` times real time. Exit 1 if something grows.
+By default, it uses virtual time and no sockets, so it runs as fast as the machine allows. `--full` connects to the
+simulated engine, PD and stores over real sockets, writes a journal and a recording to disk, and runs at `--speed` times
+real time. Exits with code 1 if usage of any resource keeps growing.
 """
 
 from __future__ import annotations
@@ -35,7 +36,7 @@ FAULT_EVERY_S, FAULT_S = 300.0, 40.0
 FAULT_KINDS = ("kill", "pause", "stop", "restart")
 PICTURE_S = 1.0
 PAGE_MB = os.sysconf("SC_PAGE_SIZE") / 1e6
-# Growth that is allowed between the third and the last quarter: a share of the value, and an absolute step.
+# Allowed growth from the third to the last quarter of the run, as (relative, absolute). The larger limit applies.
 ALLOWED_GROWTH = {"memory MB": (0.04, 2.0), "descriptors": (0.1, 3.0), "threads": (0.0, 3.0), "CPU s/h": (0.25, 2.0),
            "objects": (0.04, 5_000), "records MB": (0.05, 33.0)}  # fmt: skip
 COLUMNS = ("hours", *ALLOWED_GROWTH, "database MB", "incidents", "faults")
@@ -43,14 +44,14 @@ Row = dict[str, float]
 
 
 class ResourceTable:
-    """Memory, CPU and other resources of the process, by sample; CPU is per hour of simulated time."""
+    """Samples of the process's memory, CPU and other resource usage. CPU time is per simulated hour."""
 
     def __init__(self, home: Path) -> None:
         self.rows: list[Row] = []
         self._home, self._cpu, self._at = home, time.process_time(), 0.0
 
     def take(self, session: Session, faults: int) -> None:
-        """Add a sample and print its line of the table."""
+        """Take a sample and print it as a table row."""
         gc.collect()
         cpu, now = time.process_time(), session.now()
         row: Row = {
@@ -72,7 +73,7 @@ class ResourceTable:
         print("  ".join(f"{row[c]:11.2f}" for c in COLUMNS), flush=True)
 
     def list_growing(self) -> list[str]:
-        """List what grew from the third to the last quarter by more than is allowed."""
+        """List the resources whose growth from the third to the last quarter exceeds `ALLOWED_GROWTH`."""
         quarter = len(self.rows) // 4
         if quarter < 2:
             return ["too few samples to say anything"]
@@ -90,7 +91,7 @@ def _measure_megabytes(files: Iterable[Path]) -> float:
 
 
 async def _run_session(session: Session, hours: float, figures: ResourceTable, seed: int, why: bool) -> None:
-    """Inject faults at their times, and build a view every second as a screen would."""
+    """Inject faults on a schedule, sample resource usage, and build a view every second as the UI would."""
     chance, faults, every = random.Random(seed), 0, hours * 3600 / SAMPLE_COUNT
     next_fault, next_sample, ends = FAULT_EVERY_S / 2, every, 0.0
     first: collections.Counter[str] = collections.Counter()
@@ -118,7 +119,7 @@ async def _run_session(session: Session, hours: float, figures: ResourceTable, s
 
 
 def _count_objects() -> collections.Counter[str]:
-    """Count the objects of each type that can hold others."""
+    """Count the objects tracked by the garbage collector, by type."""
     return collections.Counter(type(o).__name__ for o in gc.get_objects())
 
 
@@ -145,7 +146,7 @@ async def _run_full(home: Path, hours: float, figures: ResourceTable, seed: int,
 
 
 def main() -> int:
-    """Return 0 if nothing keeps growing."""
+    """Run the soak test and return the exit code, which is 0 if no resource keeps growing."""
     parser = argparse.ArgumentParser(prog="make soak")
     parser.add_argument("--hours", type=float, default=2.0, help="of simulated time")
     parser.add_argument("--seed", type=int, default=1)

@@ -1,4 +1,4 @@
-"""A copy of the source, in which a test follows a recipe of the manual."""
+"""Copies the source tree, so that tests can apply the extension recipes from the manual."""
 
 from __future__ import annotations
 
@@ -11,14 +11,14 @@ ROOT = Path(__file__).parents[1]
 
 
 def copy_source(folder: Path) -> Path:
-    """Copy the package into the folder, link what its tests need, and return the copy."""
+    """Copy the `console` package into `folder`, symlink the files its tests need, and return the package path."""
     for name in ("tests", "styles", "docs", "pyproject.toml"):
         (folder / name).symlink_to(ROOT / name)
     return Path(shutil.copytree(ROOT / "console", folder / "console"))
 
 
 def run_tests_in(folder: Path, *tests: str) -> None:
-    """Run these tests on the copy, and fail with their output unless they pass."""
+    """Run `tests` against the copy. If any fail, raise AssertionError with their output."""
     command = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", *tests]
     done = subprocess.run(command, cwd=folder, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr

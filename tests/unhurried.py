@@ -1,8 +1,11 @@
-"""Run the console with generous deadlines for a busy machine: `python -m tests.unhurried ...` for `python -m console`.
+"""Runs the console with relaxed timeouts for busy machines.
 
-A console that gets too little CPU time rightly says that it is blind and refuses to act; other tests, with time as a
-parameter, cover that. Tests with real processes and sockets must have the same result on any machine: here the console
-never counts itself as delayed, and waits longer for answers. Detectors still do: no one is blamed for a late answer.
+Use `python -m tests.unhurried` like `python -m console`.
+
+A console that is starved of CPU correctly reports BLIND and refuses to act, which other tests cover with a controlled
+clock. Tests with real processes and sockets must give the same result on any machine, so this module disables the
+overload check and extends the timeouts. Detectors still check for overload, so that they do not blame a server for a
+late response.
 """
 
 from __future__ import annotations
@@ -17,11 +20,11 @@ from console.model.health import cluster_level
 from console.observe import pd, tikv
 
 MODULE_NAME = __name__ if __name__ != "__main__" else "tests.unhurried"
-TIMEOUT_FACTOR = 4  # factor for the deadlines
+TIMEOUT_FACTOR = 4  # timeout multiplier
 
 
 def relax_deadlines(put: Callable[[object, str, object], None]) -> None:
-    """Patch the deadlines and the check for delays. `put` works as `setattr`."""
+    """Extend the timeouts and disable the overload check. `put` has the signature of `setattr`."""
     for module in (cluster_level, task_watch):
         put(module, "is_console_delayed", lambda _: False)
     put(guard, "MAX_MISSED_PERIODS", 1000)

@@ -1,1 +1,1 @@
-"""Measurements of speed, which are printed and never asserted."""
+"""Performance benchmarks. Results are printed, never asserted."""

@@ -1,4 +1,4 @@
-"""The smallest useful Textual app, for comparison: a header, a list and a footer."""
+"""A minimal Textual app with a header, a list and a footer, used as a benchmark baseline."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Count the bytes to the terminal by pane: each piece of output begins with the position where it goes."""
+"""Attributes terminal output to dashboard panes, using the cursor position that precedes each write."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _CURSOR_POSITION = re.compile(rb"\x1b\[(\d+);(\d+)H")
 
 
 def find_pane_regions(size: tuple[int, int]) -> dict[str, Region]:
-    """Return the regions of the dashboard's panes at a terminal size, by their names."""
+    """Return the screen region of each dashboard pane at the given terminal size, keyed by widget ID."""
 
     async def lay_out() -> dict[str, Region]:
         app = ConsoleApp(FakeSession(fakes.build_view()))
@@ -28,7 +28,7 @@ def find_pane_regions(size: tuple[int, int]) -> dict[str, Region]:
 
 
 def count_bytes_by_pane(output: bytes, places: dict[str, Region]) -> Counter[str]:
-    """Count the bytes for each pane; those without a position (the frame around a picture) count as `other`."""
+    """Count the output bytes per pane. Bytes outside any pane, such as frame delimiters, are counted as `other`."""
     counted: Counter[str] = Counter()
     pieces = _CURSOR_POSITION.split(output)
     counted["other"] += len(pieces[0])

@@ -1,4 +1,4 @@
-"""Measure `history check` beside Porcupine, on an hour's history of the recorder's kind and on ten times that."""
+"""Benchmarks `history check` against Porcupine on generated one-hour and ten-hour register histories."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ UNKNOWN_SHARE = 0.005
 
 
 def measure_checker() -> dict[str, Any]:
-    """Return CPU seconds and peak memory of each whole process, which includes reading the file."""
+    """Return the CPU seconds and peak memory of each checker process, including the cost of reading the file."""
     figures = {}
     with tempfile.TemporaryDirectory(prefix="chaos-bench-") as folder:
         path, porcupine = Path(folder, "history.jsonl"), build_porcupine(Path(folder))

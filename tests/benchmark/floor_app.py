@@ -1,4 +1,4 @@
-"""The floor of a console at rest: a bare app that sends as many requests, and neither evaluates nor draws them."""
+"""A lower bound for idle CPU usage: a bare app that polls at the console's rate and ignores the responses."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ REQUESTS_PER_S = 14
 
 
 class Floor(Bare):
-    """Sends its requests to the status ports that the command line names."""
+    """Polls the status URLs given on the command line."""
 
     def on_mount(self) -> None:
         self.run_worker(self._poll())

@@ -1,4 +1,4 @@
-"""Measure the kill switch for 1, 10 and 50 injections, on a simulated cluster of 56 stores at real speed."""
+"""Benchmarks the kill switch with 1, 10 and 50 injections on a simulated 56-store cluster running in real time."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ FAULT_KINDS = ("pause", "kill", "partition", "stop", "cpu")
 
 
 def measure_kill_switch() -> dict[str, Any]:
-    """Return, for each count, the seconds until the last fault was undone and until the last was verified."""
+    """For each fault count, return the seconds until all faults are reverted and until all reverts are verified."""
     server = SimServer(seed=1, stores=STORE_COUNT, regions=STORE_COUNT, warmup=30)
     addresses = server.start()
     try:

@@ -1,4 +1,4 @@
-"""Measure the console beside a simulated Kubernetes: `python -m tests.benchmark.large_cluster STORES`."""
+"""Benchmarks the console on a simulated Kubernetes cluster: `python -m tests.benchmark.large_cluster STORES`."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ SETTLING_S, MEASURED_S, TIMEOUT_S = 45.0, 30.0, 120.0
 
 
 def main(stores: int) -> None:
-    """Print each figure as soon as it is measured."""
+    """Run the benchmark and print each result as it becomes available."""
     with tempfile.TemporaryDirectory(prefix="chaos-bench-") as home:
         settings, journal = Path(home, "settings.toml"), Path(home, "console.db")
         settings.write_text(f"[safety]\nlimit = {MAX_FAULTS}\n")

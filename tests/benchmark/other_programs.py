@@ -1,4 +1,4 @@
-"""Install other Textual programs, each in an environment of its own, to measure them in the same run."""
+"""Installs other Textual programs in separate virtual environments, for comparison in benchmarks."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ PROGRAM_NAMES = ("harlequin",)
 
 
 def install_programs() -> dict[str, list[str]]:
-    """Return the command of each program, after installing it if needed; one that cannot be installed is left out."""
+    """Install any missing programs and return the command line for each. Programs that fail to install are omitted."""
     found = {}
     for name in PROGRAM_NAMES:
         home = ENVIRONMENTS_FOLDER / name

@@ -1,4 +1,4 @@
-"""Run a program on a pty and measure it from the terminal's side: time to paint, bytes written, CPU and memory."""
+"""Runs a program on a pty and measures its render latency, output volume, CPU and memory usage."""
 
 from __future__ import annotations
 
@@ -20,31 +20,35 @@ from pathlib import Path
 import psutil
 
 _ESCAPE = re.compile(rb"\x1b(?:\[[0-?]*[ -/]*[@-~]|\][^\x07]*\x07|[PX^_].*?\x1b\\|[@-_])")
-# The question whether a terminal knows synchronized output, and the answer yes: frames then arrive whole.
+# The terminal query for synchronized output support, and a positive reply. Frames then arrive in one piece.
 _SYNC_QUESTION, _SYNC_ANSWER = b"\x1b[?2026$p", b"\x1b[?2026;2$y"
 
 
 @dataclass
 class Cost:
-    """Cost over a stretch of time: CPU in percent of a core, bytes a second to the terminal, and those bytes."""
+    """CPU usage (percent of one core), terminal output rate and raw output during a measurement window."""
 
     cpu_pct: float
-    children_cpu_pct: float  # the part of it that other processes of the program have used
+    children_cpu_pct: float  # the part of `cpu_pct` used by child processes
     bytes_per_s: float
     output: bytes
 
 
 def read_cpu_ms(pid: int) -> float:
-    """Return the CPU time of a process by the scheduler's clock.
+    """Return a process's CPU time in milliseconds, read from the scheduler clock.
 
-    /proc/PID/stat charges a whole tick of 10 ms to the process that runs when the tick ends, which gave half as much
-    again here.
+    /proc/PID/stat charges each 10ms tick to the process that is running when the tick ends, which overstated CPU time
+    by about 50% in these benchmarks.
     """
     return time.clock_gettime((~pid << 3) | 2) * 1000
 
 
 class WatchedProgram:
-    """A program that runs `command` on a pty of `columns` x `rows`; end it with `stop`."""
+    """A program under measurement, running on a `columns` x `rows` pty.
+
+    The constructor starts `command`. Use the `wait_*` and `press_key` methods to measure latency, and `measure_cost` to
+    measure resource usage. Call `stop` when done.
+    """
 
     def __init__(self, command: list[str], columns: int, rows: int, env: dict[str, str]) -> None:
         self._master, slave = pty.openpty()
@@ -60,12 +64,12 @@ class WatchedProgram:
             env={**base, "TERM": "xterm-256color", "COLORTERM": "truecolor", **env},
         )
         os.close(slave)
-        atexit.register(self._process.kill)  # a program that lost its terminal may run for ever, at full speed
+        atexit.register(self._process.kill)  # a program that loses its terminal may spin forever
         self.received = 0
         self.screen_text = b""
 
     def read(self, seconds: float) -> bytes:
-        """Return the output of the next seconds, and answer the questions to the terminal meanwhile."""
+        """Read output for `seconds` and return it, replying to any synchronized output query."""
         end, got = time.perf_counter() + seconds, b""
         while (left := end - time.perf_counter()) > 0:
             if not select.select([self._master], [], [], left)[0]:
@@ -84,7 +88,7 @@ class WatchedProgram:
         return got
 
     def wait_until_painted(self, visible: int = 10, deadline_s: float = 30.0) -> float:
-        """Return the milliseconds from the start to the first output with so many visible bytes."""
+        """Wait for `visible` bytes of text output, and return the milliseconds since the program started."""
         seen = b""
         while time.perf_counter() - self.began < deadline_s:
             seen += self._read_some()
@@ -93,7 +97,7 @@ class WatchedProgram:
         raise TimeoutError("nothing was painted")
 
     def wait_for_text(self, wanted: str, deadline_s: float = 60.0) -> float:
-        """Return the milliseconds until a text is written, counted from the call."""
+        """Wait until `wanted` appears in the output, and return the wait time in milliseconds."""
         start, seen = time.perf_counter(), b""
         while time.perf_counter() - start < deadline_s:
             seen += self._read_some()
@@ -113,7 +117,7 @@ class WatchedProgram:
         return b""
 
     def press_key(self, keys: bytes) -> float:
-        """Press a key and return the milliseconds to the first byte back; earlier output is read away first."""
+        """Drain pending output, send the keys, and return the milliseconds until the next output byte."""
         self.read(0.15)
         start = time.perf_counter()
         os.write(self._master, keys)
@@ -125,11 +129,11 @@ class WatchedProgram:
         raise TimeoutError("no paint after a key")
 
     def send(self, keys: bytes) -> None:
-        """Press keys without waiting."""
+        """Send keys without waiting for output."""
         os.write(self._master, keys)
 
     def measure_cost(self, seconds: float) -> Cost:
-        """Return the CPU of the process and its children, and the bytes written, over a stretch of time."""
+        """Measure the CPU usage (including child processes) and terminal output for `seconds`."""
         cpu, children_cpu = self.read_cpu_ms(), self._read_children_cpu_ms()
         received, start = self.received, time.perf_counter()
         output = b""
@@ -143,28 +147,28 @@ class WatchedProgram:
 
     @property
     def age_ms(self) -> float:
-        """The time since the start."""
+        """Milliseconds since the program started."""
         return (time.perf_counter() - self.began) * 1000
 
     def read_cpu_ms(self) -> float:
-        """Return the CPU time that all threads have used, in milliseconds."""
+        """Return the total CPU time of all threads, in milliseconds."""
         return read_cpu_ms(self._process.pid)
 
     def _read_children_cpu_ms(self) -> dict[int, float]:
         times = {}
         for child in psutil.Process(self._process.pid).children(recursive=True):
-            with contextlib.suppress(OSError):  # it has just ended
+            with contextlib.suppress(OSError):  # the child just exited
                 times[child.pid] = read_cpu_ms(child.pid)
         return times
 
     def read_memory_mb(self) -> float:
-        """Return the resident set in MB."""
+        """Return the resident set size in MB."""
         status = Path(f"/proc/{self._process.pid}/status").read_text()
         match = re.search(r"VmRSS:\s+(\d+)", status)
         return int(match[1]) / 1024 if match else float("nan")
 
     def stop(self) -> None:
-        """Ask the program to end, read its last output, and kill it if it does not."""
+        """Send SIGTERM and drain the output. Kill the program if it does not exit."""
         with contextlib.suppress(ProcessLookupError):
             self._process.send_signal(signal.SIGTERM)
         for _ in range(200):

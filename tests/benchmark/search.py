@@ -1,4 +1,4 @@
-"""Measure a search and the opening of the database, with 100,000 rows in the audit log."""
+"""Benchmarks searching and opening a database with 100,000 audit log rows."""
 
 from __future__ import annotations
 
@@ -17,13 +17,13 @@ from console.storage.search import search_texts
 
 ROW_COUNT = 100_000
 REPEAT_COUNT = 15
-# Words found in a few rows, in every tenth, in all; two words; the beginning of a word; a word found nowhere.
+# Queries that match a few rows, 10% of rows and all rows, then a two-word query, a prefix and a query with no match.
 SEARCHED_WORDS = ("needle", "latency", "lab", "latency tikv2", "lat", "nowhere")
 _FAULT_KINDS = ("kill", "pause", "latency", "loss", "partition", "cpu", "memory", "disk", "stop", "isolate")
 
 
 def measure_search() -> dict[str, Any]:
-    """Return milliseconds: the median of the slowest question, and of opening the file."""
+    """Return the slowest query's median time, the worst search time and the median open time, in milliseconds."""
     with tempfile.TemporaryDirectory(prefix="chaos-bench-") as home:
         return asyncio.run(_measure_searches(Path(home)))
 

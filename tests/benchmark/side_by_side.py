@@ -1,4 +1,7 @@
-"""Measure the console beside other terminal programs: starts in turns, and CPU time in the same seconds."""
+"""Benchmarks the console against other terminal programs.
+
+To keep the comparison fair, startup measurements are interleaved and CPU usage is measured concurrently.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +37,7 @@ Columns = dict[str, dict[str, Any]]
 
 @contextmanager
 def run_cluster(env: Environment, *options: str) -> Iterator[dict[str, str]]:
-    """Run a simulated cluster in a process of its own, and yield the addresses that it prints."""
+    """Run a simulated cluster in a subprocess, and yield the addresses that it prints."""
     command = [*CONSOLE_COMMAND, "sim", "--seed", "1", *options]
     with subprocess.Popen(command, env={**os.environ, **env}, stdout=subprocess.PIPE, text=True) as process:
         try:
@@ -48,12 +51,12 @@ def run_cluster(env: Environment, *options: str) -> Iterator[dict[str, str]]:
 
 
 def name_cluster(addresses: dict[str, str]) -> list[str]:
-    """Return the options that lead a command to a simulated cluster."""
+    """Return the command-line options that select the simulated cluster."""
     return ["--docker-host", addresses["DOCKER_HOST"], "--project", addresses["PROJECT"]]
 
 
 def measure_programs(env: Environment, *, is_alone: bool) -> Columns:
-    """Return the figures of each program."""
+    """Run the benchmarks and return the results, keyed by program name."""
     with run_cluster(env) as addresses:
         status_urls = [url for name, url in addresses.items() if name.endswith("_STATUS_URL")]
         commands = {
@@ -79,7 +82,7 @@ def _start(stack: ExitStack, command: list[str], env: Environment) -> WatchedPro
 
 
 def _measure_starts(commands: dict[str, list[str]], env: Environment) -> Columns:
-    """Start the programs in turns, and return the medians."""
+    """Start each program several times, interleaved, and return the median startup times."""
     samples: dict[str, dict[str, list[float]]] = {name: {} for name in commands}
     for _ in range(START_COUNT):
         for name, command in commands.items():
@@ -98,7 +101,7 @@ def _measure_costs(programs: dict[str, WatchedProgram], seconds: float) -> dict[
 
 
 def _measure_rest(programs: dict[str, WatchedProgram], log: Path, columns: Columns) -> None:
-    """Measure the first window through which the console was at rest. Raises RuntimeError if there is none."""
+    """Measure the first window in which the console stays idle. Raises RuntimeError if it never does."""
 
     def list_poll_rates() -> list[str]:
         return re.findall(r"polling is (at rest|active)", log.read_text())
@@ -159,7 +162,7 @@ def _kill_store(console: WatchedProgram) -> None:
 
 
 def _measure_keys(program: WatchedProgram, keys: list[bytes]) -> float | None:
-    """Return the median, or None for a program that draws nothing for these keys."""
+    """Return the median key latency in milliseconds, or None if the keys cause no redraw."""
     try:
         return round(statistics.median(program.press_key(keys[n % len(keys)]) for n in range(KEY_COUNT)), 1)
     except TimeoutError:

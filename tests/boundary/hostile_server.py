@@ -1,4 +1,4 @@
-"""A server that answers every request with the same bytes, and can continue with more of them without end."""
+"""A mock server that sends a fixed response to every request, optionally followed by an endless stream."""
 
 from __future__ import annotations
 
@@ -14,7 +14,10 @@ ENDLESS_JSON = JSON_HEADERS + b"\r\n["
 
 @asynccontextmanager
 async def serve_bytes(first: bytes, more: bytes = b"", pause_s: float = 0.0) -> AsyncIterator[str]:
-    """Yield the server's `host:port`. It repeats `more` after `first`, with a pause between, while a client listens."""
+    """Start the server and yield its `host:port`.
+
+    The server sends `first`, then repeats `more` every `pause_s` seconds until the client disconnects.
+    """
 
     async def answer_connection(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with contextlib.suppress(ConnectionError, asyncio.CancelledError, asyncio.IncompleteReadError):

@@ -1,4 +1,4 @@
-"""Drive a page in headless Chromium over its DevTools protocol, with the keys that a user would press."""
+"""Drives a page in headless Chromium by sending keystrokes over the DevTools protocol."""
 
 from __future__ import annotations
 
@@ -17,13 +17,13 @@ CHROMIUM_FLAGS = ["--headless", "--no-sandbox", "--disable-gpu", "--remote-debug
 
 
 class Page:
-    """One open page."""
+    """A DevTools connection to an open browser page."""
 
     def __init__(self, socket: aiohttp.ClientWebSocketResponse) -> None:
         self._socket, self._asked = socket, 0
 
     async def call(self, method: str, **params: Any) -> Any:
-        """Send one command of the protocol and return its answer."""
+        """Send a DevTools command and return its result."""
         self._asked += 1
         await self._socket.send_json({"id": self._asked, "method": method, "params": params})
         while True:
@@ -32,18 +32,18 @@ class Page:
                 return answer.get("result", answer)
 
     async def evaluate(self, expression: str) -> Any:
-        """Return the value of an expression in the page."""
+        """Evaluate a JavaScript expression in the page and return its value."""
         answer = await self.call("Runtime.evaluate", expression=expression, returnByValue=True)
         return answer["result"].get("value")
 
     async def hold_ctrl(self, letter: str) -> None:
-        """Press a letter with ctrl."""
+        """Press Ctrl plus the given letter."""
         code = {"key": letter, "code": f"Key{letter.upper()}", "windowsVirtualKeyCode": ord(letter.upper())}
         for kind in ("rawKeyDown", "keyUp"):
             await self.call("Input.dispatchKeyEvent", type=kind, modifiers=2, **code)
 
     async def type_text(self, text: str) -> None:
-        """Type a text key by key; a line break is enter."""
+        """Type the text one key at a time. A newline is sent as Enter."""
         for character in text:
             enter = character == "\n"
             key = {"key": "Enter", "code": "Enter", "windowsVirtualKeyCode": 13} if enter else {"key": character}
@@ -53,7 +53,7 @@ class Page:
 
 @contextlib.asynccontextmanager
 async def open_page(address: str, folder: Path) -> AsyncIterator[Page]:
-    """Open the address in a browser of its own; page and browser are closed afterwards."""
+    """Open `address` in a new browser process, and close the page and browser on exit."""
     assert CHROMIUM_PATH is not None
     command = [CHROMIUM_PATH, *CHROMIUM_FLAGS, f"--user-data-dir={folder}", "about:blank"]
     nowhere = asyncio.subprocess.DEVNULL
@@ -67,14 +67,14 @@ async def open_page(address: str, folder: Path) -> AsyncIterator[Page]:
                 yield Page(socket)
             async with client.get(f"http://127.0.0.1:{port}/json/close/{target['id']}") as answer:
                 await answer.read()
-            await asyncio.sleep(1)  # the page tells the server that it closes
+            await asyncio.sleep(1)  # let the page notify the server that it is closing
     finally:
         browser.terminate()
         await asyncio.wait_for(browser.wait(), 20)
 
 
 def _wait_for_port(reported: Path) -> str:
-    """Return the port that the browser listens on, once it has written it to its file."""
+    """Wait for the browser to write its DevTools port to `reported`, and return the port."""
     for _ in range(600):
         if reported.exists() and (text := reported.read_text()):
             return text.splitlines()[0]

@@ -1,4 +1,4 @@
-"""Generated and spoilt histories of registers, and two evaluates that share no code with the checker."""
+"""Generators for valid and corrupted register histories, and two reference checkers independent of ours."""
 
 from __future__ import annotations
 
@@ -20,12 +20,20 @@ END_OF_HISTORY = '{"type": "end"}\n'
 def generate_events(
     random: Random, size: int, clients: int, values: int = 0, unknown: float = 0.1, per_key: int = 0
 ) -> Iterator[dict[str, Any]]:
-    """Yield the events of `size` operations on a correct register, 100 a second. `values`: how many there are; 0 for
-    unique ones. `unknown`: the share without an answer. `per_key`: after so many operations the next key is used."""
+    """Yield the events of a linearizable register history, at 100 operations per second.
+
+    Args:
+        random: The random number generator.
+        size: The number of operations.
+        clients: The number of concurrent clients.
+        values: The number of distinct values, or 0 to make every value unique.
+        unknown: The fraction of operations with an unknown outcome.
+        per_key: The number of operations per key, or 0 to use a single key.
+    """
     numbers, processes, index = count(1), list(range(clients)), count()
     state: dict[int, Any] = {}
-    waiting: dict[int, tuple[dict[str, Any], dict[str, Any] | None]] = {}  # by client: the invocation, and its answer
-    late: list[dict[str, Any]] = []  # unknown writes that may yet take effect
+    waiting: dict[int, tuple[dict[str, Any], dict[str, Any] | None]] = {}  # client -> (invocation, completion)
+    late: list[dict[str, Any]] = []  # indeterminate writes that may still take effect
     begun = 0
 
     def apply(event: dict[str, Any]) -> dict[str, Any]:
@@ -60,7 +68,7 @@ def generate_events(
 
 
 def spoil_events(random: Random, events: list[dict[str, Any]]) -> None:
-    """Change one answer: its value or its outcome. The history may still be valid."""
+    """Corrupt the value or outcome of one random completion. The history may still be valid."""
     written = [e["value"][1] if e["f"] == "cas" else e["value"] for e in events]
     event = random.choice([e for e in events if e["type"] != "invoke"])
     if event["f"] == "read":
@@ -72,7 +80,7 @@ def spoil_events(random: Random, events: list[dict[str, Any]]) -> None:
 
 
 def generate_case(seed: int, size: int) -> list[dict[str, Any]]:
-    """Return a history of up to `size` operations, with unique or repeated values; two of three are spoilt."""
+    """Return a history of up to `size` operations with unique or repeated values. Two in three seeds corrupt it."""
     random = Random(seed)
     shape = random.randint(2, size), random.randint(1, 5), random.choice((0, 0, 2, 4)), random.choice((0, 0.1, 0.25))
     events = list(generate_events(random, *shape))
@@ -86,7 +94,7 @@ def format_lines(events: Iterable[dict[str, Any]]) -> str:
 
 
 def has_order(operations: Sequence[Operation], value: Any = None) -> bool:
-    """Return whether some order explains the operations of one register, by trying every one."""
+    """Return whether a single register's operations are linearizable, using brute-force search."""
     left = [
         replace(each, function="read", value=each.found[0], outcome=OperationOutcome.DONE, found=())
         if each.found
@@ -105,7 +113,7 @@ def has_order(operations: Sequence[Operation], value: Any = None) -> bool:
 
 
 def build_porcupine(folder: Path) -> Path | None:
-    """Return the program of `porcupine/`; None without Go, or where its module cannot be fetched."""
+    """Build the checker in `porcupine/` and return its path, or None if Go or its modules are unavailable."""
     source, program = Path(__file__).with_name("porcupine"), folder / "porcupine"
     if not shutil.which("go") or subprocess.run(["go", "mod", "download"], cwd=source, check=False).returncode:
         return None

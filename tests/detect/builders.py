@@ -1,4 +1,4 @@
-"""A small healthy cluster as a stream of observations, in which a test changes only what it needs."""
+"""Builds observation streams for a small healthy cluster, which detector tests modify as needed."""
 
 from __future__ import annotations
 
@@ -19,13 +19,17 @@ BASELINE_OPS = 1000
 
 
 class Stream:
-    """A source of observations: `at(t)` yields a quarter second of them, and the `broken` table overrides answers."""
+    """Generates observations of a healthy cluster with three stores and three PD members.
+
+    `run` yields observations in 0.25s steps. To simulate a problem, change an attribute or override a response in
+    `broken` between calls.
+    """
 
     def __init__(self) -> None:
         self.broken: dict[tuple[str, str], Any] = {}  # (src, kind) -> data, or None for no observation
         self.states = dict.fromkeys((*STORES, *MEMBERS, "ycsb"), "running")
         self.stopped_beats: dict[str, float] = {}
-        self.clock_jump = (math.inf, 0.0)  # when PD's clock jumps, and how far
+        self.clock_jump = (math.inf, 0.0)  # (time, offset) of a PD clock jump
         self.leaders: dict[str, int] = {}
         self.ops = BASELINE_OPS
         self.mean_us = 900
@@ -36,7 +40,7 @@ class Stream:
         self._last = 0
 
     def run(self, start: float, end: float) -> Iterator[Observation]:
-        """Yield all observations of a stretch of time, in order."""
+        """Yield the observations from `start` to `end` in time order."""
         t = start
         while t < end:
             yield from self.observe_at(round(t, 2))

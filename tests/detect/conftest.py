@@ -1,4 +1,4 @@
-"""The check, in every test of this folder, that a detector reports only the symptoms that it declares."""
+"""Checks in every detector test that detectors report only the symptoms they declare."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from console.model.vocabulary import Symptom
 
 @pytest.fixture(autouse=True)
 def _check_declared_symptoms(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
-    """Fail after the test: within it, detection would catch the error and only disable the detector."""
+    """Assert during teardown, because the detection loop would catch the error and just disable the detector."""
     running: list[Detector] = []
     undeclared: set[str] = set()
     report = Ledger.report

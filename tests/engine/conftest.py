@@ -1,4 +1,4 @@
-"""Fixtures of a real cluster: one cluster of stand-ins for the whole session, healed before every test."""
+"""Fixtures for tests on a real engine. One cluster of mock servers is shared and restored before each test."""
 
 from __future__ import annotations
 
@@ -23,12 +23,12 @@ from . import images
 from .realbed import TEST_LABEL, RealBed
 from .shipped import Shipped
 
-ALL_CASES = os.environ.get("CHAOS_CRASH") == "all"  # test every kind on every target, and every crash
+ALL_CASES = os.environ.get("CHAOS_CRASH") == "all"  # test every fault type, target and crash case
 ENGINE_URL = find_endpoint().url  # read before a fixture hides the developer's settings
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Keep one target for each kind of fault; CHAOS_CRASH=all keeps all of them."""
+    """Select one target per fault type, unless CHAOS_CRASH=all is set."""
     if ALL_CASES:
         return
     left_out = [item for item in items if _is_second_target(item)]
@@ -47,21 +47,21 @@ def _is_second_target(item: pytest.Item) -> bool:
 
 @pytest.fixture(scope="session", autouse=True)
 def patient_engine() -> Iterator[None]:
-    """Wait longer for the engine: while another worker holds the disk back, each of its answers takes seconds."""
+    """Raise the engine timeout, because responses take seconds while another worker is throttling the disk."""
     with pytest.MonkeyPatch.context() as environment:
         environment.setenv(DEADLINE_VARIABLE, str(ENGINE_DEADLINE_S))
         yield
 
 
 def explain_no_standins() -> str:
-    """Return why this machine can make no cluster of stand-ins, or an empty text."""
+    """Return the reason this machine cannot run the mock cluster, or an empty string if it can."""
     if DOCKER is None:
         return "no docker command line on this machine, and nothing is believed here without it"
     return images.explain_no_shell()
 
 
 def explain_no_lab() -> str:
-    """Return why this machine cannot start the shipped lab, or an empty text."""
+    """Return the reason this machine cannot start the bundled lab, or an empty string if it can."""
     try:
         asyncio.run(find_compose_command())
     except ComposeError as error:
@@ -71,7 +71,7 @@ def explain_no_lab() -> str:
 
 @pytest.fixture(scope="session")
 def engine_bed() -> Iterator[RealBed]:
-    """The cluster of stand-ins. Containers that remain after its removal fail the session."""
+    """The shared mock cluster. Fails the session if any containers remain after teardown."""
     if why := explain_no_standins():
         pytest.skip(why)
     bed = RealBed(ENGINE_URL)
@@ -101,7 +101,7 @@ def engine_bed() -> Iterator[RealBed]:
 
 @pytest_asyncio.fixture
 async def bed(engine_bed: RealBed, request: pytest.FixtureRequest) -> AsyncIterator[RealBed]:
-    """The cluster, healed. Helpers that a test leaves behind are a warning, and do not fail the tests after it."""
+    """The mock cluster, restored to health. Leftover helper containers are removed with a warning."""
     await engine_bed.heal()
     yield engine_bed
     for left in await engine_bed.remove_helpers():
@@ -110,7 +110,7 @@ async def bed(engine_bed: RealBed, request: pytest.FixtureRequest) -> AsyncItera
 
 @pytest.fixture(scope="session")
 def shipped(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Shipped]:
-    """The shipped lab, started and stopped by the console's own commands."""
+    """The bundled lab, started with `up` and removed with `down`."""
     if why := explain_no_lab():
         pytest.skip(why)
     home = tmp_path_factory.mktemp("shipped")

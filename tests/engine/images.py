@@ -1,4 +1,4 @@
-"""Build images without a registry from what this machine has: its Python interpreter and its network tools."""
+"""Builds container images from the host's Python interpreter and network tools, so that no registry is needed."""
 
 from __future__ import annotations
 
@@ -26,12 +26,12 @@ PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 
 def find_interpreter() -> str:
-    """Return the file of this interpreter, outside of any virtual environment."""
+    """Return the real path of the Python interpreter, outside any virtual environment."""
     return os.path.realpath(sys.executable)
 
 
 def explain_no_shell() -> str:
-    """Return why the stand-ins' image cannot be made here, or an empty text."""
+    """Return the reason the mock server image cannot be built, or an empty string if it can."""
     return (
         ""
         if _find_program(SHELL_PROGRAM)
@@ -40,12 +40,12 @@ def explain_no_shell() -> str:
 
 
 def list_missing_tools() -> str:
-    """Return the tools that the network helper needs and this machine lacks, or an empty text."""
+    """Return a comma-separated list of the tools that the network helper needs but are not installed."""
     return ", ".join(name for name in NETWORK_TOOLS if _find_program(name) is None)
 
 
 def pack_standins(into: IO[bytes]) -> None:
-    """Pack the interpreter, a shell and the stand-ins' scripts, which take the paths of the real programs."""
+    """Write a tar archive with Python, a shell and the mock servers, installed at the paths of the real binaries."""
     with tarfile.open(fileobj=into, mode="w") as tar:
         tree = _Tree(tar)
         tree.add_python()
@@ -53,14 +53,14 @@ def pack_standins(into: IO[bytes]) -> None:
         for script in sorted((ENGINE_FOLDER / "standin").glob("*.py")):
             tree.add_file(str(script), f"standin/{script.name}")
         for place, script_name in STANDIN_SCRIPTS.items():
-            # The process has another name than the real program, so that nobody kills it by the name pd-server.
+            # Run under the interpreter's process name, so that killing `pd-server` by name does not hit a mock.
             start = f'#!/bin/sh\nexec {find_interpreter()} -SEBu /standin/{script_name} "$@"\n'
             tree.add_content(place, start.encode(), 0o755)
         tree.add_content("usr/bin/curl", CURL_SCRIPT, 0o755)
 
 
 def pack_nettools(into: IO[bytes]) -> None:
-    """Pack what the helper's Dockerfile installs, and the two programs chx and chx-delay."""
+    """Write a tar archive with the tools from the helper's Dockerfile, plus `chx` and `chx-delay`."""
     with tarfile.open(fileobj=into, mode="w") as tar:
         tree = _Tree(tar)
         tree.add_python()
@@ -85,7 +85,7 @@ def _find_program(name: str) -> str | None:
 
 
 class _Tree:
-    """A file system that is being packed; it takes every path once."""
+    """Builds a root file system in a tar archive, skipping duplicate paths."""
 
     def __init__(self, tar: tarfile.TarFile) -> None:
         self._tar = tar
@@ -96,8 +96,8 @@ class _Tree:
             tar.addfile(folder)
 
     def add_file(self, source: str, place: str, mode: int | None = None) -> None:
-        """Add a file, following links."""
-        place = os.path.normpath(place).lstrip("/")  # the libraries of a Python from conda are found by `../lib`
+        """Add a host file, following symlinks."""
+        place = os.path.normpath(place).lstrip("/")  # conda's Python has library paths containing `../lib`
         if place in self._there:
             return
         self._there.add(place)
@@ -105,12 +105,11 @@ class _Tree:
         facts = os.stat(real)
         entry = tarfile.TarInfo(place)
         entry.size, entry.mode = facts.st_size, mode or (facts.st_mode & 0o777)
-        entry.mtime = int(facts.st_mtime)  # with another time Python would compile its library anew at every start
+        entry.mtime = int(facts.st_mtime)  # a changed mtime would invalidate Python's cached bytecode
         with open(real, "rb") as content:
             self._tar.addfile(entry, content)
 
     def add_link(self, place: str, to: str) -> None:
-        """Add a symbolic link."""
         if place not in self._there:
             self._there.add(place)
             entry = tarfile.TarInfo(place)
@@ -118,13 +117,12 @@ class _Tree:
             self._tar.addfile(entry, io.BytesIO())
 
     def add_content(self, place: str, content: bytes, mode: int) -> None:
-        """Add a file with this content."""
         entry = tarfile.TarInfo(place)
         entry.size, entry.mode = len(content), mode
         self._tar.addfile(entry, io.BytesIO(content))
 
     def add_shell(self) -> None:
-        """Add Busybox, under each of its names that no other program has."""
+        """Add BusyBox and symlinks for its applets, except those provided by another binary."""
         busybox = _find_program(SHELL_PROGRAM)
         assert busybox is not None
         self.add_program(busybox, "usr/sbin/busybox")
@@ -133,13 +131,13 @@ class _Tree:
             self.add_link(f"bin/{applet}", "/usr/sbin/busybox")
 
     def add_program(self, source: str, place: str) -> None:
-        """Add a program and the libraries it is linked with."""
+        """Add a binary and its shared libraries."""
         self.add_file(source, place, 0o755)
         for library in _list_libraries(source):
             self.add_file(library, library)
 
     def add_python(self) -> None:
-        """Add the interpreter at its path on this machine, and its standard library."""
+        """Add the Python interpreter and standard library at their host paths."""
         self.add_program(find_interpreter(), find_interpreter())
         library = os.path.dirname(os.path.realpath(os.__file__))
         for folder, _, names in os.walk(library):

@@ -1,4 +1,4 @@
-"""A cluster of stand-ins on a real engine: its images need no registry, and all it creates is labelled and removed."""
+"""A cluster of mock servers on a real engine. Images are built locally, and all resources are labeled for cleanup."""
 
 from __future__ import annotations
 
@@ -22,10 +22,10 @@ from tests.faults.fixtures import KINDS
 
 from . import images
 
-TEST_LABEL = "chaos-console.test"  # label of everything that a test session creates; its value names the session
-SHARED_VALUE = "shared"  # the label's value for what several sessions use
+TEST_LABEL = "chaos-console.test"  # set on every test resource; the value identifies the test session
+SHARED_VALUE = "shared"  # label value for resources shared between sessions
 MEMORY_LIMIT = "64m"
-TIMEOUT_S = 120.0  # seven interpreters start beside all other tests, on a machine that may be slow
+TIMEOUT_S = 120.0  # seven Python processes must start on a host that may be slow and busy
 PD_ENDPOINTS = ",".join(f"{m}:2379" for m in MEMBERS)
 NETEM_WORDS = ("qdisc", "add", "dev", "lo", "root", "netem", "delay", "1ms")
 _NETWORK_KINDS = [n for n, k in KINDS.items() if k.spec.family == "network" and n != "partition"]
@@ -33,9 +33,12 @@ HELPER_KINDS = (*_NETWORK_KINDS, "cpu-stress", "disk-full", "disk-slow", "disk-h
 
 
 class RealBed(Bed):
-    """Three PD members, three stores and a load generator, as containers of a project of its own."""
+    """A test bed of three PD members, three stores and a load generator, in a uniquely named Compose project.
 
-    host_ports = ""  # the range from which the engine publishes ports; empty for its own
+    Call `prepare` and `start_cluster` once, `heal` before each test, and `close` at the end.
+    """
+
+    host_ports = ""  # host port range for published ports; empty for the engine default
 
     kind = "real"
     pace = replace(Bed.pace, undo_s=30, verify_s=60)
@@ -46,17 +49,17 @@ class RealBed(Bed):
         self.docker_host = docker_host
         self.token = uuid.uuid4().hex[:8]
         self.project = f"cctest{self.token}"
-        # Docker never gives out this range itself, and two clusters side by side do not share a subnet.
+        # Docker never allocates from this range. The token gives concurrent clusters different subnets.
         self.fixed_address = f"198.18.{int(self.token[:2], 16)}.9"
         self.image = f"{self.project}:1"
         self.network = f"{self.project}_chaos"
-        self._using: IO[str] | None = None  # the helper's image, which all test sessions of this machine share
-        self._extra: list[tuple[str, ...]] = []  # docker commands that remove what a test added
+        self._using: IO[str] | None = None  # shared lock on the helper image, which all test sessions use
+        self._extra: list[tuple[str, ...]] = []  # docker commands that clean up resources added by a test
 
-    # -- start and removal ---------------------------------------------------------------------------------------------
+    # -- setup and teardown --------------------------------------------------------------------------------------------
 
     def prepare(self) -> None:
-        """Create images, network and volumes."""
+        """Create the images, network and volumes."""
         self._import(images.pack_standins, self.image)
         self._prepare_nettools()
         self.run_docker_now("network", "create", "--label", f"{TEST_LABEL}={self.token}", self.network)
@@ -71,8 +74,8 @@ class RealBed(Bed):
             self.run_docker_now("import", *words, "-", tag, stdin=image)
 
     def _prepare_nettools(self) -> None:
-        """Build the helper's image if it is missing, and find out with docker which kinds cannot work here."""
-        # If two workers imported the image at once, the first one's would lose its name.
+        """Build the helper image if it is missing, and detect which fault types this engine cannot run."""
+        # Lock, because a concurrent import by another worker would take the tag from this image.
         with _open_lock("images") as lock:
             fcntl.flock(lock, fcntl.LOCK_EX)
             self._using = _open_lock("image-users")
@@ -107,14 +110,14 @@ class RealBed(Bed):
             self.cannot = {**self.cannot, **unmanaged}
 
     def name_volume(self, service: str) -> str:
-        """Return the volume that holds a service's data."""
+        """Return the name of a service's data volume."""
         return f"{self.project}_{service}"
 
     def run_container(
         self, service: str, command: Sequence[str], publish: Sequence[int] = (), env: Sequence[str] = (),
         *, labels: Sequence[str] = (), allow: bool = True,
     ) -> None:  # fmt: skip
-        """Start one container of the stand-ins' image."""
+        """Start a container from the mock server image."""
         marks = (
             f"{TEST_LABEL}={self.token}", f"com.docker.compose.project={self.project}",
             f"com.docker.compose.service={service}", *(["chaos-console.allow=true"] if allow else []), *labels,
@@ -127,7 +130,7 @@ class RealBed(Bed):
         self.run_docker_now(*words, self.image, *command)
 
     def create_container(self, service: str, *env: str) -> None:
-        """Create the container of one service."""
+        """Create and start the container for a service."""
         if service in MEMBERS:
             members = ",".join(f"{m}=http://{m}:2380" for m in MEMBERS)
             self.run_container(
@@ -142,11 +145,11 @@ class RealBed(Bed):
             self.run_container(service, ["/go-ycsb", "run", "tikv", *properties], env=env)
 
     async def start_cluster(self, services: Sequence[str] = SERVICES) -> None:
-        """Create the containers of the services."""
+        """Start the containers for `services` concurrently."""
         await asyncio.gather(*(asyncio.to_thread(self.create_container, s) for s in services))
 
     def close(self) -> None:
-        """Remove everything that carries this session's label."""
+        """Remove all resources that have this session's label."""
         found = self.run_docker_now("ps", "-aq", "--filter", f"label={TEST_LABEL}={self.token}").split()
         if found:
             self.run_docker_now("rm", "-f", "-v", *found)
@@ -160,7 +163,7 @@ class RealBed(Bed):
         self._leave_nettools()
 
     def _leave_nettools(self) -> None:
-        """Remove the helper's image if a test made it and no other session uses it."""
+        """Remove the helper image if the tests built it and no other session is using it."""
         if self._using is None:
             return
         with _open_lock("images") as lock, self._using:
@@ -172,7 +175,7 @@ class RealBed(Bed):
         self._using = None
 
     def list_leftovers(self) -> set[str]:
-        """List what still carries this session's label, and the helpers that worked in its cluster."""
+        """List the remaining resources with this session's label, and any helper containers for this cluster."""
         mark = f"label={TEST_LABEL}={self.token}"
         found = self.run_docker_now("ps", "-a", "--filter", mark, "--format", "container {{.Names}}")
         found += self.run_docker_now("network", "ls", "--filter", mark, "--format", "network {{.Name}}")
@@ -186,7 +189,7 @@ class RealBed(Bed):
     # -- between tests -------------------------------------------------------------------------------------------------
 
     async def heal(self) -> None:
-        """Restore every container that a test changed, and wait until PD has all stores."""
+        """Undo the previous test's changes, and wait until the cluster is healthy."""
         while self._extra:
             await self.run_docker(*self._extra.pop(), code=None)
         there = await self.inspect_all()
@@ -194,7 +197,7 @@ class RealBed(Bed):
         await self.wait_until_well()
 
     async def remove_helpers(self) -> list[str]:
-        """Remove helpers that are left although nothing is injected, and describe each."""
+        """Remove leftover helper containers and return a description of each."""
         left = [await self.describe_helper(name) for name in await self.list_helpers()]
         if left:
             await self.run_docker("rm", "-f", *await self.list_helpers(), code=None)
@@ -214,7 +217,7 @@ class RealBed(Bed):
             await self.run_docker("start", self.name(service))
 
     async def wait_until_well(self, seconds: float = TIMEOUT_S) -> None:
-        """Wait until the cluster is healthy; on a timeout, report the state of its containers."""
+        """Wait until the cluster is healthy. On timeout, the AssertionError includes the container states."""
         try:
             await self.wait_until(self.is_well, "a cluster that is well", seconds)
         except AssertionError as error:
@@ -224,7 +227,7 @@ class RealBed(Bed):
             raise AssertionError(f"{error}; ports answer {answers}; containers:\n{shown}") from None
 
     async def is_well(self) -> bool:
-        """Return whether every port answers, and one PD member leads and calls every store Up."""
+        """Return whether all health checks pass and PD reports every store as Up."""
         there = await self.inspect_all()
         if len(there) < len(SERVICES):
             return False
@@ -236,15 +239,15 @@ class RealBed(Bed):
         stores = shown.get("stores", []) if isinstance(shown, dict) else []
         return len(stores) == len(STORES) and all(s["store"]["state_name"] == "Up" for s in stores)
 
-    # -- looking from outside ------------------------------------------------------------------------------------------
+    # -- external inspection -------------------------------------------------------------------------------------------
 
     async def list_traces(self, service: str, raw: Any = None) -> list[str]:
-        """List them with the host's own tools, in the container's network namespace."""
+        """List fault rules by running host tools in the container's network namespace."""
         pid = (raw or await self.inspect(service))["State"]["Pid"]
         return await asyncio.to_thread(_list_rules_in_namespace, int(pid)) if pid else []
 
     async def list_files(self, service: str, raw: Any = None) -> list[str]:
-        """List them in the volume on the host, or inside the container if the volume cannot be read."""
+        """List the console's files in the data volume, using `docker exec` if the host cannot read it."""
         raw = raw or await self.inspect(service)
         place = next((m["Source"] for m in raw["Mounts"] if m["Destination"] == "/data"), "")
         if os.access(place, os.R_OK):
@@ -254,16 +257,15 @@ class RealBed(Bed):
         return sorted(n for n in names if n.startswith(".chaos"))
 
     async def read_throttle(self, service: str, raw: Any = None) -> str:
-        """Read the limit from the host's control group files."""
+        """Read the write limit from the host's cgroup files."""
         path = self.find_control_group(raw or await self.inspect(service)).lstrip("/")
         group = Path("/sys/fs/cgroup")
         places = (group / "blkio" / path / "blkio.throttle.write_bps_device", group / path / "io.max")
         return "".join(p.read_text() for p in places if p.exists()).strip()
 
-    # -- misbehaviour --------------------------------------------------------------------------------------------------
+    # -- test scenarios ------------------------------------------------------------------------------------------------
 
     async def recreate_container(self, service: str) -> None:
-        """Remove the container and create it again."""
         await self.recreate_with(service)
 
     async def make_stubborn(self, service: str) -> None:
@@ -272,18 +274,18 @@ class RealBed(Bed):
         await self.wait_until_well()
 
     async def make_short_lived(self, service: str) -> None:
-        """Recreate the container with a process that ends soon after its second start."""
+        """Recreate the container with a process that exits shortly after every restart."""
         await self.recreate_with(service, "STANDIN_BRIEF=2")
         await self.wait_until_well()
 
     async def add_guest(self, service: str, labels: Mapping[str, str]) -> None:
-        """Start a container that idles; `heal` removes it."""
+        """Start an idle container, which `heal` removes."""
         marks = [f"{k}={v}" for k, v in labels.items()]
         await asyncio.to_thread(self.run_container, service, ["sleep", "3600"], labels=marks, allow=False)
         self._extra.append(("rm", "-f", self.name(service)))
 
     async def add_network(self) -> str:
-        """Create a network with its own subnet, so that a container may ask for a fixed address."""
+        """Create a network with an explicit subnet, so that containers can request a static IP address."""
         name = f"{self.project}_another"
         marks = ["--label", f"{TEST_LABEL}={self.token}"]
         await self.run_docker(
@@ -293,22 +295,22 @@ class RealBed(Bed):
         return name
 
     async def remove_network(self, name: str) -> None:
-        """Remove the network, which must have no container attached."""
+        """Remove a network that has no attached containers."""
         await self.run_docker("network", "rm", name)
 
     async def recreate_with(self, service: str, *env: str) -> None:
-        """Recreate the container with these environment variables; `heal` removes them."""
+        """Recreate the container with extra environment variables, which last until the next `heal`."""
         await self.run_docker("rm", "-f", self.name(service))
         await asyncio.to_thread(self.create_container, service, *env)
 
 
 def _open_lock(name: str) -> IO[str]:
-    """Open a file that all test sessions of this machine lock."""
+    """Open a lock file shared by all test sessions on this host."""
     return (Path(tempfile.gettempdir()) / f"chaos-console-test-{name}.lock").open("w")
 
 
 def _list_rules_in_namespace(pid: int) -> list[str]:
-    """List our marks in the rules and queueing disciplines of a process; empty if this machine may not read them."""
+    """List the console's iptables rules and qdiscs in a process's namespace. Requires root and nsenter."""
     if os.geteuid() or not shutil.which("nsenter"):
         return []
     lines = []

@@ -1,5 +1,7 @@
-"""The shipped docker-compose.yaml on a real engine, with stand-ins for its images: started and stopped by the console's
-own commands, on free ports, as a project of its own."""
+"""Runs the bundled docker-compose.yaml on a real engine, with mock images, free ports and a unique project name.
+
+Tests start and stop the lab with the console's `up` and `down` commands.
+"""
 
 from __future__ import annotations
 
@@ -16,25 +18,25 @@ from .realbed import RealBed
 
 PORT_VARIABLES = ("PD0_PORT", "PD1_PORT", "PD2_PORT", "TIKV0_STATUS_PORT", "TIKV1_STATUS_PORT", "TIKV2_STATUS_PORT")
 IMAGE_VARIABLES = ("PD_IMAGE", "TIKV_IMAGE", "YCSB_IMAGE")
-ENTRY_POINT = 'ENTRYPOINT ["/pd-server"]'  # as in PD's own image; the Compose file sets the other entry points
+ENTRY_POINT = 'ENTRYPOINT ["/pd-server"]'  # matches the PD image; the Compose file sets the other entry points
 PROJECT_FILTER = "label=com.docker.compose.project="
-CLIENT_RATE = "150"  # operations a second, which the interpreters of a small machine manage easily
+CLIENT_RATE = "150"  # operations per second; low enough for the Python mocks on a small machine
 
 
 class Shipped(RealBed):
-    """The lab that `chaos-console up` gives to a new user, with stand-ins for its programs."""
+    """The lab created by `chaos-console up`, with mock servers instead of the real binaries."""
 
     def __init__(self, docker_host: str) -> None:
         super().__init__(docker_host)
         self._ports = ExitStack()
 
     def prepare(self) -> None:
-        """Build only the images: Compose creates the networks and volumes."""
+        """Build only the images, because Compose creates the networks and volumes."""
         self.make_image()
         self._prepare_nettools()
 
     def make_image(self) -> None:
-        """Build one image for all three: the Compose file says what each of them runs."""
+        """Build a single image for PD, TiKV and go-ycsb. The Compose file selects the binary to run."""
         self._import(images.pack_standins, self.image, ENTRY_POINT)
 
     def create_shell(self, home: Path, **more: str) -> Shell:
@@ -53,7 +55,7 @@ class Shipped(RealBed):
         return found + self.run_docker_now("volume", "ls", "--filter", mark, "--format", "volume {{.Name}}")
 
     def close(self) -> None:
-        """Remove what a test left of the project, and the images."""
+        """Remove the project's remaining resources and the images."""
         mark = f"{PROJECT_FILTER}{self.project}"
         for what, away in (("ps -a", "rm -f -v"), ("network ls", "network rm"), ("volume ls", "volume rm")):
             if found := self.run_docker_now(*what.split(), "-q", "--filter", mark).split():
@@ -70,7 +72,7 @@ class _LabShell(Shell):
 
     @property
     def env(self) -> dict[str, str]:
-        """The environment with the variables that the Compose file reads."""
+        """The base environment plus the variables that the Compose file reads."""
         return {k: v for k, v in super().env.items() if k != "NOFILE"} | dict(self.variables)
 
 

@@ -1,4 +1,4 @@
-"""A cluster of stand-ins on two real engines of one machine: its own, and a second one that is started here."""
+"""A mock cluster split across two real engines on one host: the system engine and one started by the tests."""
 
 from __future__ import annotations
 
@@ -20,13 +20,13 @@ from tests.faults.bed import LOAD, MEMBERS, SERVICES, STORES
 from .realbed import RealBed
 
 START_S = 60
-BRIDGE_ADDRESS = "198.18.255.1/24"  # of the second engine's default bridge, which nothing here uses
-SECOND_HOST = ("pd1", "tikv1")  # what runs on the second engine
-FORWARDING = (("filter", "DOCKER-USER"), ("nat", "POSTROUTING"))  # the first engine's rules would drop or rewrite it
+BRIDGE_ADDRESS = "198.18.255.1/24"  # the second engine's default bridge, which the tests do not use
+SECOND_HOST = ("pd1", "tikv1")  # services that run on the second engine
+FORWARDING = (("filter", "DOCKER-USER"), ("nat", "POSTROUTING"))  # chains that would drop or NAT cross-engine traffic
 
 
 def explain_no_second_engine() -> str:
-    """Return why no second engine can be started here, or an empty text."""
+    """Return the reason a second engine cannot be started, or an empty string if it can."""
     if os.geteuid():
         return "a second engine needs root"
     missing = [name for name in ("dockerd", "iptables", "ip") if shutil.which(name) is None]
@@ -34,12 +34,12 @@ def explain_no_second_engine() -> str:
 
 
 class SecondEngine:
-    """An engine with folders of its own. It writes no firewall rules, and its containers outlive it.
+    """A Docker daemon with private directories. It writes no firewall rules, and its containers survive its exit.
 
-    It has a default bridge of its own, because without one it would take away the machine's `docker0`.
+    It needs a separate default bridge, because it would otherwise remove the host's `docker0`.
     """
 
-    host_ports = "61000-61999"  # both engines would count up from the same port, on the same loopback
+    host_ports = "61000-61999"  # otherwise both engines would allocate the same loopback ports
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
@@ -58,7 +58,7 @@ class SecondEngine:
         return ["dockerd", f"--host={self.url}", *places, *network, "--live-restore", "--log-level=error"]
 
     def start(self) -> None:
-        """Start the engine, and wait until it answers."""
+        """Start the engine and wait until it responds."""
         if not Path("/sys/class/net", self._bridge).exists():
             subprocess.run(["ip", "link", "add", self._bridge, "type", "bridge"], check=True)
             subprocess.run(["ip", "address", "add", BRIDGE_ADDRESS, "dev", self._bridge], check=True)
@@ -70,14 +70,14 @@ class SecondEngine:
             time.sleep(0.2)
 
     def signal(self, number: signal.Signals) -> None:
-        """Send a signal to the engine; its containers do not notice."""
+        """Send a signal to the engine without affecting its containers."""
         assert self._process is not None
         self._process.send_signal(number)
         if number is signal.SIGKILL:
             self._process.wait()
 
     def close(self) -> None:
-        """End the engine, and the supervisor of its containers that a killed one leaves."""
+        """Stop the engine and any containerd process left behind by a killed engine."""
         if self._process is not None and self._process.poll() is None:
             self._process.send_signal(signal.SIGCONT)
             self._process.terminate()
@@ -88,7 +88,7 @@ class SecondEngine:
 
 
 class PodmanEngine(SecondEngine):
-    """Podman's Docker-compatible service, with folders of its own."""
+    """Podman's Docker-compatible service, with private directories."""
 
     host_ports = ""  # Podman rejects a range, and picks random free ports
 
@@ -102,7 +102,7 @@ class PodmanEngine(SecondEngine):
 
 
 class _HostBed(RealBed):
-    """The part of the cluster on one engine. Every container has a fixed address, and knows those of all others."""
+    """The part of the cluster on one engine. Containers have static IP addresses and hosts entries for each other."""
 
     def __init__(self, docker_host: str, token: str, subnet: str, addresses: dict[str, str]) -> None:
         super().__init__(docker_host)
@@ -121,7 +121,7 @@ class _HostBed(RealBed):
 
 
 class TwoEngineBed:
-    """Three PD members, three stores and a load generator: `a` is the machine's own engine, `b` the second one."""
+    """Three PD members, three stores and a load generator, split across the system engine `a` and a second, `b`."""
 
     def __init__(
         self,
@@ -156,19 +156,19 @@ class TwoEngineBed:
         return [s for s in (*MEMBERS, *STORES, LOAD) if s not in self.second_host], self.second_host
 
     def _set_forwarding(self, change: str) -> None:
-        """Let the two networks reach each other, or remove that."""
+        """Insert (`-I`) or delete (`-D`) the firewall rules that allow traffic between the two subnets."""
         for table, chain in FORWARDING:
             for source, target in (self._subnets, self._subnets[::-1]):
                 words = ["iptables", "-w", "-t", table, change, chain, "-s", source, "-d", target, "-j", "ACCEPT"]
                 subprocess.run(words, check=change == "-I", capture_output=True)
 
     def read_status(self, service: str) -> str:
-        """Return a container's state as `docker inspect` on its engine has it."""
+        """Return a container's status according to `docker inspect` on its engine."""
         bed = self.beds[service in self.second_host]
         return bed.run_docker_now("inspect", "--format", "{{.State.Status}}", bed.name(service)).strip()
 
     def close(self) -> None:
-        """Remove everything, and end the second engine."""
+        """Remove the cluster and stop the second engine."""
         try:
             for bed in self.beds:
                 with contextlib.suppress(AssertionError, subprocess.TimeoutExpired):
@@ -179,7 +179,7 @@ class TwoEngineBed:
 
 
 class JoinedBed(RealBed):
-    """Both hosts as one bed, to look at faults on the second: a question about a container goes to its own engine."""
+    """Presents both engines as one test bed for faults on the second, routing commands to each container's engine."""
 
     def __init__(self, two: TwoEngineBed) -> None:
         super().__init__(two.second.url)
@@ -197,6 +197,6 @@ class JoinedBed(RealBed):
         return (await self.run_docker("ps", "-a", "--filter", mark, "--format", "{{.Names}}")).split()
 
     def find_control_group(self, raw: Any) -> str:
-        """Ask the kernel: each engine has its own names."""
+        """Read the cgroup path from /proc, because each engine names its cgroups differently."""
         lines = Path(f"/proc/{raw['State']['Pid']}/cgroup").read_text().splitlines()
         return next(line for line in lines if raw["Id"] in line).split(":", 2)[2]

@@ -1,4 +1,4 @@
-"""Run a simulated cluster in a process of its own (`chaos-console sim`), and consoles on it that can be killed."""
+"""Runs a simulated cluster (`chaos-console sim`) and consoles as subprocesses, so that tests can kill them."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ ROOT = Path(__file__).parents[2]
 
 
 def build_short_experiment(name: str, **changes: Any) -> dict[str, Any]:
-    """Return an experiment of the library with a short baseline, no canary, and these fields of the console's block."""
+    """Load a library experiment with a short baseline and no canary, and apply `changes` to its extension block."""
     path = library.find_experiment(name)
     assert path is not None
     whole: dict[str, Any] = yaml.safe_load(path.read_text())
@@ -35,7 +35,7 @@ def build_short_experiment(name: str, **changes: Any) -> dict[str, Any]:
 
 @dataclass
 class ConsoleRunner:
-    """The address of the cluster, the state directory of its consoles, and their processes."""
+    """Starts and tracks console processes that share a cluster and a state directory."""
 
     docker_host: str
     home: Path
@@ -44,12 +44,12 @@ class ConsoleRunner:
 
     @property
     def env(self) -> dict[str, str]:
-        """The environment of every console."""
+        """The environment variables for the console processes."""
         here = {"CHAOS_CONSOLE_HOME": str(self.home), "PYTHONPATH": str(ROOT)}
         return {**os.environ, **here, **({"DOCKER_HOST": self.docker_host} if self.docker_host else {})}
 
     def start(self, *words: str) -> subprocess.Popen[str]:
-        """Start `chaos-console ...` in the background; its output is read line by line."""
+        """Start `chaos-console ...` in the background, with unbuffered output on a pipe."""
         process = subprocess.Popen(
             [sys.executable, "-u", "-m", self.module, *words], cwd=ROOT, env=self.env, text=True,
             stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
@@ -58,14 +58,14 @@ class ConsoleRunner:
         return process
 
     def run(self, *words: str) -> tuple[int, str]:
-        """Run `chaos-console ...` to its end and return exit code and output."""
+        """Run `chaos-console ...` to completion and return its exit code and output."""
         process = self.start(*words)
         said, _ = process.communicate(timeout=90)
         assert "Traceback" not in said, said
         return process.returncode, said
 
     def kill_at(self, process: subprocess.Popen[str], word: str, before: Callable[[], object] = lambda: None) -> str:
-        """Call `before` and send SIGKILL as soon as a line has the word; return the output up to there."""
+        """Wait for an output line containing `word`, call `before`, and send SIGKILL. Return the output so far."""
         assert process.stdout is not None
         said = ""
         for line in process.stdout:
@@ -79,7 +79,7 @@ class ConsoleRunner:
 
 
 def wait_until(look: Callable[[], bool], what: str, seconds: float = 20) -> None:
-    """Wait until `look` returns true, asking a few times a second."""
+    """Poll `look` until it returns true. Raises AssertionError on timeout."""
     end = time.monotonic() + seconds
     while not look():
         assert time.monotonic() < end, f"no {what} within {seconds:g} s"
@@ -88,7 +88,7 @@ def wait_until(look: Callable[[], bool], what: str, seconds: float = 20) -> None
 
 @contextlib.contextmanager
 def open_runner(home: Path, docker_host: str = "", module: str = "console") -> Iterator[ConsoleRunner]:
-    """Yield a runner for consoles with this state directory; at the end all its processes are killed, watchdogs too."""
+    """Yield a runner that uses `home` as its state directory. Its consoles and watchdog are killed on exit."""
     served = ConsoleRunner(docker_host, home, module)
     try:
         yield served
@@ -104,7 +104,7 @@ def open_runner(home: Path, docker_host: str = "", module: str = "console") -> I
 
 @contextlib.contextmanager
 def serve_cluster(home: Path, speed: int = 10) -> Iterator[ConsoleRunner]:
-    """Serve a cluster and yield a runner for consoles on it."""
+    """Start a simulated cluster and yield a runner connected to it."""
     command = [sys.executable, "-m", "console", "sim", "--seed", "3", "--speed", str(speed)]
     sim = subprocess.Popen(command, cwd=ROOT, text=True, stdout=subprocess.PIPE, stdin=subprocess.DEVNULL)
     assert sim.stdout is not None

@@ -1,6 +1,6 @@
-"""A cluster behind an engine, for tests of the fault engine, which look at it with the real docker command line.
+"""Test beds for the fault engine: clusters that tests inspect with the real Docker CLI.
 
-Without that command line, a simulated engine can be asked through docker's SDK.
+If the CLI is not installed, the simulated engine is queried through the Docker SDK instead.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ DOCKER = shutil.which("docker")
 STORES, MEMBERS, LOAD = ("tikv0", "tikv1", "tikv2"), ("pd0", "pd1", "pd2"), "ycsb"
 SERVICES = (*MEMBERS, *STORES, LOAD)
 HEALTH_PORTS = {"pd": ("2379/tcp", "/pd/api/v1/ping"), "tikv": ("20180/tcp", "/status")}
-DEADLINE_S = 60.0  # how long a busy machine may take for anything that should happen
+DEADLINE_S = 60.0  # default wait timeout, long enough for a busy machine
 _PROJECT = "com.docker.compose.project"
 _LIMITS = (
     "CpuQuota", "CpuPeriod", "CpuShares", "NanoCpus", "Memory", "MemorySwap", "MemoryReservation", "BlkioWeight",
@@ -41,44 +41,49 @@ _LIMITS = (
 
 
 class Bed:
-    """One cluster behind one engine. Tests check it with `docker`, never with the console's own code."""
+    """Base class for a test cluster on a container engine.
+
+    Tests inject faults with the console and verify the results through this class, which uses `docker` rather than the
+    console's code. A typical test compares `snapshot_all` before the injection and after the revert. `SimBed` uses the
+    simulator, and `RealBed` uses a real engine.
+    """
 
     kind = ""
     docker_host = ""
     project = ""
-    fixed_address = "172.31.77.9"  # on the second network
+    fixed_address = "172.31.77.9"  # static IP address on the network created by `add_network`
     pace = RevertPace(undo_s=10, verify_s=15, stable_s=0.4, poll_s=0.05, snapshot_s=0.1)
-    params: Mapping[str, dict[str, float]] = {  # parameters of a kind, where a test needs others than the defaults
+    params: Mapping[str, dict[str, float]] = {  # test overrides for default fault parameters
         "crash-loop": {"times": 2, "every": 1},
         "flapping": {"on": 1, "off": 1},
         "disk-full": {"megabytes": 5},
         "overload": {"threads": 2, "rate": 50},
         "hot-keys": {"threads": 2},
     }
-    lasting_s = 6.0  # the duration of a fault that ends by itself
-    cannot: Mapping[str, str] = {}  # kinds that cannot work on this engine, and why
-    lost_port: tuple[str, ...] = ("unpublished", "refused")  # `probe_port` of a container that ended or has no network
-    events_wait_s = 0.0  # how long `docker events` has to listen
+    lasting_s = 6.0  # duration for faults that should expire during a test
+    cannot: Mapping[str, str] = {}  # fault type -> reason it is unsupported on this engine
+    lost_port: tuple[str, ...] = ("unpublished", "refused")  # `probe_port` results if exited or disconnected
+    events_wait_s = 0.0  # how long `docker events` must listen
 
     def name(self, service: str) -> str:
-        """Return the container of a service."""
+        """Return the container name of a service."""
         return f"{self.project}-{service}-1"
 
-    # -- the docker command line -------------------------------------------------------------------------------------
+    # -- Docker CLI --------------------------------------------------------------------------------------------------
 
     @property
     def env(self) -> dict[str, str]:
-        """The environment of the docker CLI: this engine, and none of the developer's settings."""
+        """The Docker CLI environment, which selects this engine and ignores the developer's config."""
         return {**os.environ, "DOCKER_HOST": self.docker_host, "DOCKER_CONFIG": "/nonexistent"}
 
     def run_docker_now(self, *words: str, code: int | None = 0, stdin: Any = None) -> str:
-        """Return docker's output; fails on another exit code than `code` (None: any)."""
+        """Run `docker` and return its output. Asserts that the exit code is `code`, unless that is None."""
         ended, said = self._ask_docker(words, stdin)
         assert code in (None, ended), f"docker {' '.join(words)}: {said}"
         return said
 
     def _ask_docker(self, words: tuple[str, ...], stdin: Any) -> tuple[int, str]:
-        """Return exit code and output of the real docker CLI."""
+        """Run the Docker CLI and return its exit code and output."""
         assert DOCKER is not None
         done = subprocess.run(
             [DOCKER, *words], env=self.env, capture_output=True, text=True, timeout=90, check=False, stdin=stdin
@@ -86,27 +91,27 @@ class Bed:
         return done.returncode, done.stdout + done.stderr
 
     async def run_docker(self, *words: str, code: int | None = 0) -> str:
-        """Run docker as `docker_now` does, without blocking the test's event loop."""
+        """Call `run_docker_now` in a thread to avoid blocking the event loop."""
         return await asyncio.to_thread(self.run_docker_now, *words, code=code)
 
     async def inspect(self, service: str) -> dict[str, Any]:
-        """Return `docker inspect` of a service."""
+        """Return the `docker inspect` output for a service."""
         return await self.inspect_named(self.name(service))
 
     async def inspect_all(self) -> dict[str, dict[str, Any]]:
-        """Return `docker inspect` of every existing service, in one call because each costs a process."""
+        """Inspect all existing services with a single `docker inspect` process."""
         shown = await self.run_docker("inspect", *map(self.name, SERVICES), code=None)
         found, _ = json.JSONDecoder().raw_decode(shown.lstrip())  # errors about missing containers follow the JSON
         there = {each["Name"].removeprefix("/"): each for each in found}
         return {s: there[self.name(s)] for s in SERVICES if self.name(s) in there}
 
     async def inspect_named(self, container: str) -> dict[str, Any]:
-        """Return `docker inspect` of any container."""
+        """Return the `docker inspect` output for a container name."""
         found: list[dict[str, Any]] = json.loads(await self.run_docker("inspect", container))
         return found[0]
 
     async def describe_helper(self, helper: str) -> str:
-        """Describe a helper container, for the message of a failed test."""
+        """Describe a helper container for use in a test failure message."""
         try:
             found = await self.inspect_named(helper)
         except AssertionError:
@@ -115,7 +120,7 @@ class Bed:
         return f"{helper}, {state['Status']}, made {found['Created']}, begun {state['StartedAt']}: {command}"
 
     async def read_info(self) -> dict[str, Any]:
-        """Return `docker info`."""
+        """Return the parsed `docker info` output."""
         found: dict[str, Any] = json.loads(await self.run_docker("info", "--format", "{{json .}}"))
         return found
 
@@ -136,7 +141,7 @@ class Bed:
             "paused": raw["State"]["Paused"],
             "networks": networks,
             "published": sorted(k for k, v in raw["NetworkSettings"]["Ports"].items() if v),
-            # After a quota was set and removed, an engine says -1 instead of 0; both mean no quota.
+            # After a quota is removed, the engine reports -1 instead of 0. Both mean no quota.
             "limits": {k: 0 if (k, v) == ("CpuQuota", -1) else v for k, v in raw["HostConfig"].items() if k in _LIMITS},
             "labels": raw["Config"]["Labels"],
             "traces": await self.list_traces(service, raw),
@@ -152,37 +157,37 @@ class Bed:
         found = await asyncio.gather(*(self.snapshot_service(s, there.get(s)) for s in SERVICES))
         return dict(zip(SERVICES, found, strict=True))
 
-    # -- traces of a fault that can be seen from outside -------------------------------------------------------------
+    # -- external evidence of faults ---------------------------------------------------------------------------------
 
     async def list_traces(self, service: str, raw: Any = None) -> list[str]:
-        """List the lines of `iptables-save` and `tc qdisc` in the container's namespace that carry our mark."""
+        """List the console's entries in the container's `iptables-save` and `tc qdisc` output."""
         raise NotImplementedError
 
     async def list_files(self, service: str, raw: Any = None) -> list[str]:
-        """List the console's files in the container's data folder."""
+        """List the console's files in the container's data directory."""
         raise NotImplementedError
 
     async def read_throttle(self, service: str, raw: Any = None) -> str:
-        """Return the write limit of the container's control group; empty if there is none."""
+        """Return the container's cgroup write limit, or an empty string if there is none."""
         raise NotImplementedError
 
     def find_control_group(self, raw: Any) -> str:
-        """Return the path of an inspected container's control group."""
+        """Return a container's cgroup path, given its `docker inspect` output."""
         return f"/docker/{raw['Id']}"
 
     async def list_helpers(self, injection: str = "") -> list[str]:
-        """List helper containers in any state: of one injection, or of all injections into this cluster."""
+        """List running and stopped helper containers for one injection or, by default, the whole cluster."""
         lab = f"{(await self.read_info())['ID']}/{self.project}"
         mark = f"label={HELPER_LABEL}={injection}" if injection else f"label={LAB_LABEL}={lab}"
         return (await self.run_docker("ps", "-a", "--filter", mark, "--format", "{{.Names}}")).split()
 
     async def find_address(self, service: str) -> str:
-        """Return a service's address on the cluster's network."""
+        """Return a service's IP address on the cluster network."""
         (end,) = (await self.inspect(service))["NetworkSettings"]["Networks"].values()
         return str(end["IPAddress"])
 
     async def request_pd(self, path: str, *members: str, there: Mapping[str, Any] | None = None) -> Any:
-        """Return the first member's answer to a GET, decoded or as text; None if none answers."""
+        """Send a GET to each PD member in turn. Return the first response as JSON or text, or None if all fail."""
         for member in members or MEMBERS:
             raw = (there or {}).get(member) or await self.inspect(member)
             bound = raw["NetworkSettings"]["Ports"].get("2379/tcp")
@@ -194,7 +199,7 @@ class Bed:
         return None
 
     async def read_pd_state(self) -> dict[str, Any]:
-        """Return the orders that PD has received, by its API: leader, schedulers, evictions, limits in force."""
+        """Return the PD state that faults can change: leader, schedulers, evictions, limits, rules and labels."""
         api = "/pd/api/v1"
         there = await self.inspect_all()
         leader = await self.wait_until(lambda: self.request_pd(f"{api}/leader"), "a PD leader")
@@ -215,18 +220,18 @@ class Bed:
         }
 
     async def read_record(self, key: str) -> str:
-        """Read a record with the client's own shell; empty if it does not exist."""
+        """Read a record through the go-ycsb shell. Return an empty string if it does not exist."""
         lines = f"printf 'read {key} field0\\n' | go-ycsb shell tikv -p tikv.pd=pd0:2379"
         said = await self.run_docker("exec", self.name("ycsb"), "sh", "-c", f"PATH=$PATH:/; {lines}")
         return said.partition("field0=")[2].split("\n")[0].strip()
 
     async def find_store_id(self, service: str) -> int:
-        """Return PD's id of a store."""
+        """Return the store ID that PD reports for a service."""
         stores = (await self.request_pd("/pd/api/v1/stores"))["stores"]
         return next(int(s["store"]["id"]) for s in stores if s["store"]["address"].startswith(f"{service}:"))
 
     async def probe_port(self, service: str, seconds: float = 1.0, raw: Any = None) -> int | str:
-        """Return the status of a service's health port, or how it fails (`refused`, `silent`, `unpublished`)."""
+        """Return the HTTP status of a service's health check, or `refused`, `silent` or `unpublished` on failure."""
         port, path = HEALTH_PORTS[service.rstrip("0123456789")]
         bound = (raw or await self.inspect(service))["NetworkSettings"]["Ports"].get(port)
         if not bound:
@@ -234,12 +239,12 @@ class Bed:
         return await asyncio.to_thread(_probe_url, f"http://127.0.0.1:{bound[0]['HostPort']}{path}", seconds)
 
     async def read_time(self) -> float:
-        """Return the engine's own time in Unix seconds (a simulated engine has its own)."""
+        """Return the engine's clock as a Unix timestamp. A simulated engine's clock differs from the host's."""
         shown = (await self.read_info())["SystemTime"]
         return datetime.datetime.fromisoformat(re.sub(r"(\.\d{6})\d*", r"\1", shown)).timestamp()
 
     async def list_changes(self, since: float) -> list[str]:
-        """List what was done to this cluster's containers and networks since then, by the engine's own events."""
+        """List the engine events for this cluster's containers and networks after the Unix time `since`."""
         until = await self.read_time() + self.events_wait_s
         shown = await self.run_docker(
             "events", f"--since={since:.6f}", f"--until={until:.6f}", "--format", "{{json .}}"
@@ -255,7 +260,7 @@ class Bed:
     # -- waiting -----------------------------------------------------------------------------------------------------
 
     async def wait_until(self, look: Callable[[], Awaitable[Any]], what: str, seconds: float = DEADLINE_S) -> Any:
-        """Wait until `look` returns a true value, and return it."""
+        """Poll `look` until it returns a truthy value, and return that value. Raises AssertionError on timeout."""
         end = time.monotonic() + seconds
         while True:
             found = await look()
@@ -273,10 +278,10 @@ class Bed:
 
         await self.wait_until(look, f"{service} {status}", seconds)
 
-    # -- what each kind of engine implements ---------------------------------------------------------------------------
+    # -- engine-specific operations ------------------------------------------------------------------------------------
 
     async def recreate_container(self, service: str) -> None:
-        """Remove the container and create one of the same name."""
+        """Replace the container with a new one of the same name."""
         raise NotImplementedError
 
     async def make_stubborn(self, service: str) -> None:
@@ -284,24 +289,24 @@ class Bed:
         raise NotImplementedError
 
     async def make_short_lived(self, service: str) -> None:
-        """Make the service end by itself, with code 1, a moment after every start from now on."""
+        """Make the service exit with code 1 shortly after every subsequent start."""
         raise NotImplementedError
 
     async def add_guest(self, service: str, labels: Mapping[str, str]) -> None:
-        """Add a container to the project, with no labels but Compose's and these."""
+        """Add a container to the project with only the Compose labels and `labels`."""
         raise NotImplementedError
 
     async def add_network(self) -> str:
-        """Add a network with room for the fixed address and return its name."""
+        """Add a network whose subnet contains `fixed_address`, and return its name."""
         raise NotImplementedError
 
     async def remove_network(self, name: str) -> None:
-        """Remove that network."""
+        """Remove a network created by `add_network`."""
         raise NotImplementedError
 
 
 class SimBed(Bed):
-    """The simulated cluster, in this process."""
+    """A test bed backed by an in-process simulated cluster."""
 
     kind = "sim"
     params = {**Bed.params, "flapping": {"on": 10, "off": 10}}
@@ -312,11 +317,11 @@ class SimBed(Bed):
         self.speed, self.docker_host, self.project = speed, where.docker_host, where.project
 
     def _ask_docker(self, words: tuple[str, ...], stdin: Any) -> tuple[int, str]:
-        """Use docker's SDK if the command line is missing; the simulated engine's wire has tests of its own."""
+        """Fall back to the Docker SDK if the CLI is missing. The simulator's wire protocol is tested separately."""
         return super()._ask_docker(words, stdin) if DOCKER else sdk_hand.run_docker(self.docker_host, words)
 
     async def list_traces(self, service: str, raw: Any = None) -> list[str]:
-        """List them as the simulated kernel shows them."""
+        """List fault rules from the simulated kernel."""
 
         def look(world: World) -> list[str]:
             container = world.find_container(service)
@@ -330,11 +335,11 @@ class SimBed(Bed):
         return list(await asyncio.to_thread(self.server.call, look))
 
     async def list_files(self, service: str, raw: Any = None) -> list[str]:
-        """List them with `ls` in the container."""
+        """List the data directory by running `ls` in the container."""
         return (await self.run_docker("exec", self.name(service), "ls", "-A", "/data")).split()
 
     async def read_throttle(self, service: str, raw: Any = None) -> str:
-        """Return the limit that the simulated kernel shows."""
+        """Read the write limit from the simulated cgroup files."""
 
         def look(world: World) -> str:
             id_ = world.find_container(service).id
@@ -343,7 +348,7 @@ class SimBed(Bed):
         return str(await asyncio.to_thread(self.server.call, look))
 
     async def recreate_container(self, service: str) -> None:
-        """Create a container that runs nothing of the cluster: tests only need that it is another one."""
+        """Replace the container with a placeholder, because tests only need its ID to change."""
         labels = (await self.inspect(service))["Config"]["Labels"]
         await self.run_docker("rm", "-f", self.name(service))
         given = [word for k, v in labels.items() for word in ("--label", f"{k}={v}")]
@@ -351,7 +356,7 @@ class SimBed(Bed):
                           "--network-alias", service, "chaos-console/nettools:1", "sleep", "600")  # fmt: skip
 
     async def make_stubborn(self, service: str) -> None:
-        """Make the process ignore every signal but SIGKILL."""
+        """Make the process ignore all signals except SIGKILL."""
 
         def ignore_signals(world: World) -> None:
             world.find_container(service).process.handle_signal = lambda number: None  # type: ignore[method-assign]
@@ -374,7 +379,7 @@ class SimBed(Bed):
         await asyncio.to_thread(self.server.call, crash_after_start)
 
     async def add_guest(self, service: str, labels: Mapping[str, str]) -> None:
-        """Create a container for its labels only: its image has no such command, so that it ends at once."""
+        """Create a labeled container. It exits immediately, because the simulated image has no `sleep` command."""
         marks = {_PROJECT: self.project, "com.docker.compose.service": service, **labels}
         given = [word for k, v in marks.items() for word in ("--label", f"{k}={v}")]
         await self.run_docker(
@@ -383,7 +388,7 @@ class SimBed(Bed):
         await self.wait_for_status(service, "exited")
 
     async def add_network(self) -> str:
-        """Add the network in the simulated engine's state."""
+        """Add a network directly to the simulated engine's state."""
 
         def add(world: World) -> None:
             name = f"{self.project}_another"
@@ -403,7 +408,7 @@ class SimBed(Bed):
         await asyncio.to_thread(self.server.call, remove)
 
     def close(self) -> None:
-        """Close every socket."""
+        """Stop the simulator and close its sockets."""
         self.server.close()
 
 

@@ -1,4 +1,4 @@
-"""Fixture of a simulated cluster; tests/engine runs the same tests on a real engine."""
+"""Provides a simulated cluster for the fault tests. tests/engine runs the same tests on a real engine."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from .fixtures import hand, hands, lab, sessions, shell  # noqa: F401 - fixtures
 
 @pytest.fixture
 def bed() -> Iterator[SimBed]:
-    """A simulated cluster that runs ten times as fast as real time."""
+    """A simulated cluster running at 10x speed."""
     bed = SimBed()
     yield bed
     bed.close()

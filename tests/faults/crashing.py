@@ -1,8 +1,9 @@
-"""Crash a console in the middle: `python -m tests.faults.crashing DATABASE URL PROJECT KIND TARGET STEP PARAMS ON`.
+"""A console that crashes on purpose: `python -m tests.faults.crashing DATABASE URL PROJECT KIND TARGET STEP PARAMS ON`.
 
-It injects and reverts a fault, and kills itself with SIGKILL at one step: right after the journal has stored that step,
-`midway` (during the engine's work), `called` (done by the engine, not yet stored) or `undone` (reverted, not yet
-stored). ON is `watched` (it starts a watchdog, as consoles do) or `alone`.
+The process injects and reverts a fault, and sends itself SIGKILL at STEP. If STEP is a journal state, it dies right
+after that state is stored. The other steps are `midway` (during the engine call), `called` (applied but not yet
+journaled) and `undone` (reverted but not yet journaled). ON is `watched` to start a watchdog, as a normal console does,
+or `alone` to run without one.
 """
 
 from __future__ import annotations
@@ -36,14 +37,18 @@ from .fixtures import KINDS
 CRASH_STEPS = ("intent", "applying", "midway", "called", "applied", "verified", "reverting", "undone")
 MOMENTARY_STEPS = CRASH_STEPS[:5]
 ALL_CASES = os.environ.get("CHAOS_CRASH") == "all"
-# The seed is the same in every process of one test run; CHAOS_SEED repeats a run.
+# All processes in a test run share this seed. Set CHAOS_SEED to reproduce a run.
 CRASH_SEED = int(os.environ.get("CHAOS_SEED") or zlib.crc32(
     os.environ.setdefault("PYTEST_XDIST_TESTRUNUID", f"{time.time_ns()}").encode()) % 100_000)  # fmt: skip
 MIDWAY_S = 1.2
 
 
 def draw_crashes(count: int, *, watched: bool = False) -> list[tuple[str, str, str]]:
-    """Return crashes (kind, target kind, step) in random order: all, or `count` with as many kinds as possible."""
+    """Return shuffled (fault type, target role, step) cases.
+
+    By default, returns `count` cases with distinct fault types. CHAOS_CRASH=all selects every case, or one per fault
+    type if `watched` is true.
+    """
     rng = random.Random(CRASH_SEED + watched)
     cases = [
         (name, rng.choice([role for role in kind.spec.targets if role not in PLAIN_ROLES]).value, step)
@@ -59,12 +64,12 @@ def draw_crashes(count: int, *, watched: bool = False) -> list[tuple[str, str, s
 
 
 def kill_this_process() -> None:
-    """Kill this process without a chance to clean up, as the kernel does when memory runs out."""
+    """Kill this process without cleanup, as the OOM killer would."""
     os.kill(os.getpid(), signal.SIGKILL)
 
 
 def arrange_crash(kind: str, step: str) -> None:
-    """Patch journal and kind so that the process dies at this step."""
+    """Patch the journal and the fault class so that the process dies at `step`."""
     begin, move = Journal.begin, Journal.move
     cls = type(KINDS[kind])
     apply, revert = cls.apply, cls.revert
@@ -97,7 +102,7 @@ def arrange_crash(kind: str, step: str) -> None:
 
 
 async def open_lab(url: str, project: str) -> DockerLab:
-    """Open the lab; an engine under load may need several attempts."""
+    """Open the lab, retrying because an engine under load may fail to respond."""
     for left in range(5, -1, -1):
         try:
             return await DockerLab.create(Engine(find_endpoint(url)), project)
@@ -108,7 +113,7 @@ async def open_lab(url: str, project: str) -> DockerLab:
 
 
 async def main(database: str, url: str, project: str, kind: str, target: str, step: str, params: str, on: str) -> None:
-    """Inject the fault and die."""
+    """Inject and revert the fault, crashing at `step`."""
     arrange_crash(kind, step)
     lab = await open_lab(url, project)
     path = Path(database)

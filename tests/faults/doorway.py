@@ -1,5 +1,4 @@
-"""A relay in front of an engine's socket: closed, the engine is away for its clients; it can also delay a request until
-nobody waits for the answer."""
+"""A proxy for the engine socket that simulates engine outages and delays requests until the client gives up."""
 
 from __future__ import annotations
 
@@ -10,7 +9,7 @@ from pathlib import Path
 
 
 class Doorway:
-    """A relay of a unix socket. Closing it cuts all connections, as a restart of the engine does."""
+    """A Unix socket proxy. `shut` drops all connections, as an engine restart does."""
 
     def __init__(self, engine: str, folder: Path) -> None:
         self._engine, self._place = engine.removeprefix("unix://"), folder / "door.sock"
@@ -18,28 +17,28 @@ class Doorway:
         self._open: set[asyncio.StreamWriter] = set()
         self._word = b""
         self._go_on = asyncio.Event()
-        self.holds = asyncio.Event()  # set while a request is held back
+        self.holds = asyncio.Event()  # set once a request has been blocked
 
     def hold(self, word: str) -> None:
-        """Hold back every request that contains this word."""
+        """Block every request that contains `word` until `let_go` is called."""
         self._word = word.encode()
 
     def let_go(self) -> None:
-        """Send the requests that were held back, and hold back no more."""
+        """Forward the blocked requests and stop blocking new ones."""
         self._word = b""
         self._go_on.set()
 
     @property
     def url(self) -> str:
-        """The address of the relay."""
+        """The URL of the proxy socket."""
         return f"unix://{self._place}"
 
     async def open(self) -> None:
-        """Let clients reach the engine."""
+        """Start accepting connections."""
         self._server = await asyncio.start_unix_server(self._relay, self._place)
 
     async def shut(self) -> None:
-        """Cut the engine off from its clients."""
+        """Stop accepting connections and abort the open ones."""
         if self._server is not None:
             self._server.close()
             self._server = None

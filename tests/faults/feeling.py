@@ -1,4 +1,4 @@
-"""Checks of each fault's effect with docker, HTTP requests and the host's own tools, without the console's code."""
+"""Verifies each fault's effect with Docker, HTTP requests and host tools, independently of the console's code."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from .bed import LOAD, MEMBERS, STORES, Bed
 
 @dataclass(frozen=True)
 class InjectedFault:
-    """An injected fault with its target, the state before it, and the engine's time then (`since`)."""
+    """An injected fault, with the container state, PD state and engine time (`since`) from before the injection."""
 
     bed: Bed
     target: str
@@ -25,18 +25,18 @@ class InjectedFault:
     params: dict[str, float]
 
     async def read_state(self) -> dict[str, Any]:
-        """Return `State` of the target's inspection."""
+        """Return the `State` section of the target's `docker inspect` output."""
         found: dict[str, Any] = (await self.bed.inspect(self.target))["State"]
         return found
 
     async def list_dropped_peers(self, side: str) -> set[str]:
-        """List the peers whose packets this injection's chain drops; `all` stands for everybody."""
+        """Return the peer addresses dropped by this injection's iptables chain. `all` means every peer."""
         rules = "\n".join(await self.bed.list_traces(self.target))
         found = re.findall(rf"-A CHX-{self.injection}-{side}(?: -[sd] ([0-9.]+)/32)? -j DROP", rules)
         return {peer or "all" for peer in found}
 
     async def list_other_addresses(self, group: tuple[str, ...]) -> set[str]:
-        """List the addresses of a group without the target's."""
+        """Return the IP addresses of the services in `group`, excluding the target."""
         return {await self.bed.find_address(s) for s in group if s != self.target}
 
 
@@ -93,7 +93,7 @@ def _build_rule_check(pattern: str) -> Callable[[InjectedFault], Awaitable[bool]
 
 
 async def _is_delayed(s: InjectedFault) -> bool:
-    """Check for a rule or queueing discipline and, on a real engine, measure the delay."""
+    """Check for a delay rule or qdisc. On a real engine, also measure the delay."""
     if not await _build_rule_check(r"-A CHX-ID-O .*NFQUEUE|netem c4a5:")(s):
         return False
     if s.bed.kind == "sim":

@@ -1,4 +1,4 @@
-"""Fixtures over a cluster: a lab, actors with databases of their own, sessions. Each folder defines its `bed`."""
+"""Lab, actor, session and shell fixtures for fault tests. Each test directory provides its own `bed` fixture."""
 
 from __future__ import annotations
 
@@ -31,29 +31,29 @@ from .shell import Shell, open_shell
 
 PLATFORMS = {name: load_platform(name) for name in list_platform_names()}
 ALL_KINDS = PLATFORMS["docker"].kinds
-KINDS = {word: kind for word, kind in ALL_KINDS.items() if not kind.spec.needs_scratch}  # those of any lab in Docker
+KINDS = {word: kind for word, kind in ALL_KINDS.items() if not kind.spec.needs_scratch}  # no scratch lab required
 
 
 def read_monitored_cluster() -> tuple[Cluster, float]:
-    """Return a monitored cluster and the time, as a session does for the guard."""
+    """Return a monitored cluster and the current time, in the form that a session passes to the guard."""
     return build_monitored_cluster(), time.monotonic()
 
 
 def build_monitored_cluster() -> Cluster:
-    """Return a cluster with fresh monitoring, which is all that the guard needs in these tests."""
+    """Return a cluster with a recently healthy source, which is enough to satisfy the guard in these tests."""
     now = time.monotonic()
     return Cluster(t=now, sources={"docker": SourceHealth("docker", ok=True, since=now, at=now, last_ok=now)})
 
 
 @dataclass
 class Hand:
-    """An actor with its database file, and a short way to inject."""
+    """Wraps an actor and its database path with shortcuts for injecting faults."""
 
     actor: Actor
     database: Path
 
     async def inject(self, kind: str, target: str, duration_s: float | None = None, **params: float) -> Any:
-        """Return the injection, or the refusal."""
+        """Inject a fault and return the Injection, or the Refusal if it is rejected."""
         request = InjectionRequest(kind, target, params, duration_s, allow_quorum_loss=True)
         done = await self.actor.inject(request, read_monitored_cluster)
         return done if isinstance(done, Refusal) else done[0]
@@ -61,7 +61,7 @@ class Hand:
     async def inject_or_fail(
         self, kind: str, target: str, duration_s: float | None = None, **params: float
     ) -> Injection:
-        """Return the injection; a refusal fails the test."""
+        """Inject a fault and return the Injection. Fails the test if it is rejected."""
         done = await self.inject(kind, target, duration_s, **params)
         assert isinstance(done, Injection), done
         return done
@@ -73,7 +73,7 @@ Sessions = Callable[..., Awaitable[Session]]
 
 @pytest_asyncio.fixture
 async def lab(bed: Bed) -> AsyncIterator[DockerLab]:
-    """The lab of the cluster, as the fault engine sees it."""
+    """A DockerLab connected to the test bed."""
     engine = Engine(find_endpoint(bed.docker_host))
     opened = await DockerLab.create(engine, bed.project)
     yield opened
@@ -83,7 +83,7 @@ async def lab(bed: Bed) -> AsyncIterator[DockerLab]:
 
 @pytest_asyncio.fixture
 async def hands(bed: Bed, lab: DockerLab, tmp_path: Path) -> AsyncIterator[Hands]:
-    """A factory of actors, each with its own connection to one database; the end reverts what they left."""
+    """A factory for actors with separate connections to one database. Active faults are reverted at teardown."""
     made: list[tuple[Hand, Database]] = []
 
     async def make(pace: RevertPace | None = None, **policy: Any) -> Hand:
@@ -102,13 +102,13 @@ async def hands(bed: Bed, lab: DockerLab, tmp_path: Path) -> AsyncIterator[Hands
 
 @pytest_asyncio.fixture
 async def hand(hands: Hands) -> Hand:
-    """One actor, which most tests need."""
+    """A single actor with the default policy."""
     return await hands()
 
 
 @pytest_asyncio.fixture
 async def sessions(bed: Bed, tmp_path: Path) -> AsyncIterator[Sessions]:
-    """A factory of started sessions on the cluster, which are closed at the end."""
+    """A factory for started sessions on the test bed. The sessions are closed at teardown."""
     opened: list[Session] = []
 
     async def make(**more: Any) -> Session:
@@ -126,6 +126,6 @@ async def sessions(bed: Bed, tmp_path: Path) -> AsyncIterator[Sessions]:
 
 @pytest_asyncio.fixture
 async def shell(bed: Bed, tmp_path: Path) -> AsyncIterator[Shell]:
-    """A shell for console commands, with a state directory of its own."""
+    """A shell for running console commands with a temporary state directory."""
     async with open_shell(bed, tmp_path / "state") as shell:
         yield shell

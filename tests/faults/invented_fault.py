@@ -1,4 +1,4 @@
-"""A test of the fault of docs/extending.md. `test_recipe.py` runs it on a source that has this fault."""
+"""Tests the example fault from docs/extending.md. `test_recipe.py` runs this on a source copy with the fault added."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A whole platform in one file: its containers are rows of a table in this process."""
+"""A minimal single-file platform whose containers are entries in an in-memory table."""
 
 from __future__ import annotations
 

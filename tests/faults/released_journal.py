@@ -1,4 +1,4 @@
-"""The journal that a released version has written, and the revert of its rows by today's code."""
+"""Helpers for testing that the current code can revert a journal written by a released version."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ Row = dict[str, Any]
 
 
 def map_rows_by_kind(*, on_pods: bool) -> dict[str, list[Row]]:
-    """Return the released rows of one platform. A fault has a row for each of its targets."""
+    """Return one platform's released journal rows, grouped by fault type. There is one row per target."""
     rows_by_kind: dict[str, list[Row]] = {}
     with contextlib.closing(sqlite3.connect(":memory:")) as db:
         db.executescript(SCRIPT)
@@ -41,14 +41,14 @@ def _read_target(row: Row) -> dict[str, str]:
 
 
 def build_same_request(lab: Lab, rows: Sequence[Row]) -> InjectionRequest:
-    """Return the request that puts the fault of these rows into a new cluster, and let the lab give it their ids."""
+    """Return a request that reproduces the fault in `rows`, and patch the lab to reuse their injection IDs."""
     lab.create_id = iter([row["id"] for row in rows]).__next__  # type: ignore[method-assign]
     selector = ",".join(_read_target(row)["service"] for row in rows)
     return InjectionRequest(rows[0]["kind"], selector, json.loads(rows[0]["params"]), allow_quorum_loss=True)
 
 
 def write_released_database(path: Path, rows: Sequence[Row], injections: Sequence[Injection]) -> None:
-    """Write the released database with only these rows. Their lab and start times become those of the new cluster."""
+    """Write the released database with only `rows`, updating the lab ID and start times to match the new cluster."""
     with contextlib.closing(sqlite3.connect(path)) as db, db:
         db.executescript(SCRIPT)
         for row, injection in zip(rows, injections, strict=True):
@@ -62,7 +62,7 @@ def write_released_database(path: Path, rows: Sequence[Row], injections: Sequenc
 
 
 async def revert_released(lab: Lab, path: Path, pace: RevertPace | None = None) -> None:
-    """Revert all that the database has, as a new console does, and check that each revert is complete."""
+    """Revert every injection in the database as a new console would, and assert that all reverts complete."""
     ids = set(map_states(path))
     db = await Database.open(path)
     try:

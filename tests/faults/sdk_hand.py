@@ -1,6 +1,6 @@
-"""Run docker commands through docker's own SDK, for tests on a machine without the docker command line.
+"""Emulates a subset of the Docker CLI with the Docker SDK, for machines where the CLI is not installed.
 
-A test that needs more than these commands is skipped and says so.
+A test that uses an unsupported command or option is skipped with an explanation.
 """
 
 from __future__ import annotations
@@ -20,14 +20,14 @@ _NO_DOCKER = "no docker command line on this machine, and the SDK does not stand
 
 
 class _CommandParser(argparse.ArgumentParser):
-    """A parser for the words of one command; an unknown word skips the test."""
+    """An argument parser that skips the test instead of exiting on an unsupported argument."""
 
     def error(self, message: str) -> NoReturn:
         pytest.skip(f"{_NO_DOCKER}: docker {self.prog} ({message})")
 
 
 def run_docker(docker_host: str, words: tuple[str, ...]) -> tuple[int, str]:
-    """Return exit code and output, as `docker WORDS` does."""
+    """Emulate `docker WORDS` and return its exit code and output."""
     name, rest = words[0], list(words[1:])
     if name == "network":
         name, rest = f"{name} {rest[0]}", rest[1:]
@@ -57,7 +57,7 @@ def _add_names(parser: _Parser) -> None:
 def _build_command_for_each(
     work: Callable[[Any, str], object],
 ) -> tuple[Callable[[_Parser], None], Callable[[Any, Any], Any]]:
-    """Build a command that does one thing to every container and echoes its name."""
+    """Build a command that applies `work` to each named container and outputs the names."""
 
     def does(api: Any, given: Any) -> str:
         for name in given.names:

@@ -1,4 +1,4 @@
-"""Run the console's own commands as processes, as an operator's script would."""
+"""Runs console commands as subprocesses, as an operator's script would."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ ENGINE_DEADLINE_S = 30
 
 @dataclass(frozen=True)
 class CommandResult:
-    """Exit code and output of a command."""
+    """The exit code and output of a command."""
 
     code: int
     out: str
@@ -32,42 +32,42 @@ class CommandResult:
 
     @property
     def data(self) -> Any:
-        """The output, decoded from JSON."""
+        """Standard output, parsed as JSON."""
         return json.loads(self.out)
 
 
 @dataclass(frozen=True)
 class Shell:
-    """A runner of console commands with a state directory of its own."""
+    """Runs console commands with `home` as their state directory."""
 
     bed: Bed
     home: Path
 
     @property
     def database(self) -> Path:
-        """The file of the journal."""
+        """The path of the journal database."""
         return self.home / "console.db"
 
     @property
     def env(self) -> dict[str, str]:
-        """The environment of every process of this shell. An engine on a starved machine takes long to answer."""
+        """The subprocess environment, with a longer engine timeout for overloaded hosts."""
         own = {"CHAOS_CONSOLE_HOME": str(self.home), "PYTHONPATH": str(ROOT)}
         return {DEADLINE_VARIABLE: str(ENGINE_DEADLINE_S), **os.environ, **own}
 
     @property
     def cluster_options(self) -> list[str]:
-        """The options that name the cluster."""
+        """The command-line options that select the test cluster."""
         return ["--project", self.bed.project, "--docker-host", self.bed.docker_host]
 
     async def start(self, *words: str) -> asyncio.subprocess.Process:
-        """Start a Python process in the checkout, with stdout and stderr kept apart."""
+        """Start a Python process in the repository root, with separate stdout and stderr pipes."""
         pipe = asyncio.subprocess.PIPE
         return await asyncio.create_subprocess_exec(
             sys.executable, *words, cwd=ROOT, env=self.env, stdin=asyncio.subprocess.DEVNULL, stdout=pipe, stderr=pipe
         )
 
     async def run(self, *words: str, module: str = "console") -> CommandResult:
-        """Run `chaos-console ...` to its end. `module` is the module to run instead of `console`."""
+        """Run `chaos-console ...` to completion. Set `module` to run a different entry point."""
         process = await self.start("-m", module, *words)
         async with asyncio.timeout(COMMAND_S):
             out, err = await process.communicate()
@@ -78,7 +78,7 @@ class Shell:
 
 @asynccontextmanager
 async def open_shell(bed: Bed, home: Path) -> AsyncIterator[Shell]:
-    """Yield a shell; a watchdog that its commands started is killed at the end."""
+    """Yield a shell, and on exit kill any watchdog that its commands started."""
     try:
         yield Shell(bed, home)
     finally:

@@ -1,6 +1,6 @@
-"""Fuzz every target in turn until the time is over: `make fuzz MINUTES=10 SEED=1`.
+"""Fuzzes each target in turn until the time limit: `make fuzz MINUTES=10 SEED=1`.
 
-A defect's input is minimized, printed and added to `corpus/`, which every run of the tests tries again.
+Failing inputs are minimized, printed and added to `corpus/`, which the test suite replays.
 """
 
 from __future__ import annotations
@@ -17,13 +17,13 @@ from hypothesis import HealthCheck, Phase, given, seed, settings
 from .targets import TARGETS
 from .test_fuzz import CORPUS_FOLDER
 
-ROUND_INPUTS = 2000  # inputs of a target before the next one's turn
-ROUND_S = {"flight": 30.0, "record": 10.0}  # other targets have 4 s
-MAX_DEFECTS = 3  # defects of one target, after which it would mostly find the same again
+ROUND_INPUTS = 2000  # maximum inputs per target per round
+ROUND_S = {"flight": 30.0, "record": 10.0}  # other targets get 4s
+MAX_DEFECTS = 3  # per target; further failures would mostly be duplicates
 
 
 class TargetFuzzer:
-    """A target with the number of inputs tried and the defects found."""
+    """Fuzzes one target and counts the inputs tried and defects found."""
 
     def __init__(self, name: str) -> None:
         self.name, self.target = name, TARGETS[name]
@@ -32,7 +32,7 @@ class TargetFuzzer:
         self.said: Counter[str] = Counter()
 
     def run_round(self, number: int) -> None:
-        """Try a round of new inputs."""
+        """Run one round of generated inputs, using `number` as the seed."""
         last: list[Any] = [None]
         until = time.monotonic() + ROUND_S.get(self.name, 4.0)
 
@@ -80,7 +80,7 @@ class TargetFuzzer:
 
 
 def main() -> int:
-    """Fuzz until the time is over; return 1 if a defect was found."""
+    """Fuzz until the time limit, and return 1 if a defect was found."""
     options = argparse.ArgumentParser(prog="make fuzz")
     options.add_argument("--minutes", type=float, default=10.0)
     options.add_argument("--seed", type=int, default=1)

@@ -1,5 +1,7 @@
-"""Change some answers of a recorded flight and run it through fold, detectors, rules, timeline, health, measures and
-the model's input."""
+"""Fuzzes the observation pipeline with mutated recordings.
+
+Each recording passes through the fold, detectors, rules, timeline, health level, measures and model input builder.
+"""
 
 from __future__ import annotations
 
@@ -24,25 +26,29 @@ from tests.conftest import RECORDS
 from .hostile import HOSTILE_STRUCTURES, HOSTILE_VALUES, get_part, list_paths, list_similar, replace_part
 
 SHORT_FLIGHTS = ("steady", "evict_leaders", "overload", "cpu_quota_leader", "kill_pd_leader")
-LIVE_FLIGHT = "live_session_grey"  # the only record with every kind of observation
+LIVE_FLIGHT = "live_session_grey"  # the only recording that contains every observation type
 FREQUENT_KINDS = ("ping", "status", "direct", "leader", "etcd", "tick", "line")
-MAX_OBSERVATIONS = 500  # observations of one flight
+MAX_OBSERVATIONS = 500  # per fuzz input
 
 
 @cache
 def load_flight(name: str) -> tuple[Observation, ...]:
-    """Return a record's observations without the injector's own; of the long one, every sixth of the frequent kinds."""
+    """Load a recording without the injector's observations. In the long one, frequent types are sampled 1 in 6."""
     seen = (o for o in read_record(RECORDS / f"{name}.jsonl.gz").observations if o.src != LAB)
     return tuple(o for n, o in enumerate(seen) if name != LIVE_FLIGHT or n % 6 == 0 or o.kind not in FREQUENT_KINDS)
 
 
 def generate_flights() -> st.SearchStrategy[dict[str, Any]]:
-    """Generate flights by seed: random choice finds more here than Hypothesis, which stays near earlier inputs."""
+    """Generate inputs from random seeds, which finds more defects here than Hypothesis's mutation of earlier inputs."""
     return st.integers(0, 2**62).map(build_flight)
 
 
 def build_flight(seed: int) -> dict[str, Any]:
-    """Build a flight. `changes`: `[src, kind, first, count, path, value]`; `jumps`: `[observation, seconds]`."""
+    """Build a fuzz input that describes how to mutate part of a recording.
+
+    Each item in `changes` is `[src, kind, first, count, path, value]`. Each item in `jumps` is a clock jump,
+    `[observation index, seconds]`.
+    """
     chance = Random(seed)
     name = chance.choice((*SHORT_FLIGHTS, *[LIVE_FLIGHT] * 5))
     start = chance.randint(0, max(0, len(load_flight(name)) - MAX_OBSERVATIONS))
@@ -68,14 +74,14 @@ def build_flight(seed: int) -> dict[str, Any]:
 
 
 def shrink_flight(flight: dict[str, Any]) -> Iterator[dict[str, Any]]:
-    """Yield the flight with one change or jump less."""
+    """Yield each variant of the input with one change or jump removed."""
     for what in ("jumps", "changes"):
         for n in range(len(flight[what])):
             yield {**flight, what: flight[what][:n] + flight[what][n + 1 :]}
 
 
 def run_flight(flight: dict[str, Any]) -> None:
-    """Do everything that a session does with its observations."""
+    """Apply the mutations and process the observations as a session would."""
     watch, timeline, incidents = (
         DiagnosisPipeline(blind=flight["blind"], sparse=flight["sparse"]),
         Timeline(),
@@ -105,7 +111,7 @@ def run_flight(flight: dict[str, Any]) -> None:
 
 
 def check_cluster(watch: DiagnosisPipeline) -> None:
-    """Ask all that a session asks of the folded cluster."""
+    """Evaluate the health level, measures and model input on the current cluster state."""
     evaluate_level(watch.cluster, tuple(j.incident for j in watch.diagnosed))
     for measure in ALL_MEASURES:
         measure.read_cluster(watch.cluster)

@@ -1,4 +1,4 @@
-"""Generate hostile input: odd values, and good structures and texts with such values in them."""
+"""Hypothesis strategies for hostile input: edge-case values, and valid structures or strings mutated with them."""
 
 from __future__ import annotations
 
@@ -63,28 +63,28 @@ texts = st.sampled_from(HOSTILE_TEXTS) | st.text(max_size=20)
 
 
 def list_similar(value: Any) -> Sequence[Any]:
-    """Return hostile values of the same kind."""
+    """Return hostile values of the same type as `value`."""
     if isinstance(value, (int, float)) and not isinstance(value, bool):
         return (*HOSTILE_NUMBERS, float("inf"), float("nan"))
     return HOSTILE_TEXTS if isinstance(value, str) else (*HOSTILE_VALUES, *HOSTILE_STRUCTURES)
 
 
 def generate_replacement(value: Any) -> st.SearchStrategy[Any]:
-    """Generate replacements: mostly of the same kind, because parsers expect those."""
+    """Generate replacements for `value`, favoring the same type because parsers are more likely to accept it."""
     if isinstance(value, (int, float)) and not isinstance(value, bool):
         return st.one_of(numbers, numbers, numbers, values)
     return st.one_of(texts, texts, values) if isinstance(value, str) else values
 
 
 def get_part(value: Any, path: Path) -> Any:
-    """Return the part of a structure at a path."""
+    """Return the nested value at `path`."""
     for step in path:
         value = value[step]
     return value
 
 
 def generate_path(value: Any) -> st.SearchStrategy[Path]:
-    """Generate a path in a structure, mostly to a single value."""
+    """Generate a path into a nested structure, favoring leaf values."""
     everywhere = list(list_paths(value))
     single = [p for p in everywhere if not isinstance(get_part(value, p), (dict, list))]
     return (
@@ -95,7 +95,7 @@ def generate_path(value: Any) -> st.SearchStrategy[Path]:
 
 
 def list_paths(value: Any, path: Path = ()) -> Iterator[Path]:
-    """Yield the path of every part of a structure, including the whole."""
+    """Yield the paths in a nested structure, including the root. Only the first 20 items of a list are visited."""
     yield path
     if isinstance(value, dict):
         for key, inner in value.items():
@@ -106,7 +106,7 @@ def list_paths(value: Any, path: Path = ()) -> Iterator[Path]:
 
 
 def replace_part(value: Any, path: Sequence[str | int], new: Any) -> Any:
-    """Return the structure with another part at a path, or unchanged if there is no such path."""
+    """Return a copy with the value at `path` replaced, or the original if the path does not exist."""
     if not path:
         return copy.deepcopy(new)
     whole = copy.copy(value)
@@ -119,7 +119,7 @@ def replace_part(value: Any, path: Sequence[str | int], new: Any) -> Any:
 
 @st.composite
 def change_structure(draw: st.DrawFn, good: Sequence[Any], most: int = 4) -> Any:
-    """Generate one of the good structures with up to `most` parts replaced."""
+    """Pick one of the valid structures in `good` and replace up to `most` of its values."""
     value = draw(st.sampled_from(good))
     for _ in range(draw(st.integers(1, most))):
         place = draw(generate_path(value))
@@ -129,7 +129,7 @@ def change_structure(draw: st.DrawFn, good: Sequence[Any], most: int = 4) -> Any
 
 @st.composite
 def change_text(draw: st.DrawFn, good: Sequence[str]) -> str:
-    """Generate one of the good texts with pieces removed, repeated and inserted."""
+    """Pick one of the valid strings in `good` and delete, repeat or replace random substrings."""
     text = draw(st.sampled_from(good))
     for _ in range(draw(st.integers(1, 4))):
         start = draw(st.integers(0, len(text)))

@@ -1,6 +1,6 @@
-"""The targets of fuzzing: every parser of input from outside, and the fold with all that uses it.
+"""Fuzz targets for every parser of external input, and for the fold and its consumers.
 
-A target takes one input, which JSON can hold, and raises only if there is a defect.
+Each target takes one JSON-serializable input. Any exception that it raises indicates a defect.
 """
 
 from __future__ import annotations
@@ -80,11 +80,11 @@ from .hostile import change_structure, change_text, values
 
 @dataclass(frozen=True, slots=True)
 class Target:
-    """A parser with a generator of its inputs, built at first use because some need a simulated world."""
+    """A function under test and its input strategy. Strategies are built lazily, because some need a simulation."""
 
     inputs: Callable[[], st.SearchStrategy[Any]]
     run: Callable[[Any], object]
-    smaller: Callable[[Any], Iterator[Any]] | None = None  # for inputs that Hypothesis cannot minimize
+    smaller: Callable[[Any], Iterator[Any]] | None = None  # shrinker for inputs that Hypothesis cannot minimize
 
 
 PD_QUESTIONS = {
@@ -94,7 +94,7 @@ PD_QUESTIONS = {
 
 @cache
 def read_pd_answers() -> list[list[Any]]:
-    """Return `[path, answer]` of a real PD for each question that the console asks."""
+    """Return `[path, response]` samples from a real PD for the endpoints that the console polls."""
     text = (RECORDS / "pd-api-samples-v8.5.5.txt").read_text()
     found = dict(re.findall(r"^=== GET /pd/api/v1(\S+)\n(.*?)(?=^===|\Z)", text, re.MULTILINE | re.DOTALL))
     given = []
@@ -109,7 +109,7 @@ def read_pd_answers() -> list[list[Any]]:
 
 
 def reduce_pd_answer(given: list[Any]) -> None:
-    """Reduce one answer of PD from its bytes to an observation."""
+    """Convert a raw PD response to observation data, and check that the result is valid."""
     path, said = given
     body = json.dumps(said).encode(errors="surrogatepass")
     kept = reduce_response(PD_QUESTIONS[path], decode_answer("pd0", 200, body))
@@ -118,7 +118,7 @@ def reduce_pd_answer(given: list[Any]) -> None:
 
 
 def read_region_answers() -> list[Any]:
-    """Return the answers of a real PD about regions."""
+    """Return sample responses from a real PD's region endpoints."""
     text = (RECORDS / "pd-api-samples-v8.5.5.txt").read_text()
     found = dict(re.findall(r"^=== GET /pd/api/v1(\S+)\n(.*?)(?=^===|\Z)", text, re.MULTILINE | re.DOTALL))
     paths = ("/regions/key?limit=1", "/hotspot/regions/write", "/operators")
@@ -126,7 +126,7 @@ def read_region_answers() -> list[Any]:
 
 
 def reduce_region_answer(said: Any) -> None:
-    """Reduce one answer as each of PD's answers about regions."""
+    """Pass one response to each of the region response parsers."""
     body = decode_answer("pd0", 200, json.dumps(said).encode(errors="surrogatepass")).body
     region_responses.list_hot_regions(body, 12)
     with contextlib.suppress(ResponseError):
@@ -138,7 +138,7 @@ def reduce_region_answer(said: Any) -> None:
 
 @cache
 def build_world() -> World:
-    """Return a simulated cluster that has run for a while."""
+    """Return a simulated cluster after 20s of warmup."""
     made = World(ClusterSpec())
     made.advance(20)
     made.update_counters()
@@ -146,13 +146,13 @@ def build_world() -> World:
 
 
 def _decode_answer(said: Any) -> Any:
-    """Decode an answer as the engine's client does; return None if it refuses it."""
+    """Decode a response as the engine client does, or return None if it would be rejected."""
     with contextlib.suppress(ValueError):
         return json_text.decode_json(json.dumps(said), caps.ENGINE_RESPONSE)
 
 
 def reduce_inspection(inspected: Any) -> None:
-    """Reduce one inspect answer to observations and to the texts on the screen."""
+    """Convert a container inspect response to observation data and display text."""
     if isinstance(said := _decode_answer(inspected), dict):
         for box in name_components(
             [
@@ -167,14 +167,14 @@ def reduce_inspection(inspected: Any) -> None:
 
 
 def reduce_sample(sample: Any) -> None:
-    """Reduce one sample of the engine's statistics."""
+    """Parse a value as both an engine stats sample and an engine event."""
     if isinstance(said := _decode_answer(sample), dict):
         reduce_stats(said)
         _trim_event(said, "")
 
 
 def reduce_metrics_page(page: str) -> None:
-    """Reduce a store's metrics page."""
+    """Parse a metrics page with both the TiKV and TiDB parsers."""
     json_text.check_value(reduce_metrics(page))
     json_text.check_value(reduce_sql_metrics(page))
 
@@ -183,14 +183,14 @@ PROGRAM_OUTPUT = "order 1\nthread 'main' panicked at src/a.rs:1:2:\nno leader, t
 
 
 def read_client_lines(text: str) -> None:
-    """Read lines of the load generator."""
+    """Pass load generator output through the log filter."""
     thinner = LogThinner()
     for line in text.split("\n"):
         thinner.filter_line(1.0, line)
 
 
 def read_program_output(text: str) -> None:
-    """Read the output of an application, in two pieces."""
+    """Feed application output in two chunks, and check that the resulting lines are printable."""
     output = ProgramOutput()
     raw = text.encode(errors="surrogatepass")
     output.add_bytes(raw[: len(raw) // 2])
@@ -199,15 +199,15 @@ def read_program_output(text: str) -> None:
 
 
 def read_crash_logs() -> list[str]:
-    """Return the ends of real servers' logs, and a panic of Go."""
+    """Return the tails of real server crash logs, plus a Go panic."""
     logs = [path.read_text()[-3000:] for path in sorted((RECORDS / "crashes").glob("*.log"))]
     return [*logs, PROGRAM_OUTPUT + "goroutine 1 [running]:\nmain.main()\n\t/src/main.go:7 +0x1d\n"]
 
 
 def read_server_log(text: str) -> None:
-    """Read a server's log, for its crash and for the advisor."""
+    """Run crash detection and the advisor's log summarizer on a server log."""
     blocks = []
-    with contextlib.suppress(ValueError):  # it is no text
+    with contextlib.suppress(ValueError):  # not a text file
         blocks = list(LogStream(io.BytesIO(text.encode(errors="surrogatepass"))).read_blocks())
     text = b"".join(blocks).decode(errors="replace")
     find_logged_end(text.split("\n"))
@@ -229,7 +229,7 @@ compression-per-level = ["no", "lz4"]
 
 
 def convert_server_config(text: str) -> None:
-    """Read a tikv.toml for a scratch lab."""
+    """Parse and convert a tikv.toml for a scratch lab."""
     try:
         tables = decode_toml(text.encode(errors="surrogatepass"), caps.SETTINGS_FILE)
     except ValueError:
@@ -239,7 +239,7 @@ def convert_server_config(text: str) -> None:
 
 
 def evaluate_record_text(text: str) -> None:
-    """Read a flight record from a file, evaluate it and compare it with its own truth."""
+    """Load `text` as a recording and build a report that compares it with its ground truth."""
     with TemporaryDirectory() as folder:
         path = Path(folder, "a.jsonl")
         path.write_bytes(text.encode(errors="surrogatepass"))
@@ -250,13 +250,13 @@ def evaluate_record_text(text: str) -> None:
 
 
 def check_experiment_text(text: str) -> None:
-    """Check an experiment file."""
+    """Parse and validate an experiment file."""
     with contextlib.suppress(parser.ReadingError):
         validation.check_experiment(parser.parse_document(text.encode(errors="surrogatepass"), "x.yaml"))
 
 
 def convert_other_tools_file(data: Any) -> None:
-    """Convert a file of another tool. What comes out can be run."""
+    """Convert another tool's file, and check that the result is a valid experiment."""
     document = parser.FileDocument("x.yaml", data)
     if describe_content(data):
         text, _ = convert_documents([document])
@@ -265,13 +265,12 @@ def convert_other_tools_file(data: Any) -> None:
 
 
 def check_campaign_text(text: str) -> None:
-    """Check a campaign file."""
+    """Parse and validate a campaign file."""
     with contextlib.suppress(parser.ReadingError):
         campaign_file.check_campaign(parser.parse_document(text.encode(errors="surrogatepass"), "x.yaml", "a campaign"))
 
 
 def load_settings_text(text: str) -> None:
-    """Load a settings file."""
     with TemporaryDirectory() as folder:
         path = Path(folder, "config.toml")
         path.write_bytes(text.encode(errors="surrogatepass"))
@@ -280,7 +279,7 @@ def load_settings_text(text: str) -> None:
 
 
 def evaluate_history_text(text: str) -> None:
-    """Evaluate a history by both models."""
+    """Check a history against each consistency model."""
     with TemporaryDirectory() as folder:
         path = Path(folder, "history.json")
         path.write_bytes(text.encode(errors="surrogatepass"))
@@ -300,7 +299,7 @@ def _history_text() -> st.SearchStrategy[str]:
 
 
 def read_model_answer(given: list[Any]) -> None:
-    """Read an answer of the model and an event of its stream."""
+    """Parse a model response and a stream event."""
     said, event = given
     with contextlib.suppress(DiagnosisError):
         parse_answer(json.dumps(said), KILL_BUNDLE)
@@ -311,14 +310,14 @@ def read_model_answer(given: list[Any]) -> None:
 
 
 def read_webhook(given: Any) -> None:
-    """Read a webhook of GitHub."""
+    """Parse a GitHub webhook payload."""
     if isinstance(said := _decode_answer(given), dict):
         event = github.parse_event(said, 1.8e9)
         assert event is None or (event.text == clean_line(event.text) and event.at_wall <= 1.8e9)
 
 
 def answer_interaction(given: Any) -> None:
-    """Answer a command of Discord that is signed correctly."""
+    """Handle a Discord interaction that has a valid signature."""
     with contextlib.suppress(ValueError, ForbiddenError):
         asyncio.run(
             Discord(DISCORD_SETTINGS, Bench().commands, LateAnswers()).handle_request(*sign_discord_request(given))
@@ -355,7 +354,7 @@ def _http_exchanges() -> st.SearchStrategy[list[Any]]:
 
 
 def parse_http_response(exchange: list[Any]) -> None:
-    """Parse a response that arrives in packets of one size. It must be either complete or rejected in one line."""
+    """Parse a response in fixed-size chunks. It must either complete or fail with a printable, single-line error."""
     method, text, packet_size = exchange
     data = text.encode(errors="surrogatepass")
     response = ResponseParser(method)

@@ -1,4 +1,4 @@
-"""Builds clusters from client samples, and measures their impact."""
+"""Helpers that build clusters from client samples and measure their client impact."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from console.model.cluster import Cluster, Interval, Workload
 from console.model.observation import Observation
 from console.model.reads import READER
 
-FAULT_AT = 30  # `build_cluster` has a calm baseline until then
+FAULT_AT = 30  # `build_cluster` generates a steady baseline until this time
 DURING_FAULT = (Period(FAULT_AT, math.inf),)
 
 
@@ -25,7 +25,7 @@ def build_cluster(
     errors: Sequence[int] = (),
     **load,
 ) -> Cluster:
-    """Return a cluster whose client ran at 100 ops/s and 1ms until `FAULT_AT`, and then at these values."""
+    """Return a cluster whose client runs at 100 ops/s and 1ms until `FAULT_AT`, then follows the given samples."""
     calm = FAULT_AT // seconds
     rates = [*[100] * calm, *percents]
     latencies = [*[1.0] * calm, *(latencies_ms or [1.0] * len(percents))]
@@ -38,17 +38,17 @@ def build_cluster(
 
 
 def list_periods(impact: ClientImpact) -> list[tuple[str, float, float]]:
-    """Return the type, start and length of each period, counted from `FAULT_AT`."""
+    """Return the type, start time (relative to `FAULT_AT`) and duration of each impact period."""
     return [(each.type.value, round(each.began - FAULT_AT, 1), round(each.seconds, 1)) for each in impact.periods]
 
 
 def summarize(cluster: Cluster, began: float = FAULT_AT, ended: float | None = None) -> ImpactSummary:
-    """Return the impact of one fault."""
+    """Return the impact summary for a fault that is active from `began` to `ended`."""
     return summarize_span(measure_impact(cluster, (Period(began, ended or math.inf),)), began, ended)
 
 
 def fold_rounds(rounds: dict[int, dict], cluster: Cluster | None = None) -> Cluster:
-    """Fold rounds of read probes, given by their times and the fields that differ from a healthy round."""
+    """Fold read probe rounds into a cluster. `rounds` maps each time to the fields that differ from a healthy round."""
     cluster = cluster or Cluster()
     for t, fields in rounds.items():
         data = {"seconds": 1.0, "regions": 9, "served": [[1, 2.0]], **fields}
@@ -57,5 +57,5 @@ def fold_rounds(rounds: dict[int, dict], cluster: Cluster | None = None) -> Clus
 
 
 def build_stall(first: int, last: int) -> dict[int, dict]:
-    """Return the rounds of a stall, for `fold_rounds`."""
+    """Return stalled rounds for seconds `first` through `last`, as input for `fold_rounds`."""
     return {t: {"stalled": [1, 1, 1], "waited_s": t - first + 1} for t in range(first, last + 1)}

@@ -1,4 +1,4 @@
-"""A simulated cluster behind a simulated Kubernetes API, and the kubeconfig that leads there."""
+"""Fixtures for a simulated cluster behind a simulated Kubernetes API, with KUBECONFIG pointing to it."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def server(monkeypatch: pytest.MonkeyPatch) -> Iterator[SimServer]:
 
 @pytest.fixture
 def kube(server: SimServer) -> KubeServer:
-    """The simulated API server, to change what it answers."""
+    """The simulated API server, for tests that change its responses."""
     assert server.kube is not None
     return server.kube
 

@@ -1,4 +1,4 @@
-"""A server with TLS that records who asks, with the kubeconfigs, plugins and proxies that lead to it."""
+"""A TLS server that records client credentials, with helpers to create kubeconfigs, exec plugins and proxies for it."""
 
 from __future__ import annotations
 
@@ -23,25 +23,29 @@ UNAUTHORIZED = {"kind": "Status", "message": "Unauthorized"}
 
 
 def format_answer(**status: str) -> str:
-    """Return the command by which a plugin prints this status."""
+    """Return a shell command that prints an ExecCredential with the given status."""
     answer = {"apiVersion": PLUGIN_VERSIONS[0], "kind": "ExecCredential", "status": status}
     return f"printf %s '{json.dumps(answer)}'"
 
 
 class LoginServer:
-    """`seen`: of each request its path, its headers of identity, and whether it had a certificate."""
+    """A mock API server for authentication tests.
+
+    For each request, `seen` records the path, the authorization and impersonation headers, and whether the client
+    presented a certificate.
+    """
 
     def __init__(self, pki: Path, folder: Path) -> None:
         self.folder, self.config = folder, folder / "config"
         shutil.copytree(pki, folder, dirs_exist_ok=True)
         self.seen: list[tuple[str, list[str], bool]] = []
-        self.token = ""  # the only one that is accepted; empty: everybody is
+        self.token = ""  # required bearer token; if empty, all requests are accepted
         self.answer: Callable[[], web.Response] = lambda: web.json_response({})
-        self.proxied: list[bytes] = []  # what the proxies were told
+        self.proxied: list[bytes] = []  # handshake messages received by the proxies
         self._cleanup = contextlib.AsyncExitStack()
 
     async def start(self) -> None:
-        """Listen at `url`, and without TLS at `plain_address`."""
+        """Listen with TLS at `url` and without TLS at `plain_address`."""
         self.tls = build_server_context(self.folder)
         self.tls.verify_mode = ssl.CERT_OPTIONAL
         server, loop = web.Server(self._handle), asyncio.get_running_loop()
@@ -62,7 +66,7 @@ class LoginServer:
         return self.answer()
 
     def write_config(self, user: dict[str, Any], cluster: dict[str, Any] | None = None) -> None:
-        """Write the kubeconfig."""
+        """Write a kubeconfig for this server with the given user entry and cluster overrides."""
         entry = {"server": self.url, "certificate-authority": "ca.pem", **(cluster or {})}
         content = {
             "current-context": "lab",
@@ -73,25 +77,28 @@ class LoginServer:
         self.config.write_text(json.dumps(content, indent="\t"))
 
     def open_api(self, user: dict[str, Any], cluster: dict[str, Any] | None = None) -> KubeApi:
-        """Write the kubeconfig and return its client."""
+        """Write a kubeconfig and return an API client that uses it."""
         self.write_config(user, cluster)
         api = KubeApi(load_access(files=[self.config]))
         self._cleanup.push_async_callback(api.close)
         return api
 
     def write_plugin(self, script: str, **fields: Any) -> dict[str, Any]:
-        """Write a plugin and return its user."""
+        """Write an exec credential plugin that runs `script`, and return its kubeconfig user entry."""
         plugin = self.folder / "plugin"
         plugin.write_text(f"#!/bin/sh\ncd {self.folder}\necho >> runs\n{script}\n")
         plugin.chmod(0o755)
         return {"exec": {"command": "./plugin", "apiVersion": PLUGIN_VERSIONS[0], "interactiveMode": "Never", **fields}}
 
     def count_runs(self) -> int:
-        """Return how often the plugin has run."""
+        """Return the number of times the plugin has run."""
         return len((self.folder / "runs").read_text())
 
     async def start_proxy(self, scheme: str, refusal: bytes = b"") -> str:
-        """Serve a proxy that leads every connection to this server, or refuses it. Returns its URL, with a login."""
+        """Start a proxy to this server and return its URL, including credentials.
+
+        If `refusal` is given, the proxy sends it instead of a successful handshake.
+        """
 
         async def copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
             with contextlib.suppress(OSError), contextlib.closing(writer):
@@ -110,5 +117,5 @@ class LoginServer:
         return f"{scheme}://me:pass%40word@127.0.0.1:{self._keep(listener)}"
 
     async def close(self) -> None:
-        """Close clients, proxies and the server."""
+        """Close the clients, proxies and server."""
         await self._cleanup.aclose()

@@ -1,6 +1,6 @@
-"""A real kube-apiserver with its etcd, in front of a simulated cluster that plays kubelet, pods and Chaos Mesh.
+"""Runs a real kube-apiserver and etcd, with a simulated cluster acting as the kubelet, pods and Chaos Mesh.
 
-Pod addresses are made up: the API server sends every request for a pod to a proxy on the loopback.
+Pod IP addresses are fake. The API server sends all pod requests through a loopback proxy to the simulator.
 """
 
 from __future__ import annotations
@@ -25,12 +25,12 @@ from tests.ports import reserve_port
 
 TIMEOUT_S, POLL_S = 180, 0.2
 PODS, CUTS = "/api/v1/namespaces/tidb/pods", f"{GROUP_PATH}/namespaces/tidb/networkchaos"
-POD_ADDRESS = "198.18.0.1"  # the API server refuses addresses of the loopback
-USER = "YOUR-USER"  # as the shipped role names it
+POD_ADDRESS = "198.18.0.1"  # the API server rejects loopback addresses
+USER = "YOUR-USER"  # the user name in the bundled RBAC role
 
 
 async def wait_until(look: Callable[[], Awaitable[Any]]) -> None:
-    """Wait until `look` returns a true value, and no error of the API server."""
+    """Poll `look` until it returns a truthy value, ignoring API server errors."""
     async with asyncio.timeout(TIMEOUT_S):
         while True:
             with contextlib.suppress(PlatformError):
@@ -40,7 +40,13 @@ async def wait_until(look: Callable[[], Awaitable[Any]]) -> None:
 
 
 class RealApiServer:
-    """`programs`: the folder with `etcd` and `kube-apiserver`. `simulated`: the kubeconfig of the simulated cluster."""
+    """Manages the etcd and kube-apiserver processes.
+
+    Args:
+        programs: The directory that contains the `etcd` and `kube-apiserver` binaries.
+        folder: The working directory for certificates, data and logs.
+        simulated: The path of the simulated cluster's kubeconfig.
+    """
 
     def __init__(self, programs: Path, folder: Path, simulated: Path) -> None:
         self._programs, self._folder = programs, folder
@@ -70,7 +76,7 @@ class RealApiServer:
         return path
 
     async def start(self) -> None:
-        """Start both programs, and create the namespace, its pods and the resources of Chaos Mesh."""
+        """Start etcd and the API server, and create the namespace, pods and Chaos Mesh CRDs."""
         client, peer = (f"http://127.0.0.1:{port}" for port in (self._etcd_port, self._peer_port))
         self._run_program(
             "etcd", f"--listen-client-urls={client}", f"--advertise-client-urls={client}", f"--listen-peer-urls={peer}",
@@ -146,7 +152,7 @@ class RealApiServer:
             return web.Response(status=answer.status_code, body=body, headers={"Content-Type": content_type})
 
     async def _play_chaos_mesh(self) -> None:
-        """Hand each NetworkChaos to the simulated Chaos Mesh, and its status back."""
+        """Sync NetworkChaos objects to the simulated Chaos Mesh, and copy their status back."""
         while True:
             await asyncio.sleep(POLL_S)
             with contextlib.suppress(PlatformError):
@@ -161,7 +167,7 @@ class RealApiServer:
                         await self.admin.request("PATCH", f"{CUTS}/{name}", {"status": played[name]["status"]})
 
     async def close(self) -> None:
-        """End everything."""
+        """Kill the processes and close the proxy and clients."""
         for name in list(self._processes):
             self.kill_program(name)
         await self._cleanup.aclose()

@@ -1,4 +1,4 @@
-"""Tests of the cache server of docs/extending.md. `test_roles.py` runs them on a source that has its row."""
+"""Tests the example cache role from docs/extending.md. `test_roles.py` runs this on a source copy with that role."""
 
 from __future__ import annotations
 
@@ -30,10 +30,10 @@ NAME, PORT, DEADLINE_S = "cache0", 8080, 60
 
 
 class CacheProcess:
-    """A process that listens whenever it runs."""
+    """A simulated process that accepts connections whenever its container is running."""
 
     def start(self, *_: object) -> None:
-        """Do nothing: the engine keeps the state."""
+        """Do nothing, because the engine tracks the container state."""
 
     handle_signal = handle_exit = handle_pause = start
 
@@ -76,7 +76,7 @@ async def test_new_role_on_docker_is_shown_probed_killed_diagnosed_and_reverted(
                 return view.cluster.get_port_probe(NAME).reach is reach and is_done(view)
 
             async with asyncio.timeout(DEADLINE_S):
-                while not is_seen(view := session.view()):  # noqa: ASYNC110 - a view has no event
+                while not is_seen(view := session.view()):  # noqa: ASYNC110 - views must be polled
                     await asyncio.sleep(0.1)
             return view
 

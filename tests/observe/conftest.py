@@ -1,4 +1,4 @@
-"""Certificates for the tests of TLS, towards the cluster and towards an engine."""
+"""Provides certificates for testing TLS connections to clusters and engines."""
 
 from __future__ import annotations
 

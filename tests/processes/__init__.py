@@ -1,1 +1,1 @@
-"""Tests of clusters of bare processes: real processes, signals, nftables and sshd, with stand-ins for the servers."""
+"""Tests for bare-process clusters, using mock servers with real processes, signals, nftables and sshd."""

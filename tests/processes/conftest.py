@@ -1,4 +1,4 @@
-"""A PD member and three stores as stand-ins. As root they have a network namespace of their own."""
+"""Fixtures for one mock PD member and three mock stores. When run as root, they use a private network namespace."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def is_listening(address: str) -> bool:
 
 @pytest.fixture
 def own_network() -> Iterator[bool]:
-    """Whether this thread, and all that it starts, is in a new network namespace."""
+    """Move this thread and its child processes into a new network namespace if possible. Yields whether it did."""
     if sys.platform != "linux" or not shutil.which("ip"):
         yield False
         return
@@ -70,7 +70,10 @@ def nftables(own_network: bool) -> None:
 
 
 class StandIns:
-    """The commands of the servers, which a test starts in its own way. `hosts`: one address for each store."""
+    """Sets up mock servers, which a test can start directly, under a playground or from `build_command`.
+
+    `hosts` gives the IP address of each store. PD uses the first address.
+    """
 
     def __init__(self, folder: Path, hosts: tuple[str, ...] = ("127.0.0.1",) * 3) -> None:
         self.bin = folder / "bin"
@@ -85,14 +88,14 @@ class StandIns:
         self.folder = {name: folder / "data" / "lab" / f"{name[:-1]}-{name[-1]}" for name in self.address}
         for made in self.folder.values():
             made.mkdir(parents=True)
-        # PD's name of a member is never the console's: this is a playground's, or that of a `tiup cluster`.
+        # Use a playground or `tiup cluster` member name. Real PD names never match the console's component names.
         self.pd_name = "pd-0" if len(set(hosts)) == 1 else f"pd-{hosts[0]}-{pd}"
-        self.states = dict.fromkeys(STORES, "Up")  # as PD lists them
-        self.advertised: dict[str, str] = {}  # by name, where that is not the address at which a server listens
+        self.states = dict.fromkeys(STORES, "Up")  # store states reported by PD
+        self.advertised: dict[str, str] = {}  # name -> advertised address, if it differs from the listen address
         self.renew_id()
 
     def reserve_port(self) -> int:
-        """Return a port that stays this cluster's until `close`, also while its server is dead."""
+        """Reserve a port until `close`, even while its server is down."""
         return self._reserved.enter_context(reserve_port())
 
     def renew_id(self) -> None:
@@ -100,7 +103,7 @@ class StandIns:
         self.update_pd()
 
     def update_pd(self) -> None:
-        """Let PD answer by the present `id`, `states` and `advertised`. Without an id it is still starting."""
+        """Publish `id`, `states` and `advertised` to the mock PD. An empty ID simulates a PD that is starting."""
         known = self.address | self.advertised
         stores = [(known[name], state) for name, state in self.states.items()]
         listed = {"id": int(self.id or 0), "name": self.pd_name, "pd": known["pd0"], "stores": stores}
@@ -108,7 +111,7 @@ class StandIns:
         (self.bin / "draft.json").replace(self.bin / "cluster.json")
 
     def add_store(self, name: str, host: str, state: str) -> None:
-        """Make one more store known, without starting it."""
+        """Register another store with PD without starting it."""
         self.address[name] = f"{host}:{self.reserve_port()}"
         self.status[name] = f"{host}:{self.reserve_port()}"
         self.folder[name] = self.folder["pd0"].with_name(name)
@@ -154,7 +157,7 @@ class StandIns:
         return next((p for p in psutil.process_iter(["cmdline"]) if (p.info["cmdline"] or [])[1:] == words), None)
 
     def probe_link(self, name: str, address: str) -> list[bool]:
-        """Return whether a server reaches an address over its old connection, and over a new one."""
+        """Return whether the server can reach `address` over its existing connection and over a new one."""
         return httpx.get(f"http://{self.status[name]}/links/{address}", timeout=DEADLINE_S, trust_env=False).json()
 
     def end(self) -> None:
@@ -165,7 +168,7 @@ class StandIns:
         wait_until(lambda: not any(map(self.find, self.address)))
 
     def close(self) -> None:
-        """End the servers, and give up their ports."""
+        """Kill the servers and release their ports."""
         with self._reserved:
             self.end()
 
@@ -184,7 +187,7 @@ def _quick_verification(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @asynccontextmanager
 async def open_console(address: str, *, is_allowed: bool = True, store_count: int = 3) -> AsyncIterator[Session]:
-    """Yield a session without a watchdog, once it has seen every store."""
+    """Yield a session without a watchdog, after it has discovered every store."""
     lab = await load_platform("processes").find_lab(LabSelector(address))
     lab.set_allowed(is_allowed, "a test")
     lab.is_embedded = True

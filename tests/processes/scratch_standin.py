@@ -1,8 +1,8 @@
-"""Stand-ins for the servers of a scratch lab, on top of `standin.py`. They keep their state in their data folders.
+"""Mock servers for scratch labs, built on `standin.py`. They persist their state in their data directories.
 
-A store knows the settings below `raftstore`. It ends at its start if its log of Raft is not as it wrote it, or if
-`refuse` is set. `GET /write/NAME` makes it write a file, as a client's write would. TiDB only sends
-the start of a MySQL greeting, followed by its name.
+A store reports its `raftstore` settings. It exits at startup if its Raft log has been modified or its config sets
+`refuse`. `GET /write/NAME` creates a file to simulate a client write. The mock TiDB sends only the start of a MySQL
+greeting, followed by its name.
 """
 
 import contextlib
@@ -32,7 +32,7 @@ def list_stores():
 
 
 def read_leaders():
-    """Return the leader of each region by its first key."""
+    """Map each region's start key to its leader store ID."""
     return json.loads(REGIONS_FILE.read_text()) if REGIONS_FILE.exists() else {"": 1}
 
 

@@ -1,8 +1,9 @@
-"""Stand-ins, by the name under which this file is run: `pd-server`, `tikv-server`, `tiup-playground`.
+"""Acts as a mock `pd-server`, `tikv-server` or `tiup-playground`, depending on the name it is run under.
 
-A server takes the real one's options. `GET /links/PORT` tells whether it reaches that port over the connection that it
-keeps, and over a new one. `cluster.json` beside the file says what PD lists. As the real ones do, PD refuses new
-connections once it is asked to stop, and a store runs on without a status port that is taken.
+The servers accept the real command-line options. `GET /links/ADDRESS` reports whether the server can reach that address
+over a persistent connection and over a new one. PD's responses come from `cluster.json` in the same directory as this
+script. Like the real servers, PD refuses new connections during shutdown, and a store keeps running if its status port
+is already in use.
 """
 
 import contextlib
@@ -23,7 +24,7 @@ FLAGS = dict(word.partition("=")[::2] for word in sys.argv[1:])
 TIMEOUT_S = 1.0
 kept = {}
 listeners = []
-silent = set()  # the connections that have sent nothing
+silent = set()  # open connections that have not sent any data
 
 
 def ask(connection):
@@ -46,13 +47,13 @@ def probe_link(address):
 
 
 def describe_store(number, address, state):
-    """A store that is `New` has sent no heartbeat yet, for which PD calls it Down."""
+    """Build a PD store entry. A `New` store has not sent a heartbeat yet, so PD reports it as Down."""
     heard = {"state_name": "Down"} if state == "New" else {"state_name": state, "last_heartbeat": time.time_ns()}
     return {"store": {"id": number, "address": address, **heard}, "status": {}}
 
 
 def list_stores(cluster, path):
-    """PD lists its tombstones only if it is asked for them."""
+    """List the stores for a request. Like PD, return Tombstone stores only when they are explicitly requested."""
     stores = [describe_store(n, *store) for n, store in enumerate(cluster["stores"], 1)]
     return [row for row in stores if (row["store"]["state_name"] == "Tombstone") == path.endswith("?state=2")]
 
@@ -111,7 +112,7 @@ def write_log(line):
 
 
 def stop(*_):
-    """End in order. PD waits for every connection that has sent nothing."""
+    """Shut down gracefully. Like the real PD, the mock waits for open connections that have sent no data."""
     write_log("receive signal 15, stopping server...")
     for listener in listeners:
         with contextlib.suppress(OSError):
@@ -129,7 +130,7 @@ def listen(address):
 
 def serve():
     write_log("Welcome to the stand-in")
-    if "STANDIN_ADDR" in os.environ:  # as from a configuration that is gone
+    if "STANDIN_ADDR" in os.environ:  # simulates an address from a deleted config file
         FLAGS["--addr"] = os.environ["STANDIN_ADDR"]
     signal.signal(signal.SIGTERM, stop)
     for flag in FLAGS.keys() & {"--addr", "--client-urls"}:
@@ -141,7 +142,7 @@ def serve():
 
 
 def run_playground():
-    """Start the servers, and end when they have ended, or with them."""
+    """Start the servers and run until they all exit. SIGTERM kills them."""
     children = [subprocess.Popen(command, cwd=folder) for folder, command in json.loads(sys.argv[1])]
     signal.signal(signal.SIGTERM, lambda *_: [child.kill() for child in children])
     for thread in [threading.Thread(target=child.wait) for child in children]:

@@ -1,4 +1,4 @@
-"""Fixtures of running simulators for tests of the wire, each with its own ports, sockets and world."""
+"""Fixtures for wire protocol tests. Each simulator has separate ports, sockets and state."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from console.sim.server import SimServer
 
 @pytest.fixture
 def simulator() -> Iterator[Callable[..., SimServer]]:
-    """A factory of simulators, ten times faster than real time by default; all are closed at the end."""
+    """A factory for simulators, which run at 10x speed by default and are closed at teardown."""
     started: list[SimServer] = []
 
     def start(**options: Any) -> SimServer:
@@ -35,7 +35,7 @@ def sim(simulator: Callable[..., SimServer]) -> SimServer:
 
 @pytest.fixture
 def engine(sim: SimServer) -> Iterator[Any]:
-    """The SDK's client for the simulator."""
+    """A Docker SDK client connected to the simulator."""
     client = docker.DockerClient(base_url=sim.addresses.docker_host, version="1.41", timeout=20)
     yield client
     client.close()

@@ -1,4 +1,7 @@
-"""Read the same signals, in seconds after the injection, from a record and from a simulated flight."""
+"""Extracts the same signals from a real recording and a simulated run, so that their timing can be compared.
+
+Signal times are in seconds after the injection (`in:` prefix) or the revert (`back:` prefix).
+"""
 
 from __future__ import annotations
 
@@ -21,11 +24,11 @@ _COMPLAINTS = ("[health check] check health error", "re-create streaming fail", 
 WARM_S = 30.0
 
 
-# -- from a record ---------------------------------------------------------------------------------------------------
+# -- recordings ------------------------------------------------------------------------------------------------------
 
 
 def read_lines(path: Path) -> Iterator[dict[str, Any]]:
-    """Yield every observation of a flight record."""
+    """Yield each observation in a recording as a dict."""
     with gzip.open(path, "rt", encoding="utf-8") as file:
         for text in file:
             line = json.loads(text)
@@ -34,7 +37,7 @@ def read_lines(path: Path) -> Iterator[dict[str, Any]]:
 
 
 class _Reader:
-    """A reader of a record's lines that notes when each signal was first seen."""
+    """Processes the lines of a recording and tracks when each signal first appears."""
 
     def __init__(self) -> None:
         self.out: Signals = {}
@@ -140,14 +143,14 @@ class _Reader:
 
 
 def read_signals(path: Path) -> Signals:
-    """Return the signals of a flight record."""
+    """Return the time at which each signal first appears in a recording."""
     reader = _Reader()
     for line in read_lines(path):
         reader.take(line)
     return reader.out
 
 
-# -- from the world --------------------------------------------------------------------------------------------------
+# -- simulation ------------------------------------------------------------------------------------------------------
 
 Act = Callable[[World, str], SimOperation | None]
 
@@ -164,7 +167,7 @@ def _list_ops(world: World) -> list[tuple[float, int]]:
 
 
 class SimFlight:
-    """One injection in a world of its own, which is looked at every 50 ms."""
+    """Injects and reverts one fault in a new simulated world, sampling signals into `out` every 50ms."""
 
     def __init__(self, spec: ClusterSpec, target: str, act: Act, undo: Act, lasts: float, after: float) -> None:
         self.world = World(spec)
@@ -188,7 +191,7 @@ class SimFlight:
         return self.world.pd.stores.leader_counts[self.node.id] if self.node else 0
 
     def note(self, name: str, at: float | None = None) -> None:
-        """Note the first time of a signal."""
+        """Record a signal's time, unless it has already occurred in this phase."""
         t = (self.world.now if at is None else at) - self.t0
         self.out.setdefault(self.phase + name, round(t, 3))
 
@@ -281,5 +284,5 @@ class SimFlight:
 
 
 def sort_signals(signals: Signals, names: list[str]) -> list[str]:
-    """Return those of `names` that were seen, in order of time."""
+    """Return the signals in `names` that occurred, in chronological order."""
     return sorted((n for n in names if n in signals), key=lambda n: signals[n])

@@ -1,4 +1,4 @@
-"""Helpers for tests that talk to a running simulator. Their deadlines are generous, since no test checks the speed."""
+"""Helpers for tests that connect to a running simulator. Timeouts are generous, because these tests ignore speed."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ SAMPLES_FILE = Path(__file__).parent.parent / "records" / "pd-api-samples-v8.5.5
 
 
 def wait_until(ready: Callable[[], Any], what: str = "it", seconds: float = DEADLINE_S) -> Any:
-    """Wait until `ready` returns a true value, and return it."""
+    """Poll `ready` until it returns a truthy value, and return that value. Raises AssertionError on timeout."""
     end = time.monotonic() + seconds
     while time.monotonic() < end:
         found = ready()
@@ -31,7 +31,7 @@ def wait_until(ready: Callable[[], Any], what: str = "it", seconds: float = DEAD
 
 
 def call_engine(sim: SimServer, verb: str, service: str, *arguments: Any) -> None:
-    """Call the engine (`kill`, `pause`, ..., or `cut` / `join`) and wait until the call has returned."""
+    """Run an engine operation such as `kill` or `pause` and wait for it. `cut` and `join` change the network."""
 
     def start(world: World) -> Any:
         container = world.find_container(service)
@@ -47,7 +47,7 @@ def call_engine(sim: SimServer, verb: str, service: str, *arguments: Any) -> Non
 
 
 def read_state(sim: SimServer, service: str) -> str:
-    """Return the engine's word for a container's state."""
+    """Return a container's status as reported by the engine."""
 
     def look(world: World) -> str:
         container: SimContainer = world.find_container(service)
@@ -57,14 +57,14 @@ def read_state(sim: SimServer, service: str) -> str:
 
 
 def split_url(url: str) -> tuple[str, int]:
-    """Return host and port of a base URL."""
+    """Return the host and port of a base URL."""
     match = re.fullmatch(r"http://([\d.]+):(\d+)", url)
     assert match
     return match[1], int(match[2])
 
 
 def probe_port(host: str, port: int, path: str = "/status", wait: float = 0.4) -> str:
-    """Send a request on a new connection; return ok, refused, silent, unreachable (SYN lost) or closed."""
+    """Probe over a new connection. Return `ok`, `refused`, `silent`, `unreachable` (SYN dropped) or `closed`."""
     try:
         connection = socket.create_connection((host, port), timeout=wait)
     except ConnectionRefusedError:
@@ -84,7 +84,7 @@ def probe_port(host: str, port: int, path: str = "/status", wait: float = 0.4) -
 
 
 def create_client(**options: Any) -> httpx.Client:
-    """Create an HTTP client that ignores proxies of the environment."""
+    """Create an HTTP client that ignores proxy environment variables."""
     return httpx.Client(**{"timeout": DEADLINE_S, "trust_env": False, "verify": False, **options})
 
 
@@ -95,7 +95,7 @@ def create_engine_client(sim: SimServer) -> httpx.Client:
 
 
 def read_samples() -> dict[str, tuple[int, str, str]]:
-    """Return recorded answers of a real PD, `GET path` -> (status, content type, body); long bodies are cut short."""
+    """Return recorded PD responses as `GET path` -> (status, content type, body). Long bodies are truncated."""
     found = {}
     for part in re.split(r"^=== ", SAMPLES_FILE.read_text(encoding="utf-8"), flags=re.MULTILINE)[1:]:
         head, _, rest = part.partition("\n")

@@ -1,4 +1,4 @@
-"""Helpers for tests of the simulated physics."""
+"""Helpers for testing the simulator's cluster model directly, without sockets."""
 
 from __future__ import annotations
 
@@ -16,20 +16,20 @@ _SUMMARY = re.compile(
 
 
 def simulate_world(seconds: float = 30.0, **spec: Any) -> World:
-    """Return a world that has run for some seconds."""
+    """Create a simulated world and run it for `seconds`."""
     world = World(ClusterSpec(**spec))
     world.advance(seconds)
     return world
 
 
 def advance(world: World, seconds: float) -> World:
-    """Let time pass."""
+    """Advance simulated time by `seconds`."""
     world.advance(world.now + seconds)
     return world
 
 
 def finish_call(world: World, op: SimOperation | None, within: float = 60.0) -> float:
-    """Advance until the call has returned, and return the seconds that it took."""
+    """Advance time until the operation completes, and return the elapsed simulated seconds."""
     began = world.now
     assert op is not None
     while not op.done:
@@ -39,14 +39,14 @@ def finish_call(world: World, op: SimOperation | None, within: float = 60.0) -> 
 
 
 def record_events(world: World) -> list[SimEngineEvent]:
-    """Return a list that fills with the engine's events from now on."""
+    """Return a list to which all future engine events are appended."""
     events: list[SimEngineEvent] = []
     world.engine.bus.listeners.append(events.append)
     return events
 
 
 def list_actions(events: list[SimEngineEvent]) -> list[str]:
-    """Return events as `container kill 9`, `network disconnect`, ..."""
+    """Format events as strings such as `container kill 9` and `network disconnect`."""
     out = []
     for e in events:
         extra = e.attributes.get("signal") or e.attributes.get("exitCode")
@@ -55,7 +55,7 @@ def list_actions(events: list[SimEngineEvent]) -> list[str]:
 
 
 def list_intervals(world: World, op: str = "TOTAL") -> list[tuple[float, int]]:
-    """Return (time, operations since the line before) for go-ycsb's lines."""
+    """Return (time, operations since the previous line) for each go-ycsb summary line after the first."""
     out, before = [], None
     for line in world.load.container.log:
         match = _SUMMARY.match(line.text)
@@ -67,18 +67,18 @@ def list_intervals(world: World, op: str = "TOTAL") -> list[tuple[float, int]]:
 
 
 def measure_ops(world: World, start: float, end: float) -> float:
-    """Return the mean operations/s of the intervals that ended in a stretch of world time."""
+    """Return the mean ops/s of the intervals that end between the simulated times `start` and `end`."""
     found = [n for t, n in list_intervals(world) if start < t <= end]
     assert found, "no lines in that stretch"
     return sum(found) / len(found)
 
 
 def read_p99(world: World) -> int:
-    """Return go-ycsb's last cumulative 99th percentile in microseconds."""
+    """Return the latest cumulative p99 latency reported by go-ycsb, in microseconds."""
     last = [m for line in world.load.container.log if (m := _SUMMARY.match(line.text)) and m[1] == "TOTAL"]
     return int(last[-1][6])
 
 
 def read_log(world: World, service: str, since: float = 0.0) -> list[str]:
-    """Return what a container wrote since a moment."""
+    """Return a container's log lines from the simulated time `since` onward."""
     return [x.text for x in world.find_container(service).log if x.at_ns / 1e9 - world.spec.epoch >= since]

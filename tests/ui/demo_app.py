@@ -1,4 +1,4 @@
-"""Run the real screen on a scripted session, to look at it or measure it: `python -m tests.ui.demo_app --help`."""
+"""Run the real UI on a scripted session for inspection or benchmarking: `python -m tests.ui.demo_app --help`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Drive the app in tests: start it on a session, press keys, show it a view, and read the screen."""
+"""Helpers for UI tests that start the app on a fake session, press keys, supply views and read the screen."""
 
 from __future__ import annotations
 
@@ -24,15 +24,19 @@ from console.ui.widgets.board import Board
 from .fake_session import FakeSession
 
 SCREEN_SIZE = (120, 40)
-MAX_PAUSES = 8  # an app that has ended, or whose handler a test holds back, never empties its queues
-Selector = str | type[Board]  # defined outside the driver, which has a method named `type`
+MAX_PAUSES = 8  # the queues never drain if the app has exited or a test is blocking a handler
+Selector = str | type[Board]  # a CSS selector or a widget class
 _CHARACTERS = {
     "colon": ":", "slash": "/", "space": " ", "question_mark": "?", "enter": "\r", "tab": "\t", "minus": "-",
 }  # fmt: skip
 
 
 class Driver:
-    """An app under test and its session."""
+    """Controls an app under test.
+
+    Get a driver from `open_app`. Use `press` and `type_text` for input and `show` to supply a new view, then assert on
+    `screen_text`, `read_text` or the calls recorded by `session`.
+    """
 
     def __init__(self, app: ConsoleApp, pilot: Pilot[int], session: FakeSession) -> None:
         self.app = app
@@ -40,7 +44,7 @@ class Driver:
         self.session = session
 
     async def press(self, *keys: str) -> None:
-        """Press keys, each after all effects of the one before it have been handled."""
+        """Press the keys in order, waiting for each to be fully handled."""
         for key in keys:
             character = _CHARACTERS.get(key, key if len(key) == 1 else None)
             self.app.post_message(events.Key(key, character))
@@ -48,29 +52,29 @@ class Driver:
         await self.wait_until_idle()
 
     async def _drain(self) -> None:
-        """Wait until every message queue has been empty for a few turns of the event loop."""
+        """Wait until all message queues stay empty for several event loop iterations."""
         quiet = 0
         while quiet < 5:
             await asyncio.sleep(0)
             quiet = 0 if self._has_messages() else quiet + 1
 
     def is_overlay(self, kind: type[Overlay]) -> bool:
-        """Return whether the open dialog is of this kind."""
+        """Return whether the open dialog is an instance of `kind`."""
         return isinstance(self.overlay, kind)
 
     def is_screen(self, kind: type[ConsoleScreen]) -> bool:
-        """Return whether the current screen is of this kind."""
+        """Return whether the current screen is an instance of `kind`."""
         return isinstance(self.app.screen, kind)
 
     async def type_text(self, text: str) -> None:
-        """Type into the focused input line, as one paste because single keys are slow to simulate."""
+        """Insert text into the focused input all at once, because simulating individual keys is slow."""
         line = self.app.focused
         assert isinstance(line, Input)
         line.insert_text_at_cursor(text)
         await self.wait_until_idle()
 
     async def wait_until_idle(self) -> None:
-        """Wait until no message is queued. A pause ends with a layout, whose new sizes are messages again."""
+        """Wait until no messages are queued. This takes several pauses, because each layout can post resize events."""
         await self.pilot.pause()
         for _ in range(MAX_PAUSES):
             await self.pilot.pause()
@@ -81,7 +85,7 @@ class Driver:
         return any(not pump._message_queue.empty() for pump in (self.app, *self.app._registry))
 
     async def show(self, view: View) -> None:
-        """Let a new view arrive."""
+        """Set the session's view and wait for the app to display it."""
         self.session.set(view)
         self.app.tick()
         await self.wait_until_idle()
@@ -93,24 +97,24 @@ class Driver:
 
     @property
     def notice(self) -> str:
-        """The notice in the place of the keys."""
+        """The notice that the footer shows instead of the key hints."""
         return self.app.current.query_one(Footer).notice
 
     def read_text(self, selector: Selector = Board) -> str:
-        """Return the text on these boards."""
+        """Return the text of the visible boards that match `selector`."""
         found = self.app.current.query(selector if isinstance(selector, str) else selector.__name__)
         return "\n".join(read_board(b) for b in found if isinstance(b, Board) and b.size.height)
 
     @property
     def screen_text(self) -> str:
-        """The whole screen as the terminal would show it, line by line."""
+        """The full screen as plain text, as a terminal would display it."""
         width, height = self.app.size
         strips = self.app.current._compositor.render_strips()
         return "\n".join(strip.text[:width] for strip in strips[:height])
 
 
 def _skip_picture(compositor: Compositor, **_: object) -> None:
-    """Draw nothing: there is no terminal, and `screen_text` draws the screen when a test looks at it."""
+    """Skip rendering, because there is no terminal and `screen_text` renders on demand."""
     compositor._dirty_regions.clear()
 
 
@@ -118,7 +122,7 @@ def _skip_picture(compositor: Compositor, **_: object) -> None:
 async def open_app(
     session: FakeSession | None = None, *, size: tuple[int, int] = SCREEN_SIZE, view: View | None = None, **options: Any
 ) -> AsyncIterator[Driver]:
-    """Yield the driver of a running app that is connected and drawn."""
+    """Start the app and yield its driver once it is connected and idle."""
     session = session or FakeSession()
     if view is not None:
         session.shown = view
@@ -133,12 +137,15 @@ async def open_app(
             await driver.wait_until_idle()
             yield driver
             if app.is_running:
-                assert driver.screen_text  # whatever a test leaves on the screen can be drawn
+                assert driver.screen_text  # check that the final screen renders
 
 
 @asynccontextmanager
 async def open_failing_app(session: FakeSession | None = None, **options: Any) -> AsyncIterator[Driver]:
-    """Yield an app in which something "broke". The app outlives that error, but every other test would fail of it."""
+    """Like `open_app`, but expect an error whose message contains "broke".
+
+    The app survives such an error, but it is raised again on exit, which would fail a test that uses `open_app`.
+    """
     with pytest.raises(Exception, match="broke") as raised:
         async with open_app(session, **options) as driver:
             yield driver
@@ -146,5 +153,5 @@ async def open_failing_app(session: FakeSession | None = None, **options: Any) -
 
 
 def read_board(board: Board) -> str:
-    """Return the text on a widget, without styles."""
+    """Return a board's text without styles."""
     return "\n".join("".join(text for text, _ in row) for row in board.rows_shown)

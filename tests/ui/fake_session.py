@@ -1,4 +1,4 @@
-"""A scripted session: it records every intent, gives prepared answers, and shows the view it was given."""
+"""A fake session for UI tests that records calls, returns canned responses and shows a given view."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from . import fakes, happenings
 
 @dataclass
 class FakeReports:
-    """A fake ReportsApi of the session."""
+    """A fake ReportsApi."""
 
     session: FakeSession
 
@@ -42,7 +42,7 @@ class FakeReports:
 
 @dataclass
 class FakeTickets:
-    """A fake TicketsApi of the session."""
+    """A fake TicketsApi."""
 
     session: FakeSession
 
@@ -62,7 +62,7 @@ class FakeTickets:
 
 @dataclass
 class FakeSearch:
-    """A fake SearchApi of the session."""
+    """A fake SearchApi."""
 
     session: FakeSession
 
@@ -77,7 +77,7 @@ class FakeSearch:
 
 
 class FakeAudit:
-    """A fake AuditApi of the session."""
+    """A fake AuditApi."""
 
     async def list_rows(self) -> tuple[AuditEntry, ...]:
         return fakes.AUDIT_ROWS
@@ -91,7 +91,7 @@ class FakeAudit:
 
 @dataclass
 class FakeFigures:
-    """A fake KpiApi of the session."""
+    """A fake KpiApi."""
 
     session: FakeSession
 
@@ -102,7 +102,7 @@ class FakeFigures:
 
 @dataclass
 class FakeAdvisor:
-    """A fake AdvisorApi of the session: it answers in two pieces, and `hold` delays the second."""
+    """A fake AdvisorApi that streams its answer in two parts. The session's `hold` event delays the second."""
 
     session: FakeSession
 
@@ -119,7 +119,7 @@ class FakeAdvisor:
 
 @dataclass
 class FakeTrials:
-    """A fake TrialsApi of the session."""
+    """A fake TrialsApi."""
 
     session: FakeSession
 
@@ -133,7 +133,7 @@ class FakeTrials:
 
 @dataclass
 class FakeConsistency:
-    """A fake ConsistencyApi of the session; the session's `refusal` refuses a check too."""
+    """A fake ConsistencyApi. The session's `refusal` also applies to check previews."""
 
     session: FakeSession
 
@@ -153,9 +153,10 @@ class FakeConsistency:
 
 @dataclass
 class FakeSession:
-    """A fake SessionApi with all capabilities; which of them it offers follows from its view, as in a real session.
+    """A fake SessionApi that implements every capability.
 
-    `calls` holds (name, arguments) in order.
+    As in a real session, the current view determines which capabilities are available. Call `set` to change the view,
+    and assign fields such as `refusal` or `fail_on` to script failures. `calls` records each call as (name, arguments).
     """
 
     shown: View = field(default_factory=fakes.build_view)
@@ -166,10 +167,10 @@ class FakeSession:
     log: tuple[str, ...] = tuple(f"[2025/11/20 12:00:{n % 60:02d}] [INFO] [raft.rs:77] line {n}" for n in range(80))
     fail_on: str = ""
     calls: list[tuple[str, tuple[Any, ...]]] = field(default_factory=list)
-    hold: asyncio.Event | None = None  # if set, revert_all and close wait for it
+    hold: asyncio.Event | None = None  # if given, `revert_all`, `close` and the advisor wait for this event
     past: tuple[ReportEntry, ...] = fakes.REPORT_ENTRIES
     kept: tuple[Ticket, ...] = fakes.TICKETS
-    unavailable: str = ""  # why no runs, tickets or results can be read
+    unavailable: str = ""  # if set, run, ticket and search queries raise UnavailableError with this message
     found: tuple[SearchResult, ...] = fakes.SEARCH_RESULTS
     eased: bool = False
     _version: int = 0

@@ -1,4 +1,4 @@
-"""Sample views: one builder for each state that a screen must show, all deterministic."""
+"""Deterministic sample views for UI tests, with a builder for each state that the UI must display."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ from .parts import (
 
 
 def build_view(**changes: object) -> View:
-    """Build a healthy view with the load on and no fault."""
+    """Build a view of a healthy cluster with the workload running, then apply `changes`."""
     base = View(
         seq=1,
         now=NOW,
@@ -98,7 +98,7 @@ EXPERIMENTS = (
 
 
 def build_ended_experiment() -> View:
-    """Build a view with an ended experiment and all its texts."""
+    """Build a view of a finished experiment with its steps, criteria and gates."""
     ended = ExperimentRun(
         "domain-n-1",
         61.0,
@@ -119,7 +119,7 @@ def build_ended_experiment() -> View:
 
 
 def build_running_experiment() -> View:
-    """Build a view during an experiment's fault, with gauges, criteria and gates as they are at that time."""
+    """Build a view of an experiment in its fault phase, with interim gauges, criteria and gates."""
     running = ExperimentRun(
         "domain-n-1",
         61.0,
@@ -147,7 +147,7 @@ def build_running_experiment() -> View:
 
 
 def build_ticket(number: int, **changes: object) -> Ticket:
-    """Build a ticket that is resolved."""
+    """Build a resolved ticket, then apply `changes`."""
     base = Ticket(
         id=f"T{number}",
         lab="lab",
@@ -330,7 +330,7 @@ def build_kill_record(lanes, **more) -> FaultRecord:
 
 
 def build_injected() -> View:
-    """Build a view a second after the kill, when only the operator knows."""
+    """Build a view from one second after the kill, when only Docker and the probe have detected it."""
     now = FAULT_AT + 1.0
     timer = build_kill_record((("docker", FAULT_AT + 0.3), ("probe", FAULT_AT + 0.6)))
     return build_view(
@@ -347,7 +347,7 @@ def build_injected() -> View:
 
 
 def build_detected() -> View:
-    """Build a view in which three vantage points have detected the fault and PD has not."""
+    """Build a view in which Docker, the probe and the workload have detected the fault, but PD has not."""
     timer = build_kill_record(
         (("docker", FAULT_AT + 0.3), ("probe", FAULT_AT + 0.6), ("workload", FAULT_AT + 2.1), ("pd", None)),
     )
@@ -372,7 +372,7 @@ def build_diagnosing() -> View:
 
 
 def build_diagnosed() -> View:
-    """Build a view with the answers of both diagnosticians, after PD noticed."""
+    """Build a view with a completed model diagnosis, after PD has detected the fault."""
     timer = build_kill_record(
         (("docker", FAULT_AT + 0.3), ("probe", FAULT_AT + 0.6), ("workload", FAULT_AT + 2.1), ("pd", FAULT_AT + 17.2)),
         pd_noticed=FAULT_AT + 17.2,
@@ -391,7 +391,7 @@ def build_diagnosed() -> View:
 
 
 def build_explained() -> View:
-    """Build a view with the rules' answer to the injected kill; PD's figures showed it before PD itself noticed."""
+    """Build a view with a rule-based diagnosis. PD metrics revealed the kill before PD changed the store state."""
     view = build_diagnosed()
     assert view.latest_record is not None
     lanes = tuple({**dict(view.latest_record.lanes), "pd": FAULT_AT + 11.5}.items())
@@ -405,7 +405,7 @@ def build_explained() -> View:
 
 
 def build_ended() -> View:
-    """Build a view after the revert of that kill."""
+    """Build a view from after the kill was reverted."""
     view = build_explained()
     assert view.latest_record is not None
     assert view.diagnosis is not None
@@ -484,7 +484,7 @@ def build_zero_ops() -> View:
 
 
 def build_electing(stores: int = 3, total: int = 8) -> View:
-    """Build a view with a dead store whose regions elect, and one region in each other state."""
+    """Build a view with a dead store, a region electing a new leader, and one region in each other state."""
     view = build_detected() if stores == 3 else build_crowded(stores)
     a, dead, b = (view.cluster.stores[f"tikv{n}"].pd.id for n in range(3))
     keys = ["", *(f"usertable:user{n}".encode().hex() for n in range(1, 8)), ""]
@@ -527,13 +527,13 @@ def build_demo() -> View:
 
 
 def build_drilling() -> View:
-    """Build a view of a drill with a frozen store, in which the console hides its diagnosis."""
+    """Build a view of a paused-store drill, in which the console hides its diagnosis."""
     caption = f"{DRILL_SHEET.goal}  w: question and answer form; Space: hint"
     return replace(build_view(), seq=14, chapter=Chapter(1, 1, DRILL_SHEET.level, caption), drill=DRILL_SHEET)
 
 
 def build_hostile() -> View:
-    """Build a view whose names, errors, log lines and model output try to control the terminal."""
+    """Build a view with terminal escape sequences and markup in its names, errors, events and model output."""
     base = build_cluster()
     bad = replace(build_store("tikv9", 1), name=HOSTILE_TEXT)
     text = f"{HOSTILE_TEXT} [link=http://evil]click[/link] [@click=app.bell]x[/]"
@@ -564,7 +564,7 @@ CHECK_PREVIEW_ROWS = (
 
 
 def build_checking(*, is_violated: bool = False) -> View:
-    """Build a view of a check, a third of whose clients wait since the kill."""
+    """Build a view of a consistency check in which a third of the clients have been stalled since the kill."""
     ticks = tuple(
         CheckTick(t, t + 1, ("rwca", "crwr" if t < FAULT_AT else ("----", "---?", "xxxx")[t % 3], "warc") * 3)
         for t in range(int(FAULT_AT) - 30, int(FAULT_AT) + 12)

@@ -1,4 +1,4 @@
-"""Sample events of a lab in which a store was killed, detected, diagnosed and reverted."""
+"""Sample data for a store kill: its injection, incident, timeline events, diagnoses and revert results."""
 
 from __future__ import annotations
 
@@ -10,8 +10,6 @@ from console.model.vocabulary import Symptom
 from console.util.structs import replace
 
 from .parts import FAULT_AT, WALL
-
-# the fault and its consequences
 
 
 def build_injection(

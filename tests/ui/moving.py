@@ -1,4 +1,4 @@
-"""A session whose data moves: throughput, probes, heartbeats, faults with their effects, a streamed answer."""
+"""A fake session with time-varying throughput, probes, heartbeats, fault effects and a streamed diagnosis."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ TOKENS_PER_S = 30
 
 @dataclass
 class MovingSession(FakeSession):
-    """A session in which everything is a function of the clock and of the injected fault."""
+    """A fake session that computes its view from the clock and the injected fault."""
 
     began: float = 0.0
     fault: Injection | None = None
@@ -40,7 +40,7 @@ class MovingSession(FakeSession):
 
     @property
     def version(self) -> int:
-        return int(self.now() * 4)  # it changes several times a second, as in a live session
+        return int(self.now() * 4)  # changes several times per second, as in a live session
 
     @property
     def news(self) -> int:

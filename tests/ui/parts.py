@@ -1,4 +1,4 @@
-"""Sample parts of views: a catalogue, stores, members, probes, intervals, a whole cluster; all deterministic."""
+"""Deterministic building blocks for sample views: a fault catalog, stores, members, probes, intervals and clusters."""
 
 from __future__ import annotations
 
@@ -93,7 +93,7 @@ CATALOGUE = (
 )
 
 
-# the cluster
+# Cluster builders
 
 
 def build_probe(reach: Reach = Reach.OK, since: float = 2.0, rtt: float | None = 0.6) -> Probe:
@@ -168,7 +168,7 @@ def build_sources(at: float = NOW, **late: float) -> dict[str, SourceHealth]:
 
 
 def build_cluster(stores: int = 3) -> Cluster:
-    """Build a healthy cluster: three members, `stores` stores, and a running client."""
+    """Build a healthy cluster with three PD members, `stores` stores and a running client."""
     members = ("pd0", "pd1", "pd2")
     names = [f"tikv{n}" for n in range(stores)]
     services = [*members, *names, "ycsb"]
@@ -191,7 +191,7 @@ def build_cluster(stores: int = 3) -> Cluster:
 
 
 def build_killed_cluster(state: str = "Up", beat: float = 12.0, at: float = NOW) -> Cluster:
-    """Build a cluster in which tikv1 is dead since `FAULT_AT`; PD may not have noticed."""
+    """Build a cluster in which tikv1 was killed at `FAULT_AT`. `state` is the store state that PD reports."""
     base = replace(build_cluster(), t=at, sources=build_sources(at))
     return replace(
         base,

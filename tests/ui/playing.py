@@ -1,4 +1,4 @@
-"""Play faults on a simulated cluster in virtual time, and keep the views that a screen would have shown."""
+"""Runs faults on a simulated cluster in virtual time and collects the views that the UI would show."""
 
 from __future__ import annotations
 
@@ -26,13 +26,16 @@ SETTLE_S = 12
 def play(
     *steps: str | int, seed: int = 1, stores: int = 3, zones: int = 0, blind: bool = False, strain: float = 0.0
 ) -> Sequence[View]:
-    """Return a view for each second. A step is seconds to wait, `KIND TARGET`, `revert`, `check` or `check stale`."""
+    """Run the steps and return one view per simulated second.
+
+    Each step is a number of seconds to wait, `KIND TARGET` to inject a fault, `revert`, `check` or `check stale`.
+    """
     cluster = ClusterSpec(seed=seed, stores=stores, zones=zones, regions=4 * stores, strain=strain)
     return run_in_virtual_time(_play_steps(steps, cluster, blind=blind))
 
 
 def play_and_record(*steps: str | int, seed: int = 1) -> tuple[Sequence[View], FlightRecord]:
-    """Return a view for each second, and the flight record of their session."""
+    """Like `play`, but also return the session's recording."""
     with tempfile.TemporaryDirectory() as folder:
         recording = Recording(Path(folder), "lab", {}, megabytes=32)
         with mock.patch(

@@ -1,4 +1,4 @@
-"""A terminal around the demo app: start it on a pty, send signals, hang up, and see what is left behind."""
+"""Runs the demo app on a pty to test signals, hangups and terminal state after exit."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ ROOT = Path(__file__).resolve().parents[2]
 
 
 class Terminal:
-    """The far end of a pty on which `python -m tests.ui.demo_app ARGS` runs."""
+    """The terminal side of a pty that runs `python -m tests.ui.demo_app ARGS`."""
 
     program: tuple[str, ...] = ("-m", "tests.ui.demo_app")
 
@@ -36,7 +36,7 @@ class Terminal:
             os.setsid()
             fcntl.ioctl(0, termios.TIOCSCTTY, 0)
             signal.signal(signal.SIGHUP, signal.SIG_IGN if ignore_hup else signal.SIG_DFL)
-            signal.signal(signal.SIGINT, signal.SIG_DFL)  # a test run in the background is started with it ignored
+            signal.signal(signal.SIGINT, signal.SIG_DFL)  # background test runs inherit an ignored SIGINT
 
         self.process = subprocess.Popen(
             [sys.executable, *self.program, *args],
@@ -59,7 +59,7 @@ class Terminal:
         self.hang_up()
 
     def read_until(self, word: str, deadline_s: float = 20.0) -> None:
-        """Read the app's output until a word is on the screen."""
+        """Read the app's output until it contains `word`. Raises AssertionError on timeout."""
         until = time.monotonic() + deadline_s
         while word.encode() not in self.output:
             if time.monotonic() > until:
@@ -83,16 +83,16 @@ class Terminal:
         self.process.send_signal(number)
 
     def hang_up(self) -> None:
-        """Close the terminal, as a closed window does."""
+        """Close the pty, as closing a terminal window does."""
         for fd in (self.master, self._slave):
             if fd is not None and fd >= 0:
                 os.close(fd)
         self.master, self._slave = -1, None
 
     def wait(self, deadline_s: float = 20.0, *, has_errors: bool = False) -> int:
-        """Return the exit code, and read the output meanwhile, as a terminal does.
+        """Drain the output until the app exits, and return its exit code.
 
-        An error that the screen has outlived fails the test, unless the test expects it.
+        Asserts that the app reported nonfatal UI errors if and only if `has_errors` is true.
         """
         until = time.monotonic() + deadline_s
         while self.process.poll() is None:
@@ -107,7 +107,7 @@ class Terminal:
 
     @property
     def restored(self) -> bool:
-        """Whether the terminal is as it was: its modes, its main screen, its cursor, no mouse reports."""
+        """Whether the app restored the terminal modes, main screen and cursor, and disabled mouse reporting."""
         assert self._slave is not None
         modes = termios.tcgetattr(self._slave)[:4] == self.before[:4]
         tail = self.output.rsplit(b"\x1b[?1049h", 1)[-1]

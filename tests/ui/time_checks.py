@@ -1,4 +1,4 @@
-"""Compare the times and durations that the timeline, timer, chart marks, diagnosis and summary give for each fault."""
+"""Checks that the timeline, timer, chart marks, diagnosis and summary agree on each fault's times and durations."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ DURATION = r"(\d+s|\d+min(?: \d+s)?)"
 
 
 def check_times(view: View) -> None:
-    """Check every fault of a view."""
+    """Check the event order, milestones and durations of every fault in the view."""
     assert [event.t for event in view.timeline] == sorted(event.t for event in view.timeline)
     for record in view.fault_records:
         try:
@@ -34,7 +34,7 @@ def check_times(view: View) -> None:
 
 
 def read_lanes(record: FaultRecord, view: View) -> dict[str, float]:
-    """Return the times that the timer shows, on the session clock."""
+    """Return the session time of each milestone that the timer shows."""
     lanes = (*list_lanes(record, view), *list_later_lanes(record))
     return {lane.name: record.began + lane.seconds for lane in lanes if lane.seconds is not None}
 
@@ -99,7 +99,7 @@ def check_durations(record: FaultRecord, view: View) -> None:
 
 
 def check_summary(view: View) -> None:
-    """Check that the summary repeats the timer's figures for each injected fault."""
+    """Check that the summary shows the same times as the timer for each injected fault."""
     text = " ".join(ClosingCard(view).format_markdown("").replace("\\", "").split())
     for record in [each for each in view.fault_records if each.injections and not each.before][-30:]:
         lanes = read_lanes(record, view)

@@ -1,15 +1,15 @@
-"""Texts with secrets as they occur in logs, environments, addresses and command lines, and the parts to be removed.
+"""Sample secrets for redaction tests, as they appear in logs, environment variables, URLs and command lines.
 
-Every token here is made up. `hunter` stands for a password, and must be gone together with the named part.
+All tokens are fake. `hunter` represents a password. Redaction must remove it, and the substring listed with each token.
 """
 
 from __future__ import annotations
 
 _PEM = "MIIEvQIBADANBgkqhkiG9w0BAQEFAASCBKcwggSjAgEAAoIBAQC7VJTUt9Us8cKj"
 
-# Texts in which the secret is, or holds, "hunter".
+# Strings whose secret contains "hunter".
 PASSWORD_TEXTS: tuple[str, ...] = (
-    # assignments in environments, files and queries
+    # assignments in environment variables, config files and query strings
     "DB_PASS=hunter2", "MYSQL_PWD=hunter2", "REDIS_AUTH=hunter2", "ENCRYPTION_KEY=hunter2", "STRIPE_KEY=hunter2",
     "PGPASSWORD=hunter2 psql -h x", "export API_TOKEN='hunter 2'", "SECRET_KEY_BASE=hunter2", "dbPassword=hunter2",
     "clientSecret: hunter2", "client-secret: hunter2", "passphrase: correct hunter staple", "- pwd: my hunter2",
@@ -19,10 +19,10 @@ PASSWORD_TEXTS: tuple[str, ...] = (
     "SharedAccessKey=hunter2", "http://h/x?token=hunter2&a=b", "http://h/x?a=b&access_token=hunter2",
     "http://h/x?sig=hunter2", "password%3Dhunter2%26x%3D1", "%7B%22password%22%3A%22hunter2%22%7D",
     "<password>hunter2</password>",
-    # JSON, plain, within JSON, and of another language
+    # JSON, nested JSON and Python dicts
     '{"password": "my hunter2"}', '{"password":"a\\"hunter2"}', "{'password': 'hunter2'}", '{"token":"hunter2","a":1}',
     '{\\"password\\":\\"hunter2\\"}', '{\\\\\\"password\\\\\\":\\\\\\"hunter2\\\\\\"}', '["DB_PASS=hunter2","A=1"]',
-    # addresses
+    # URLs and connection strings
     "https://user:hunter2@host/x", "https://user:a@hunter2@host/x", "https://user:a/hunter2@host/x",
     "redis://:hunter2@host:6379/0", "https://hunter2@github.com/x", "http://u:p%40hunter2@h/db",
     "mongodb://u:hunter2@h1:1,h2:2/db", "http://a:x1@h1,http://b:hunter3@h2", "ssh://root:hunter2@lab",
@@ -42,7 +42,7 @@ PASSWORD_TEXTS: tuple[str, ...] = (
     "ALTER USER x IDENTIFIED BY 'hunter2'", "CREATE ROLE x PASSWORD 'hunter2'",
 )  # fmt: skip
 
-# Tokens that are recognized by their own form, and the part that must go.
+# Tokens that are recognizable by their format, each with a substring that must be redacted.
 TOKEN_TEXTS: tuple[tuple[str, str], ...] = (
     ("eyJhbGciOiJIUzI1NiJ9.eyJzdWIiOiIxIn0.dozjgNryP4J3jVmNHl0w5N_XgL0n3I9P", "dozj"),
     ("sk-ant-api03-abcdefghijkl", "abcdef"), ("sk-proj-abcdefghijklmnop", "abcdef"),
@@ -65,7 +65,7 @@ TOKEN_TEXTS: tuple[tuple[str, str], ...] = (
     ("MIIEpAIBAA\nabc=\n-----END RSA PRIVATE KEY-----", "abc="), (_PEM, "MIIE"),
 )  # fmt: skip
 
-# Texts that resemble a secret and hold none.
+# Strings that resemble secrets but must not be redacted.
 HARMLESS_TEXTS: tuple[str, ...] = (
     "TOTAL  - Takes(s): 37.9, Count: 335763, OPS: 8855.5 [store=tikv2:20160]", "PWD=/home/root", "OLDPWD=/",
     "start_key=7480000000000000FF", "end-key: 7480000000000000FF", "key=user6284781860667377211", "tokens: 512",

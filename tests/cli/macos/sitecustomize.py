@@ -1,4 +1,7 @@
-"""Imitates macOS in each Python process with this folder on its path: BSD's sockets, no Linux calls, no /proc."""
+"""Emulates macOS in any Python process that has this directory on its path.
+
+Sockets behave as on BSD, and Linux-only system calls and /proc are unavailable.
+"""
 
 import errno
 import os
@@ -16,7 +19,7 @@ LINUX_ONLY = {
 
 
 class BsdSocket(socket.socket):
-    """A socket whose handshake is never over at once, and which has no address of 127/8 but the first."""
+    """A socket that never connects immediately and cannot bind to loopback addresses other than 127.0.0.1."""
 
     __slots__ = ("is_opening",)
 
@@ -42,7 +45,7 @@ def hide_kernel_files(event, arguments):
 
 
 def imitate_macos():
-    # These choose their compiled parts by the system's name.
+    # Import these first, because they select their native extensions based on the platform name.
     import ctypes  # noqa: F401
     import sysconfig
     import urllib.request  # noqa: F401

@@ -1,7 +1,7 @@
-"""A stand-in for go-ycsb: `go-ycsb load|run|shell tikv -p tikv.pd=PD,PD,... [-p threadcount=N] [-p target=N]`.
+"""A mock go-ycsb: `go-ycsb load|run|shell tikv -p tikv.pd=PD,PD,... [-p threadcount=N] [-p target=N]`.
 
-`run` sends closed-loop requests to the stores by name and prints a block of totals a second. `shell` reads and writes
-records, a line each. `load` does nothing: a stand-in store answers for any record.
+`run` sends closed-loop requests to the stores by hostname and prints totals every second. `shell` reads and writes
+records, one command per line. `load` does nothing, because the mock stores need no initial data.
 """
 
 from __future__ import annotations
@@ -20,14 +20,14 @@ from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from .wire import ask, background, hosts, until_told
-else:  # a script among others in its image, where there is no package
+else:  # in the image, this runs as a standalone script
     from wire import ask, background, hosts, until_told
 
 PROPERTIES = dict(w.partition("=")[::2] for before, w in zip(sys.argv, sys.argv[1:], strict=False) if before == "-p")
 PD_HOSTS = hosts(PROPERTIES.get("tikv.pd", ""))
-MOST_THREADS = 8  # an interpreter runs one thread at a time, on a machine that others use too
+MOST_THREADS = 8  # Python runs one thread at a time, and the host is shared
 THREAD_COUNT = min(MOST_THREADS, int(PROPERTIES.get("threadcount", "4")))
-TARGET_RATE = float(PROPERTIES.get("target", "0"))  # operations a second of all threads together; 0: no limit
+TARGET_RATE = float(PROPERTIES.get("target", "0"))  # total operations per second; 0 means unlimited
 PAUSE_S, TIMEOUT_S, SAY_S, GIVE_UP_S = 0.04, 1.0, 1.0, 5.0
 REGION_COUNT = 12
 LEADER_ADDRESSES: dict[str, str] = {}
@@ -39,20 +39,20 @@ DIAL_ERROR = UNAVAILABLE_ERROR + 'connection error: desc = \\"transport: Error w
 
 
 class OperationStats:
-    """Count and latencies of one operation, in microseconds."""
+    """The count and latencies (in microseconds) of one operation type."""
 
     def __init__(self) -> None:
         self.count, self.sum, self.least, self.most = 0, 0, 10**9, 0
         self.late: deque[int] = deque(maxlen=2000)
 
     def add(self, us: int) -> None:
-        """Add the latency of one operation."""
+        """Record the latency of one operation."""
         self.count, self.sum = self.count + 1, self.sum + us
         self.least, self.most = min(self.least, us), max(self.most, us)
         self.late.append(us)
 
     def format_line(self, op: str) -> str:
-        """Return the line with the totals."""
+        """Format the totals as a go-ycsb summary line."""
         takes, late = time.monotonic() - START_TIME, sorted(self.late)
         ranks = ((n, late[min(len(late) - 1, int(len(late) * n / 100))]) for n in (50, 90, 95, 99, 99.9, 99.99))
         return (
@@ -66,18 +66,18 @@ OPERATION_STATS = {"READ": OperationStats(), "TOTAL": OperationStats(), "UPDATE"
 
 
 def update_routes() -> None:
-    """Read the leader of each region from any PD member that answers."""
+    """Refresh the region leader addresses from any reachable PD member."""
     for pd in random.sample(PD_HOSTS, len(PD_HOSTS)):
         with contextlib.suppress(OSError):
             found = ask(f"http://{pd}:2379/standin/routes", 0.5)
-            for region in LEADER_ADDRESSES.keys() - found.keys():  # these regions have no leader at present
+            for region in LEADER_ADDRESSES.keys() - found.keys():  # these regions currently have no leader
                 LEADER_ADDRESSES.pop(region)
             LEADER_ADDRESSES.update(found)
             return
 
 
 def complain(address: str, error: OSError) -> None:
-    """Print client-go's message about a store that it cannot use, at most once a second."""
+    """Log the client-go error for an unreachable store, at most once per second."""
     if isinstance(error, socket.gaierror):
         text = f'{DIAL_ERROR}: lookup {address.split(":")[0]} on 127.0.0.11:53: no such host\\"'
     elif isinstance(error, ConnectionRefusedError):
@@ -96,7 +96,7 @@ def complain(address: str, error: OSError) -> None:
 
 
 def run_operation(held: dict[str, socket.socket]) -> None:
-    """Run one operation and repeat it until it succeeds, as client-go does."""
+    """Run one operation, retrying until it succeeds, as client-go does."""
     region = str(random.randrange(REGION_COUNT))
     while True:
         address = LEADER_ADDRESSES.get(region)
@@ -117,7 +117,7 @@ def run_operation(held: dict[str, socket.socket]) -> None:
 
 
 def work() -> None:
-    """Run operations in one client thread."""
+    """Run the request loop of one client thread."""
     held: dict[str, socket.socket] = {}
     while True:
         began = time.monotonic()
@@ -136,7 +136,7 @@ HOSTILE_LINES = (
 
 
 def print_totals() -> None:
-    """Print one block of totals."""
+    """Print the totals for each operation type, preceded by malformed output if STANDIN_HOSTILE is set."""
     if "STANDIN_HOSTILE" in os.environ:
         print(random.choice(HOSTILE_LINES), flush=True)
         os.write(1, b"\xff\xfe not text\n")
@@ -145,7 +145,7 @@ def print_totals() -> None:
 
 
 def request(key: str, line: str) -> str:
-    """Return one line of answer from the leader of the key's region. Raises OSError if that takes too long."""
+    """Send a command to the leader of the key's region and return the response. Raises OSError on timeout."""
     region, timeout = str(zlib.crc32(key.encode()) % REGION_COUNT), time.monotonic() + GIVE_UP_S
     while time.monotonic() < timeout:
         update_routes()
@@ -161,7 +161,7 @@ def request(key: str, line: str) -> str:
 
 
 def answer_line(line: str) -> str:
-    """Return what go-ycsb's shell answers to a line."""
+    """Run one shell command and return its output in go-ycsb's format."""
     word, _, rest = line.partition(" ")
     key, _, fields = rest.partition(" ")
     asked = {
@@ -184,14 +184,14 @@ def answer_line(line: str) -> str:
 
 
 def serve_shell() -> None:
-    """Answer lines until the input ends."""
+    """Run commands from stdin until EOF."""
     for line in sys.stdin:
         if line.strip():
             print(answer_line(line.strip()), flush=True)
 
 
 def run() -> None:
-    """Send load until the process is told to end."""
+    """Generate load until SIGTERM."""
     print(f'"threadcount"="{THREAD_COUNT}"\n"tikv.type"="raw"\n"measurement.interval"="1"', flush=True)
     background(update_routes, 0.5)
     for _ in range(THREAD_COUNT):

@@ -1,12 +1,13 @@
-"""A stand-in for a PD member: `pd-server --name=pd0 --initial-cluster=pd0=http://...,...`; it ignores other flags.
+"""A mock PD member: `pd-server --name=pd0 --initial-cluster=pd0=http://...,...`. Other flags are ignored.
 
-Stores send heartbeats to every member (POST /standin/beat), which answers with the addresses of all stores.
+Stores send heartbeats to every member (POST /standin/beat), and the response lists the addresses of all stores.
 
-It accepts orders (`ORDERS`): leader transfers, evictions, schedule limits with a time to live, store limits, placement
-rules and labels of stores. The leader keeps them, and the members that follow it copy them.
+The write endpoints in `ORDERS` cover leader transfers, evictions, schedule limits with a TTL, store limits, placement
+rules and store labels. The leader holds this state, and followers copy it.
 
-The leader answers most questions. Another member passes them on, answers 500 at once if the leader refuses, and hangs
-if it is silent. A leader stays while a majority reaches it; then the member with the lowest name takes over.
+The leader handles most requests, and followers forward them. A follower returns 500 immediately if the leader refuses
+the connection, and hangs if the leader is unresponsive. A leader keeps its role while a majority can reach it.
+Otherwise, the reachable member with the lowest name takes over.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
     from .wire import Answer, Held, ask, background, flags, serve, until_told
-else:  # a script among others in its image, where there is no package
+else:  # in the image, this runs as a standalone script
     from wire import Answer, Held, ask, background, flags, serve, until_told
 
 PD_FLAGS = flags(sys.argv[1:])
@@ -44,27 +45,27 @@ EVICT_SCHEDULER = "evict-leader-scheduler"
 
 
 class PdOrders:
-    """The orders that PD received. `limited` maps a schedule limit to its value and the Unix second when it expires."""
+    """State changed through the PD API. `limited` maps each schedule limit to its value and Unix expiration time."""
 
     def __init__(self) -> None:
         self.evicted: list[int] = []
-        self.starts = [""]  # of the regions that `/regions` lists
+        self.starts = [""]  # start keys of the regions listed by `/regions`
         self.shuffles: list[str] = []
         self.limited: dict[str, tuple[float, float]] = {}
         self.rates: dict[str, dict[str, float]] = {}
-        self.rules: list[dict[str, Any]] = []  # beside PD's own
-        self.labels: dict[str, dict[str, str]] = {}  # of stores whose labels were changed
-        self.departed: list[list[int]] = []  # the id and the start of each store that was removed
+        self.rules: list[dict[str, Any]] = []  # placement rules other than the default
+        self.labels: dict[str, dict[str, str]] = {}  # label overrides by store ID
+        self.departed: list[list[int]] = []  # ID and start time of each removed store
         self.tombstones: list[dict[str, Any]] = []
 
     def read_limit(self, name: str) -> float:
-        """Return the limit that is in force at present."""
+        """Return the effective limit, which is the override until it expires and the default afterward."""
         value, until = self.limited.get(name, (0, 0))
         return value if until > time.time() else SCHEDULE_LIMITS[name]
 
 
 class Member:
-    """Term, leader, last answers of the other members, and the stores' heartbeats."""
+    """The state of this PD member: its term and leader, the latest peer states, and store heartbeats."""
 
     term = 1
     leader: str | None = None
@@ -74,11 +75,11 @@ class Member:
     reported = PdOrders()
 
     def hear(self, peer: str, line: Held) -> None:
-        """Ask a peer for its state."""
+        """Fetch and record a peer's state."""
         self.seen[peer] = (time.monotonic(), line.ask("/standin/state"))
 
     def elect(self) -> None:
-        """Follow the newest term; become leader if no reachable member leads and this one has the lowest name."""
+        """Adopt the highest term, and become leader if no leader is reachable and this member has the lowest name."""
         now = time.monotonic()
         near = {n: s for n, (at, s) in list(self.seen.items()) if now - at < SEEN_S}
         for state in near.values():
@@ -101,10 +102,10 @@ class Member:
         return time.time() - float(store["beat_ns"]) / 1e9
 
     def map_leaders(self) -> dict[int, int]:
-        """Map each region to the id of the store that leads it.
+        """Map each region to the ID of its leader store.
 
-        That is the region's own store while it sends heartbeats, else the next that does. Without a majority of the
-        stores, each of which has a copy of every region, no region has a leader.
+        Each region has a preferred store, and fails over to another when that store stops sending heartbeats. Every
+        store has a replica of every region, so there are no leaders unless a majority of stores is alive.
         """
         ids = sorted(self.stores)
         alive = [i for i in ids if self.get_beat_age(self.stores[i]) < FAILOVER_S]
@@ -138,7 +139,7 @@ def _build_store(row: dict[str, Any], led: int) -> dict[str, Any]:
     if labels:
         store["labels"] = [{"key": k, "value": v} for k, v in labels.items()]
     status: dict[str, Any] = {"capacity": "100GiB", "available": "90GiB", "region_count": REGION_COUNT, "slow_score": 1}
-    if led:  # PD omits zeroes
+    if led:  # PD omits zero values
         status["leader_count"] = led
     return {"store": store, "status": status}
 
@@ -249,10 +250,10 @@ def _change_labels(store: str, changed: dict[str, str | None]) -> Answer:
 
 
 def _remove_store(store: int) -> Answer:
-    """Make a store a tombstone at once: a stand-in has no replica to move first."""
+    """Mark a store as Tombstone immediately, because the mock has no replicas to migrate."""
     row = THIS_MEMBER.stores.pop(store)
     THIS_MEMBER.reported.departed.append([store, row["start"]])
-    THIS_MEMBER.reported.tombstones.append(_build_store(row, 0)["store"])  # PD keeps its labels and its start
+    THIS_MEMBER.reported.tombstones.append(_build_store(row, 0)["store"])  # PD retains labels and start time
     return 200, "The store is set as Offline."
 
 
@@ -333,7 +334,7 @@ def _is_reachable(name: str) -> bool:
 
 
 def respond(method: str, path: str, headers: Any, body: Any) -> Answer:
-    """Answer one request."""
+    """Handle an HTTP request."""
     if path == "/standin/state":
         return 200, {
             "name": MEMBER_NAME,

@@ -1,12 +1,12 @@
-"""A stand-in for a TiKV store: `tikv-server --advertise-addr=NAME:PORT --pd-endpoints=... [--data-dir=/data]`.
+"""A mock TiKV store: `tikv-server --advertise-addr=NAME:PORT --pd-endpoints=... [--data-dir=/data]`.
 
-It has a status port with a count of requests, sends heartbeats to every PD member, and answers each line on its own
-port with a line: the same one, except for records (`put KEY VALUE`, `get KEY`, `del KEY`). The region's leader copies a
-record to the other stores and confirms it when a majority has it. Records are files in the data directory.
+The store exposes a request counter on its status port and sends heartbeats to every PD member. Its main port uses a
+line protocol that supports `put KEY VALUE`, `get KEY` and `del KEY`, and echoes other lines. The region leader
+replicates each write to the other stores and acknowledges it once a majority has stored it. Each record is a file in
+the data directory.
 
-PD refuses a store whose address belongs to another one, and the store ends.
-
-STANDIN_BRIEF=N: from its Nth start on, the store ends with code 1 after a moment.
+If another store already has this address, the store exits, as a real store does when PD rejects it. With
+STANDIN_BRIEF=N, the store exits with code 1 shortly after its Nth and every later start.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
     from .wire import Answer, Held, background, flags, hosts, serve, until_told
-else:  # a script among others in its image, where there is no package
+else:  # in the image, this runs as a standalone script
     from wire import Answer, Held, background, flags, hosts, serve, until_told
 
 TIKV_FLAGS = flags(sys.argv[1:])
@@ -34,7 +34,7 @@ STORE_ADDRESS = TIKV_FLAGS["--advertise-addr"]
 STORE_NAME, STORE_PORT = STORE_ADDRESS.split(":")
 STORE_ID = (
     int((re.findall(r"\d+", STORE_NAME) or ["0"])[-1]) + 1
-)  # real ids come from PD; these do not change when PD is away
+)  # derived from the name, so that it does not depend on PD as real IDs do
 RECORDS_FOLDER = Path(TIKV_FLAGS.get("--data-dir", "/data")) / "records"
 BEAT_S, COPY_S = float(os.environ.get("BEAT_S", "1")), 1.0
 STORE_LABELS = dict(w.partition("=")[::2] for w in TIKV_FLAGS.get("--labels", "").split(",") if w)
@@ -43,7 +43,7 @@ RAFT_SETTINGS: dict[str, object] = {"raft-log-gc-count-limit": 196_608}
 START_TIME = int(time.time())
 BRIEF_S, STUBBORN = 0.6, "STANDIN_STUBBORN" in os.environ
 LOCK, ANSWER_COUNT = threading.Lock(), [0]
-STORE_ADDRESSES: set[str] = set()  # addresses of all stores, including this one, in PD's last answer
+STORE_ADDRESSES: set[str] = set()  # all store addresses reported by PD, including this one
 
 
 def _find_file(key: str) -> Path:
@@ -66,7 +66,7 @@ def _delete_value(key: str) -> str:
 
 
 def _ask_peers(line: str) -> list[str]:
-    """Return the answers of the other stores that answer."""
+    """Send a command to the other stores and return the responses of those that are reachable."""
     answers = []
     for peer in sorted(STORE_ADDRESSES - {STORE_ADDRESS}):
         with (
@@ -84,7 +84,7 @@ def _require_majority(mine: str, line: str) -> str:
 
 
 def _read_newest(key: str) -> str:
-    """Return the local value, or another store's: a store that was away or lost its data is behind."""
+    """Return the local value, or a peer's value if this store missed the write or lost its data."""
     mine = _read_value(key)
     return mine if mine != "none" else next((a for a in _ask_peers(f"held {key}") if a.startswith("value ")), mine)
 
@@ -123,7 +123,7 @@ class _Server(socketserver.ThreadingTCPServer):
     request_queue_size = 64
 
     def handle_error(self, request: object, client_address: object) -> None:
-        """Ignore clients that hang up."""
+        """Ignore client disconnects."""
 
 
 def _answer_config(method: str, changes: Any) -> Answer:
@@ -147,14 +147,14 @@ def _send_beat(pd: Held) -> None:
 
 
 def _is_address_taken() -> bool:
-    """Return whether the store's address leads to another container."""
+    """Return whether the store's hostname resolves to another container."""
     with contextlib.suppress(OSError):
         return not {*socket.gethostbyname_ex(STORE_NAME)[2]} & {*socket.gethostbyname_ex(socket.gethostname())[2]}
     return False
 
 
 def _count_start() -> int:
-    count = Path("/starts")  # this file in the container's own layer survives a restart, but not a new container
+    count = Path("/starts")  # in the container's writable layer, so it survives restarts but not recreation
     count.write_text(f"{count.read_text() if count.exists() else ''}|")
     return len(count.read_text())
 

@@ -1,4 +1,4 @@
-"""Helpers that the stand-ins share: flags, a small HTTP server and client, and an orderly end."""
+"""Shared code for the mock servers: flag parsing, a minimal HTTP server and client, and graceful shutdown."""
 
 from __future__ import annotations
 
@@ -15,18 +15,18 @@ from collections.abc import Callable
 from http.client import responses
 from typing import IO, Any
 
-Answer = tuple[int, Any]  # status and body: a str is sent unchanged, all else as JSON
+Answer = tuple[int, Any]  # status and body; a str body is sent as is, and other types as JSON
 Respond = Callable[[str, str, Any, Any], Answer]  # method, path, headers, body
-SILENT: set[object] = set()  # the connections that have sent nothing
+SILENT: set[object] = set()  # open connections that have not sent any data
 
 
 def flags(words: list[str]) -> dict[str, str]:
-    """Parse `--name=value` words, the form that TiKV and PD take, into a mapping."""
+    """Parse TiKV-style and PD-style `--name=value` arguments into a dict."""
     return {name: value for name, equals, value in (w.partition("=") for w in words) if equals}
 
 
 def hosts(addresses: str) -> list[str]:
-    """Return the names in `host:port,host:port`."""
+    """Return the hostnames in a `host:port,host:port` list."""
     return [a.partition(":")[0] for a in addresses.split(",") if a]
 
 
@@ -36,13 +36,14 @@ class _Server(socketserver.ThreadingTCPServer):
     request_queue_size = 128
 
     def handle_error(self, request: Any, client_address: Any) -> None:
-        """Ignore clients that hang up."""
+        """Ignore client disconnects."""
 
 
 def _read_head(stream: IO[bytes]) -> tuple[str, dict[str, str]]:
-    """Return the first line and the headers, by names in small letters. Raises OSError at the end of the stream.
+    """Read an HTTP start line and headers, lowercasing the header names. Raises OSError at EOF.
 
-    The standard library's parser takes several times as long, and the members of a cluster ask each other all the time.
+    The standard library parser is several times slower, which matters because the mock servers poll each other
+    constantly.
     """
     first = stream.readline().decode("latin-1").strip()
     if not first:
@@ -52,7 +53,7 @@ def _read_head(stream: IO[bytes]) -> tuple[str, dict[str, str]]:
 
 
 def serve(port: int, respond: Respond) -> None:
-    """Answer requests on a port, in a thread of its own. `respond` gets the headers by names in small letters."""
+    """Serve HTTP on `port` in a background thread. `respond` receives lowercase header names."""
 
     class Handler(socketserver.StreamRequestHandler):
         disable_nagle_algorithm = True
@@ -82,7 +83,10 @@ def serve(port: int, respond: Respond) -> None:
 def ask(
     url: str, seconds: float, body: Any = None, headers: dict[str, str] | None = None, method: str | None = None
 ) -> Any:
-    """Send GET, or POST if there is a body; return the decoded answer, or None if it is empty. Raises OSError."""
+    """Send a request and return the decoded response, or None if it is empty. Raises OSError on failure.
+
+    The method defaults to POST if there is a body, and to GET otherwise.
+    """
     data = None if body is None else json.dumps(body).encode()
     request = urllib.request.Request(url, data, headers or {}, method=method)
     with urllib.request.urlopen(request, timeout=seconds) as answer:
@@ -94,21 +98,21 @@ def ask(
 
 
 class Held:
-    """An open connection to a PD member: opening one for each question would cost more than the answer."""
+    """A persistent connection to a PD member, which avoids the cost of connecting for each request."""
 
     def __init__(self, host: str, seconds: float) -> None:
         self._host, self._seconds = host, seconds
         self._stream: IO[bytes] | None = None
 
     def ask(self, path: str, body: Any = None) -> Any:
-        """Ask as the function `ask` does. After an OSError the next question opens the connection again."""
+        """Send a GET, or a POST if there is a body, and return the JSON response. Reconnects after an OSError."""
         raw = b"" if body is None else json.dumps(body).encode()
         method = "GET" if body is None else "POST"
         head = f"{method} {path} HTTP/1.1\r\nHost: {self._host}\r\nContent-Length: {len(raw)}\r\n\r\n"
         try:
             if self._stream is None:
                 with socket.create_connection((self._host, 2379), self._seconds) as connection:
-                    self._stream = connection.makefile("rwb")  # it keeps the connection open
+                    self._stream = connection.makefile("rwb")  # the file object keeps the socket open
             self._stream.write(head.encode() + raw)
             self._stream.flush()
             _, headers = _read_head(self._stream)
@@ -125,7 +129,7 @@ class Held:
 
 
 def background(work: Callable[[], None], every_s: float) -> None:
-    """Repeat a piece of work in a thread; network errors do not end it."""
+    """Call `work` every `every_s` seconds in a background thread, ignoring network errors."""
 
     def run() -> None:
         while True:
@@ -137,8 +141,12 @@ def background(work: Callable[[], None], every_s: float) -> None:
 
 
 def until_told(stubborn: bool = False, *, waits_for_silent: bool = False) -> None:
-    """Live until SIGTERM and then end in order; a stubborn process ignores the signal. `waits_for_silent`: as PD, it
-    does not end while a connection is open that has sent nothing."""
+    """Block until SIGTERM, then exit with code 0.
+
+    Args:
+        stubborn: Ignore SIGTERM.
+        waits_for_silent: Delay the exit while any open connection has sent no data, as PD does.
+    """
 
     def end(*_: object) -> None:
         while waits_for_silent and SILENT:

@@ -1,4 +1,4 @@
-"""Activities of the corpus' experiments, which write to the diary, the file named by DIARY, that they were called."""
+"""Activities for the corpus experiments. They log their calls to the file named by the DIARY environment variable."""
 
 from __future__ import annotations
 
@@ -10,14 +10,14 @@ from typing import Any
 
 
 def write(line: str) -> str:
-    """Add a line to the diary."""
+    """Append a line to the log file."""
     with open(os.environ["DIARY"], "a") as diary:
         diary.write(f"{line}\n")
     return line
 
 
 def say(word: str, seconds: float = 0.0, after: str = "") -> str:
-    """Write a word after some seconds, or once another word has been written."""
+    """Sleep for `seconds`, wait until `after` has been logged (if given), and log `word`."""
     time.sleep(seconds)
     diary = Path(os.environ["DIARY"])
     while after and not (diary.exists() and f"{after}\n" in diary.read_text()):
@@ -26,7 +26,7 @@ def say(word: str, seconds: float = 0.0, after: str = "") -> str:
 
 
 def said(word: str) -> bool:
-    """Return whether a word was written before, and write that it was asked for."""
+    """Return whether `word` has been logged, and log the query."""
     with open(os.environ["DIARY"], "a+") as diary:
         diary.seek(0)
         found = f"{word}\n" in diary.readlines()
@@ -35,16 +35,16 @@ def said(word: str) -> bool:
 
 
 def fail(word: str) -> None:
-    """Write a word down and fail."""
+    """Log `word` and raise ValueError."""
     write(word)
     raise ValueError(word)
 
 
 def handed(secrets: Mapping[str, Any], configuration: Mapping[str, Any]) -> str:
-    """Write the names of the secrets and the configuration that the activity received."""
+    """Log the names of the secrets and configuration keys passed to the activity."""
     return write(f"{sorted(secrets)} {sorted(configuration)}")
 
 
 def within(value: Any, least: int) -> bool:
-    """Return whether a value is long enough, as a tolerance."""
+    """A tolerance check that passes if the length of `value` is at least `least`."""
     return len(value) >= least

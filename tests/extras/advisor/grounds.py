@@ -1,4 +1,4 @@
-"""Helpers that ask the advisor about the sample views of the screen, with an empty database."""
+"""Helpers for querying the advisor with sample UI views and an empty database."""
 
 from __future__ import annotations
 
@@ -37,6 +37,6 @@ async def wait_for_answer(growing: AsyncGenerator[Advice, None]) -> Advice:
 
 
 async def ask_advisor(view: View | None, question: str, mode: str = "", *, file: str = "", **more: bool) -> Advice:
-    """Ask one question and return the finished answer."""
+    """Ask a question and return the final answer."""
     material = AttachedFile("change", file) if file else None
     return await wait_for_answer(build_advisor(view, None, **more).ask(question, mode, material=material))

@@ -1,4 +1,4 @@
-"""A chat context over a scripted session, and requests signed as Discord and Slack sign them."""
+"""Chat test helpers: a chat context backed by a fake session, and signed Discord and Slack requests."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ _REQUEST_IDS = itertools.count(1)
 
 @dataclass
 class Bench:
-    """The actions behind a chat context; `done` lists them in order."""
+    """Mock actions for a chat context. Reverts and requests are recorded in `done`."""
 
     session: FakeSession = field(default_factory=FakeSession)
     done: list[Any] = field(default_factory=list)
@@ -56,7 +56,7 @@ class Bench:
 def build_interaction(
     name: str = "status", text: str = "", *, roles: tuple[str, ...] = (), **more: Any
 ) -> dict[str, Any]:
-    """Build a slash command as Discord sends it."""
+    """Build a Discord slash command interaction payload."""
     options = [{"type": 3, "name": "text", "value": text}] if text else []
     member = {"user": {"id": "5", "username": "ann"}, "roles": list(roles)}
     data = {"id": "1", "name": name, "type": 1, "options": options}
@@ -72,7 +72,7 @@ def build_interaction(
 
 
 def sign_discord_request(value: Mapping[str, Any], stamp: float | None = None) -> tuple[dict[str, str], bytes]:
-    """Sign a request as Discord does, and return headers and body."""
+    """Return the headers and body of a signed Discord request."""
     body, at = json.dumps(value).encode(), str(int(time.time() if stamp is None else stamp))
     return {"X-Signature-Ed25519": SIGNING_KEY.sign(at.encode() + body).hex(), "X-Signature-Timestamp": at}, body
 
@@ -80,7 +80,7 @@ def sign_discord_request(value: Mapping[str, Any], stamp: float | None = None) -
 def sign_slack_request(
     stamp: float | None = None, secret: str = SLACK_SECRET, **form: str
 ) -> tuple[dict[str, str], bytes]:
-    """Sign a request as Slack does, and return headers and body."""
+    """Return the headers and body of a signed Slack request."""
     given = {"user_id": "U5", "user_name": "ann", "trigger_id": str(next(_REQUEST_IDS)), **form}
     body, at = urlencode(given).encode(), str(int(time.time() if stamp is None else stamp))
     signature = hmac.new(secret.encode(), f"v0:{at}:".encode() + body, "sha256").hexdigest()
