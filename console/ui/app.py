@@ -313,7 +313,7 @@ class ConsoleApp(ScreenApp, inherit_bindings=False):
     # Actions
 
     def defer_for_key(self) -> None:
-        """Ask the session to delay its observations so that a pending key press is handled first."""
+        """Ask the session to delay processing observations so that a pending key press is handled first."""
         if self.session is not None:
             self.session.defer_for_key()
 

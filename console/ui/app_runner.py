@@ -155,7 +155,10 @@ async def _run_until_exit(app: ConsoleApp, mouse: bool, ttys: list[int], size: t
 
 
 def _guard_resume(ttys: list[int]) -> None:
-    """Ignore SIGCONT if the terminal is closed. In that case it follows SIGHUP rather than `fg`, and drawing fails."""
+    """Ignore SIGCONT once the terminal is closed.
+
+    A hangup sends SIGCONT after SIGHUP. Textual would treat it as a resume and try to draw on the closed terminal.
+    """
     resume = signal.getsignal(signal.SIGCONT)
 
     def on_continue(number: int, frame: FrameType | None) -> None:

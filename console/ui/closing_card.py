@@ -252,7 +252,7 @@ class ClosingCard:
         """Draw the chart and its heading. If there are several faults, they are marked by number."""
         view = self._view
         impact = build_cluster_status(view).client_impact
-        # Prefer client traffic. Even a finished client covers more of the session than the read probes.
+        # Prefer client traffic, which covers more of the session than read probes even if the client has finished.
         has_client = impact.traffic is not None and impact.traffic.source.is_conclusive
         shown = impact.traffic if has_client else impact.shown
         if shown is None:
@@ -304,7 +304,7 @@ def _is_partly_checked(check: CheckState, record: FaultRecord) -> bool:
 
 
 def _is_wholly_checked(check: CheckState, record: FaultRecord) -> bool:
-    """Return whether the check ran from the injection until the fault ended, or is still running."""
+    """Return whether the check started before the fault and either outlasted it or is still running."""
     if check.recorded is None or not _is_partly_checked(check, record):
         return False
     began, ended = check.recorded

@@ -47,7 +47,10 @@ class SteadyFigures:
         self._figures: dict[tuple[str, ...], _Figure] = {}
 
     def __call__(self, name: tuple[str, ...], value: float, at: float, noise: FigureNoise) -> float:
-        """Record a sample taken at time `at` and return the value to display, which changes only beyond the noise."""
+        """Record a sample taken at time `at` and return the value to display.
+
+        The displayed value changes only when the median of the recent samples differs from it by more than `noise`.
+        """
         figure = self._figures.get(name)
         if figure is None or at < figure.at:  # Reset when a replay is rewound.
             figure = self._figures[name] = _Figure(value, at, deque((value,), noise.median_of))

@@ -322,7 +322,7 @@ class IntentRunner:
         self._app.show_notice(NOT_CONNECTED if self.session is None else self.session.diagnose(incident), "info")
 
     def run_deciding_test(self) -> None:
-        """Run the read-only deciding test and show its result as a notice."""
+        """Run the read-only test that distinguishes two hypotheses, and show its result as a notice."""
         if self.session is None:
             self._app.show_notice(NOT_CONNECTED, "warn")
         else:

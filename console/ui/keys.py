@@ -304,7 +304,7 @@ def list_rebindable_actions() -> tuple[str, ...]:
 
 
 def find_key(action: str) -> Key | None:
-    """Return the first key bound to a Textual action, or None."""
+    """Return the first key table entry for a Textual action, or None."""
     return _KEYS_BY_ACTION.get(action)
 
 

@@ -50,7 +50,7 @@ class KillPath:
             threading.Thread(target=self._revert_to_end, name="kill switch", daemon=True).start()
 
     def _revert_to_end(self) -> None:
-        """Start the revert and poll until it finishes, because the event loop can still hang afterward."""
+        """Start the revert and poll until it finishes. Use the fallback if the event loop fails or stops responding."""
         try:
             self._call_on_loop(self._start_revert)
             while not self._call_on_loop(self._is_finished):

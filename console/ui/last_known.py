@@ -54,7 +54,10 @@ class LastKnownState:
 
 
 def _is_continuous(previous: View, view: View) -> bool:
-    """Return whether `previous` still applies: there was no seek, and diagnoses have not been hidden since."""
+    """Return whether the state remembered from `previous` may be shown with `view`.
+
+    It may not after a seek in a replay, or once diagnoses become hidden.
+    """
     if view.is_opinion_hidden and not previous.is_opinion_hidden:
         return False
     if view.playback is None:

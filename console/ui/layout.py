@@ -15,7 +15,8 @@ WIDE_SCREEN = (100, 30)
 COMPACT_SCREEN = (72, 20)
 MIN_OPEN_ROWS = 5  # With fewer rows, an expanded pane shows less than its one-line summary.
 MIN_MAP_COLUMNS = 48  # Fits three boxes.
-# Pairs of (timer height, minimum combined height of timer and diagnosis), for all lanes and for the first six.
+# Pairs of (timer height, minimum combined height of the timer and diagnosis panes). The first pair fits all timings,
+# and the second fits six.
 TIMER_ROWS = ((10, 23), (8, 15))
 LOW_TIMER_ROWS = 5
 MIN_TIMELINE_ROWS = 19  # Minimum height at which the compact layout shows the timeline.

@@ -168,9 +168,10 @@ def measure_staleness_s(view: View, source: SourceHealth) -> float | None:
 
 
 def is_source_stale(view: View, prefix: str) -> bool:
-    """Return whether the source named `prefix` is stale, or else whether all sources with that prefix are.
+    """Return whether the source named `prefix` is stale.
 
-    Returns False if no source matches.
+    If no source has exactly that name, return whether all sources that start with `prefix` are stale. Returns False if
+    no source matches.
     """
     sources = view.cluster.sources
     matching_sources = (

@@ -81,7 +81,10 @@ def describe_pd_state(pd: PdStore | None) -> Span:
 
 
 def describe_heartbeat(pd: PdStore | None, now: float) -> Span:
-    """Return the heartbeat age, which is exact only once the next one is due. Warns earlier than PD does."""
+    """Return the age of the store's last heartbeat, or `<10s` until the next one is due.
+
+    A late heartbeat is highlighted before PD reports the store as Disconnected.
+    """
     age_s = measure_heartbeat_age_s(pd, now) if pd is not None else None
     if age_s is None:
         return ("—", "dim")

@@ -70,9 +70,9 @@ class ViewFeed:
         self._last_input_at = self._session.now()
 
     async def wait_for_turn(self, period_s: float) -> None:
-        """Wait one period for the next possible frame.
+        """Sleep until the next frame is due.
 
-        When idle, wait for the next clock second or an event instead.
+        This takes one period. When idle, it lasts until the clock's next second or the next event.
         """
         if self._relaxed and period_s < REST_BEAT_S:
             await self._session.wait_for_news(calculate_beat_delay(REST_BEAT_S))

@@ -379,7 +379,7 @@ def _draw_box(canvas: Canvas, node: Node, left: int, top: int, plan: BoxPlan, *,
 
 
 def _can_list(node: Node, row_count: int) -> bool:
-    """Return whether a group has space to list all its stores by name, or the notable stores of a large group."""
+    """Return whether a group's box has enough rows to list its stores by name. A large group may list only some."""
     if not node.listed_stores:
         return False
     return len(node.stores) <= row_count or (
@@ -388,7 +388,10 @@ def _can_list(node: Node, row_count: int) -> bool:
 
 
 def _draw_listed_stores(canvas: Canvas, node: Node, columns: range, rows: range) -> None:
-    """Draw a group's stores with its status below. If no row is free, a problem status is drawn on the border."""
+    """Draw a group's stores, with the group status below them.
+
+    If the stores fill every row, the status is drawn on the bottom border, and only if it reports a problem.
+    """
     text, style = node.status
     text = clip(text, len(columns))
     has_status_row = len(rows) != len(node.stores)

@@ -40,7 +40,7 @@ MAX_SINGLE_STORES = 6  # Above this count, stores are grouped by zone or host.
 MAX_LISTED_STORES = 32  # Per group. No box is tall enough for more.
 MAX_SORTED_BY_NAME = 8  # Larger groups may be truncated, so they are sorted by importance.
 SELECTION_MARK: Span = ("▸", "t")
-MAX_COUNTED_WORD = 8  # The longest status that leaves space for a count in the narrowest box.
+MAX_COUNTED_WORD = 8  # Maximum length of a status word that still fits beside a count in the narrowest box.
 _MAX_COUNTED_CELLS = 120  # More than any box can show.
 LEADER_CELL: Span = ("★", "accent")
 NEW_LEADER_CELL: Span = ("★", "chip-info")
@@ -72,7 +72,7 @@ class Node(Struct, frozen=True):
     component_status: ComponentStatus | None = None  # Set for a group only if all its stores are unhealthy.
     is_injected: bool = False
     is_selected: bool = False
-    listed_stores: tuple[ListedStore, ...] = ()  # Groups only. Large groups list notable stores first.
+    listed_stores: tuple[ListedStore, ...] = ()  # Groups only. Large groups list unhealthy stores first.
     load: str = ""  # Request rate and latency, shown in wide boxes.
 
     @property
@@ -267,7 +267,11 @@ class MapReader:
         return describe_store_load(self._cluster, serving) if serving else ""
 
     def _build_nodes(self, max_nodes: int) -> list[Node]:
-        """Return a node per group. If there are too many, the least notable groups are merged into an `others` node."""
+        """Return one node per store or store group, up to `max_nodes`.
+
+        Excess groups are merged into an `others` node. Groups with unhealthy, injected or selected stores are merged
+        last.
+        """
         stores = list_components(self._cluster, Role.STORE, voters=False)
         groups = _group_stores(self._cluster, stores, self._zones)
         if len(groups) > max_nodes:
@@ -470,7 +474,11 @@ def _map_zones(cluster: Cluster) -> dict[str, str]:
 
 
 def _group_stores(cluster: Cluster, stores: Sequence[str], zones: Mapping[str, str]) -> Mapping[str, list[str]]:
-    """Group stores by node title: the zone if shared, the host in a large cluster, or otherwise the store name."""
+    """Group stores by the title of the box that they are drawn in.
+
+    Stores are grouped by zone if there are several zones and some stores share one. Above `MAX_SINGLE_STORES`, they are
+    always grouped by zone, or by host if they have no zone. Any other store gets a separate box.
+    """
     zone_count = len({zones.get(name) for name in stores})
     is_crowded = len(stores) > MAX_SINGLE_STORES
     groups = dict[str, list[str]]()

@@ -27,7 +27,7 @@ def draw_store_list(canvas: Canvas, stores: Sequence[ListedStore], columns: rang
 def _fit_row(store: ListedStore, title_width: int, width: int) -> Line:
     """Return the most detailed row that fits.
 
-    Unhealthy stores keep their glyph, and healthy stores their leader count.
+    If space is tight, an unhealthy store keeps its glyph, while a healthy store drops it to show the leader count.
     """
     heads = [line(store.glyph, " ", *pad(store.title, title_width))]
     if store.glyph != WELL_GLYPH:

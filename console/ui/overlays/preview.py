@@ -58,7 +58,7 @@ class PreviewForm(Overlay):
         self.values[DURATION_PARAM.name] = duration_s or fault.default_duration_s
         self._is_duration_chosen = bool(duration_s)  # If False, use the default, which depends on the target.
         self.preview: Preview | None = None
-        self.injecting = False  # The injection was requested and is waiting for the guard.
+        self.injecting = False  # The injection was requested and awaits the safety checks.
         self._earlier_ids: set[str] = set()  # IDs of injections that existed before the request.
         self.refusal = ""
         self._is_accepted = False  # `enter` was pressed before the preview arrived.

@@ -24,7 +24,7 @@ class Pane(Listing):
     Assigning `view` redraws the pane.
     """
 
-    number = 0  # The pane's number key. Shown only when collapsed, because expanded panes are not in this order.
+    number = 0  # The pane's number key. Shown only when collapsed, where panes appear in numeric order.
     title = ""
     short_title = ""  # The title when collapsed.
     view: reactive[View] = reactive(BLANK_VIEW, repaint=False, init=False)

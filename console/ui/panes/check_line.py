@@ -35,7 +35,7 @@ def draw_check_line(check: CheckState, axis: TimeAxis, earlier: Sequence[CheckSt
 
 
 def _skip_warm_up(check: CheckState) -> CheckState:
-    """Drop the ticks of the warm-up period. Evidence of a violation is kept."""
+    """Drop the results recorded in the first `WARM_UP_S` seconds. Evidence of a violation is kept."""
     if check.recorded is None:
         return check
     warm_at = check.recorded[0] + WARM_UP_S
@@ -67,7 +67,10 @@ def describe_check(check: CheckState) -> list[Line]:
 
 
 def draw_check_legend(check: CheckState) -> Line:
-    """Return a legend for the failed-request glyph, which could be mistaken for data loss. Empty if none is shown."""
+    """Return a legend for the failed-request glyph, or an empty line if no failure is shown.
+
+    Without a legend, the glyph could be mistaken for data loss.
+    """
     glyph, style, word = LOOK_BY_CELL[consistency.FAILED_CELL]
     lanes = (lane for tick in _skip_warm_up(check).ticks for lane in tick.lanes)
     has_failure = bool(check.not_done) and any(consistency.FAILED_CELL in lane for lane in lanes)

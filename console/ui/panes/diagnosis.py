@@ -85,7 +85,11 @@ def list_unseen_faults(view: View) -> list[str]:
 
 
 def find_open_diagnosis(view: View) -> Diagnosis | None:
-    """Return the diagnosis to act on. After a revert it is in the past tense, even if symptoms remain."""
+    """Return the diagnosis to display and take commands from, or None.
+
+    If the symptoms have ended but the fault is still active, the diagnosis says so. If the cause is ongoing, the
+    severity is raised to match the cluster status.
+    """
     run = find_shown_run(view)
     if run is None:
         return None
@@ -106,10 +110,10 @@ def _mark_still_active(diagnosis: Diagnosis) -> Diagnosis:
 
 
 def _choose_author(view: View) -> Diagnosis | None:
-    """Return the model's diagnosis if it is valid, otherwise the rule-based one.
+    """Return the model's diagnosis if there is one, otherwise the rule-based diagnosis.
 
-    The rule-based diagnosis also wins if the model contradicts a fact, or if the cause has ended, which only the
-    rule-based text reports.
+    The rule-based diagnosis is also preferred if the model contradicts it on an incident with a reported cause (a
+    fact), or if the cause has ended, because only the rule-based text says so.
     """
     rules = find_rules_answer(view)
     if rules and rules.diagnosis:
@@ -120,7 +124,10 @@ def _choose_author(view: View) -> Diagnosis | None:
 
 
 def find_contradiction(view: View) -> DiagnosisRun | None:
-    """Return another author's diagnosis of the same incident if it names a different fault or component."""
+    """Return a run by another author (the rules or a model) that disagrees with the current diagnosis, or None.
+
+    Two diagnoses of an incident disagree if they name a different fault or component.
+    """
     run = view.diagnosis
     if run is None or run.diagnosis is None:
         return None
@@ -132,7 +139,10 @@ def find_contradiction(view: View) -> DiagnosisRun | None:
 
 
 def find_deciding_test(run: DiagnosisRun, other: DiagnosisRun) -> str:
-    """Return a test that distinguishes two diagnoses. Prefer the competing hypothesis's test, then the first test."""
+    """Return a test that distinguishes two diagnoses, or an empty string.
+
+    If one diagnosis lists the other as a hypothesis, that hypothesis's test is used. Otherwise the first test is used.
+    """
     for a, b in ((run, other), (other, run)):
         if a.diagnosis is None or b.diagnosis is None:
             continue
@@ -347,7 +357,7 @@ class DiagnosisView(Pane):
         )
 
     def _build_ambiguity(self, run: DiagnosisRun, columns: int) -> list[Line]:
-        """Return the rows for two undecided hypotheses in one diagnosis. See `_build_contradiction` for two authors."""
+        """Return the rows that show two competing hypotheses of one diagnosis and the test that distinguishes them."""
         ambiguity = run.diagnosis.ambiguity if run.diagnosis is not None else None
         if ambiguity is None:
             return []

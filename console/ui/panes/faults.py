@@ -88,7 +88,7 @@ def list_shown_injections(view: View) -> list[tuple[Injection, str]]:
 
 
 def _collapse_domain(active: list[Injection]) -> list[Injection]:
-    """Return one injection for a host or zone fault, unless some need individual attention."""
+    """Collapse a host or zone fault to one injection, unless any of its injections is stuck or already undone."""
     if not active or not active[0].domain or any(each.state.stuck or each.state.undone for each in active):
         return active
     unsettled = [each for each in active if each.state is not InjectionState.VERIFIED]

@@ -24,7 +24,7 @@ class LabeledRow(Struct, frozen=True):
 def fit_rows(rows: Sequence[LabeledRow], columns: int, height: int) -> list[Line]:
     """Return the rows with as many sentences as fit in `height` lines. Required rows keep their first sentence.
 
-    The remaining sentences are added one per row at a time, so that no row takes all the space.
+    The remaining sentences are added round-robin, so that no row takes all the space.
     """
     rows = [row for row in rows if row.sentences]
     counts = [0 if row.is_optional else 1 for row in rows]

@@ -196,7 +196,10 @@ def _build_store_name(view: View, name: str) -> Line:
 
 
 def _build_store_rows(view: View, columns: int) -> list[Row]:
-    """Return the per-store summary. If there are too many stores, keep unhealthy ones, then those with most leaders."""
+    """Return a summary row for up to `MAX_STORE_ROWS` stores.
+
+    Unhealthy stores are chosen first, followed by the stores with the most leaders.
+    """
     cluster = view.cluster
     pd_stores = {name: pd for name in _list_stores(cluster) if (pd := cluster.stores[name].pd) is not None}
     lost_components = build_cluster_status(view).lost

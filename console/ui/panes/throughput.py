@@ -155,7 +155,7 @@ class Throughput(Pane):
             source_label = _LABEL_BY_COUNTER.get(self.view.cluster.workload.counted_by, find_tool_name(self.view))
         rate = self._build_rate(last, UNIT_BY_STATE.get(state, "ops/s"))
         failed = line((f"{format_count(last.errors)} failed", "bad")) if last.errors else EMPTY_LINE
-        latency = self._build_latency(last) if last.count else EMPTY_LINE  # Idle latency would look healthy.
+        latency = self._build_latency(last) if last.count else EMPTY_LINE  # With no requests, latency looks healthy.
         return [rate, line((source_label, "dim")), failed, latency]
 
     def _build_rate(self, last: Interval, unit: str) -> Line:
@@ -215,9 +215,9 @@ class Throughput(Pane):
         return replace(last, ops=ops, mean_us=mean_us)
 
     def _build_load_hint(self) -> Line:
-        """Return the workload state and its start key.
+        """Return the workload state, with a hint for the start key if a workload can be started.
 
-        Without a load generator, the key starts the built-in workload.
+        If the cluster has no load generator, the key starts the built-in workload.
         """
         view = self.view
         state = find_load_state(view)

@@ -50,7 +50,7 @@ _CAPTION_BY_IMPACT_TYPE = {  # The first type that has an impact period is shown
 
 
 class Lane(NamedTuple):
-    """A milestone in a fault's timeline, such as detection by one source."""
+    """A named timing shown as one row of the pane, such as the time until one source detected the fault."""
 
     name: str
     seconds: float | None  # Time since the fault began, or None if the milestone has not been reached.
@@ -65,18 +65,21 @@ class Figure(NamedTuple):
 
 
 def list_shown_records(view: View) -> list[FaultRecord]:
-    """Return the running fault records, or else the latest.
+    """Return the records of ongoing faults and incidents, or the latest record if none is ongoing.
 
-    If the cluster state is unknown, only injected faults count.
+    While the cluster state is unknown, only injected faults are included.
     """
     records = [record for record in view.fault_records if record.injection or not build_cluster_status(view).is_unknown]
     return [record for record in records if record.running] or records[-1:]
 
 
 def format_figure(record: FaultRecord, now: float) -> str:
-    """Format the time to detect. Before detection, count whole seconds so that the display never runs backward.
+    """Format the time to detect.
 
-    Returns `--` for an incident that was not injected, because its true start time is unknown.
+    Until detection, show the elapsed time in whole seconds, so that it never decreases.
+
+    Returns `--` if the fault ended undetected, began before this session, or was not injected. In the last two cases
+    its true start time is unknown.
     """
     if record.before or not record.injection or (record.detected is None and not record.running):
         return "--"
@@ -105,7 +108,7 @@ def describe_client_impact(record: FaultRecord) -> Figure:
 
 
 def list_lanes(record: FaultRecord, view: View) -> list[Lane]:
-    """Return the lanes for detection by each source, for the diagnosis, and for when PD noticed."""
+    """Return the time until each source detected the fault, until it was diagnosed, and until PD noticed it."""
     lane_times = dict(record.lanes)
     times = [(_NAME_BY_LANE.get(v) or name_vantage(v.value, view.cluster), lane_times.get(v)) for v in Vantage]
     pd_data = lane_times.get(Vantage.PD)
@@ -117,7 +120,7 @@ def list_lanes(record: FaultRecord, view: View) -> list[Lane]:
 
 
 def list_later_lanes(record: FaultRecord) -> list[Lane]:
-    """Return the remaining milestones that have been reached, most important first."""
+    """Return the available timings for client recovery, revert, cluster recovery and the model's first token."""
     times = (
         ("clients back", record.clients_recovered),
         ("reverted", record.reverted),
@@ -136,7 +139,7 @@ def _sort_lanes(lanes: Sequence[Lane]) -> list[Lane]:
 
 
 def _join_lanes(lanes: Sequence[Lane], columns: int) -> Line:
-    """Join as many leading lanes as fit on one line, sorted by time."""
+    """Join the first timings that fit on one line, sorted by time."""
     for count in range(len(lanes), 0, -1):
         joined = join_parts(map(_format_lane, _sort_lanes(lanes[:count])), sys.maxsize)
         if measure_width(joined) <= columns:
@@ -156,7 +159,7 @@ def compare_with_pd(record: FaultRecord) -> Span:
     if detected_at is None:
         return ("not detected yet" if record.running else "not detected", "dim")
     if record.pd_noticed is not None:
-        lead_s = round(record.pd_noticed - record.began, 1) - round(detected_at - record.began, 1)  # Match the lanes.
+        lead_s = round(record.pd_noticed - record.began, 1) - round(detected_at - record.began, 1)  # As displayed.
         if record.pd_noticed - detected_at < SAME_TIME_S or not lead_s:
             return ("PD noticed first", "dim")
         return (f"{format_seconds(lead_s)} before PD noticed", "accent")
@@ -203,7 +206,7 @@ class DetectionTimer(Pane):
         return [title, line("  ", *join_parts(parts, columns - 2))]
 
     def _draw_with_figures(self, record: FaultRecord, columns: int) -> list[Line]:
-        """Draw detection time and client impact side by side, with the lanes on the right or below."""
+        """Draw detection time and client impact side by side, with the other timings on the right or below."""
         has_lanes = columns >= 2 * FIGURE_WIDTH + MIN_LANES_WIDTH and self.body_height > DIGIT_ROWS
         width = FIGURE_WIDTH if has_lanes else columns // 2
         detection = self._draw_figure(describe_detection(record, self.view.now), width)
@@ -243,7 +246,7 @@ class DetectionTimer(Pane):
         return [pad(cut(each, width - 1), width) for each in lines]
 
     def _draw_lane(self, lane: Lane, record: FaultRecord, room: int) -> Line:
-        """Draw a lane: its name, a bar proportional to its time, and the time."""
+        """Draw one timing: its name, a bar proportional to its duration, and its value."""
         name = pad(line((lane.name, "dim" if lane.seconds is None else "t")), NAME_WIDTH)
         is_blind_spot = lane.seconds is None and lane.name in (PD_DATA, PD_NOTICED) and not record.pd_sees
         if lane.seconds is not None:
@@ -258,9 +261,9 @@ class DetectionTimer(Pane):
         return (*name, *pad(track, max(0, width)), (value[0].rjust(VALUE_WIDTH), value[1]))
 
     def _draw_track(self, lane: Lane, record: FaultRecord, width: int) -> Line:
-        """Draw a bar up to the lane's time.
+        """Draw a bar proportional to the timing.
 
-        For a pending lane, draw a dashed bar that grows while the fault is active.
+        If the milestone has not been reached, draw a dashed bar that grows while the fault is active.
         """
         is_waiting = record.running and record.ended is None
         waited_s = max(0.0, self.view.now - record.began) if is_waiting else 0.0
@@ -290,7 +293,7 @@ class DetectionTimer(Pane):
         return line((clip(records[0].title, self.body_width - TITLE_WIDTH), "act")) if has_lanes else EMPTY_LINE
 
     def build_footer(self) -> Line:
-        """Return the later milestones if there is no space to show them as lanes."""
+        """Return the recovery and first-token timings if the pane body has no room for them."""
         records = list_shown_records(self.view)
         later_lanes = list_later_lanes(records[0]) if len(records) == 1 else []
         if not later_lanes or self._has_room_for_later_lanes(records[0]):

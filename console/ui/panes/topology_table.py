@@ -145,7 +145,10 @@ class TopologyTable(Pane):
         self._store_rows: tuple[object, list[Row]] = None, []  # Cached rows, keyed by (table, store names).
 
     def rebuild(self) -> None:
-        """Redraw, selecting a store initially. Stores are the usual target, and this avoids hitting PD by accident."""
+        """Redraw the table, and select the first store once stores are known.
+
+        Stores are the usual target, and preselecting one avoids injecting a fault into PD by accident.
+        """
         stores = _list_names(self.view.cluster, Role.STORE, self.view.cluster.stores)
         if stores and not self._cursor_placed:
             if self.cursor == self._initial_cursor:  # The operator has not moved the cursor.

@@ -145,7 +145,7 @@ class AuditScreen(LoadedScreen):
         self.query_one(AuditRowText).focus()
 
     def go_back(self) -> None:
-        """Return focus from the entry text to the list, or else go back as usual."""
+        """Return focus to the list if the entry text has it. Otherwise clear the filter or close the screen."""
         if self.query_one(AuditRowText).has_focus:
             self.query_one(AuditList).focus()
         else:

@@ -94,7 +94,7 @@ class ConsoleScreen(Screen[None], ErrorBoundary, inherit_bindings=False):
 
     BINDINGS = build_bindings(Where.SCREEN)
     AUTO_FOCUS = ""
-    HAS_STATUS: ClassVar[bool] = False  # If set, the body shows the check and disarmed state, so their bars are hidden.
+    HAS_STATUS: ClassVar[bool] = False  # The body shows the check and disarmed state, so hide those bars.
     MAIN_LIST: ClassVar[type[Listing] | None] = None
     PLACES: ClassVar[tuple[Where, ...]] = (Where.OVER, Where.SCREEN)
     view: reactive[View] = reactive(BLANK_VIEW, repaint=False, init=False)

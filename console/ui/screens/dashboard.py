@@ -104,7 +104,10 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
             self.call_after_refresh(self._open_sight)
 
     def _open_sight(self) -> None:
-        """Open the summary or focus the pane that the current chapter refers to. Focus waits for any open dialog."""
+        """Open the summary or focus the pane that the current demo chapter refers to.
+
+        If a dialog is open, the pane gets focus when the dialog closes.
+        """
         focus = self.view.focus
         if focus is ChapterFocus.CARD and self.is_current:
             self.console.show_screen(focus)

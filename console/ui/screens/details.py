@@ -1,4 +1,4 @@
-"""The component details screen: its state by source, `docker inspect` data, and the tail of its log."""
+"""The component details screen: its state by source, the platform's details about it, and the tail of its log."""
 
 from __future__ import annotations
 
@@ -148,7 +148,7 @@ def _describe_instance(instance: Instance) -> str:
 
 
 class Facts(Board):
-    """The non-scrolling panel with the component's source reports and `docker inspect` data."""
+    """The non-scrolling panel with the component's state by source, resource usage and platform details."""
 
     view: reactive[View] = reactive(BLANK_VIEW, repaint=False, init=False)
 

@@ -17,7 +17,8 @@ from .base import ConsoleScreen
 KEY_WIDTH = 14
 MIN_TWO_COLUMN_WIDTH = 100
 MIN_TASK_COLUMN_WIDTH = 60  # Narrower pages omit the task names.
-# The actions of each task, in display order. Keys that are specific to one screen come first, under its name.
+# The actions listed under each task heading, in display order. Keys that belong to a single screen are listed before
+# these, under the screen's name.
 _ACTIONS_BY_TASK = {
     "Navigate": ("down", "unfold", "choose", "next-pane", "other-list", "zoom", "table", "filter", "back"),
     "Faults": ("inject", "undo", "kill", "load", "check", "experiments"),

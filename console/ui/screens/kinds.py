@@ -73,7 +73,10 @@ class PlayableScreen(ConsoleScreen):
 
     @property
     def _is_guided_demo(self) -> bool:
-        """False in a drill or a tutorial task, where Space costs points or skips work, and arrow keys navigate."""
+        """Whether a guided demo chapter is shown, which the keys of a presentation clicker may advance.
+
+        False in a drill or a tutorial task, where advancing costs points or skips work and the arrow keys navigate.
+        """
         chapter = self.view.chapter
         return chapter is not None and not chapter.passes and self.view.drill is None
 

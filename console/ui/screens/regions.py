@@ -105,7 +105,7 @@ class RegionsScreen(PlayableScreen, inherit_bindings=False):
             self.console.show_notice("no active faults", "info")
 
     def go_back(self) -> None:
-        """Close the region details if they are open, or else go back as usual."""
+        """Close the region details if they are open. Otherwise clear the filter or close the screen."""
         if self._text.display:
             self._show_text(is_shown=False)
         else:

@@ -270,7 +270,7 @@ class ReportsScreen(LoadedScreen):
             self.start_loading()
 
     def go_back(self) -> None:
-        """Return focus to the list, or else clear the marks, or else go back as usual."""
+        """Undo one step: return focus to the list, clear the marks, clear the filter, or close the screen."""
         listing = self.query_one(ReportList)
         if self.query_one(ReportText).has_focus:
             listing.focus()

@@ -158,7 +158,7 @@ class SearchScreen(ConsoleScreen):
             self.query_one(FoundText).focus()
 
     def go_back(self) -> None:
-        """Return focus from the result text to the list, or else go back as usual."""
+        """Return focus to the list if the result text has it. Otherwise clear the filter or close the screen."""
         if self.query_one(FoundText).has_focus:
             self.query_one(FoundList).focus()
         else:

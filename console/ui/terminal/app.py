@@ -91,8 +91,8 @@ class TerminalApp(App[int], inherit_bindings=False):
     def refresh_rows(self, widget: Board, rows: Sequence[Region]) -> None:
         """Schedule a redraw of single-row regions of a widget, batched with those of other widgets.
 
-        Textual's refresh passes three messages, waits for a timer and renders every widget between the first and last
-        change. An uncovered widget skips all of that and is written directly to the terminal.
+        Textual's own refresh sends three messages, waits for a timer and renders every widget between the first and
+        last change. To avoid that cost, the rows of a fully visible widget are written directly to the terminal.
         """
         if self.is_headless:
             widget.refresh(*rows)

@@ -73,7 +73,10 @@ class Keystrokes:
 
     @property
     def waiting(self) -> bool:
-        """Whether `note_silence` must be called soon, because an escape with no continuation is the Esc key."""
+        """Whether an incomplete escape sequence is buffered.
+
+        If so, call `note_silence` after a short timeout, because a lone escape character is the Esc key.
+        """
         return bool(self._unfinished) and self._paste is None
 
     @property

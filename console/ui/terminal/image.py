@@ -37,7 +37,7 @@ class Pen(NamedTuple):
 
 _INVISIBLE_ON_BLANKS = frozenset(("", "1", "2", "3"))  # Bold, dim and italic.
 PLAIN_PEN = Pen()
-Piece = tuple[int, int, Iterable[Segment]]  # (row, first column, content)
+Piece = tuple[int, int, Iterable[Segment]]  # A row segment: (row, first column, content).
 Cell = tuple[str, Pen]  # The text is empty if an earlier cell's text covers this cell.
 _UNKNOWN_CELL: Cell = ("\0", PLAIN_PEN)  # Unknown terminal content. Never equals a real cell.
 
@@ -98,7 +98,7 @@ class CellUpdate(CompositorUpdate):
 
 
 def list_pieces(update: LayoutUpdate | ChopsUpdate) -> Iterator[Piece]:
-    """Yield the pieces of a Textual compositor update."""
+    """Yield the row segments of a Textual compositor update."""
     if isinstance(update, LayoutUpdate):
         for y, strips in enumerate(update.strips, update.region.y):
             x = update.region.x
@@ -143,14 +143,14 @@ def _find_differences(old: list[Cell], new: list[Cell]) -> Iterator[tuple[int, i
 
 
 def _can_draw(held: Pen | None, wanted: Pen) -> bool:
-    """Return whether a cell with the `wanted` pen can be drawn without changing the current pen."""
+    """Return whether a cell in the `wanted` style can be drawn without changing the terminal's current style."""
     if held is None or wanted.foreground:
         return held == wanted
     return held.background == wanted.background and not held.is_visible_on_blanks
 
 
 def _build_pen_change(old: Pen | None, new: Pen) -> str:
-    """Return the SGR sequence that switches pens. Changing attributes requires a full reset."""
+    """Return the SGR sequence that switches from one style to another. Changing attributes requires a full reset."""
     if old is None or old.attributes != new.attributes:
         return f"\x1b[{';'.join(('0', *filter(None, (new.attributes,)), new.foreground, new.background))}m"
     colours = ((old.foreground, new.foreground), (old.background, new.background))
@@ -159,7 +159,7 @@ def _build_pen_change(old: Pen | None, new: Pen) -> str:
 
 @lru_cache(maxsize=1024)
 def _build_pens(style: Style, colours: ColorSystem) -> tuple[Pen, Pen]:
-    """Return a style's pens for text and for blank cells."""
+    """Convert a Rich style to SGR parameters, once for text and once for blank cells."""
     attributes = []
     ink = PLAIN_PEN.foreground
     ground = PLAIN_PEN.background

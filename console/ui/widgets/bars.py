@@ -138,7 +138,10 @@ def build_check_bar(check: CheckState, columns: int) -> list[Line]:
 
 
 def build_chapter_bar(chapter: Chapter, columns: int) -> list[Line]:
-    """Return the chapter title, such as `3/7 Fault`, with the caption beside it if two lines suffice, or else below."""
+    """Return the chapter title, such as `3/7 Fault`, and its caption.
+
+    The caption is placed beside the title if it fits in two lines, and below the title otherwise.
+    """
     tail = _build_chapter_hint(chapter, columns)
     head = line((f" {chapter.number}/{chapter.total} {chapter.title} ", "chip-act"), " ")
     beside = wrap(chapter.caption, columns - measure_width(head) - measure_width(tail) - 4)

@@ -107,7 +107,7 @@ def fill_columns(
 
 
 def is_catching_up(ops: float, baseline_ops: float | None) -> bool:
-    """Return whether a rate exceeds the baseline by the same factor that would count as degraded below it."""
+    """Return whether a rate is so far above the baseline that the baseline is less than `DEGRADED_SHARE` of it."""
     return baseline_ops is not None and 0 < baseline_ops < DEGRADED_SHARE * ops
 
 

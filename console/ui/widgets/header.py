@@ -130,7 +130,7 @@ def _list_state_wordings(view: View, quiet: int) -> tuple[Line, ...]:
 
 
 def _build_detection(view: View) -> Part:
-    """Return the blind mode indicator. In blind mode, engine reports are not evidence, so detection takes longer."""
+    """Return the blind mode indicator. Blind mode ignores most platform reports, so detection takes longer."""
     return (PartForm(15, line(("blind diagnosis", "dim"))), PartForm(79, line(("blind", "dim")))) if view.blind else ()
 
 
@@ -197,7 +197,10 @@ def compose_header(all_parts: list[Part], kill: str, columns: int) -> Line:
 
 
 def _choose_wording(form: PartForm, cells: int) -> Line:
-    """Return the longest text that fits. A one-digit duration counts as two digits, so the text is stable at 10s."""
+    """Return the longest text that fits.
+
+    A one-digit duration is measured as two digits, so that the choice does not change when it reaches 10s.
+    """
     for wording in form.wordings:
         if count_cells(_ONE_DIGIT_DURATION.sub("00s", get_plain_text(wording))) <= cells:
             return wording
