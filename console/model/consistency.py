@@ -161,7 +161,10 @@ class CheckState(Struct, frozen=True):
         return ["".join(lane) for lane in lanes]
 
     def evaluate_window(self, began: float, ended_at: float) -> Analysis:
-        """Return the verdict for a fault's time range. It is valid only if enough operations overlapped the fault."""
+        """Return the analysis for a fault's time range.
+
+        A VALID verdict becomes NOT_TESTED if fewer than `MIN_TESTED_OPERATIONS` operations overlapped the range.
+        """
         tested_count = sum(tick.tested for tick in self.ticks if tick.ended > began and tick.began < ended_at)
         if self.analysis.verdict is not Verdict.VALID or tested_count >= MIN_TESTED_OPERATIONS:
             return self.analysis
@@ -173,7 +176,7 @@ class CheckRequest(Struct, frozen=True):
     """The options for starting a check."""
 
     is_raw: bool = False  # the user confirmed that the cluster holds no transactional data
-    # Read from followers, which may return stale data. This harmlessly makes a healthy TiKV fail the check.
+    # Read from followers, which may return stale data. Use this to make the check fail on a healthy cluster.
     stale_reads: bool = False
     oracles: tuple[Oracle, ...] = ()
     settle_s: float = 0.0  # how long the cluster is given to settle at the end

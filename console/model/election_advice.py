@@ -60,7 +60,7 @@ class ElectionSettings(Struct, frozen=True):
 
     @property
     def slowest_store(self) -> RaftSettings | None:
-        """The settings that decide the longest election after one store fails."""
+        """The settings that determine the longest possible election after one store fails."""
         return find_slowest(self.stores)
 
     @property
@@ -156,7 +156,7 @@ def recommend_for_pd(settings: ElectionSettings) -> Recommendation | None:
 
 
 def describe_rollout(before: ElectionSettings, after: ElectionSettings) -> list[str]:
-    """Return how to change a running cluster from one set of settings to the other; empty if they are the same."""
+    """Return the steps for changing a running cluster from `before` to `after`. Empty if they are equal."""
     sentences = list[str]()
     if set(before.stores.values()) != set(after.stores.values()):
         old = find_deciding(before.stores)

@@ -1,4 +1,4 @@
-"""The election and lease settings of a cluster, which decide how long it takes to replace a lost leader."""
+"""The election and lease settings of a cluster, which determine how long it takes to replace a lost leader."""
 
 from __future__ import annotations
 
@@ -58,12 +58,12 @@ class RaftSettings(Struct, frozen=True):
 
     @property
     def min_outage_s(self) -> float:
-        """The shortest measured outage that an election accounts for. The wait counts from the last heartbeat."""
+        """The shortest measured outage that an election can explain. The timeout runs from the last heartbeat."""
         return self.min_election_s - self.heartbeat_s - MEASUREMENT_ERROR_S
 
     @property
     def max_outage_s(self) -> float:
-        """The longest measured outage that one election accounts for."""
+        """The longest measured outage that a single election can explain."""
         return self.max_election_s + CLIENT_BACKOFF_S + MEASUREMENT_ERROR_S
 
 
@@ -102,7 +102,7 @@ class PdSettings(Struct, frozen=True):
 
     @property
     def max_outage_s(self) -> float:
-        """The longest measured TSO outage that one failover accounts for."""
+        """The longest measured TSO outage that a single PD failover can explain."""
         return self.max_failover_s + CLIENT_BACKOFF_S + MEASUREMENT_ERROR_S
 
 
@@ -118,10 +118,10 @@ def read_raft_settings(cluster: Cluster) -> dict[str, RaftSettings]:
 
 
 def find_deciding(settings: Mapping[str, RaftSettings]) -> RaftSettings | None:
-    """Return the settings of the stores that start elections, or None if none were read.
+    """Return the settings of the store whose election timeout expires first, or None if none were read.
 
-    Multi-site clusters give remote stores more election ticks, so that the others time out first. Stores that differ
-    only in their tick interval are in the middle of a rollout, and the slowest of them is returned.
+    Multi-site clusters give remote stores more election ticks, so that the others time out first. If stores differ only
+    in their tick interval, a rollout is in progress, and the longest interval is used.
     """
     return min(
         settings.values(),
@@ -131,7 +131,10 @@ def find_deciding(settings: Mapping[str, RaftSettings]) -> RaftSettings | None:
 
 
 def find_slowest(settings: Mapping[str, RaftSettings]) -> RaftSettings | None:
-    """Return the settings that decide the longest election after one store fails, or None if none were read."""
+    """Return the settings that determine the longest possible election after one store fails.
+
+    Returns None if no settings were read.
+    """
     deciding = find_deciding(settings)
     if deciding is None:
         return None

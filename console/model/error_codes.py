@@ -23,10 +23,10 @@ def read_error_codes(counts: Mapping[str, object]) -> ErrorCodes:
 
 
 def sum_error_codes(parts: Iterable[ErrorCodes], total: int = 0) -> ErrorCodes:
-    """Return the sum of several counts.
+    """Merge several sets of error counts, most frequent code first.
 
     Args:
-        total: The number of all errors. If any has a code, the remainder counts as `OTHER_CODE`.
+        total: The total number of errors. Those without a code count as `OTHER_CODE`, unless no error has a code.
     """
     counts = Counter[str]()
     for part in parts:

@@ -209,7 +209,7 @@ class HypothesisState(Struct, frozen=True):
 
     @property
     def failed(self) -> bool:
-        """Whether a probe ended without a result, rather than out of tolerance."""
+        """Whether any probe raised an error or returned no result. Being out of tolerance does not count."""
         return any(p.failed for p in self.probes)
 
 
@@ -253,7 +253,10 @@ class Experiment(Struct, frozen=True):
     context: Mapping[str, tuple[str, ...]] = field(default_factory=lambda: EMPTY_MAPPING)  # by `CONTEXT_LABELS`
 
     def add_approver(self, approver: str) -> Experiment:
-        """Record the approver of this run, if approval is required. An empty name means that no one was prompted."""
+        """Return a copy with the approver appended to `approved_by`, or the same experiment if that is not set.
+
+        An empty `approver` records that the approval was not confirmed interactively.
+        """
         addition = f"; {approver}" if approver else ", in the file; not confirmed interactively"
         return replace(self, approved_by=self.approved_by + addition) if self.approved_by else self
 
@@ -399,7 +402,7 @@ class Run(Struct, frozen=True):
 
     @property
     def start(self) -> float:
-        """The origin of the timeline and the chart."""
+        """The session time of the first event or sample, which is time zero in the timeline and the chart."""
         return min([m.t for m in self.marks[:1]] + [s.t for s in self.samples[:1]], default=0.0)
 
     @property

@@ -46,7 +46,7 @@ def _list_hierarchies(placement: Placement) -> list[tuple[str, ...]]:
 
 
 def _map_parent_labels(placement: Placement) -> dict[str, tuple[str, ...]]:
-    """Return the wider labels of each location label. The first hierarchy that has a label defines its position."""
+    """Map each location label to its parent labels. If several hierarchies have a label, the first one is used."""
     parents: dict[str, tuple[str, ...]] = {}
     for hierarchy in _list_hierarchies(placement):
         for depth, label in enumerate(hierarchy):

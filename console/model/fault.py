@@ -174,7 +174,7 @@ class InjectionState(LabeledEnum):
 
     @property
     def undone(self) -> bool:
-        """Whether it was reverted, even if a late engine call may still take effect."""
+        """Whether the fault was reverted, even if a pending platform call may still take effect."""
         return self in (InjectionState.REVERTED, InjectionState.GONE, InjectionState.WATCHED)
 
     @property
@@ -277,12 +277,12 @@ class Injection(Struct, frozen=True):
 
     @property
     def domain(self) -> str:
-        """The host or zone that its request targeted, such as `zone:b`; empty for other selectors."""
+        """The targeted host or zone, such as `zone:b`. Empty for other selectors."""
         return str(self.undo.get(DOMAIN, ""))
 
     @property
     def place(self) -> str:
-        """The target as the user names it: `tikv1`, `zone:b`, or `tikv0~tikv1` for a partial partition."""
+        """The target's display name: `tikv1`, `zone:b`, or `tikv0~tikv1` for a partial partition."""
         if self.far_side:
             return f"{self.component}~{','.join(self.far_side)}"
         return self.domain or self.component
@@ -306,7 +306,10 @@ def group_by_request(injections: Iterable[Injection]) -> list[list[Injection]]:
 
 
 def select_fault(injections: Iterable[Injection], name: str) -> list[Injection]:
-    """Return the injections matching an ID or a domain such as `zone:b`. An ID also selects the rest of its domain."""
+    """Return the injections that match an injection ID or a domain such as `zone:b`.
+
+    If the ID belongs to a host or zone fault, all injections of that fault are returned.
+    """
     selected = []
     for request in group_by_request(injections):
         domains = {normalize_selector(name), *(each.domain for each in request if each.id == name)} - {""}
@@ -363,7 +366,7 @@ class Preview(Struct, frozen=True):
     effect: Effect = Effect()
     domain: str = ""  # the targeted host or zone, such as `zone:b`
     unlocated: tuple[str, ...] = ()  # servers that may be in that domain, but have no known location
-    needs_confirmation: bool = False  # only the limit refuses this domain; see `InjectionRequest.exceed_limit`
+    needs_confirmation: bool = False  # the domain exceeds the blast radius limit; see `InjectionRequest.exceed_limit`
 
     def describe_unlocated(self) -> str:
         """Return a warning about the servers that a host or zone fault may miss; empty if there are none."""

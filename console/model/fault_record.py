@@ -21,7 +21,7 @@ from .incident import Incident
 
 
 class RecordedIncident(Struct, frozen=True):
-    """An incident of a fault. The narrative of its diagnosis uses the record's times and client impact."""
+    """An incident caused by a fault, with a diagnosis whose text reflects the fault record's times and impact."""
 
     incident: Incident
     diagnosis: Diagnosis
@@ -76,7 +76,7 @@ class FaultRecord(Struct, frozen=True):
 
     @property
     def is_momentary(self) -> bool:
-        """Whether the injected fault ends with its call, as a restart does."""
+        """Whether the injected fault is a one-shot fault, such as a restart."""
         return self.kind in FAULTS and FAULTS[self.kind].momentary
 
     @property

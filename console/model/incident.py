@@ -52,7 +52,7 @@ class Finding(Struct, frozen=True):
 
     @property
     def key(self) -> tuple[Vantage, Symptom, str | None]:
-        """Findings with the same key are the same symptom."""
+        """The key that identifies the finding: its source, symptom and component."""
         return (self.vantage, self.symptom, self.component)
 
     @property
@@ -75,8 +75,8 @@ class Incident(Struct, frozen=True):
     findings: tuple[Finding, ...]
     components: tuple[str, ...] = ()
     ended: float | None = None  # None if the incident is open
-    # True if the incident is a fact, was seen by several sources, or persisted. An incident that ends unconfirmed is a
-    # flicker.
+    # True if the cause was reported directly, was seen by several sources, or persisted. See `flicker` for an incident
+    # that ends unconfirmed.
     sure: bool = True
     cause_ended: float | None = None
     restarted_before: tuple[str, ...] = ()  # earlier components in the same rolling restart, in order

@@ -30,5 +30,5 @@ class LabeledEnum(StrEnum):
 
     @classmethod
     def find_label(cls, value: str) -> str:
-        """Return the label of a stored value. Other text, such as a value from another version, is its own label."""
+        """Return the label for a stored value. An unknown value, as from another version, is returned unchanged."""
         return next((member.label for member in cls if member == value), value)

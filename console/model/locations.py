@@ -38,10 +38,10 @@ class LocatedInstance(Protocol):
 
 
 def map_locations(domain_type: DomainType, instances: Iterable[LocatedInstance], cluster: Cluster) -> dict[str, str]:
-    """Return the host or zone of each instance by component name, omitting those whose location is unknown.
+    """Map each component to its host or zone, omitting those whose location is unknown.
 
-    The zone is the platform's, then the store's label in PD, then the instance's own label. PD members and TiDB servers
-    often have none of these, so they inherit the zone of their host if all labeled servers on it agree.
+    The zone comes from the platform, then the store's label in PD, then the container or pod label. PD members and TiDB
+    servers often have none of these, so they inherit the zone of their host if all labeled servers on it agree.
     """
     instances = list(instances)
     if domain_type is DomainType.HOST:

@@ -1,7 +1,7 @@
 """Replica placement as PD reports it: stores and their labels, placement rules, and the voters of each region.
 
-This is only data. `model/health/quorum.py` draws the conclusions. Stores are named by component, and label keys are
-lowercase because PD compares them case-insensitively.
+This module has only data types. `model/health/quorum.py` evaluates them. Stores are named by component, and label keys
+are lowercase because PD compares them case-insensitively.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ class VoterRule(Struct, frozen=True):
     count: int
     excluded: frozenset[str] = frozenset()  # the stores that its label constraints reject
     location_labels: tuple[str, ...] = ()  # the hierarchy over which PD spreads its voters, widest first
-    isolation_level: str = ""  # the label at which PD never places two of its voters together
+    isolation_level: str = ""  # no two voters may share a value of this label
     is_witness: bool = False  # its voters hold no data
 
 

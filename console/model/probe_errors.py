@@ -19,7 +19,7 @@ BURST_WINDOW_S = 5.0
 
 
 class ProbeCounts(Struct, frozen=True):
-    """The probes of one period."""
+    """The number of passed and failed app probes in a period."""
 
     passed: int = 0
     failed: int = 0
@@ -49,7 +49,7 @@ class ProbeCounts(Struct, frozen=True):
 
 
 def count_probes(application: ApplicationState, period: Period) -> ProbeCounts:
-    """Count the probes of a period. A failure counts when it was sent, and a success when it was answered."""
+    """Count the probes in a period. Failed probes are counted by send time, and passed probes by finish time."""
     passed, failed = (
         max(0, bisect_left(times, period.ended) - bisect_left(times, period.began))
         for times in (application.passes, application.failures)

@@ -41,7 +41,7 @@ def find_phase_median(samples: Sequence[Sample], phase: str, measure: Measure) -
 
 
 def format_number(value: float | None, signed: bool = False) -> str:
-    """Format a number with thousands separators. Values below 1000 get two decimals, unless both are zero."""
+    """Format a number with thousands separators. Values below 1000 get two decimal places, omitting `.00`."""
     if value is None:
         return "not measured"
     text = f"{value:+,.2f}" if signed else f"{value:,.2f}"

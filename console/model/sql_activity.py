@@ -40,13 +40,13 @@ class StatementGroup(NamedTuple):
 
 
 class SqlActivity(Struct, frozen=True):
-    """The executions during one period."""
+    """The number of times each SQL statement was executed in a period."""
 
     counts: Mapping[StatementGroup, int]
     seconds: float
 
     def sum_by(self, list_keys: Callable[[StatementGroup], Iterable[str]]) -> Counter[str]:
-        """Return the executions for each key of the statements."""
+        """Return the execution counts, grouped by the keys that `list_keys` returns for each statement."""
         totals = Counter[str]()
         for group, count in self.counts.items():
             totals.update(dict.fromkeys(list_keys(group), count))
@@ -57,11 +57,15 @@ class ProbeTables(Struct, frozen=True):
     """The tables that the probe uses, busiest first. There are none if it touches no table."""
 
     names: tuple[str, ...] = ()
-    is_proven: bool = False  # their traffic stopped with the probes; otherwise they are simply all tables in use
+    is_proven: bool = False  # traffic stopped when probes paused; if False, `names` is all tables in use
 
 
 def find_probe_tables(probing: SqlActivity, paused: SqlActivity, probes: int) -> ProbeTables:
-    """Compare a period with `probes` passed probes to one without any, to tell the probe from background traffic."""
+    """Find the tables that the probe uses, by comparing SQL activity with probes running and with probes paused.
+
+    Args:
+        probes: The number of probes that passed during `probing`.
+    """
 
     def list_caused(list_keys: Callable[[StatementGroup], Iterable[str]]) -> set[str]:
         background = paused.sum_by(list_keys)

@@ -193,7 +193,7 @@ class ExperimentRun(Struct, frozen=True):
 
     @property
     def running(self) -> bool:
-        """Whether it has no status yet."""
+        """Whether the experiment is still running."""
         return not self.status
 
 

@@ -29,7 +29,7 @@ class ClientErrorKind(LabeledEnum):
 
 
 class Trait(Flag):
-    """The properties of a symptom that code outside its detector depends on."""
+    """Flags that classify a symptom, for use by code outside its detector."""
 
     NONE = 0
     DOWNTIME = auto()  # the component serves no requests, which counts against uptime

@@ -111,10 +111,10 @@ def list_reasons(cluster: Cluster, incidents: Sequence[Incident]) -> list[str]:
 def find_lost_majority(cluster: Cluster, ignored: Set[str] = frozenset()) -> Role | None:
     """Return the role that has lost quorum, or None.
 
-    The observed cluster lacks the replica placement, so stores have lost quorum if most are down or none serves.
+    `Cluster` does not include replica placement, so stores count as having lost quorum if more than half are down.
 
     Args:
-        ignored: Components that count as available even if they are lost.
+        ignored: Components to treat as available even if they are down.
     """
     for role in reversed(VOTING_ROLES):  # report stores before PD
         components = evaluate_components(cluster, role)

@@ -127,7 +127,10 @@ def evaluate_member(cluster: Cluster, name: str) -> ComponentHealth:
 
 
 def evaluate_component(cluster: Cluster, name: str, role: Role) -> ComponentHealth:
-    """Evaluate a server of any role. Plain roles use the instance state and port probe, then fall back to PD."""
+    """Evaluate a server of any role.
+
+    Servers other than PD and TiKV are evaluated from their instance state and port probe, and then from PD's data.
+    """
     if role is Role.STORE:
         return evaluate_store(cluster, name)
     if role is Role.PD:
@@ -141,7 +144,7 @@ def evaluate_component(cluster: Cluster, name: str, role: Role) -> ComponentHeal
 
 
 def _evaluate_unprobed(cluster: Cluster, name: str, role: Role) -> tuple[Condition, str]:
-    """Evaluate a plain-role server whose port is not reachable from the console."""
+    """Evaluate a server other than PD or TiKV whose port is not reachable from the console."""
     instance = cluster.instances.get(name)
     server = cluster.sql_servers.get(name)
     if server is not None and server.has_lease is not None:
@@ -166,7 +169,7 @@ def _evaluate_instance(cluster: Cluster, name: str) -> tuple[Condition, str] | N
 
 
 def _evaluate_by_heartbeats(store: PdStore | None) -> tuple[Condition, str] | None:
-    """Evaluate a store that only PD can observe. It is down if its last heartbeat is too old."""
+    """Evaluate a store that only PD can observe. Return LOST if it has stopped sending heartbeats, else None."""
     if store is None or store.state in SERVING_STATES:
         return None
     if store.state == "Down":
@@ -354,7 +357,7 @@ def list_components(cluster: Cluster, role: Role, *, voters: bool = True) -> lis
 
 
 def list_plain_servers(cluster: Cluster) -> list[str]:
-    """List the servers of all plain roles."""
+    """List the servers other than PD members and stores, such as TiDB and TiFlash."""
     return [name for role in PLAIN_ROLES for name in list_components(cluster, role)]
 
 

@@ -1,14 +1,15 @@
-"""Whether losing a set of servers loses quorum, and why. The guard, `spof` and the health level all ask this module.
+"""Determines whether losing a set of servers breaks quorum. Used by the guard, `spof` and the health level.
 
-It has no I/O. Build the voting groups once, then ask about any servers. Servers without a vote, such as TiDB, TiFlash
-and etcd learners, can be included and are ignored::
+This module does no I/O. Build the voting groups once, then query any set of servers. Non-voting servers, such as TiDB,
+TiFlash and etcd learners, are ignored::
 
     quorums = build_quorums(cluster, placement, peers)
     for loss in quorums.find_losses({"pd0", "pd1", "tikv0", "tidb0"}):
         print(loss.describe("zone a"))  # zone a holds 2 of 3 PD members
 
 PD members are counted as etcd counts them: every listed member except learners, even one that never started. Regions
-are judged by their actual voters if all regions were read, and otherwise by the worst placement that the rules allow.
+are evaluated using their actual voters if all regions were read, and otherwise using the worst placement that the rules
+allow.
 """
 
 from __future__ import annotations
@@ -35,7 +36,7 @@ _UNKNOWN = "in an unknown state"
 
 
 class Server(Protocol):
-    """A server as the platform reports it now, which can be newer than the observed cluster."""
+    """A server's current state according to the platform, which can be newer than the `Cluster` snapshot."""
 
     @property
     def service(self) -> str:
@@ -194,11 +195,12 @@ def count_tolerated_losses(voter_count: int) -> int:
 def build_quorums(
     cluster: Cluster, placement: Placement, peers: RegionPeers | None = None, servers: Sequence[Server] = ()
 ) -> Quorums:
-    """Return the voting groups as they are now. Unhealthy and leaving servers count as lost, whatever the cause.
+    """Build the current voting groups. Unhealthy and leaving servers count as unavailable.
 
     Args:
-        peers: The regions read from PD. Unless they are complete, the placement rules cover the other regions.
-        servers: The platform's current list, if the caller has one.
+        peers: The regions read from PD. If the list is incomplete, the other regions are derived from the placement
+            rules.
+        servers: The platform's current server list, if available.
     """
     peers = peers or RegionPeers()
     rosters = {role: _build_roster(cluster, role, placement, servers) for role in VOTING_ROLES}
@@ -303,7 +305,7 @@ def _build_member_group(role: Role, roster: _Roster) -> _Group:
 
 
 def _build_region_groups(regions: Iterable[RegionVoters], placement: Placement) -> Iterator[_Group]:
-    """Yield the groups of the regions. The first region represents all that have the same peers."""
+    """Yield a voting group for each region, skipping regions with the same peers as an earlier one."""
     seen = set()
     for region in regions:
         key = (region.voters, region.lagging, region.witnesses)
@@ -335,7 +337,7 @@ def _build_rule_groups(layout: VoterLayout, stores: Mapping[str, PlacedStore], *
 def _is_settled(layout: VoterLayout, stores: Mapping[str, PlacedStore]) -> bool:
     """Return whether PD can be assumed to have spread the voters by their location labels.
 
-    It cannot while it replaces a store, has not filled a new one, or does not know where a store is.
+    Returns False if any eligible store is not Up, is still empty, or lacks a location label.
     """
     for rule in layout:
         for store in (store for name, store in stores.items() if name not in rule.excluded):

@@ -26,7 +26,7 @@ def hash_placement(cluster: Cluster) -> int | None:
 
 
 def have_moved(before: RegionList, after: RegionList) -> bool:
-    """Return whether two lists differ in their regions, leaders or voters."""
+    """Return whether two region lists differ in their regions, leaders or voters."""
 
     def list_places(regions: RegionList) -> list[object]:
         return [(region.id, region.leader, region.voters) for region in regions.regions]

@@ -1,6 +1,6 @@
 """The `state` field of `status --json`.
 
-Scripts compare these values, so they never change and share no wording with the display text.
+Scripts compare these values, so they never change. They are defined separately from the display text.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""The worst placement that PD's rules allow: how many voters of one region a set of stores can hold.
+"""Computes the maximum number of one region's voters that PD's placement rules allow on a set of stores.
 
 Only `quorum.py` uses this. The bounds follow tikv/pd (`pkg/schedule/placement/fit.go`): a store holds at most one peer
-of a region, and each rule spreads its own peers as evenly as possible, first by its widest location label.
+of a region, and each rule spreads its peers as evenly as possible, starting with its top-level location label.
 """
 
 from __future__ import annotations
@@ -92,7 +92,7 @@ def _count_lost_when_spread(slots: Sequence[_Slot], voters: int) -> int:
         lost_count += lost_here
         if len(domain) > share:
             gains.append(_count_lost_when_spread(domain, share + 1) - lost_here)
-    # The remaining voters go to different domains, in the worst case to those where they are lost.
+    # Each remaining voter goes to a different domain. Choose the domains that lose the most voters.
     return lost_count + sum(sorted(gains, reverse=True)[:remainder])
 
 
