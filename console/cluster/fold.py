@@ -67,7 +67,7 @@ def _fold_probe(cluster: Cluster, obs: Observation) -> Cluster:
             cluster = add_store(cluster, cluster.stores.get(obs.src) or Store(obs.src))
     cluster = add_answer(cluster, obs, obs.kind, response)
     if obs.src in cluster.sql_traffic.servers and response.reach is not Reach.OK:
-        return servers.add_sql_intervals(cluster, obs.t)  # if all TiDB servers are down, no scrape advances the time
+        return servers.add_sql_intervals(cluster, obs.t)  # with all TiDB servers down, no scrapes arrive
     return cluster
 
 
@@ -125,7 +125,7 @@ def _fold_check(cluster: Cluster, obs: Observation) -> Cluster:
 
 
 def _add_earlier_check(checks: tuple[CheckState, ...], finished: CheckState) -> tuple[CheckState, ...]:
-    """Append a finished check. Only the newest `MAX_CHECK_TICKS` ticks of all checks together are kept."""
+    """Append a finished check, keeping at most `MAX_EARLIER_CHECKS` checks and `MAX_CHECK_TICKS` ticks in total."""
     kept: list[CheckState] = []
     remaining = MAX_CHECK_TICKS
     for check in reversed((*checks, finished)[-MAX_EARLIER_CHECKS:]):

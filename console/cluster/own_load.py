@@ -67,7 +67,7 @@ def has_client(cluster: Cluster) -> bool:
 
 
 def is_serving_load(cluster: Cluster) -> bool:
-    """Return whether any client has steady traffic, including one that the console does not know."""
+    """Return whether the cluster has steady client traffic, even from a client that the console does not monitor."""
     source = find_traffic_source(cluster)
     return source is not None and not cluster.workload.finished and is_steady_traffic(cluster.workload.intervals)
 

@@ -246,8 +246,9 @@ def _estimate_clock_offset(
 ) -> float | None:
     """Estimate PD's wall clock minus the session clock.
 
-    No heartbeat is in PD's future, so the largest observed difference is a lower bound. Once every store has sent a
-    heartbeat, it is accurate to one polling interval. Until then, heartbeat ages are underestimated.
+    A heartbeat timestamp is never later than PD's current time, so the largest observed difference is a lower bound.
+    Once every store has sent a heartbeat, it is accurate to one polling interval. Until then, heartbeat ages are
+    underestimated.
 
     A heartbeat that is new since the last poll gives an upper bound. If the estimate exceeds that bound, PD's clock was
     set back, and the estimate is reset.
@@ -399,7 +400,7 @@ def _read_member_urls(value: Any) -> dict[str, str]:
 
 
 def _name_members(cluster: Cluster, client_urls: Mapping[str, str], peer_urls: Mapping[str, str]) -> dict[str, str]:
-    """Return the component of each member, given the client URLs of started members and the peer URLs of the rest."""
+    """Map PD member names to component names, using client URLs for started members and peer URLs for the rest."""
     instances = [c for c in cluster.instances.values() if c.role is Role.PD]
     names = {
         name: find_component_at(url, instances)

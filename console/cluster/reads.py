@@ -31,10 +31,11 @@ def fold_round(cluster: Cluster, obs: Observation) -> Cluster:
 
 
 def _date_short_stall(cluster: Cluster, latest: ReadRound) -> ReadRound:
-    """If election timeouts are short, measure the wait from when the stalled region's leader went down.
+    """If election timeouts are short, measure the stall from the time that the region's leader went down.
 
-    A read starts up to one round after the failure and counts as a stall only in its second round, so whole rounds can
-    miss a 2.5s outage. A pending read is known to be stalled if its leader has also stopped responding to probes.
+    A read starts up to one round after the failure and counts as a stall only in its second round, so counting whole
+    rounds can miss a 2.5s outage. A pending read is known to be stalled if its leader has also stopped responding to
+    probes.
     """
     settings = find_slowest(read_raft_settings(cluster)) if latest.stalled else None
     if settings is None or settings.min_election_s > MAX_SHORT_ELECTION_ROUNDS * latest.seconds:

@@ -1,7 +1,8 @@
 """Sums the statement counters of the TiDB servers into intervals.
 
-Each server is scraped at its own times, and a failed one cannot be scraped at all. Its traffic is therefore kept as
-spans: one per scrape, and an empty one while it is down. An interval is complete once every server has covered it.
+Servers are scraped at different times, and a failed server cannot be scraped at all. Each server's traffic is therefore
+stored as time spans: one per scrape, and an empty one while it is down. An interval is complete once the spans of all
+servers cover it.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ _COUNTERS = ("sql_n", "sql_errors", "sql_timed_n", "sql_s")  # in the order of `
 
 
 def add_scrape(traffic: SqlTraffic, name: str, before: StoreMetrics | None, after: StoreMetrics) -> SqlTraffic:
-    """Add what one server counted between two scrapes."""
+    """Add a span with the statements that one server ran between two scrapes."""
     history = traffic.servers.get(name)
     if history is None or before is None:
         spans: tuple[SqlSpan, ...] = (SqlSpan(after.at, after.at, SqlCounts()),)
@@ -35,7 +36,7 @@ def add_scrape(traffic: SqlTraffic, name: str, before: StoreMetrics | None, afte
 
 
 def take_totals(cluster: Cluster, now: float) -> tuple[SqlTraffic, list[SqlSpan]]:
-    """Return the totals of the intervals that have become complete, and the traffic without them."""
+    """Sum the intervals that are now complete. Return the remaining traffic and those totals."""
     traffic = cluster.sql_traffic
     servers = dict[str, SqlHistory]()
     for name in traffic.servers:

@@ -175,7 +175,10 @@ def _add_interval(load: Workload, t: float, row: IntervalRow) -> Workload:
 
 
 def _drop_assumed_reports(intervals: list[Interval], after: float) -> ErrorCodes:
-    """Remove the empty intervals that a late report contradicts, and return their errors."""
+    """Remove trailing empty intervals that end after `after`, and return their error codes.
+
+    `add_skipped_report` adds such intervals when a report is merely late.
+    """
     codes = list[ErrorCodes]()
     while intervals and not intervals[-1].count and not intervals[-1].errors and intervals[-1].t > after:
         codes.append(intervals.pop().error_codes)
@@ -183,7 +186,10 @@ def _drop_assumed_reports(intervals: list[Interval], after: float) -> ErrorCodes
 
 
 def _start_interval(load: Workload, previous: Interval | None, t: float, row: IntervalRow) -> Interval:
-    """Return an empty interval from the previous report until `t`. A restarted tool begins with its own time."""
+    """Return an empty interval from the previous report until `t`.
+
+    For the first report of a process, the duration comes from the report itself.
+    """
     own_s = row.active_s or row.elapsed_s or 0.0
     is_first = previous is None or load.finished or load.last_summary is None
     if is_first and row.active_s is not None:
@@ -212,7 +218,7 @@ def _add_row(interval: Interval, row: IntervalRow) -> Interval:
     count = round(row.ops * active_s)
     total = interval.count + count
     spent_us = interval.spent_us + round(count * 1000 * (row.mean_ms or 0.0))
-    # go-tpc's first interval is only known to be as long as its longest row.
+    # The length of go-tpc's first interval is unknown, so use that of its longest row.
     seconds = min(_MAX_INTERVAL_S, max(interval.seconds, active_s))
     return replace(
         interval,
@@ -230,7 +236,10 @@ def _add_row(interval: Interval, row: IntervalRow) -> Interval:
 
 
 def add_skipped_report(cluster: Cluster, now: float) -> Cluster:
-    """Add an empty interval if a running tool that skips empty reports has missed one."""
+    """Add an empty interval if the load tool is running and its next report is overdue.
+
+    Tools such as go-tpc print nothing while no operation completes.
+    """
     load = cluster.workload
     if load.finished or len(load.intervals) < MIN_REPORTS_FOR_PERIOD:
         return cluster
