@@ -1,4 +1,4 @@
-"""Fusion's mutable working state: episodes, the causes that group them, and each cause's start, end and recovery."""
+"""The mutable state used by `fusion.py`: episodes, and the causes that group them."""
 
 from __future__ import annotations
 
@@ -89,7 +89,7 @@ class Cause:
 
     @property
     def own(self) -> list[Episode]:
-        """The episodes that determine the cause's duration, as opposed to its effects."""
+        """The episodes that determine the cause's duration. Excludes its effects."""
         return [e for e in self.episodes if e.is_own]
 
     def add_episode(self, episode: Episode) -> None:
@@ -104,7 +104,7 @@ class Cause:
                 self.components |= {episode.finding.component}
 
     def keep_episodes(self, kept_episodes: list[Episode], merged_until: float) -> None:
-        """Replace the episodes. Repeats that ended before `merged_until` are merged to bound their number."""
+        """Replace the episodes. To limit their number, repeats that ended before `merged_until` are merged."""
         self.episodes = []
         self.components = set()
         self.roles = set()
@@ -120,10 +120,10 @@ class Cause:
             self.add_episode(episode)
 
     def find_beginning(self) -> float:
-        """Return the estimated start time.
+        """Return the estimated start time of the cause.
 
-        A fact provides its own time. Otherwise, use the earliest exact onset, unless a periodically sampled signal saw
-        the cause clearly earlier.
+        If the platform or PD reported the cause, this is the reported time. Otherwise it is the earliest onset from a
+        precisely timed signal, unless another signal shows an onset more than `SHORT_S` earlier.
         """
         if self.is_stated:
             return self.root.finding.onset
@@ -141,7 +141,7 @@ class Cause:
         return max(e.end for e in self.own if e.strength is EvidenceStrength.FACT) if self.is_stated else self.until
 
     def is_between_turns(self, t: float) -> bool:
-        """Return whether the cause is recurring and may return soon."""
+        """Return whether the cause is a recurring failure, such as flapping, whose next cycle may still come."""
         own_episodes = self.own if t - self.until < LOOP_GAP_S else []
         return any(
             a.is_short and sum(b.finding.key == a.finding.key for b in own_episodes) > 1

@@ -54,8 +54,8 @@ def list_crashes(
 ) -> tuple[Crash, ...]:
     """Return the unexpected crashes from `since` onward, oldest first.
 
-    An exit with a crash log counts unless a fault expects that message, as with a hung disk. A signal such as SIGSEGV
-    is never expected.
+    An exit with a crash log counts unless a fault expects that message, as with a hung disk. An exit without a log
+    counts if it is outside `ordered_ends`, or was caused by a crash signal such as SIGSEGV.
 
     Args:
         allows_kills: Treat a SIGKILL of unknown origin as a manually injected fault instead of a crash.

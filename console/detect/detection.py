@@ -49,8 +49,8 @@ MAX_DETECTOR_WAIT_S = 200.0
 # in bursts and each run checks every process.
 MAX_UNTHROTTLED = 32
 DELAY_PER_PROCESS_S = 0.001
-EVALUATED_STORES_PER_S = 250  # in large clusters: per second while healthy, otherwise per tick
-NO_NEWS_FACTOR = 7  # extra slowdown while all probes succeed and no other store data arrives
+EVALUATED_STORES_PER_S = 250  # limits how often detectors scan all stores in a large cluster
+NO_NEWS_FACTOR = 7  # scan this much less often while only successful probe results arrive
 MAX_PAUSE_S = 1.0  # a longer gap means that the console stalled, because it emits four ticks per second
 # Recordings have no ticks, so a gap of twice the longest previous pause is treated as an interrupted recording. No
 # fault silences the engine, all servers and the clients at the same time.

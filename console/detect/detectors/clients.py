@@ -21,7 +21,7 @@ from console.model.observation import name_engine_source
 from console.model.vocabulary import SYMPTOM_BY_COMPLAINT, ClientErrorKind, FaultWord, Symptom
 from console.tikv.names import find_role
 
-MAX_STALLED_SHARE = 0.02  # of the baseline; slow-link signatures expect a trickle to count as FALLEN
+MAX_STALLED_SHARE = 0.02  # of the baseline; slow-link signatures need anything higher to be FALLEN
 THROUGHPUT_TUNING = Tuning(ratio=0.55, run=5, warm_up=8, window=120, adapts=True)
 MIN_OWN_AVERAGE = 0.9  # a rate-limited client catches up after an outage, then returns to its average
 # Every interval in a run must be slow, because a brief host stall leaves at least one interval unaffected.

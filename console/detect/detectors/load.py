@@ -23,7 +23,7 @@ from .metrics import FRESH_SCRAPE_S, find_middle
 # TiKV updates its counters in bursts and instances are sampled at different times, so an excess must persist.
 REQUESTS_PER_OP = Tuning(ratio=1.5, run=2, adapts=True)
 BYTES_PER_BYTE = Tuning(ratio=1.6, run=3, window=40, adapts=True)
-MIN_TOTAL_GROWTH = 1.15  # required because a quiet client leaves only the stores' internal traffic
+MIN_TOTAL_GROWTH = 1.15  # total load must also grow, because a slower client alone raises the ratio
 MIN_INCREASE = 20.0
 SHARE_ROUNDS = 4  # PD moves leaders, so only recent rounds show a store's normal share
 MAX_COLD_SHARE = 0.3  # maximum fraction of their expected extra load that the other stores may get
@@ -76,7 +76,10 @@ class _Meter:
             self._votes.clear()
 
     def report_spread(self, ledger: Ledger) -> None:
-        """Report whether the extra load goes to one store or all, unless one store already served everything."""
+        """Report whether the extra load goes to one store or to all of them.
+
+        Nothing is reported if one store was already serving nearly all traffic.
+        """
         excess = ledger.find(Symptom.FOREIGN_LOAD, None, self.signal)
         if excess is None or max(self._find_shares().values(), default=1.0) > MAX_SHARE:
             for symptom in (Symptom.ONE_BUSY, Symptom.ALL_BUSY):
@@ -146,7 +149,7 @@ def _read_requests(cluster: Cluster, after_time: float) -> _Round | None:
     seconds = sum(i.seconds for i in intervals)
     if seconds <= 0 or intervals[-1].t < ended_at - 1.0:
         return None
-    # The scrapes may cover only the client's faster seconds.
+    # Bias toward the peak rate, because the scrapes may cover only the client's busiest seconds.
     own_ops = (sum(i.count for i in intervals) / seconds + max(i.ops for i in intervals)) / 2
     served_ops = {name: max(0.0, m.rates["grpc_n"] - _rate_own_requests(cluster, name)) for name, m in scrapes.items()}
     return _Round(find_middle(scrapes[max(served_ops, key=served_ops.__getitem__)]), ended_at, own_ops, served_ops)

@@ -1,7 +1,8 @@
 """Detects slow disks, slow commits, CPU waits, reduced CPU quotas and full disks from store metrics.
 
-The detector uses rates between two scrapes. A slow append points to the store's disk. A slow commit with a normal
-append points to followers or the network. Waits alone point to the CPU (docs/facts/tikv.md 3.2).
+The detector uses rates between two scrapes. A slow Raft log append points to the store's disk. A slow commit with a
+normal append points to followers or the network. A long thread wait with neither points to the CPU (docs/facts/tikv.md
+3.2).
 """
 
 from __future__ import annotations
