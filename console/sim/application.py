@@ -1,4 +1,4 @@
-"""Simulated applications. Each order is one transaction: get a timestamp from PD, then write to a region."""
+"""Simulates a client application that places orders. Each order gets a timestamp from PD and writes to a region."""
 
 from __future__ import annotations
 

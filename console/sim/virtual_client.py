@@ -266,7 +266,7 @@ class VirtualClient:
         return {"resent": resent, "path_ms": round(PATH_MS * shaken + delay_s * 1000, 3)}
 
     def _draw_queue_wait(self, container: SimContainer, path: NetworkPath) -> float:
-        """Draw a packet's queuing delay in seconds for a store that has reached its bandwidth cap."""
+        """Sample a packet's queuing delay in seconds. It is 0 unless the store is near its bandwidth cap."""
         if path.rate_in == math.inf:
             return 0.0
         served_ops = (

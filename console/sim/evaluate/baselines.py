@@ -26,7 +26,7 @@ PAST_SAMPLES = 60
 
 
 class BaselineGuess(Struct, frozen=True):
-    """A baseline's first alarm. `alarm_s` is the time since injection, or None if no alarm was raised."""
+    """The first alarm of a baseline detector. `alarm_s` is the time since injection, or None if there was no alarm."""
 
     alarm_s: float | None
     fault: str

@@ -30,7 +30,10 @@ LONG_STALL_SHARE = 0.35
 
 
 class ObserverStalls:
-    """Periods in which the observer is stalled. They are drawn in advance, so queries do not affect them."""
+    """Random periods in which the observing process is stalled.
+
+    Each stall is generated in advance, so the schedule does not depend on how often it is queried.
+    """
 
     def __init__(self, chance: Random, on: bool) -> None:
         self._chance = chance
@@ -134,7 +137,7 @@ class EngineView:
             self.world.kernel.call_later(self._probes.get_period(Poll.INSTANCES), self._list_repeatedly)
 
     def _read_facts(self) -> list[InstanceFacts]:
-        """Return the facts of all containers, cached until the world changes."""
+        """Return the inspected state of the project's containers, cached until the world changes."""
         version = self.world.kernel.version
         if self._rows[0] != version:
             self._rows = (version, read_container_facts(self.world))
@@ -180,7 +183,7 @@ def _list_project_containers(world: World) -> list[SimContainer]:
 
 
 def read_container_facts(world: World) -> list[InstanceFacts]:
-    """Return the current facts of the Compose project's containers."""
+    """Inspect the Compose project's containers, and return their parsed state."""
     return [parse_container(build_inspection(world, c), _SIMULATED_ENDPOINT) for c in _list_project_containers(world)]
 
 

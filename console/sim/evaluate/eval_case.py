@@ -115,10 +115,13 @@ def build_suite(
     quick: bool = False,
     style: Style = "session",
 ) -> list[EvalCase]:
-    """Build a case for every scenario, severity, load and seed, plus enough controls to make up 40% of the suite.
+    """Build a case for every scenario, severity, load and seed, and repeat each case on a busy host.
+
+    Control cases are added until they make up at least 40% of the suite.
 
     Args:
-        quick: Use only one severity and load per scenario, selected by the seed.
+        quick: Use one severity and load per scenario, selected by the seed, and repeat only every third case on a busy
+            host.
     """
     cases: list[EvalCase] = []
     checkable = [s for s in catalogue if not s.not_checkable]

@@ -105,7 +105,10 @@ class EvalResult(TypedDict):
 
 
 class RecordShares(TypedDict):
-    """Diagnosis accuracy for the plain or gray faults in recordings. Only `n` is set if there are none."""
+    """Diagnosis accuracy for one class of recorded faults: hard failures (`plain`) or gray failures (`grey`).
+
+    Only `n` is set if the class has no faults.
+    """
 
     n: int
     component: NotRequired[float]  # fraction with the correct component

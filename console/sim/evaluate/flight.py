@@ -67,7 +67,7 @@ class FlightResult(Struct, frozen=True):
 
 
 class _Flight:
-    """The world, observer and pipelines of a running case."""
+    """The simulated cluster, observer and diagnosis pipelines of a running case."""
 
     def __init__(self, case: EvalCase, modes: Sequence[str]) -> None:
         self.case = case

@@ -194,7 +194,10 @@ def _is_same_act(expected_fault: ExpectedFault, act: ExpectedFault) -> bool:
 def score_record(
     name: str, seconds: float, reading: RecordExpectation, incidents: Sequence[Mapping[str, Any]]
 ) -> RecordScore:
-    """Score a recording's `replay --json` incidents against its expectation. Each incident can match only one fault."""
+    """Score a recording's `replay --json` incidents against its expected faults.
+
+    An incident that diagnoses one fault correctly cannot also be matched to a later fault.
+    """
     marks = []
     left = list(incidents)
     for expected_fault in reading.must:

@@ -53,7 +53,7 @@ class RepeatedActions:
         self._plan_action(number)
 
     def note_response(self, name: str, answer: Mapping[str, Any]) -> None:
-        """Report a response to the pace, and reschedule pending polls if polling switches to the full rate."""
+        """Pass a response to the adaptive poll rate (`Pace`), and reschedule pending polls if it rises to full."""
         before = self._pace.poll_rate
         self._pace.note_response(name, answer)
         if before is not PollRate.FULL and self._pace.poll_rate is PollRate.FULL:
@@ -259,7 +259,10 @@ class SimObserver:
         self._call_later(self._noise.uniform(0, period_s()), ask_first)
 
     def _emit_election_settings(self, member: PdMember, rtt_ms: float) -> None:
-        """Emit PD's election settings once, without a request, which would shift the random sequence of every seed."""
+        """Emit PD's election settings once.
+
+        No request is simulated, because it would consume random numbers and change the results for every seed.
+        """
         if not self._has_election_settings:
             self._has_election_settings = True
             body = pd.ELECTION_POLL.reduce(build_config(self.world, member))

@@ -21,7 +21,7 @@ _ANSWER_BY_STATUS = {200: TimestampAnswer.GIVEN, 503: TimestampAnswer.REFUSED}
 
 
 class _ReadingClient(VirtualClient):
-    """A client that draws host delays from its own random stream, so read probes do not change the simulated host."""
+    """A client that samples CPU delays from a separate random stream, so read probes do not affect the simulation."""
 
     def _draw_host_wait(self) -> float:
         return self.world.kernel.strain.draw_wait_apart(self.world.now, self.chance)

@@ -220,7 +220,7 @@ def add_placement_conflict(world: World, _targets: Sequence[SimContainer], _seve
 
 
 def build_load_act(threads: int, hot: bool) -> Act:
-    """Return a fault function that adds unannounced load.
+    """Return a fault function that adds load from a second client. The mild variant uses half of the threads.
 
     Args:
         hot: Send all of the load to the same keys.
@@ -249,7 +249,7 @@ def _add_load(world: World, load: ForeignLoad) -> Undo:
     return undo
 
 
-# -- data faults (the simulator does not rebuild the lab, so undo ends the fault and starts the stores) ----------------
+# -- data faults (undo ends the fault and starts the stores, but does not restore their data) ----------------------
 
 
 def lose_synced_writes(world: World, targets: Sequence[SimContainer], severity: float) -> Undo:

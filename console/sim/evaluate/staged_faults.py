@@ -1,6 +1,6 @@
 """Injects faults directly into a simulated world for evaluation.
 
-Each fault function (an `Act`) takes the world, the targets and a severity (0 is mild, 1 is full), and returns an undo
+Each fault function (an `Act`) takes the world, the targets and a severity (0.5 is mild, 1 is full), and returns an undo
 function. It uses the same fault helper arguments or engine calls as the real fault type. To add a fault, write its
 function and register it in `ACT_BY_NAME`.
 """
@@ -227,7 +227,7 @@ def isolate_clients(world: World, targets: Sequence[SimContainer], _severity: fl
 
 
 def block_one_direction(world: World, targets: Sequence[SimContainer], severity: float) -> Undo:
-    """Drop incoming packets from the target's peers, or outgoing packets if mild."""
+    """Drop incoming packets from the target's peers. The mild variant drops outgoing packets instead."""
     side = "in" if severity >= 1 else "out"
     return _build_isolation(side, _is_other_peer)(world, targets, severity)
 

@@ -30,9 +30,9 @@ Program = Callable[["Machine", SimContainer, Sequence[str]], Result]
 
 
 class Machine:
-    """The simulation components that container programs can access.
+    """The simulated host: the engine, network, cluster and workload that programs in containers can act on.
 
-    `World` adds the programs and builds the cluster.
+    The `World` subclass registers the programs and builds the cluster.
     """
 
     def __init__(self, spec: ClusterSpec) -> None:

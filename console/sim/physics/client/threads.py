@@ -28,10 +28,14 @@ class LoadThread:
 
 
 class LoadThreads:
-    """The worker threads of one run.
+    """The worker threads of one go-ycsb run. A thread blocks when its operation targets an unavailable region.
 
-    `finish(thread, latency_s, failed)` is called when a blocked operation ends. `catch_up` is called before the number
-    of active threads changes, and `update_pace` afterward.
+    Args:
+        target: The total ops/s to aim for, or 0 for no limit.
+        choose: Returns the region ID of the operation that blocks a thread, and whether it is a write.
+        finish: Called with (thread, latency in seconds, failed) when a blocked operation ends.
+        catch_up: Called before the number of active threads changes.
+        update_pace: Called after the number of active threads changes.
     """
 
     def __init__(

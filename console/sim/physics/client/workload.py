@@ -37,13 +37,13 @@ from .pd_client import PdConnection
 from .routes import Routes
 from .threads import NO_TIMESTAMP_REGION, LoadThread, LoadThreads
 
-CLIENT_CPU_PER_OP = 60e-6  # go-ycsb's own CPU seconds, between the values of the two machines in tests/records/
+CLIENT_CPU_PER_OP = 60e-6  # CPU seconds in go-ycsb; between the values of two hosts in tests/records/
 COPY_BYTES = 120  # bytes replicated to a follower per update (estimated)
 MAX_BOOKED_FOLLOWERS = 12  # with more stores, the per-follower usage is negligible
 
 
 class UsageBooking:
-    """Charges operations to the containers' CPU, network and disk counters."""
+    """Adds the CPU, network and disk usage of client operations to the containers' counters."""
 
     def __init__(self, spec: ClusterSpec, raft: Raft, usages: dict[str, ContainerUsage]) -> None:
         self.spec = spec
@@ -51,7 +51,7 @@ class UsageBooking:
         self.usages = usages
 
     def book_store(self, store: int, ops: float, writes: float) -> None:
-        """Charge `ops` operations to a leader store, and the replication of `writes` of them to its followers."""
+        """Add the usage of `ops` operations to a leader store, and that of replicating `writes` to its followers."""
         stores = self.raft.stores
         copies = max(0, min(self.spec.replicas, len(stores)) - 1)
         usage = self.usages[stores[store].container.id].meters
@@ -72,7 +72,7 @@ class UsageBooking:
                     node.counters.append.add(share, node.disk.sync_s)
 
     def book_client(self, client: SimContainer, ops: float) -> None:
-        """Charge `ops` operations to the load generator's container."""
+        """Add the usage of `ops` operations to the load generator's container."""
         usage = self.usages[client.id].meters
         usage["cpu"].add(ops * CLIENT_CPU_PER_OP)
         usage["rx"].add(ops * BYTES_OUT)
@@ -200,7 +200,7 @@ class SimWorkload:
         self.served_ops = {}
 
     def start_second(self) -> None:
-        """Record the last second's operations, and draw the cluster speed for the next second."""
+        """Record the last second's operations, and sample the random cluster speed for the next second."""
         self.catch_up()
         # Round so that the result does not depend on how often the counters are read, which changes floating-point
         # sums.

@@ -1,8 +1,8 @@
 """Simulates the Docker container lifecycle calls: kill, stop, start, restart, pause, unpause, update and remove.
 
 Each call returns a `SimOperation` that completes when the real API call would return. Events follow the order measured
-on Docker 20.10.24: kill, die, network disconnect, [stop,] network connect, start, [restart]. Durations range between
-those of that idle engine and the busy one in tests/records/, where calls returned 0.2-0.7s after taking effect.
+on Docker 20.10.24: kill, die, network disconnect, [stop,] network connect, start, [restart]. Durations range from those
+of an idle engine to those of the busy engine in tests/records/, where calls returned 0.2-0.7s after taking effect.
 """
 
 from __future__ import annotations

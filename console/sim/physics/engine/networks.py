@@ -106,7 +106,7 @@ class NetworkCalls:
         return {e.reserved for e in seats if e.network == network.name} | {network.gateway}
 
     def _find_free_address(self, network: Network) -> str:
-        """Return the lowest free address. If there is only one gap, the container gets its previous address back."""
+        """Return the lowest free address. If no lower address is free, a reconnected container keeps its old one."""
         taken_addresses = self._list_taken_addresses(network)
         return next(a for a in list_addresses(network.subnet) if a not in taken_addresses)
 

@@ -35,7 +35,7 @@ class CpuShortage:
         self._freeze = (-1.0, -1.0)
 
     def draw_wait(self, now: float) -> float:
-        """Draw the seconds that a runnable process waits for a CPU, including any host freeze."""
+        """Sample how many seconds a runnable process waits for a CPU, including any host freeze."""
         if self._level <= 0:
             return 0.0
         self._update_state(now)
@@ -118,7 +118,7 @@ class DelayNoise:
         self._deviation = 0.0
 
     def draw_factor(self) -> float:
-        """Draw the factor for the next second. It is always 1.0 if the level is 0."""
+        """Sample the multiplier for the next second. It is always 1.0 if noise is disabled."""
         change = self._chance.gauss(0, DELAY_SIGMA) * math.sqrt(1 - DELAY_MEMORY**2)
         self._deviation = DELAY_MEMORY * self._deviation + change
         return math.exp(self._level * self._deviation)
@@ -138,7 +138,7 @@ class Capacity:
         self._next_gc = chance.expovariate(1 / GC_EVERY_S)
 
     def draw_factor(self, now: float) -> float:
-        """Draw the factor for the next second. It is always 1.0 if the level is 0."""
+        """Sample the multiplier for the next second. It is always 1.0 if noise is disabled."""
         if self._level <= 0:
             return 1.0
         chance = self._chance
@@ -154,7 +154,7 @@ class Capacity:
         return math.exp(self._level * wander) * dip
 
     def draw_pause(self, now: float) -> float:
-        """Draw the duration of the client's GC pause in the next second, or 0 if there is none."""
+        """Return the random duration of the client's GC pause in the next second, or 0 if there is none."""
         if self._level <= 0 or now < self._next_gc:
             return 0.0
         self._next_gc = now + self._chance.expovariate(1 / GC_EVERY_S)

@@ -64,7 +64,7 @@ def estimate_retransmits(path: NetworkPath) -> tuple[float, float]:
 
 
 def draw_wire_delay(path: NetworkPath, chance: Random) -> float:
-    """Draw the seconds that traffic shaping adds to one round trip."""
+    """Sample the delay in seconds that traffic shaping adds to one round trip."""
     share, wait = estimate_retransmits(path)
     loss_delay_s = chance.expovariate(1 / wait) if share and chance.random() < share else 0.0
     return max(0.0, get_steady_delay(path) + chance.uniform(-path.jitter, path.jitter)) + loss_delay_s

@@ -71,7 +71,7 @@ def _get_label(labels: Mapping[str, str], wanted_key: str) -> str:
 
 
 def _score_distance(one: Mapping[str, str], other: Mapping[str, str], location_labels: Sequence[str]) -> int:
-    """Return PD's isolation score of two stores, which is higher if they differ at a wider level."""
+    """Return PD's isolation score for two stores. Different zones score higher than different hosts in one zone."""
     for depth, key in enumerate(location_labels):
         values = {_get_label(one, key).lower(), _get_label(other, key).lower()}
         if len(values) == 2 and "" not in values:

@@ -201,8 +201,8 @@ class PdStores:
     def restore_heartbeats(self, cached: bool) -> None:
         """Reset store metadata to the heartbeats persisted in etcd, as a new PD leader does.
 
-        Each store shows `capacity: "0B"` until its next heartbeat. If `cached` is false, the new leader has no region
-        cache, so region leaders are also unknown until they report.
+        Each store shows `capacity: "0B"` until its next heartbeat. If `cached` is false, the new PD leader has no
+        region cache, so it does not know a region's leader until that region sends a heartbeat.
         """
         for meta in self.metas.values():
             meta.last_heartbeat = meta.persisted_heartbeat

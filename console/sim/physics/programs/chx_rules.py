@@ -108,7 +108,7 @@ RULE_BUILDERS: dict[str, tuple[int, Callable[[Sequence[str]], Iterator[Rule]]]] 
     "delay": (1, _build_delay_rules),
     "netem": (1, _build_netem_rules),
 }
-QDISC_BY_FAULT = {"rate": "tbf", "netem": "netem"}  # faults that install a qdisc with our handle
+QDISC_BY_FAULT = {"rate": "tbf", "netem": "netem"}  # faults that install a root qdisc, and its type
 _THROTTLE_FILE = re.compile(r"(?:write_bps_device|io\.max)$")
 
 

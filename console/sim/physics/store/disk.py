@@ -38,7 +38,7 @@ class Disk(Struct):
 
     @property
     def reserve(self) -> int:
-        """The bytes that TiKV keeps free."""
+        """The bytes that TiKV keeps free. Volumes of 10 GiB or less have no reserve."""
         return (
             max(MIN_RESERVE_BYTES, int(self.capacity * RESERVE_SHARE)) if self.capacity > 2 * MIN_RESERVE_BYTES else 0
         )

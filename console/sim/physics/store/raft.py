@@ -95,7 +95,7 @@ class Raft:
     # -- watching ----------------------------------------------------------------------------------------------------
 
     def refresh(self) -> None:
-        """Reevaluate every region after the world has changed. Skipped while all stores remain undisturbed."""
+        """Reevaluate every region after the world has changed. Skipped while all stores and regions stay healthy."""
         calm = all(node.undisturbed for node in self.stores.values())
         if calm and self._was_calm and not self.unhealthy:
             return
@@ -143,12 +143,12 @@ class Raft:
         return self.kernel.chance("raft").uniform(*limits)
 
     def _draw_election_timeout(self) -> float:
-        """Draw a randomized election timeout, independently for each region (docs/facts/tikv.md 2.2, 7.4)."""
+        """Sample a randomized election timeout, independently for each region (docs/facts/tikv.md 2.2, 7.4)."""
         settings = self.kernel.raft_settings
         return self._draw_delay((settings.min_election_s, settings.max_election_s))
 
     def _draw_first_timeout(self, region: Region) -> float:
-        """Draw the seconds from the loss of the leader until the first follower starts an election."""
+        """Sample the seconds from the loss of the leader until the first follower starts an election."""
         followers = [s for s in region.peers if s != region.leader and self.is_up(s)]
         draws = [self._draw_election_timeout() for _ in followers] or [self._draw_election_timeout()]
         if region.is_awake(self.kernel.now):

@@ -57,7 +57,10 @@ class Inspections:
         return {target: value for target, value in scores.items() if value > 1}
 
     def refresh(self, raft: Raft, now: float) -> None:
-        """Update the rates after the world has changed. Only slow inspections count, and a dead store fails fast."""
+        """Update the inspection rates and slow scores after the world has changed.
+
+        Only slow inspections are recorded. Inspections of a dead store fail immediately, so they are not recorded.
+        """
         stores = raft.stores
         if len(stores) > MAX_INSPECTED_STORES:
             return

@@ -291,7 +291,7 @@ def _find_netem_words(spec: dict[str, Any]) -> Sequence[str]:
 
 
 def parse_duration(text: str) -> float:
-    """Parse a Go duration such as `90s`, `-5m` or `10ms` into seconds."""
+    """Parse a Go duration such as `90s`, `-5m` or `10ms` into seconds. A zero or invalid duration yields 1s."""
     factors = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0}
     sign = -1 if text.startswith("-") else 1
     return sign * sum(float(n) * factors[unit] for n, unit in re.findall(r"([\d.]+)(ms|s|m|h)", text)) or 1.0

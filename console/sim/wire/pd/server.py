@@ -205,7 +205,10 @@ class PdPort:
         return answer_as_leader(self.world, target, question, path, self.chance)
 
     async def _wait_for_dead_address(self, target: PdMember) -> None:
-        """Simulate dialing a dead member. The lookup fails quickly just after its exit, and later the dial hangs."""
+        """Wait as long as dialing a dead member takes.
+
+        Just after the member exits, the DNS lookup fails immediately. Later, the dial hangs for a few seconds.
+        """
         since = target.container.finished_at or self.world.now
         if target.container.alive or self.world.now - since > DEAD_IP_AFTER_S:
             await self.clock.sleep(self.chance.uniform(*DEAD_IP_S))

@@ -57,7 +57,7 @@ class StatusPort:
         return self._date[1]
 
     def draw_cpu_delay(self) -> float:
-        """Draw how long a throttled process waits for its next CPU period (docs/facts/tikv.md 5.1 row 19)."""
+        """Sample how long a throttled process waits for its next CPU period (docs/facts/tikv.md 5.1 row 19)."""
         throttled_share = self.world.usages[self.node.container.id].meters["throttled"].rate / 10
         if throttled_share <= 0 or self.chance.random() > throttled_share:
             return 0.0
