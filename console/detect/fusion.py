@@ -135,7 +135,10 @@ class Fusion:
                 new_cause.add_episode(episode)
 
     def _pass_on_identities(self, old_causes: list[Cause], t: float) -> bool:
-        """Transfer each identity to the cause that now contains its root. Return whether incidents merged."""
+        """Transfer each old cause's incident ID to the cause that now contains its root episode.
+
+        Returns whether any incident was removed, because it was merged into another or withdrawn.
+        """
         has_merged = False
         # Causes with an unchanged root come first, so that they keep their ID in a merge.
         for old_cause in sorted(old_causes, key=_has_lost_root):
@@ -186,7 +189,7 @@ class Fusion:
         return successors
 
     def _cut_episodes(self, cause: Cause, end: float, t: float) -> None:
-        """Split episodes that outlast a cause. The remainder is reassigned as aftermath or to another cause."""
+        """Split the episodes that continue past `end`. Each remainder is later assigned to a cause as a new episode."""
         for episode in cause.episodes:
             finding = episode.finding
             if finding.onset < end < min(episode.end, t):

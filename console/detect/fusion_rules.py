@@ -108,7 +108,7 @@ def split_unrelated(episode: Episode, cause: Cause, _t: float) -> MatchRule | No
 
 
 def split_earlier(episode: Episode, cause: Cause, _t: float) -> MatchRule | None:
-    """Split off episodes that precede the cause. Remainders from a previous cause can carry over."""
+    """Split off episodes that began before the cause. The remainder of an earlier cause's episode may still join."""
     finding = episode.finding
     first = cause.root
     early_s = first.finding.onset - finding.onset

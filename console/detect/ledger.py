@@ -55,8 +55,8 @@ class Ledger:
 
     On each tick, detectors call `report` while they see a symptom and `clear` when it is gone. Reporting an active
     finding again updates its details and keeps its onset. Fusion then calls `take_changes` to group findings into
-    incidents. The symptom table supplies the vantage point and text of a finding, and `noise` decides how much it
-    counts.
+    incidents. The symptom table supplies each finding's source and text, and `noise` determines whether its signal is
+    reliable.
     """
 
     def __init__(self) -> None:
@@ -116,7 +116,7 @@ class Ledger:
         is_news = (
             key not in self.active or has_grown_strong or (other, fault) != (known_finding.other, known_finding.fault)
         )
-        if has_grown_strong:  # a long weak phase may have been noise
+        if has_grown_strong:  # discard the weak phase, which may have been noise
             seen_at = known_finding.seen if self._t - known_finding.seen <= MOMENT_S else self._t
             known_finding = replace(known_finding, onset=max(known_finding.onset, min(onset, self._t)), seen=seen_at)
         if is_news or (value != known_finding.value and self._t - self._updated_at[key] >= FIGURE_PERIOD_S):

@@ -95,10 +95,10 @@ class PdConfigDetector(Detector):
         return self._fewest_leaders
 
     def _evaluate_placement(self, cluster: Cluster, ledger: Ledger) -> None:
-        """Compare the required replica count with the number of stores.
+        """Report a placement conflict if the rules require more replicas than there are stores.
 
-        PD v8.5.5 counts a region as missing a peer only after a heartbeat that changes something, so its count is not
-        used. Down stores are included, because their replicas were lost to a fault rather than a rule.
+        PD's own miss-peer count is not used, because v8.5.5 updates it only when a region heartbeat reports a change.
+        Down stores are included in the count, because a down store is not a rule conflict.
         """
         replicas = _read_part(cluster.config, "rules").get("replicas")
         if not isinstance(replicas, int):
@@ -145,7 +145,7 @@ class SlowHoldDetector(Detector):
                 ledger.report(Symptom.HELD_AS_SLOW, name, cluster.t, other=detail, fault=FaultWord.EVICTION)
 
     def _infer_held(self, cluster: Cluster) -> Collection[Any]:
-        """Return the stores that have had no leaders since they first appeared to be evicted as slow."""
+        """Infer the IDs of stores that PD evicted as slow. A store stays in the result until it has leaders again."""
         idle = [s.pd for s in cluster.stores.values() if s.pd and s.pd.leaders == 0 and not s.pd.engine]
         self._inferred_store_ids = {
             pd.id for pd in idle if pd.id in self._inferred_store_ids or may_be_held(pd.slow_score, pd.leaders)

@@ -42,7 +42,10 @@ class PdMemberDetector(Detector):
 
 
 def _evaluate_silence(m: Member, cluster: Cluster, ledger: Ledger) -> None:
-    """Report a member that times out while another serves the same request, which rules out the leader."""
+    """Report a member that times out while another member serves the same request.
+
+    The other member's success shows that the timeout is not caused by the PD leader.
+    """
     probe = cluster.get_probe(m.name, "stores")
     since = _find_down_since(probe)
     ping = cluster.get_port_probe(m.name)

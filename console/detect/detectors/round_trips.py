@@ -109,7 +109,7 @@ def _read_delay(name: str, probe: Probe, ledger: Ledger) -> float | None:
 
 
 def _evaluate_delay(name: str, target: _Target, common_share: float, cluster: Cluster, ledger: Ledger) -> None:
-    """Report a constant delay. This is only a hint if TCP path statistics are available."""
+    """Report a constant delay. If TCP path statistics are available, the finding cannot open an incident."""
     series = target.series
     if not series.is_unusual or not series.deviates(series.values[-1]):
         ledger.clear(Symptom.DELAYED, name, target.answered_at)

@@ -80,7 +80,8 @@ class SlowScoreDetector(Detector):
         writes = store.metrics is not None and is_scraped and store.metrics.rates.get("append_n", 0.0) >= MIN_APPENDS
         is_healthy = score < MIN_SCORE or (writes and not _has_slow_writes(store, cluster, ledger))
         if not is_healthy and (is_rising or (score >= MAX_SCORE and ledger.find(Symptom.SLOW_SCORE, name))):
-            # An already high score rises on any brief delay. An unprobed store is on another host.
+            # A score that is already high rises on any brief delay, so it is weak evidence. A store that is not probed
+            # runs on another host, so local CPU load cannot explain its score.
             is_standalone = not is_scraped or pd.at - self._healthy_at.get(name, -math.inf) <= RECENT_RISE_S
             onset = pd.at - HEARTBEAT_PERIOD_S
             ledger.report(

@@ -50,7 +50,7 @@ class SnapshotDetector(Detector):
 
 
 def _count_gain(old_metrics: StoreMetrics | None, now: StoreMetrics) -> float:
-    """Return the snapshots that a store has applied between two scrapes. A new process counts from zero."""
+    """Return the number of snapshots applied between two scrapes. The counter restarts at zero with the process."""
     if old_metrics is None:
         return 0.0
     applied_count = now.values.get("snapshots_applied", 0.0)
