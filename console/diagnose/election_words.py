@@ -67,7 +67,10 @@ def _explain_store_outage(name: str, incident: Incident, cluster: Cluster, impac
 
 
 def _compare(wait: str, stalls: Sequence[ImpactPeriod], incident: Incident, settings: RaftSettings | PdSettings) -> str:
-    """Return `wait`, and add whether it accounts for the stall once the stall has ended."""
+    """Return the `wait` sentence, adding whether the election explains the stall's duration once it has ended.
+
+    Returns an empty string if there was no stall, or if it ended before an election could have completed.
+    """
     if not stalls:
         return ""
     if stalls[-1].is_ongoing:

@@ -172,7 +172,10 @@ def _add_signals(evidence: Evidence, cluster: Cluster, blind: bool) -> None:
 
 
 def _weaken_rough_cap(evidence: Evidence, incident: Incident) -> None:
-    """Mark a nearly constant rate as weak evidence of a cap, unless TCP statistics can rule out packet loss."""
+    """Mark a nearly constant send rate as weak evidence of a bandwidth cap if TCP statistics are unavailable.
+
+    Without them, packet loss cannot be ruled out.
+    """
     findings = list_findings(incident, evidence.component)
     is_rough = any(f.symptom is Symptom.CAPPED and f.other == NEARLY_CONSTANT for f in findings)
     if is_rough and Signal.PATH not in evidence.signals:

@@ -403,8 +403,8 @@ def _describe_pd_failover(names: list[str], incident: Incident, cluster: Cluster
 def _has_handed_over(name: str, incident: Incident, cluster: Cluster) -> bool:
     """Return whether the latest PD leader change moved leadership away from a member during its incident.
 
-    Findings report a change only after it has settled, and never report the reversal of a transfer. During a graceful
-    stop, a member hands over before it exits, so the change can precede the incident.
+    Findings are not enough for this: they report a change only after a delay, and never report a transfer back. During
+    a graceful stop, a member transfers leadership before it exits, so the change can precede the incident.
     """
     until = cluster.t if incident.cause_ended is None else incident.cause_ended
     return cluster.previous_leader == name and incident.began - MOMENT_S <= cluster.leader_since <= until

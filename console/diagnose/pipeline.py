@@ -129,7 +129,7 @@ class DiagnosisPipeline:
         for merged_id in merged_ids:
             del self._diagnosed_incidents[merged_id]
         has_changed = bool(merged_ids)
-        # With many open incidents, rediagnose unchanged ones less often, because only time adds evidence to them.
+        # With many open incidents, rediagnose unchanged ones less often to save CPU time.
         everyone = self.cluster.t - self._all_evaluated_at >= open_ones / CROWD_SIZE or open_ones <= CROWD_SIZE
         self._all_evaluated_at = self.cluster.t if everyone else self._all_evaluated_at
         impacts = self._summarize_impacts()

@@ -1,8 +1,8 @@
-"""Rule-based diagnosis.
+"""Ranks the hypotheses for an incident using rules.
 
-A fact determines the fault directly. Otherwise, each signature is scored against the evidence.
-
-Confidence is capped by the number of sources that saw the incident, because a single source can be wrong.
+If the platform or PD reported the cause directly, that determines the fault. Otherwise, each signature is scored
+against the evidence. Confidence is capped by the number of sources that saw the incident, because a single source can
+be wrong.
 """
 
 from __future__ import annotations
@@ -157,7 +157,7 @@ def _explain_joint_failure(incident: Incident, cluster: Cluster, blind: bool) ->
 def _explain_components(
     names: tuple[str, ...], incident: Incident, cluster: Cluster, blind: bool
 ) -> tuple[Hypothesis, ...]:
-    # When several components fail together, some may have no fact.
+    # When several components fail together, the platform may report the cause for only some of them.
     if any(finding.fault for finding in list_findings(incident, names[0])):
         ranked = [_read_facts(incident, read_findings(incident, cluster, names[0]))]
         if ranked[0].signature.fault is FaultWord.KILL and Clue.SILENT_END in ranked[0].evidence.clues:
@@ -195,7 +195,7 @@ def is_stop_unsettled(incident: Incident, t: float) -> bool:
 
 
 def _read_facts(incident: Incident, evidence: Evidence) -> ScoredSignature:
-    """Return the fault given by the latest fact, or a crash loop if the process exited repeatedly."""
+    """Return the fault that the platform or PD last reported, or a crash loop if the process exited repeatedly."""
     findings = list_findings(incident, evidence.component)
     facts = sorted((f for f in findings if f.fault), key=lambda f: (f.symptom is Symptom.EXITED, f.seen))
     is_loop = any(f.symptom is Symptom.EXITED and f.times > 1 for f in facts)
@@ -227,7 +227,7 @@ def rank_signatures(evidences: list[Evidence]) -> list[ScoredSignature]:
 
 
 def _raise_lookalike(scored_signatures: list[ScoredSignature]) -> list[ScoredSignature]:
-    """Keep packet loss and bandwidth cap close in score when one leads and the evidence fits both."""
+    """Keep the scores of packet loss and bandwidth cap close together if the evidence fits both."""
     best = max(scored_signatures, key=lambda s: s.score)
     clues = best.evidence.clues
     if best.signature.fault not in _THIN_LINK_FAULTS or Symptom.CAPPED not in best.evidence.weak & clues.keys():

@@ -1,8 +1,8 @@
 """Builds the evidence bundle, the text sent to the model. Each line has an ID that the answer can cite.
 
 The bundle is built only from observations. Untrusted text, such as log lines, PD responses and component names, is
-sanitized, truncated and redacted, and `prompt.py` fences it. The same evidence always produces the same text, but with
-a new fence.
+sanitized, truncated and redacted. `prompt.py` then wraps it in delimiters that contain a random token, called the
+fence. The same evidence always produces the same text.
 """
 
 from __future__ import annotations
@@ -65,7 +65,7 @@ class Bundle:
 
 
 class BaselineHistory:
-    """Keeps metric samples from periods with no open incident, because the cluster's averages include the fault."""
+    """Keeps metric samples from periods with no open incident, as the baseline for the evidence bundle."""
 
     def __init__(self) -> None:
         self._samples: deque[tuple[float, dict[str, float]]] = deque(maxlen=MAX_CALM_SAMPLES)
@@ -153,7 +153,7 @@ def _map_components(incident: Incident, cluster: Cluster) -> dict[str, KnownComp
 
 
 def _list_names(known_names: Iterable[str], room: int) -> str:
-    """List as many component names as fit in `room`, sorted so that the order does not reveal the suspects."""
+    """List the component names that fit in `room` bytes, sorted so that the order does not reveal the suspects."""
     head = f"COMPONENTS, as they may be named: {', '.join(COMPONENT_GROUPS)}"
     names = []
     overflow_text = ""
