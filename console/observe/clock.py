@@ -37,7 +37,7 @@ class Clock:
         return self.to_session_times(wall)[0]
 
     def to_session_times(self, *walls: float) -> list[float]:
-        """Convert Unix times to this clock, keeping their order and distance.
+        """Convert Unix times to the session clock, preserving their order and spacing.
 
         All conversions share one offset until the system clock changes. Reading both clocks for each conversion would
         add the delay between the two readings, which can reorder events.

@@ -16,8 +16,8 @@ ETCD_MEMBERS_PATH = "/v3/cluster/member/list"
 class EtcdLearners:
     """Adds `is_learner` to the entries of PD's `/members` response.
 
-    A voter never becomes a learner, so etcd is asked only when the membership changes or a learner could be promoted.
-    If etcd's gateway does not answer, every member counts as a voter. PD itself never adds learners.
+    A voter never becomes a learner, so etcd is queried only while some member is not known to be a voter. If etcd's
+    gateway does not respond, every member counts as a voter. PD itself never adds learners.
     """
 
     def __init__(self) -> None:

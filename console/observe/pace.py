@@ -1,8 +1,8 @@
 """Controls polling intervals and schedules probe requests.
 
-`PERIODS` defines each poll's interval at each poll rate, and applies as is to small clusters. In larger clusters, the
-total request rate is held constant, so the console's overhead barely grows. Unhealthy processes are polled at the full
-rate, but they also share a limit if there are many, because the console itself may be overloaded.
+`PERIODS` defines each poll's interval at each poll rate. Small clusters use these intervals unchanged. In larger
+clusters, they are stretched to keep the total request rate constant. Unhealthy processes are polled at the full rate,
+unless there are many of them, which suggests that the console itself is overloaded.
 """
 
 from __future__ import annotations

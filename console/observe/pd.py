@@ -81,7 +81,7 @@ VIEW_POLLS = (
     MEMBERS_POLL,
     PdPoll("health", f"{PD_API}/health", reduce_health, deadline_s=HEALTH_DEADLINE_S),
 )
-# These answers are cluster-wide, so only the leader is asked, which need not forward the request.
+# These responses are cluster-wide, so only the leader is queried.
 SLOW_POLLS = (
     *(PdPoll(f"check/{kind}", f"{PD_API}/regions/check/{kind}", reduce_count, counted=True) for kind in REGION_CHECKS),
     PdPoll("regions", f"{PD_API}/stats/region", reduce_regions),
@@ -104,7 +104,7 @@ SLOW_POLLS = (
         absent={"stores": []},
     ),
 )
-# The whole configuration is a large page, and these settings change only with a restart.
+# The full config is a large response, and these settings change only on restart, so it is rarely polled.
 ELECTION_POLL = PdPoll(f"config/{PD_ELECTION_PART}", f"{PD_API}/config", reduce_election, absent={})
 ELECTION_POLL_FACTOR = 24  # rounds of `SLOW_POLLS` between requests; a failed ping resets the count
 SQL_POLL = PdPoll(SQL_SERVERS_KIND, "/v3/kv/range", reduce_sql_servers, post=build_sql_servers_query())

@@ -1,8 +1,8 @@
 """The scheduling logic for read probes, without I/O. It decides which requests to send and interprets the results.
 
 A region is available if its leader responds to a read. Follower reads would reveal a leader without quorum before its
-lease expires, but they are never used. A TiKV 8.5.7 follower panics if the leader's response to one follower read is
-lost and the next one arrives (https://github.com/tikv/tikv/issues/20000).
+lease expires, but they are never used, because they can crash TiKV. A TiKV 8.5.7 follower panics if the leader's
+response to one follower read is lost and the next one arrives (https://github.com/tikv/tikv/issues/20000).
 
 Each round starts one read per store that leads a sampled region. Halfway through the round, pending reads are sent to
 every store of their region, as a real client would do to find the new leader. If a read outlasts its round, the next

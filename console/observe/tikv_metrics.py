@@ -28,7 +28,7 @@ from .pace import FIXED_PACE, PERIODS, Pace, Poll
 from .supervised_source import Emit, HealthReporter, SourceError, repeat_every
 
 UNSERVED_PERIOD_S = 60.0
-SQL_CLIENT_MEMORY_S = 660.0  # longer than any fault, so that the end of a stall is timed as well as its start
+SQL_CLIENT_MEMORY_S = 660.0  # longer than any fault, so that fast scrapes continue until a stall ends
 DEADLINE_S = 4.0  # a store on a busy host needs this long, and keeps working after a timeout
 PAGE_DEADLINE_FACTOR = 2  # the whole download may take this many deadlines
 MAX_PEERS = 64
@@ -187,7 +187,10 @@ def reduce_sql_metrics(text: str) -> dict[str, float]:
 
 
 def count_store_requests(text: str) -> Counter[int]:
-    """Return the requests that a TiDB server sent for its clients, by store ID. `scope="true"` marks internal ones."""
+    """Return the number of client requests that a TiDB server sent to each store, by store ID.
+
+    Internal requests, labeled `scope="true"`, are excluded.
+    """
     counts = Counter[int]()
     for labels, value in _STORE_REQUESTS_LINE.findall(text):
         store_id = parse_int(_read_label(labels, "store"))
