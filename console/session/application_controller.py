@@ -248,7 +248,10 @@ class ApplicationController:
         return NotReadyError(reason, self.list_last_lines())
 
     async def _refuse_damaged_lab(self) -> None:
-        """Raise NotReadyError in a scratch lab that version 0.6.0 split at unencoded keys, which never merge there."""
+        """Raise NotReadyError if a scratch lab has region boundaries that transactional clients cannot decode.
+
+        Version 0.6.0 split regions at unencoded keys, and a scratch lab never merges regions.
+        """
         if read_record(self._resources.project) is None:
             return
         for boundary in await self._list_undecodable_boundaries():
@@ -298,7 +301,7 @@ class ApplicationController:
         from console.application.real import RealApplication
 
         if not settings.is_simulated:
-            # It is reused after a restart, so that its hung checks still count against the limit.
+            # Reuse the instance after a restart, so that its hung check commands still count against the limit.
             return self._application or RealApplication(settings, self._logs)
         assert self._resources.simulate_application is not None, "the options allow it only with a simulated cluster"
         return self._resources.simulate_application(SimulatedKind(settings.url.removeprefix(SIMULATED_SCHEME)))
@@ -321,7 +324,10 @@ class ApplicationController:
         return list(filter(_PLAIN_ADDRESS.fullmatch, addresses))
 
     async def _find_unreachable_address(self) -> str:
-        """Return a store address if no store is routable from here, as with Compose names or Docker Desktop."""
+        """Return a store address if no store can be reached from this host, or else an empty string.
+
+        This happens with Compose service names and with Docker Desktop.
+        """
         stores = self._resources.pipeline.cluster.stores.values()
         addresses = [store.pd.address for store in stores if store.pd is not None][:MAX_TRIED_STORES]
         if not addresses or not self.can_restart or self._resources.embedded:

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 async def build_sql_probe(lab: Lab | None, application: ApplicationSettings, sql: SqlSettings) -> SqlProbe | None:
     """Return the SQL probe for a SQL app, or None for a KV app. Raises PlatformError.
 
-    On a cluster with TiDB, an app counts as a SQL app unless it asks only for PD.
+    On a cluster with TiDB, an app counts as a SQL app unless it uses the `{pd}` placeholder and not `{sql}`.
     """
     from console.application.interface import asks_for_pd, asks_for_sql
 

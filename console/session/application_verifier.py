@@ -1,4 +1,4 @@
-"""Decides when the app's verify command runs, and what its result means."""
+"""Schedules the app's verify command and interprets its result."""
 
 from __future__ import annotations
 
@@ -149,7 +149,7 @@ class DataVerifier:
             self._runners -= 1
 
     async def verify_after_faults(self) -> None:
-        """Verify after each recovery, until canceled. A new fault cancels a verification, which it would invalidate."""
+        """Run the verify command after each recovery, until canceled. A new fault cancels a running verification."""
         clock = self._resources.clock
         actor = self._resources.actor
         quiet_since = clock.now()

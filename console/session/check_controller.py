@@ -142,7 +142,7 @@ class CheckController(ClientController[CheckState]):
             self._emit(Noted(now, "check", f"check finished: {text}", "good" if is_good else "bad"))
 
     def set_stale_reads(self, on: bool) -> bool:
-        """Direct reads to followers or back to leaders. Returns False if no check is recording."""
+        """Switch the check's reads to followers or back to leaders. Returns False if no check is recording."""
         return self._process is not None and self._process.send_line(b"stale" if on else b"fresh")
 
     async def stop(self) -> CheckState | None:

@@ -104,9 +104,9 @@ class DiagnosisPolicy:
         return new
 
     def _is_more_urgent(self, worst: DiagnosedIncident) -> bool:
-        """Return whether an incident's cause is active while that of the displayed incident has ended.
+        """Return whether an incident should replace the displayed one, because only its cause is still active.
 
-        Until then, an answer that the user requested also stays on screen.
+        An answer that the user requested stays on screen until this is true.
         """
         run = self._diagnoser.run
         shown_incident = next(
